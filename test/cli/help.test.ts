@@ -8,7 +8,7 @@ import { FakeProcess, type FakeProcessOptions } from "./fake-process.ts";
 
 const COMMANDS =
   "serve create head append read tail ls close delete trim export import topic group admin backup restore doctor completion".split(" ");
-const TOPIC_COMMANDS = ["describe", "split", "merge", "set"];
+const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
 const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
 const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc".split(" ");
 
@@ -131,6 +131,7 @@ const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico topic ", [...TOPIC_COMMANDS, "help"]],
   ["pico group ", [...GROUP_COMMANDS, "help"]],
   ["pico topic set --ret", ["--retention", "--retention-bytes"]],
+  ["pico topic set /s --files ", ["parquet", "jsonl", "off"]],
   ["pico create --seg", ["--segments"]],
   ["pico admin ", [...ADMIN_COMMANDS, "help"]],
   ["pico admin --json st", ["stream"]],

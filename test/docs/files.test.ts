@@ -10,7 +10,8 @@ const root = join(import.meta.dir, "../..");
 const page = readFileSync(join(root, "docs/files.md"), "utf8");
 const OUTPUT_MARK = /^#> ?/;
 
-const withoutDaysAndIds = (text: string) => text.replaceAll(/date=[\d-]{10}\/export-\d+/g, "date=DAY/export-ID");
+const withoutDaysAndIds = (text: string) =>
+  text.replaceAll(/date=[\d-]{10}\/(export|[0-9a-f]{8})-\d+/g, (_, source) => `date=DAY/${source === "export" ? source : "CLUSTER"}-ID`);
 
 test("the walkthrough prints what the page shows", async () => {
   await using directory = await makeTemporaryFolder();
@@ -27,7 +28,9 @@ test("the walkthrough prints what the page shows", async () => {
   expect(await node.stop()).toBe(0);
   const expected = walkthrough.split("\n").filter((line) => OUTPUT_MARK.test(line));
   expect(expected.length).toBeGreaterThan(10);
-  expect(withoutDaysAndIds(output)).toBe(withoutDaysAndIds(expected.map((line) => `${line.replace(OUTPUT_MARK, "")}\n`).join("")));
+  expect(withoutDaysAndIds(output.replaceAll(directory.path, "/srv/pico"))).toBe(
+    withoutDaysAndIds(expected.map((line) => `${line.replace(OUTPUT_MARK, "")}\n`).join("")),
+  );
 }, 120_000);
 
 test("the page lists every column, in order", () => {

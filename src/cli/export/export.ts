@@ -9,11 +9,13 @@ import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/clien
 import { openPicoTopic, openStream } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
-import { defineCallFlag } from "../framework/flag-definition.ts";
+import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
+import { CLUSTER_ID_DEFAULT, readClusterId } from "../server/cluster-id.ts";
+import { checkOutsideFilesRoot } from "./files-root.ts";
 import { RANGE_FLAGS, readRange, streamPages, topicPages } from "./record-range.ts";
 import { SegmentFiles } from "./segment-files.ts";
 import { StagedFiles } from "./staged-files.ts";
@@ -24,7 +26,8 @@ export const EXPORT_COMMAND: CommandDefinition = {
   description: [
     "Writes the records to DIR/STREAM/date=DAY/, where DuckDB, pandas, Spark or jq can read them, and prints the path of each file. " +
       "A file holds one segment's records of one day in UTC, up to about 128 MiB. pico import reads the files back.",
-    "The files appear only when all of them are complete. If one already exists, the command fails and changes nothing.",
+    "The files appear only when all of them are complete. If one already exists, the command fails and changes nothing. If the " +
+      "stream has --files, DIR must be outside the directory that the server writes them to.",
     'The summary on stderr ends with "next=..." or "position=...", the value for --from or --position that continues the export.',
   ],
   operands: [STREAM_OPERAND],
@@ -35,6 +38,7 @@ export const EXPORT_COMMAND: CommandDefinition = {
     },
     defineCallFlag("--format", FILE_FORMATS.join("|"), "format of the files", "parquet"),
     ...RANGE_FLAGS,
+    defineFlag("--cluster-id", "NAME", "the server's --cluster-id, with which the column payload_key begins", CLUSTER_ID_DEFAULT),
     RETRY_FLAG,
   ],
   isClient: true,
@@ -51,18 +55,21 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
   const format = values.choice("--format", FILE_FORMATS) ?? "parquet";
   const output = values.text("--output")?.text ?? ".";
   const range = readRange(values, self.clock.nowMs());
+  const clusterId = readClusterId(values);
   if (settings.protocol === "ds") throw unsupported("export: Durable Streams carries no timestamps, keys or headers; use --protocol pico");
   const progress = new ProgressLine(self);
   const notice = new OutageNotice(self, readRetryMs(values), progress);
   const topic = openPicoTopic(settings, name, notice);
   const state = await topic.head();
   const { id: streamId } = await topic.describe({ activeOnly: true });
+  const directory = resolve(self.workingDirectory, output);
+  await checkOutsideFilesRoot(directory, (await topic.settings()).filesStatus);
   const pages =
     state.kind === "stream" || range.part !== null
-      ? streamPages(openStream(settings, name, notice, range.part), topic.name, range)
-      : topicPages(topic, state, range);
+      ? streamPages(openStream(settings, name, notice, range.part), topic.name, range, clusterId)
+      : topicPages(topic, state, range, clusterId);
 
-  await using staged = new StagedFiles(resolve(self.workingDirectory, output), self.random);
+  await using staged = new StagedFiles(directory, self.random);
   const options = { streamName: topic.name, streamId, contentType: state.contentType, format, fileBytesTarget: FILE_BYTES_TARGET };
   const files = new SegmentFiles(options, staged, await loadEncoder(format));
   // A first signal lets the current page arrive, so that the unfinished files can be removed.
@@ -72,10 +79,12 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
     isInterrupted = true;
   });
   let continuation: string | null = null;
+  let hasPayloads = false;
   try {
     for await (const page of pages) {
       if (isInterrupted) break;
       await files.add(page.records);
+      hasPayloads ||= page.records.some(({ payload }) => payload !== undefined);
       continuation = page.continuation;
       progress.show(() => `${formatCount(files.recordCount, "record")} read, ${formatBytes(files.sizeBytes)} written`);
     }
@@ -89,6 +98,10 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
   await files.finish();
   await staged.publish();
   await self.output.write(utf8Encoder.encode(files.paths.map((path) => `${join(output, path)}\n`).join("")));
+  // The Pico listener does not report the cluster's id.
+  if (hasPayloads && values.text("--cluster-id") === null) {
+    self.errors.write(`pico: payload_key assumes the cluster id ${clusterId}; if the server has another, export with --cluster-id\n`);
+  }
   const summary = `records=${files.recordCount} files=${files.paths.length}`;
   self.errors.write(`${summary}${continuation === null ? "" : ` ${toPlainLine(continuation)}`}\n`);
   return 0;

@@ -3,7 +3,9 @@ import type { PartSelector } from "../../client/core/stream-path.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import type { TopicState } from "../../client/topic/handle.ts";
+import { pathOfClaimCheck } from "../../lib/claim-check.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
+import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
 import { CLI_PAGE_BYTES } from "../connection/pico-stream-client.ts";
 import type { ReadStart, StreamClient } from "../connection/stream-client.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
@@ -57,7 +59,12 @@ export function readRange(values: FlagValues, nowMs: number): RecordRange {
 }
 
 /** Reads a plain stream or one part of a topic. It stops at the tail that it finds first, however fast the stream grows. */
-export async function* streamPages(stream: StreamClient, name: string, range: RecordRange): AsyncGenerator<RangePage, void, undefined> {
+export async function* streamPages(
+  stream: StreamClient,
+  name: string,
+  range: RecordRange,
+  clusterId: string,
+): AsyncGenerator<RangePage, void, undefined> {
   const { start, position, part, before, untilMs } = range;
   if (position !== null) throw invalidFlagValue(position, `applies to topics, and ${name} is a plain stream; use --from`);
   const segment = part === null ? 0 : "segment" in part ? part.segment : part.partition;
@@ -68,13 +75,18 @@ export async function* streamPages(stream: StreamClient, name: string, range: Re
     const records = all.filter(({ seq, timestampMs }) => seq < end && timestampMs < (untilMs ?? Number.POSITIVE_INFINITY));
     // An empty page is at the tail.
     const next = (all[0]?.seq ?? tail) + records.length;
-    yield { records: records.map((record) => toSegmentRecord(segment, record)), continuation: `next=${next}` };
+    yield { records: records.map((record) => toSegmentRecord(segment, record, clusterId)), continuation: `next=${next}` };
     if (records.length < all.length || next >= end) return;
   }
 }
 
 /** Reads a whole topic until it is up to date. Segments are merged only roughly by time, so `untilMs` filters and cannot stop the read. */
-export async function* topicPages(topic: PicoTopic, state: TopicState, range: RecordRange): AsyncGenerator<RangePage, void, undefined> {
+export async function* topicPages(
+  topic: PicoTopic,
+  state: TopicState,
+  range: RecordRange,
+  clusterId: string,
+): AsyncGenerator<RangePage, void, undefined> {
   const { start, position, before, untilMs } = range;
   if (before !== null) throw partRequired(topic.name, state, "--before counts within one of them", ", or use --until");
   if (start !== null && "position" in start && start.position.text !== "0") {
@@ -84,12 +96,15 @@ export async function* topicPages(topic: PicoTopic, state: TopicState, range: Re
   for await (const page of topic.follow({ from, live: "off", bytesMax: CLI_PAGE_BYTES })) {
     const records = untilMs === null ? page.records : page.records.filter(({ timestampMs }) => timestampMs < untilMs);
     yield {
-      records: records.map((record) => toSegmentRecord(record.segment, record)),
+      records: records.map((record) => toSegmentRecord(record.segment, record, clusterId)),
       continuation: untilMs === null ? `position=${page.next}` : null,
     };
   }
 }
 
-function toSegmentRecord(segment: number, { seq, timestampMs, key, headers, body }: PicoRecord): SegmentRecord {
-  return { segment, offset: seq, timestampMs, key, headers, body };
+function toSegmentRecord(segment: number, { seq, timestampMs, key, headers, body, payload }: PicoRecord, clusterId: string): SegmentRecord {
+  const record = { segment, offset: seq, timestampMs, key, headers, body };
+  if (payload === null) return record;
+  const objectKey = payloadsPrefix(clusterId) + pathOfClaimCheck(payload);
+  return { ...record, payload: { objectKey, sizeBytes: payload.size, sha256: payload.sha256 } };
 }

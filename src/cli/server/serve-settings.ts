@@ -1,4 +1,5 @@
 /** Builds a node's settings from flags and the environment. All validation that needs no I/O happens here, before anything is opened. */
+
 import { networkInterfaces } from "node:os";
 import { join, resolve } from "node:path";
 import { type BucketUri, hideCredentials, parseBucketUri, STORAGE_ID_DEFAULT } from "../../config/bucket-uri.ts";
@@ -56,6 +57,7 @@ import {
   parseOrigin,
   type RawValue,
 } from "../framework/flag-values.ts";
+import { readClusterId } from "./cluster-id.ts";
 import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
 
 /** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
@@ -74,8 +76,6 @@ const ACCEPT_QUEUE_MAX = 65_535;
 const SECONDS_MAX = 24 * 3600;
 const INTERVAL_MS_MAX = SECONDS_MAX * 1000;
 const CACHE_BYTES_MAX = 1024 * 1024 * MIB;
-/** A cluster id must be a valid segment of an object key. */
-const CLUSTER_ID = /^(?!\.{1,2}$)[A-Za-z0-9._-]{1,64}$/;
 
 /** Throws `settings`. Relative paths are resolved against `workingDirectory`. */
 export function readServeSettings(
@@ -185,14 +185,6 @@ export function readNodeId(values: FlagValues): number {
     throw invalidFlagValue(given, `is not an integer from ${NODE_ID_MIN} to ${NODE_ID_MAX}, or ${AUTOMATIC}`);
   }
   return values.number("--node-id", NODE_ID_MIN, NODE_ID_MAX) ?? 1;
-}
-
-function readClusterId(values: FlagValues): string {
-  const given = values.text("--cluster-id");
-  if (given === null) return "picomq";
-  if (!CLUSTER_ID.test(given.text))
-    throw invalidFlagValue(given, "is not a valid cluster id; use 1 to 64 characters from A-Z a-z 0-9 . _ -");
-  return given.text;
 }
 
 function readListeners(values: FlagValues): Pick<Settings, "pico" | "durableStreams" | "admin"> {

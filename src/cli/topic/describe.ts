@@ -18,7 +18,8 @@ export const TOPIC_DESCRIBE_COMMAND: CommandDefinition = {
   name: "describe",
   summary: "print the settings, and each segment with its key range, owner and load",
   description: [
-    'Prints the settings, for example "name=/orders partitions=8 retention=7d retention-bytes=none". For a plain stream, that is all.',
+    'Prints the settings, for example "name=/orders partitions=8 retention=7d retention-bytes=none". While files are on, their format, ' +
+      "number, lag in records, location and any error follow. For a plain stream, that is all.",
     "For a topic, a table follows with each partition or active segment: its share of the keys, the node that owns it, its recent " +
       'appends per second, and its first and next sequence numbers. A "-" is unknown. The latest splits and merges come last, with ' +
       "their reasons, including those that were skipped.",

@@ -8,6 +8,7 @@ import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { parseDuration, parseSize } from "../framework/quantities.ts";
 import { printLines } from "../output/stream-lines.ts";
+import { filesFlags, readFilesFlags } from "../streams/files-flags.ts";
 import { readRetentionFlags, retentionFlags } from "../streams/retention-flags.ts";
 import { readShapeFlags, shapeFlags } from "../streams/shape-flags.ts";
 import { settingsJson, settingsLines } from "./settings-lines.ts";
@@ -28,17 +29,19 @@ const POLICY_FLAGS: readonly (readonly [flag: string, member: keyof TopicPolicy,
 
 export const TOPIC_SET_COMMAND: CommandDefinition = {
   name: "set",
-  summary: "change retention, partitions, or the bounds and policy of segments",
+  summary: "change retention, files, partitions, or the bounds and policy of segments",
   description: [
     "Changes the given settings, keeps the others, and prints them all as pico topic describe does. Records beyond a lowered limit " +
       "are trimmed, which cannot be undone.",
     "--partitions grows a partitioned topic, or makes a stream partition 0 of one. It cannot be undone, and remaps keys as in Kafka: " +
       "a key's new records may go to another partition than its old ones.",
-    'The other flags apply to topics created with --segments. The value "default" resets a --split or --merge flag.',
+    "--files turns the continuous export on or off, or changes its format. Files that are already written stay.",
+    'The other flags apply to topics created with --segments. The value "default" resets --files-interval, or a --split or --merge flag.',
   ],
   operands: [STREAM_OPERAND],
   flags: [
     ...retentionFlags("unchanged"),
+    ...filesFlags("unchanged", "unchanged"),
     ...shapeFlags("grow to this many partitions", "split and merge within these bounds"),
     ...POLICY_FLAGS.map(([flag, , value, help]) => defineCallFlag(flag, value, help, null)),
     defineCallFlag("--json", null, "print the settings as a JSON object", null),
@@ -47,11 +50,12 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
   examples: [
     { line: "pico topic set /orders --retention 30d", description: "keep records for 30 days" },
     { line: "pico topic set /orders --retention none --retention-bytes 10GiB", description: "limit only the size" },
+    { line: "pico topic set /orders --files parquet", description: "write all records as Parquet files, from the oldest on" },
     { line: "pico topic set /clicks --partitions 12", description: "grow to twelve partitions" },
     { line: "pico topic set /orders --segments 4..128 --split-bytes 2MiB", description: "keep at least four segments, and split sooner" },
   ],
   async run({ operands: [name = ""], values, self }) {
-    const changes = { ...readRetentionFlags(values), ...readShapeChanges(values), ...readPolicyFlags(values) };
+    const changes = { ...readRetentionFlags(values), ...readFilesFlags(values), ...readShapeChanges(values), ...readPolicyFlags(values) };
     if (Object.keys(changes).length === 0) {
       const remedy = "pass --retention or --retention-bytes, or another flag from pico topic set --help";
       throw new PicoError("settings", `nothing to change; ${remedy}`, { flag: "--retention" });

@@ -1,0 +1,31 @@
+/** Keeps `pico export` out of the directory that the server exports to, where a query would find the same records twice. */
+import { realpath } from "node:fs/promises";
+import { basename, dirname, join, relative, sep } from "node:path";
+import type { FilesStatus } from "../../client/core/files.ts";
+import { PicoError } from "../../lib/errors.ts";
+
+const FILE_SCHEME = "file://";
+
+/** `output` is absolute. Throws `settings`. */
+export async function checkOutsideFilesRoot(output: string, status: FilesStatus | undefined): Promise<void> {
+  if (status?.location.startsWith(FILE_SCHEME) !== true) return;
+  const location = status.location.slice(FILE_SCHEME.length);
+  const root = dirname(location);
+  const realRoot = await resolveLinks(root);
+  // The stream's own directory may be a link into the root.
+  for (const directory of [output, join(output, basename(location))]) {
+    if (relative(realRoot, await resolveLinks(directory)).split(sep)[0] === "..") continue;
+    const problem = `cannot export to ${output}: the server writes its own files to ${root}, so queries would find records twice`;
+    const remedy = "choose an --output outside that directory, or bring those files up to date with pico topic flush";
+    throw new PicoError("settings", `${problem}; ${remedy}`, { flag: "--output" });
+  }
+}
+
+/** Resolves the part of the path that exists, and keeps the rest. */
+async function resolveLinks(path: string): Promise<string> {
+  try {
+    return await realpath(path);
+  } catch {
+    return dirname(path) === path ? path : join(await resolveLinks(dirname(path)), basename(path));
+  }
+}

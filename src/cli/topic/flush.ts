@@ -1,0 +1,52 @@
+/** `pico topic flush`: waits until every record is in a file. */
+import type { FilesStatus } from "../../client/core/files.ts";
+import { isStreamError } from "../../client/core/stream-error.ts";
+import type { TopicHandle } from "../../client/topic/handle.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { readClientSettings } from "../connection/client-flags.ts";
+import { openTopic } from "../connection/open-stream.ts";
+import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
+import { shellQuote } from "../framework/shell-quote.ts";
+import { printLines } from "../output/stream-lines.ts";
+
+/** The server waits for almost a minute each time. */
+const FLUSH_ATTEMPTS_MAX = 10;
+
+export const TOPIC_FLUSH_COMMAND: CommandDefinition = {
+  name: "flush",
+  summary: "write all records to files now, and print their location",
+  description: [
+    "For a stream or topic with --files. Returns once every acknowledged record is in a file, and prints the directory of the files.",
+    "Fails with the cause if the export is failing, or if it has not caught up after about ten minutes. The export continues either way.",
+  ],
+  operands: [STREAM_OPERAND],
+  flags: [defineCallFlag("--json", null, "print the location, the number of files and the lag as a JSON object", null)],
+  isClient: true,
+  examples: [
+    { line: "pico topic flush /orders", description: "bring the files up to date before a query" },
+    { line: "pico topic flush /orders && pico delete /orders", description: "delete a stream once its records are in files" },
+  ],
+  async run({ operands: [name = ""], values, self }) {
+    const status = await flush(openTopic(readClientSettings(values), name));
+    await printLines(self, [values.isOn("--json") ? JSON.stringify(status) : status.location]);
+    return 0;
+  },
+};
+
+/** Repeats the request while the export is only behind. */
+async function flush(topic: TopicHandle): Promise<FilesStatus> {
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      return await topic.flushFiles();
+    } catch (error) {
+      if (isStreamError(error, "conflict")) {
+        const remedy = `turn them on with pico topic set ${shellQuote(topic.name)} --files parquet`;
+        throw new PicoError("conflict", `${topic.name} has no files to flush; ${remedy}`, {}, error);
+      }
+      if (!isStreamError(error, "unavailable") || attempt === FLUSH_ATTEMPTS_MAX) throw error;
+      const settings = await topic.settings().catch(() => null);
+      if (settings?.filesStatus?.error !== null) throw error;
+    }
+  }
+}
