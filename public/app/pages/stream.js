@@ -7,6 +7,7 @@ import { streamHref, streamsHref } from "../routes.js";
 import { headOfStream, inspectStream } from "../streams-api.js";
 import { showAppendView } from "./append-view.js";
 import { showDetailsView } from "./details-view.js";
+import { showFilesPanel } from "./files-panel.js";
 import { showLiveView } from "./live-view.js";
 import { headTags, markTabs, pageHead, statTile } from "./page-parts.js";
 import { showRecordsView } from "./records-view.js";
@@ -43,6 +44,8 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
     const container = element("div", { class: "view" });
     parts.view.replaceChildren(container);
     VIEWS[view](container, { name, segment, from, stream, signal: viewAbort.signal, navigate });
+    // Files belong to a whole topic, not to one of its segments.
+    if (view === "details" && segment === null) showFilesPanel(container, { name, stream, signal: viewAbort.signal });
   };
   signal.addEventListener("abort", () => {
     viewAbort?.abort();

@@ -2,6 +2,7 @@
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatBytes, formatCompact, formatCount } from "../format.js";
 import { showAppendView } from "../pages/append-view.js";
+import { showFilesPanel } from "../pages/files-panel.js";
 import { showLiveView } from "../pages/live-view.js";
 import { headTags, markTabs, pageHead, statTile } from "../pages/page-parts.js";
 import { openCloseDialog, openDeleteDialog } from "../pages/stream-actions.js";
@@ -74,6 +75,7 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
     const container = element("div", { class: "view" });
     view.replaceChildren(container);
     void VIEWS[key](container, { name, segment: null, stream: topic, signal: viewAbort.signal });
+    if (key === "details") showFilesPanel(container, { name, stream: topic, signal: viewAbort.signal });
   };
   signal.addEventListener("abort", () => viewAbort.abort(), { once: true });
   feed.listen(() => {

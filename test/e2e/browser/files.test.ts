@@ -1,0 +1,56 @@
+/** The Files panel of a stream and of a topic. */
+
+import { expect, test } from "bun:test";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { PicoClient } from "../../../src/client/index.ts";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+import { Dashboard } from "./dashboard.ts";
+import { describeInBrowser } from "./describe-in-browser.ts";
+
+const TEST_MS_MAX = 120_000;
+
+describeInBrowser("files", () => {
+  test(
+    "the Details tab follows the export, and its query can be copied with the path as a literal",
+    async () => {
+      await using folder = await makeTemporaryFolder();
+      const root = join(folder.path, "it's [a] <img src=x>");
+      mkdirSync(root);
+      // The export fails while a file has the name of the stream's directory.
+      writeFileSync(join(root, "orders"), "");
+      await using dashboard = await Dashboard.start({ flags: ["--files", root] });
+      const client = new PicoClient({ url: dashboard.picoUrl });
+      const stream = client.stream("/orders");
+      await stream.create({ files: "parquet" });
+      await stream.append(["a", "b"]);
+      await stream.updateSettings({ filesIntervalMs: 1000 });
+
+      const context = await dashboard.newContext({ permissions: ["clipboard-read", "clipboard-write"] });
+      const page = await dashboard.open("#/streams/orders?view=details", context);
+      const panel = page.locator(".files-panel");
+      await panel.getByText("The export is failing").waitFor();
+      expect(await panel.locator("dd").allTextContents()).toEqual(["Parquet", "1 s", `file://${root}/orders`, "0", "2 records"]);
+      expect(await dashboard.hasRun(page)).toBe(false);
+      await panel.getByRole("button", { name: "Copy" }).click();
+      await page.getByText("Copied").waitFor();
+      const literal = `${folder.path}/it''s [[]a] <img src=x>`;
+      expect(await page.evaluate<string>("navigator.clipboard.readText()")).toBe(
+        `select * from read_parquet('${literal}/orders/date=*/*.parquet') limit 100;`,
+      );
+
+      rmSync(join(root, "orders"));
+      await stream.flushFiles();
+      await panel.getByText("0 records").waitFor();
+      expect([await panel.locator("dd").nth(3).textContent(), await panel.getByText("failing").count()]).toEqual(["1", 0]);
+      await stream.updateSettings({ files: null });
+      await panel.waitFor({ state: "detached" });
+
+      await client.topic("/clicks").create({ partitions: 2, files: "jsonl" });
+      await page.goto(`${dashboard.adminUrl}/#/streams/clicks?view=details`);
+      expect(await panel.locator("pre").textContent()).toBe(`select * from read_ndjson('${literal}/clicks/date=*/*.jsonl') limit 100;`);
+      expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
+    },
+    TEST_MS_MAX,
+  );
+});
