@@ -1,10 +1,12 @@
 /** The OpenAPI description of the Durable Streams protocol, which has its own listener. */
+
 import { Type as t } from "@sinclair/typebox";
 import {
   durableStreamsAppendHeaders,
   durableStreamsCreateHeaders,
   durableStreamsReadQuery,
 } from "../../protocol/durable-streams/schemas.ts";
+import { filesParameter } from "./files.ts";
 import type { BodySpec, HeaderSpec, ResponseSpec } from "./operation-spec.ts";
 import {
   Bytes,
@@ -134,6 +136,7 @@ function createSpec(): StreamOperation["spec"] {
       IF_NONE_MATCH,
       ...parametersOf(durableStreamsCreateHeaders, { "stream-ttl": "86400" }),
       ...TOPIC.createParameters,
+      filesParameter("Stream"),
     ],
     body: DATA_BODY,
     responses: {

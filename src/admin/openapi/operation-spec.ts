@@ -20,6 +20,8 @@ export interface ParameterSpec {
   readonly description: string;
   readonly schema: TSchema;
   readonly example?: string;
+  /** @default true only in the path */
+  readonly required?: boolean;
 }
 
 export interface BodySpec {

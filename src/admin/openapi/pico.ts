@@ -6,6 +6,7 @@ import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } fr
 import { GROUPS_PATH } from "../../protocol/pipeline/groups-path.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
 import { PICO_PATH } from "../http/pico-mount.ts";
+import { filesParameter } from "./files.ts";
 import { groupOperations } from "./groups.ts";
 import type { BodySpec, HeaderSpec, ParameterSpec, ResponseSpec } from "./operation-spec.ts";
 import { PAYLOAD_PARAMETER, PayloadReference, payloadOperations } from "./payloads.ts";
@@ -267,6 +268,7 @@ function createSpec(): StreamOperation["spec"] {
       IF_NONE_MATCH,
       ...parametersOf(picoCreateHeaders, { "pico-ttl": "86400" }),
       ...TOPIC.createParameters,
+      filesParameter("Pico"),
       KEY_PARAMETER,
     ],
     body: RECORDS_BODY,

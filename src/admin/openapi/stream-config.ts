@@ -2,6 +2,7 @@
 import { type TSchema, Type as t } from "@sinclair/typebox";
 import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../lib/limits.ts";
 import { DEFAULT_POLICY } from "../../topics/service/lifecycle.ts";
+import { FILES_MEMBERS, FILES_PATCH_MEMBERS, flushOperation } from "./files.ts";
 import { NAME_PARAMETER, type SharedRoute, type StreamOperation } from "./shared.ts";
 
 const Limit = (description: string) =>
@@ -32,20 +33,21 @@ const ELASTIC_MEMBERS = {
   mergeAfterMs: Policy("mergeAfterMs", 0, "Elastic topics only: how long two neighbours must stay quiet before a merge"),
 };
 
-const StreamConfig = t.Object({ ...MEMBERS, ...ELASTIC_MEMBERS }, { $id: "StreamConfig" });
-const StreamConfigPatch = t.Partial(t.Object({ ...MEMBERS, ...ELASTIC_MEMBERS }, { additionalProperties: false }), {
+const StreamConfig = t.Object({ ...MEMBERS, ...ELASTIC_MEMBERS, ...FILES_MEMBERS }, { $id: "StreamConfig" });
+const StreamConfigPatch = t.Partial(t.Object({ ...MEMBERS, ...ELASTIC_MEMBERS, ...FILES_PATCH_MEMBERS }, { additionalProperties: false }), {
   $id: "StreamConfigPatch",
 });
 
 const EXAMPLE = { kafkaTopic: null, partitions: 1, retentionMs: 86_400_000, retentionBytes: null };
 
-export function configOperations(path: string, { tag, responses, gone, tooLarge, badRequest, conflict }: SharedRoute): StreamOperation[] {
+export function configOperations(path: string, route: SharedRoute): StreamOperation[] {
+  const { tag, responses, gone, tooLarge, badRequest, conflict } = route;
   const { 412: _unconditional, ...shared } = responses;
   const get: StreamOperation["spec"] = {
     tag,
     summary: "Get a stream's configuration",
     description:
-      "Returns the retention and the number of partitions, and for an elastic topic its limits and policy. Does not renew a sliding TTL.",
+      "Returns the retention, the number of partitions and the state of any files, and for an elastic topic its limits and policy. Does not renew a sliding TTL.",
     parameters: [NAME_PARAMETER],
     responses: {
       ...shared,
@@ -76,5 +78,6 @@ export function configOperations(path: string, { tag, responses, gone, tooLarge,
   return [
     { path, method: "GET", spec: get },
     { path, method: "PATCH", spec: patch },
+    { path, method: "POST", spec: flushOperation(route) },
   ];
 }

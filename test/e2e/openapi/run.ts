@@ -23,6 +23,8 @@ const CONFIG = join(import.meta.dir, "schemathesis.toml");
 const NODE_FLAGS = ["--long-poll-timeout-sec", "1", "--sse-max-duration-sec", "1", "--log-level", "warn"];
 /** A request that takes longer counts as a hang. */
 const REQUEST_SECONDS = "10";
+/** A flush may wait for a minute, which would count as a hang. */
+const FLUSHES = ["POST /pico/_streams/{name}", "POST /_streams/{name}"];
 const INSTALL_MS_MAX = 90_000;
 /** Extra time after a run's budget, to finish its last request and shrink its failures. */
 const GRACE_MS = 30_000;
@@ -45,7 +47,9 @@ async function main(): Promise<number> {
   const directory = mkdtempSync(join(tmpdir(), "pico-openapi-"));
   const ports = await freePorts();
   const logPath = join(directory, "log");
-  const node = NodeProcess.spawn({ program: SOURCES, ports, dataDirectory: join(directory, "data"), logPath, flags: NODE_FLAGS });
+  const dataDirectory = join(directory, "data");
+  const flags = [...NODE_FLAGS, "--files", join(dataDirectory, "files")];
+  const node = NodeProcess.spawn({ program: SOURCES, ports, dataDirectory, logPath, flags });
   try {
     await node.ready();
     let counts = NO_COUNTS;
@@ -106,7 +110,7 @@ async function targetsOf(ports: { readonly admin: number; readonly durableStream
   const methods = ["get", "head", "put", "post", "patch", "delete"];
   const count = (isWanted: (path: string) => boolean) =>
     Object.entries(document.paths).flatMap(([path, item]) =>
-      isWanted(path) ? Object.keys(item).filter((key) => methods.includes(key)) : [],
+      isWanted(path) ? Object.keys(item).filter((key) => methods.includes(key) && !FLUSHES.includes(`${key.toUpperCase()} ${path}`)) : [],
     ).length;
   const durableStreams = ["/{name}", "/_streams/{name}", "/_sys/topics/{name}"];
   // A join waits for the group's earlier members to join again, which the fuzzer never does.
@@ -129,7 +133,10 @@ async function targetsOf(ports: { readonly admin: number; readonly durableStream
       operations: count((path) => durableStreams.includes(path)),
       seconds: Math.ceil(seconds / 3),
     },
-  ].map((target) => ({ ...target, filter: [`http://127.0.0.1:${ports.admin}/openapi.json`, ...target.filter] }));
+  ].map((target) => ({
+    ...target,
+    filter: [`http://127.0.0.1:${ports.admin}/openapi.json`, ...target.filter, ...FLUSHES.flatMap((name) => ["--exclude-name", name])],
+  }));
 }
 
 interface Tool {
