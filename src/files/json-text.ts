@@ -2,6 +2,9 @@
 
 /** Common parsers reject deeper nesting; jq 1.6 stops at 256 levels and counts an object as two. */
 const DEPTH_MAX = 100;
+/** Parsing is the fastest check, but its result can take forty times the memory of the text. */
+const PARSED_LENGTH_MAX = 256 * 1024;
+const SCALAR_CHARACTER = /[\w.+-]/;
 const SURROGATE_ESCAPE = /\\u[dD][89a-fA-F]/;
 const ESCAPES = /\\u[dD][89abAB]..\\u[dD][c-fC-F]..|\\u[dD][89a-fA-F]..|\\./g;
 /** The length of `\ud800`. */
@@ -9,9 +12,40 @@ const SINGLE_ESCAPE_LENGTH = 6;
 
 /** Whether the text is one JSON value that other parsers accept too. DuckDB, for example, rejects half of a surrogate pair. */
 export function isPortableJson(text: string): boolean {
-  if (!isJson(text)) return false;
-  if (SURROGATE_ESCAPE.test(text) && text.match(ESCAPES)?.some(({ length }) => length === SINGLE_ESCAPE_LENGTH)) return false;
-  return text.length <= 2 * DEPTH_MAX || depthOf(text) <= DEPTH_MAX;
+  if (SURROGATE_ESCAPE.test(text) && text.matchAll(ESCAPES).some(([{ length }]) => length === SINGLE_ESCAPE_LENGTH)) return false;
+  if (text.length > PARSED_LENGTH_MAX) return skipSpace(text, skipValue(text, 0, 0)) === text.length;
+  return isJson(text) && (text.length <= 2 * DEPTH_MAX || depthOf(text) <= DEPTH_MAX);
+}
+
+/** Returns the position after the value at `from`, or NaN if it is invalid or too deep. Builds no object or array. */
+function skipValue(text: string, from: number, depth: number): number {
+  const start = skipSpace(text, from);
+  const opening = text[start];
+  if (opening !== "{" && opening !== "[") return skipScalar(text, start);
+  if (depth === DEPTH_MAX) return Number.NaN;
+  const closing = opening === "{" ? "}" : "]";
+  let at = skipSpace(text, start + 1);
+  if (text[at] === closing) return at + 1;
+  for (; ; at = skipSpace(text, at + 1)) {
+    if (opening === "{") {
+      const colon = text[at] === '"' ? skipSpace(text, skipScalar(text, at)) : Number.NaN;
+      at = text[colon] === ":" ? colon + 1 : Number.NaN;
+    }
+    at = skipSpace(text, skipValue(text, at, depth + 1));
+    if (text[at] !== ",") return text[at] === closing ? at + 1 : Number.NaN;
+  }
+}
+
+function skipScalar(text: string, start: number): number {
+  let end = text[start] === '"' ? closingQuote(text, start) + 1 : start;
+  while (SCALAR_CHARACTER.test(text[end] ?? "")) end++;
+  return end > start && isJson(text.slice(start, end)) ? end : Number.NaN;
+}
+
+function skipSpace(text: string, from: number): number {
+  let at = from;
+  while (text[at] === " " || text[at] === "\n" || text[at] === "\r" || text[at] === "\t") at++;
+  return at;
 }
 
 export function isJson(text: string): boolean {
