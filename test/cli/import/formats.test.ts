@@ -75,6 +75,13 @@ describe("CSV", () => {
 
   test.each([
     ["one column", "name\nAda\nBob\n", ['{"name":"Ada"}', '{"name":"Bob"}']],
+    ["one column of lists", "tags\na;b\nc;d\n", ['{"tags":"a;b"}', '{"tags":"c;d"}']],
+    ["a blank line below the header, and trailing commas", "a,b\n\nx,y,\nz,w,\n", ['{"a":"x","b":"y"}', '{"a":"z","b":"w"}']],
+    [
+      "a line break in the header",
+      'a,"b\nc",\nx,y,z\nu,v,w\n',
+      ['{"a":"x","b\\nc":"y","column3":"z"}', '{"a":"u","b\\nc":"v","column3":"w"}'],
+    ],
     ["decimal commas", "a;b\n1,5;2,5\n3,5;4,5\n", ['{"a":"1,5","b":"2,5"}', '{"a":"3,5","b":"4,5"}']],
     ["semicolons inside cells", "id,tags\nx,a;b;c\ny,d;e;f\n", ['{"id":"x","tags":"a;b;c"}', '{"id":"y","tags":"d;e;f"}']],
     ["an index without a name", ",a\n0,x\n", ['{"column1":"0","a":"x"}']],
@@ -89,6 +96,7 @@ describe("CSV", () => {
     ['line 6 has 1 cell ("Total"), but the header has 3 columns', `${CLEAN}Total\n`],
     ["line 6 has 4 cells", `${CLEAN}10,Smith, Jo,\n`.replaceAll("\n", "\r\n")],
     ["line 2 has 3 cells", "name,age\nAda,Bob,Cy\nDi,Ed,Flo\n"],
+    ["line 2 has 2 cells", "name\nSmith, Ada\nJones, Bob\n"],
     ["line 6 opens a quote that is never closed", `${CLEAN}10,"Jo,x\n11,Al,y\n`],
     ["line 6 has a quoted cell that continues after its closing quote", `${CLEAN}10,"Jo,x\n11,"Al",y\n`],
     ['line 1 should be the header, but "007" looks like data', CLEAN.replace(/.*\n/, "")],

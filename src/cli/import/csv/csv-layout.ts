@@ -10,6 +10,8 @@ const DELIMITERS = ["\t", ";", "|", ","];
 const DELIMITER_LINE = /^"?sep=(.)"?\s*$/i;
 /** A title and the notes below it have at most this many lines. */
 const TITLE_LINES_MAX = 20;
+/** A first line like this is more likely the header of a single column than a title. */
+const COLUMN_NAME = /^[a-z_]\w*$/;
 
 export interface CsvLayout extends CsvDialect {
   /** The line of the header, or of the first row if there is no header. */
@@ -70,11 +72,18 @@ function findHeader(rows: readonly CsvRow[]): CsvRow | undefined {
   const width = commonWidth(rows);
   if (width < 2 && rows.filter(({ cells }) => cells.length > 1).length < 2) return undefined;
   const top = rows.filter(({ line }) => line <= TITLE_LINES_MAX + 1);
+  const [first, second] = top;
+  const isLoneName = first?.cells.length === 1 && COLUMN_NAME.test(first.cells[0] ?? "");
+  if (isLoneName && second?.line === first.line + 1) return first;
   const isTitle = ({ cells }: CsvRow) => !cells.slice(1).some(isFilled) || (cells[0]?.startsWith("#") === true && cells.length !== width);
-  const isNarrow = (row: CsvRow) => isTitle(row) || row.cells.length !== width || row.cells.findLastIndex(isFilled) + 1 < usedWidth;
+  const isNarrow = (row: CsvRow) => isTitle(row) || row.cells.length > width || row.cells.findLastIndex(isFilled) + 1 < usedWidth;
   const firstFull = top.findIndex((row) => !isNarrow(row));
-  const afterGap = top.slice(0, firstFull + 1).findLastIndex((row, at) => at > 0 && row.line > (top[at - 1]?.line ?? 0) + 1);
+  const afterGap = top.slice(0, firstFull + 1).findLastIndex((row, at) => at > 0 && row.line > lastLineOf(top[at - 1] ?? row) + 1);
   return top.slice(Math.max(0, afterGap)).find((row) => !isTitle(row));
+}
+
+function lastLineOf({ line, cells }: CsvRow): number {
+  return line + cells.join("").split("\n").length - 1;
 }
 
 /** Returns the most frequent number of cells, and the larger one in a tie. */
