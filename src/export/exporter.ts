@@ -91,6 +91,8 @@ export class Exporter {
   readonly #watches = new Map<number, Watch>();
   #feedPosition: FeedPosition | null = null;
   #runningCount = 0;
+  /** The last round ended before it had looked at every stream. */
+  #hasQueue = false;
   #failureCount = 0;
 
   constructor(private readonly deps: ExporterDeps) {
@@ -179,7 +181,8 @@ export class Exporter {
   #startDue(): void {
     const nowMs = this.deps.clock.monotonicMs();
     for (const [streamId, watch] of this.#watches) {
-      if (this.#runningCount >= CONCURRENT_STREAMS_MAX) return;
+      this.#hasQueue = this.#runningCount >= CONCURRENT_STREAMS_MAX;
+      if (this.#hasQueue) return;
       if (watch.isRunning) continue;
       const entry = this.#candidate(streamId);
       if (entry === null || (!watch.isStale && watch.sample === null)) this.#watches.delete(streamId);
@@ -198,8 +201,9 @@ export class Exporter {
     this.#runningCount += 1;
     watch.isRunning = true;
     watch.isStale = false;
+    let hasMore = false;
     try {
-      await this.#step(entry, watch);
+      hasMore = await this.#step(entry, watch);
       watch.failures = 0;
     } catch (error) {
       if (!(error instanceof Superseded) && !isPicoError(error)) throw error;
@@ -211,11 +215,12 @@ export class Exporter {
       watch.isRunning = false;
       this.#watches.delete(entry.streamId);
       this.#watches.set(entry.streamId, watch);
-      this.loop.wake();
+      if (hasMore || this.#hasQueue) this.loop.wake();
     }
   }
 
-  async #step(before: ExportedStream, watch: Watch): Promise<void> {
+  /** Returns true if it has written a file, and further records wait. */
+  async #step(before: ExportedStream, watch: Watch): Promise<boolean> {
     const { streams, metadata } = this.deps;
     const { streamId } = before;
     if (metadata.view.ownerOf(before) === null && !(await this.#mayAcquire(before.name))) throw new Superseded();
@@ -232,11 +237,12 @@ export class Exporter {
     if (plan !== null) await this.#writer.resume(entry, from, plan);
     else if (watch.sample !== null && (isFlushing || info.isClosed || this.#isDue(entry, watch))) {
       await this.#writer.write(entry, { format, from, end, firstTimestampMs: watch.sample.timestampMs });
-    } else if (!isFlushing && error === null) return;
+    } else if (!isFlushing && error === null) return false;
     const to = metadata.view.streamById(streamId)?.files?.plan?.to ?? from;
     await this.#writer.propose({ type: "finish_file", streamId, to, flushedIndex: to >= end ? flushIndex : 0 });
     watch.sample = null;
     watch.isStale = true;
+    return from < to && to < end;
   }
 
   /** An unowned stream is left to the node that a request for it would reach. */
