@@ -46,6 +46,7 @@ import {
 import { LOG_FORMATS, LOG_LEVELS } from "../../lib/telemetry/log.ts";
 import { ROUTING_MODES } from "../../ownership/router.ts";
 import { isWebhookTarget } from "../../protocol/webhooks/policy.ts";
+import { readClusterId } from "../connection/cluster-id.ts";
 import {
   assertBindAllowed,
   type FlagValues,
@@ -57,7 +58,6 @@ import {
   parseOrigin,
   type RawValue,
 } from "../framework/flag-values.ts";
-import { readClusterId } from "./cluster-id.ts";
 import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
 
 /** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
