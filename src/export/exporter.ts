@@ -234,11 +234,14 @@ export class Exporter {
     const isFlushing = flushIndex > flushedIndex;
     watch.tail = Math.max(watch.tail, end);
     watch.sample = from >= end ? null : watch.sample?.offset === from ? watch.sample : await this.#sample(entry, from, end);
+    // The stream may have been deleted during that read.
+    if (this.#candidate(streamId) === null) throw new Superseded();
+    // Not taken from the view afterwards: a plan that was recorded late may be there by then, and its file is not written yet.
+    let to = plan?.to ?? from;
     if (plan !== null) await this.#writer.resume(entry, from, plan);
     else if (watch.sample !== null && (isFlushing || info.isClosed || this.#isDue(entry, watch))) {
-      await this.#writer.write(entry, { format, from, end, firstTimestampMs: watch.sample.timestampMs });
+      to = await this.#writer.write(entry, { format, from, end, firstTimestampMs: watch.sample.timestampMs });
     } else if (!isFlushing && error === null) return false;
-    const to = metadata.view.streamById(streamId)?.files?.plan?.to ?? from;
     await this.#writer.propose({ type: "finish_file", streamId, to, flushedIndex: to >= end ? flushIndex : 0 });
     watch.sample = null;
     watch.isStale = true;

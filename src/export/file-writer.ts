@@ -16,6 +16,7 @@ import { dayEndMs, filePath } from "../files/paths.ts";
 import { Semaphore } from "../lib/async/semaphore.ts";
 import { PicoError, unavailable } from "../lib/errors.ts";
 import { MIB } from "../lib/limits.ts";
+import { FILE_SIZE_UNKNOWN } from "../metadata/apply/files.ts";
 import type { FileCommand, FileFormat, FilePlan } from "../metadata/commands/file-commands.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import type { StreamEntry } from "../metadata/state/entries.ts";
@@ -70,13 +71,13 @@ export class FileWriter {
     this.fileBytes = deps.fileBytes ?? FILE_BYTES_TARGET;
   }
 
-  /** Plans a file and creates it. The caller then moves the watermark. */
-  async write(entry: StreamEntry, { format, from, end, firstTimestampMs }: FileRange): Promise<void> {
+  /** Plans a file and creates it. Returns its end, to which the caller then moves the watermark. */
+  async write(entry: StreamEntry, { format, from, end, firstTimestampMs }: FileRange): Promise<number> {
     const { view, clusterIdentity } = this.deps.metadata;
     const { streamId } = entry;
     const source = `${clusterIdentity.slice(0, IDENTITY_DIGITS)}-${streamId}`;
     const key = filePath({ streamName: sourceName(view, entry), source, firstOffset: from, firstTimestampMs, format });
-    await this.#encode(entry, from, end, { format, endMs: dayEndMs(firstTimestampMs), bytesMax: this.fileBytes }, async (file) => {
+    return this.#encode(entry, from, end, { format, endMs: dayEndMs(firstTimestampMs), bytesMax: this.fileBytes }, async (file) => {
       const plan = { to: file.to, key, format, sizeBytes: file.sizeBytes };
       await this.propose({ type: "plan_file", streamId, from, plan });
       await this.#create(plan, file);
@@ -105,19 +106,19 @@ export class FileWriter {
   async #exists({ key, sizeBytes }: FilePlan): Promise<boolean> {
     const { store } = this.deps;
     const found = await store.size(key);
-    if (found === null || found === sizeBytes) return found !== null;
+    if (found === null || found === sizeBytes || sizeBytes === FILE_SIZE_UNKNOWN) return found !== null;
     const problem = `${store.description}/${key} exists with ${found} bytes instead of ${sizeBytes}, as after a restore from a backup`;
     throw new PicoError("conflict", `${problem}; move it and the stream's later files away`);
   }
 
-  /** Calls `use` while the file counts against the memory bound. */
+  /** Calls `use` while the file counts against the memory bound. Returns the file's end. */
   async #encode(
     entry: StreamEntry,
     from: number,
     end: number,
     limits: Pick<FileOptions, "format" | "endMs" | "bytesMax">,
     use: (file: EncodedFile) => Promise<void>,
-  ): Promise<void> {
+  ): Promise<number> {
     const { clusterId, engine, openBuilder, stopping } = this.deps;
     const segment = entry.segment?.segmentId ?? 0;
     const builder = await openBuilder({
@@ -144,6 +145,7 @@ export class FileWriter {
       const { chunks: rest, sha256 } = await builder.finish();
       chunks.push(...rest);
       await use({ to, chunks, sizeBytes: sizeOf(chunks), sha256 });
+      return to;
     } finally {
       builder.close();
       if (isLarge) this.#largeFile.release();

@@ -15,7 +15,8 @@ const { signal } = new AbortController();
 class FakeFileStore {
   readonly description = "fake:";
   readonly texts = new Map<string, string>();
-  fault: "before" | "after" | null = null;
+  /** With `response`, only the responses to writes are lost. */
+  fault: "before" | "after" | "response" | null = null;
 
   async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, { sha256 }: Digest) {
     if (this.fault === "before") throw new PicoError("storage_failed", "access denied");
@@ -23,12 +24,12 @@ class FakeFileStore {
     const bytes = Buffer.concat(await Array.fromAsync(chunks));
     expect(Bun.CryptoHasher.hash("sha256", bytes, "hex")).toBe(sha256);
     this.texts.set(key, bytes.toString());
-    if (this.fault === "after") throw new PicoError("unknown_outcome", "the response was lost");
+    if (this.fault !== null) throw new PicoError("unknown_outcome", "the response was lost");
     return "created" as const;
   }
 
   async size(key: string) {
-    if (this.fault !== null) throw new PicoError("storage_failed", "access denied");
+    if (this.fault === "before" || this.fault === "after") throw new PicoError("storage_failed", "access denied");
     return this.texts.get(key)?.length ?? null;
   }
 
@@ -167,6 +168,60 @@ test.each(["before", "after"] as const)("turning the export off and on after a f
   await stage.configure({ format: "jsonl" });
   await stage.flush();
   expect(stage.store.files()).toEqual([fault === "after" ? "abc" : "bc"]);
+});
+
+test("a file that a trim has shortened while the export was off is accepted after a lost response", async () => {
+  const stage = await setUp();
+  await stage.append("abc");
+  stage.store.fault = "before";
+  await stage.flush().catch(() => {});
+  await stage.configure({ format: null });
+  await settled(stage.core.streams.trim("/s", 1n));
+  stage.store.fault = "response";
+  await stage.configure({ format: "jsonl" });
+  await stage.flush();
+  expect([stage.store.files(), await stage.status()]).toMatchObject([["bc"], { error: null, lagRecords: 0 }]);
+});
+
+test("a plan that is recorded late, while an error is being cleared, is not finished without its file", async () => {
+  const stage = await setUp();
+  const { metadata, engine } = stage.core;
+  const streamId = metadata.view.streamByName("/s")?.streamId ?? 0;
+  await settled(metadata.propose({ type: "fail_file", streamId, reason: "the outcome is unknown" }).outcome);
+  const read = engine.read.bind(engine);
+  engine.read = async (entry, request) => {
+    engine.read = read;
+    const plan = { to: 2, key: "s/late.jsonl", format: "jsonl", sizeBytes: 1 } as const;
+    await metadata.propose({ type: "plan_file", streamId, from: 0, plan }).outcome;
+    return read(entry, request);
+  };
+  await stage.append("ab");
+  await stage.clock.advance(5000);
+  expect([stage.store.files(), await stage.status()]).toMatchObject([["ab"], { error: null, lagRecords: 0 }]);
+});
+
+test("a topic that is deleted while its records are being read does not stop the node", async () => {
+  const stage = await setUp();
+  const { topics, engine } = stage.core;
+  await stage.wait(
+    topics.create({ name: "/t", contentType: "text/plain", retention: { ms: null, bytes: null }, shape: { partitions: 2 } }),
+    10,
+  );
+  await stage.append("a", "/t");
+  const deleted = Promise.withResolvers<void>();
+  const read = engine.read.bind(engine);
+  engine.read = async (entry, request) => {
+    const page = await read(entry, request);
+    await deleted.promise;
+    return page;
+  };
+  await stage.configure({ format: "jsonl", intervalMs: 1000 }, "/t");
+  await stage.clock.advance(2000);
+  await stage.wait(topics.delete("/t"));
+  deleted.resolve();
+  await stage.append("b");
+  await stage.flush();
+  expect([stage.store.files("t"), stage.store.files()]).toEqual([[], ["b"]]);
 });
 
 test("a different file at the planned key is not taken for the planned one", async () => {

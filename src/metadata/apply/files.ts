@@ -15,6 +15,9 @@ import type { View } from "../state/view.ts";
 import type { ApplyContext } from "./context.ts";
 import { isRejection, ownedStream } from "./stream.ts";
 
+/** The size in a plan whose first records were trimmed while the export was off. Its file may have been written with or without them. */
+export const FILE_SIZE_UNKNOWN = 0;
+
 /** Returns the plain stream, or all segments of the topic. Empty if it is deleted. */
 export function streamsOfScope(view: View, scopeId: number): StreamEntry[] {
   const topic = view.topics.byId(scopeId);
@@ -35,9 +38,10 @@ function changeFiles(
 ): FileExport {
   const changed = { ...files, ...change };
   if (files.format !== null) return changed;
+  if (startOffset <= files.exportedOffset) return { ...changed, error: null };
   // A plan that reaches beyond the trimmed records keeps its key, because its file may exist.
-  const exportedOffset = Math.max(files.exportedOffset, startOffset);
-  return { ...changed, exportedOffset, plan: files.plan !== null && files.plan.to > exportedOffset ? files.plan : null, error: null };
+  const plan = files.plan !== null && files.plan.to > startOffset ? { ...files.plan, sizeBytes: FILE_SIZE_UNKNOWN } : null;
+  return { ...changed, exportedOffset: startOffset, plan, error: null };
 }
 
 export function applyFlushFiles({ state, index }: ApplyContext, { scopeId }: CommandOf<"flush_files">): Outcome {
