@@ -22,6 +22,7 @@ import { TopicHistory } from "./model/topics/topic-history.ts";
 import { TopicModel } from "./model/topics/topic-model.ts";
 import { createActors, drawPlans } from "./scenario/cast.ts";
 import { loseDatabase } from "./scenario/database-loss.ts";
+import { FileScenario } from "./scenario/file-scenario.ts";
 import { GroupScenario } from "./scenario/group-scenario.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
 import { PAYLOAD_PHASE_MS_MIN, PayloadScenario } from "./scenario/payload-scenario.ts";
@@ -119,6 +120,8 @@ class Run {
   readonly #subscriptions: SubscriptionScenario | null;
   /** Null in a run without payloads. */
   readonly #payloads: PayloadScenario | null;
+  /** Null in a run that exports no files. */
+  readonly #files: FileScenario | null;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
   #faultsEndedMs = Number.POSITIVE_INFINITY;
@@ -142,6 +145,7 @@ class Run {
     this.#checker.onApplied = (command, { details }, atMs) => {
       this.#retention.noteApplied(command, details, atMs);
       this.#subscriptions?.noteApplied(command);
+      this.#files?.checker.noteApplied(command);
     };
     const ownership = new OwnershipChecker(world, this.#checker);
     const client = new Client(world, cluster, (response) => ownership.note(response));
@@ -153,6 +157,7 @@ class Run {
     this.#groups = options.groups === null ? null : new GroupScenario(topicDeps, options.groups, topicNames);
     this.#subscriptions = options.subscriptions === null ? null : new SubscriptionScenario(topicDeps, options.subscriptions, topicNames);
     this.#payloads = options.payloads === null ? null : new PayloadScenario(topicDeps, options.payloads);
+    this.#files = options.files === null ? null : new FileScenario(topicDeps, options.files, topicNames, this.#payloads?.streams ?? []);
     if (options.topics !== null) cluster.segmentObservers = { model: topicModel, ownership };
   }
 
@@ -171,7 +176,7 @@ class Run {
     const steadyUntilMs = world.nowMs + (steady?.durationMs ?? 0);
     world.faultsOn = steady === null;
     const streamActors = steady === null ? createActors(this.#stage, this.#cluster, this.#checker, this.#options) : [];
-    const parts = [this.#topics, this.#groups, this.#subscriptions, this.#payloads];
+    const parts = [this.#topics, this.#groups, this.#subscriptions, this.#payloads, this.#files];
     const actors = [...streamActors, ...parts.flatMap((part) => part?.createActors() ?? [])];
     this.#groups?.startConsumers();
     this.#subscriptions?.start();
@@ -211,17 +216,21 @@ class Run {
     this.#cluster.heal();
     if (this.#options.cluster !== null) this.#cluster.runAll();
     this.#untilUp("the end");
+    // Before the reads, which would open streams that the export has to find on its own.
+    this.#drainFiles();
     this.#readBack("through the running nodes");
     this.#drain(this.#groups, "the groups");
     this.#drain(this.#subscriptions, "the subscriptions");
     for (const node of this.#cluster.nodes) node.crash("kill", "end of the run");
     this.#untilUp("a crash at the end");
     this.#readBack("after a crash");
+    this.#drainFiles();
     this.#drain(this.#payloads, "the sweeps of payloads");
     if (this.#options.settling === "early") this.#settleStore();
     this.#stopLaggingPeer();
     if (this.#options.isMirrored && world.failure === null) {
       loseDatabase({ stage: this.#stage, cluster: this.#cluster, checker: this.#checker, options: this.#options, topics: this.#topics });
+      this.#files?.moveFilesAway();
       for (const node of this.#cluster.nodes) node.run();
       this.#untilUp("a restore");
       this.#readBack("through a restored database");
@@ -277,7 +286,13 @@ class Run {
     world.runUntil(() => isDone, STEP_LIMIT_MS, `reading back ${how}`);
   }
 
-  #drain(scenario: GroupScenario | SubscriptionScenario | PayloadScenario | null, who: string): void {
+  #drainFiles(): void {
+    this.#world.scheduler.isDozing = true;
+    this.#drain(this.#files, "the export of files");
+    this.#world.scheduler.isDozing = false;
+  }
+
+  #drain(scenario: { drain(): Promise<void> } | null, who: string): void {
     const world = this.#world;
     if (world.failure !== null || scenario === null) return;
     let isDone = false;

@@ -27,7 +27,7 @@ export class SimService {
 
   constructor(
     readonly world: World,
-    /** `store` or `database`, as used in the trace and the counts. */
+    /** For example `store` or `database`, as used in the trace and the counts. */
     readonly name: string,
     private readonly profile: FaultProfile,
     /** The error code for a call that definitely had no effect. */

@@ -1,7 +1,8 @@
 /**
- * Checks that a payload is in the store for as long as a record that refers to it can be read. What can be read is worked out from
- * the reference state's trim points and forks, independently of the server's retained ranges.
+ * Checks that a payload is in the store for as long as a record that refers to it can be read or is yet to be exported. That is
+ * worked out from the reference state's trim points, watermarks and forks, independently of the server's retained ranges.
  */
+import { firstNeededOffset } from "../../../src/metadata/state/file-export.ts";
 import { parsePayloadKey, payloadsPrefix } from "../../../src/metadata/state/payload-key.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";
 import { CLUSTER_ID } from "../cluster/cluster.ts";
@@ -16,6 +17,8 @@ export interface Reference {
 
 export class PayloadChecker {
   readonly #references = new Map<string, Reference[]>();
+  /** The key that each record refers to, by stream id and offset. */
+  readonly #keys = new Map<string, string>();
   /** Keys that were created after their period was closed. A sweep may have missed them. */
   readonly #late = new Set<string>();
 
@@ -40,8 +43,12 @@ export class PayloadChecker {
     this.world.trace.count(this.#references.has(key) ? "payload swept after its record" : "payload swept without a record");
   }
 
-  /** Call it for each acknowledged or read reference. */
+  /** Call it for each acknowledged, read or exported reference. */
   sawReference(key: string, reference: Reference): void {
+    const position = `offset ${reference.offset} of stream ${reference.streamId}`;
+    const known = this.#keys.get(position) ?? key;
+    this.world.check(known === key, () => `${position} refers to ${key}, but referred to ${known}`);
+    this.#keys.set(position, key);
     this.#references.set(key, [...(this.#references.get(key) ?? []), reference]);
     const reader = this.bucket.peek(key) === null ? this.#readerOf(reference) : null;
     this.world.check(reader === null, () => `${reader} refers to ${key} at offset ${reference.offset}, which is not in the store`);
@@ -58,12 +65,12 @@ export class PayloadChecker {
     return name.period < (this.checker.state.payloadScope(name.scopeId)?.closedBelow ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Returns the name of a stream in which the record can be read, or null if there is none. */
+  /** Returns the name of a stream that still needs the record, or null if there is none. */
   #readerOf({ streamId, offset }: Reference): string | null {
     const { state } = this.checker;
     const entry = state.streamById(streamId);
     if (entry === null) return null;
-    if (!entry.isDeleted && entry.startOffset <= offset) return entry.name;
+    if (!entry.isDeleted && firstNeededOffset(entry) <= offset) return entry.name;
     for (const fork of state.forksOf(streamId)) {
       const reader = offset < (fork.fork?.offset ?? 0) ? this.#readerOf({ streamId: fork.streamId, offset }) : null;
       if (reader !== null) return reader;

@@ -6,6 +6,7 @@
  * stream at the moment, the client retries after a short delay.
  */
 
+import type { FileService } from "../../../src/export/file-service.ts";
 import type { GroupService } from "../../../src/groups/group-service.ts";
 import { type ErrorCode, isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
@@ -27,6 +28,7 @@ export interface Serving {
   readonly groups: GroupService;
   readonly subscriptions: SubscriptionService;
   readonly payloads: PayloadService;
+  readonly files: FileService;
   readonly built: { readonly router: Router | null; readonly registration: RegistrationName | null };
 }
 

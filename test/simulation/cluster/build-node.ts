@@ -4,6 +4,7 @@
  */
 
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
+import type { FileService } from "../../../src/export/file-service.ts";
 import type { GroupService } from "../../../src/groups/group-service.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Router } from "../../../src/ownership/router.ts";
@@ -40,6 +41,7 @@ export interface BuiltNode {
   readonly groups: GroupService | null;
   readonly subscriptions: SubscriptionService | null;
   readonly payloads: PayloadService | null;
+  readonly files: FileService | null;
   /** Finds the node that serves a stream. Null in single-node runs. */
   readonly router: Router | null;
   /** Null until the node has registered. */

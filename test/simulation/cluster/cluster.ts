@@ -6,6 +6,7 @@ import { SimService } from "../backends/service-link.ts";
 import { SimBucket } from "../backends/sim-bucket.ts";
 import { SimDatabase } from "../backends/sim-database.ts";
 import { SimDisk } from "../backends/sim-disk.ts";
+import { SimFileRoot } from "../backends/sim-file-store.ts";
 import { WebhookNetwork } from "../backends/webhook-network.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
 import type { Entrance, Serving, Subject } from "../clients/client.ts";
@@ -44,6 +45,8 @@ export class Cluster implements Entrance {
   readonly store: SimService;
   readonly database: SimDatabase;
   readonly databaseService: SimService;
+  readonly fileRoot = new SimFileRoot();
+  readonly fileService: SimService;
   readonly peers: PeerNetwork;
   readonly webhooks: WebhookNetwork;
   readonly nodes: readonly SimNode[];
@@ -64,6 +67,7 @@ export class Cluster implements Entrance {
     this.store = new SimService(world, "store", options.store, "storage_failed");
     this.database = new SimDatabase(world, options.cluster?.database);
     this.databaseService = new SimService(world, "database", options.database, "database_failed");
+    this.fileService = new SimService(world, "files", options.files?.store ?? NO_FAULTS, "storage_failed");
     this.peers = new PeerNetwork(world, options.topics?.peers ?? NO_FAULTS, (address) => this.at(address));
     this.webhooks = new WebhookNetwork(world, options.subscriptions?.webhooks ?? NO_FAULTS);
     const prng = world.prng.branch("hosts");
@@ -117,7 +121,7 @@ export class Cluster implements Entrance {
 
   /** Ends all current faults of hosts and services. */
   heal(): void {
-    for (const service of [this.store, this.databaseService]) {
+    for (const service of [this.store, this.databaseService, this.fileService]) {
       service.isDown = false;
       service.slowness = 1;
       service.cutHosts.clear();

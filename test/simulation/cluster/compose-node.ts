@@ -11,6 +11,7 @@ import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { type ErrorCode, isPicoError } from "../../../src/lib/errors.ts";
 import { sameRegistration } from "../../../src/lib/identity/registration.ts";
 import { ServiceLink } from "../backends/service-link.ts";
+import { SimFileStore } from "../backends/sim-file-store.ts";
 import { SimLocalDirectory } from "../backends/sim-local-directory.ts";
 import { SimObjectStore } from "../backends/sim-object-store.ts";
 import { SimSqlStore } from "../backends/sim-sql-store.ts";
@@ -51,11 +52,24 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     const random = world.prng.branch(`random of ${process.name}`);
     const store = new SimObjectStore(cluster.bucket, new ServiceLink(cluster.store, process, nodeId));
     const sql = new SimSqlStore(cluster.database, new ServiceLink(cluster.databaseService, process, nodeId), process);
+    const fileStore = new SimFileStore(cluster.fileRoot, new ServiceLink(cluster.fileService, process, nodeId));
     const incarnationLock = hasIncarnationLock(options, nodeId) ? EXCLUSIVE_INCARNATION_LOCK : NO_INCARNATION_LOCK;
     const peers = cluster.peers.transportOf(process, nodeId);
     const webhooks = cluster.webhooks.transportOf(process);
     const secret = () => "the secret of a simulated cluster";
-    const base = { clock, random, log, sql, store, peers, webhooks, secret, settings: settingsOf(options, nodeId), incarnationLock };
+    const base = {
+      clock,
+      random,
+      log,
+      sql,
+      store,
+      fileStore,
+      peers,
+      webhooks,
+      secret,
+      settings: settingsOf(options, nodeId),
+      incarnationLock,
+    };
     const stopped = Promise.withResolvers<{ readonly error: unknown }>();
     let core: NodeCore | null = null;
 
@@ -102,6 +116,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       },
       get payloads() {
         return core?.payloads ?? null;
+      },
+      get files() {
+        return core?.files ?? null;
       },
       // Single-node runs bypass the router.
       get router() {
@@ -156,6 +173,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       failoverTimeoutMs: options.cluster?.failoverTimeoutMs ?? 5000,
       recoveryBatchBytes: options.cluster?.recoveryBatchBytes[nodeId - 1] ?? RECOVERY_BATCH_BYTES,
       scrubIntervalMs: 0,
+      ...(options.files === null ? {} : { fileBytes: options.files.fileBytes }),
     };
   }
 }

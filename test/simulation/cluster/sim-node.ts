@@ -66,8 +66,10 @@ export class SimNode {
     const groups = built?.groups ?? null;
     const subscriptions = built?.subscriptions ?? null;
     const payloads = built?.payloads ?? null;
+    const files = built?.files ?? null;
     if (process === null || built === null || service === null || topics === null || groups === null) return null;
-    return subscriptions === null || payloads === null ? null : { process, service, topics, groups, subscriptions, payloads, built };
+    if (subscriptions === null || payloads === null || files === null) return null;
+    return { process, service, topics, groups, subscriptions, payloads, files, built };
   }
 
   /** Starts the node and keeps it running. */

@@ -93,6 +93,13 @@ const COMMON_KINDS: readonly string[] = [
   "payload swept after its record",
   "payload swept without a record",
   "payload append rejected expired_ticket",
+  "files flushed",
+  "file of a fork",
+  "file of a sealed segment",
+  "file with trimmed records",
+  "command fail_file",
+  "fault files response lost",
+  "fault files late effect",
 ];
 
 /** Kinds for single-node runs, which may lose their database. */

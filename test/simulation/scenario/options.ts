@@ -8,6 +8,7 @@ import { type DiskFaultProfile, drawDiskFaultProfile } from "../backends/disk-fa
 import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
 import { Prng } from "../world/prng.ts";
 import type { ClusterOptions } from "./cluster-options.ts";
+import type { FileOptions } from "./file-options.ts";
 import type { GroupOptions } from "./group-options.ts";
 import type { PayloadOptions } from "./payload-options.ts";
 import type { SubscriptionOptions } from "./subscription-options.ts";
@@ -28,6 +29,8 @@ export interface SimulationOptions {
   readonly subscriptions: SubscriptionOptions | null;
   /** Null for a run without payloads. */
   readonly payloads: PayloadOptions | null;
+  /** Null for a run that exports no files. */
+  readonly files: FileOptions | null;
   readonly walKind: WalKind;
   /** The faults end after this many client requests and at least `crashesMin` crashes. */
   readonly operations: number;
@@ -107,6 +110,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     groups: null,
     subscriptions: null,
     payloads: null,
+    files: null,
     walKind: prng.chance(0.6) ? "local" : "object",
     operations: prng.between(OPERATIONS_MIN, OPERATIONS_MIN * 2),
     crashesMin: CRASHES_MIN,

@@ -4,7 +4,7 @@ import { payloadsPrefix } from "../../../src/metadata/state/payload-key.ts";
 import { PAYLOAD_PERIOD_MS } from "../../../src/metadata/state/payload-scope.ts";
 import type { MaybePromise, StreamService } from "../../../src/streams/stream-service.ts";
 import { HourSkipper } from "../actors/payloads/hour-skipper.ts";
-import type { PayloadStage } from "../actors/payloads/payload-stage.ts";
+import type { PayloadStage, PayloadStream } from "../actors/payloads/payload-stage.ts";
 import { StreamKeeper } from "../actors/payloads/stream-keeper.ts";
 import { Uploader } from "../actors/payloads/uploader.ts";
 import { PayloadChecker } from "../checkers/payload-checker.ts";
@@ -33,6 +33,11 @@ export class PayloadScenario {
     const checker = new PayloadChecker(stage.world, cluster.bucket, deps.checker);
     this.#shared = { stage, client, options, checker, streams: [], sentKeys: new Set() };
     this.#keeper = new StreamKeeper(this.#shared);
+  }
+
+  /** The streams that no client has tried to delete. The array is updated in place. */
+  get streams(): readonly PayloadStream[] {
+    return this.#shared.streams;
   }
 
   createActors(): readonly Actor[] {

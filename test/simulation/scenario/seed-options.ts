@@ -1,6 +1,7 @@
 /** Decides which kind of run a seed is, and draws its options. The seed's number decides, so that every range has its share of each. */
 
 import { drawClusterOptions } from "./cluster-options.ts";
+import { withFiles } from "./file-options.ts";
 import { withGroups } from "./group-options.ts";
 import { drawOptions, type SimulationOptions } from "./options.ts";
 import { withPayloads } from "./payload-options.ts";
@@ -16,6 +17,8 @@ const STEADY_EVERY_SEEDS = 10;
 const GROUPS_EVERY_SEEDS = 37;
 /** These runs have payloads, unless they have topics. */
 const PAYLOADS_EVERY_SEEDS = 23;
+/** These runs also export files, whatever else they have. */
+const FILES_EVERY_SEEDS = 12;
 
 export interface RunKind {
   readonly isCluster: boolean;
@@ -23,12 +26,18 @@ export interface RunKind {
   readonly hasTopics: boolean;
   readonly hasGroups: boolean;
   readonly hasPayloads: boolean;
+  readonly hasFiles: boolean;
 }
 
-export function drawSeedOptions(
+export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
+  const options = drawWithoutFiles(seed, kind, fixed);
+  return kind.hasFiles || Number(seed) % FILES_EVERY_SEEDS === 0 ? withFiles(options) : options;
+}
+
+function drawWithoutFiles(
   seed: string,
   { isCluster, hasTopics, hasGroups, hasPayloads }: RunKind,
-  fixed: Partial<SimulationOptions> = {},
+  fixed: Partial<SimulationOptions>,
 ): SimulationOptions {
   const options = isCluster ? drawClusterOptions(seed, fixed) : drawOptions(seed, fixed);
   if (hasPayloads) return withPayloads(options);

@@ -1,5 +1,6 @@
 /** The part of a run that concerns topics: their actors, and the checks after the faults have ended. */
 import { PAGE_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
+import { firstNeededOffset } from "../../../src/metadata/state/file-export.ts";
 import type { TopicStart } from "../../../src/topics/topic-service.ts";
 import { KeyedProducer } from "../actors/topics/keyed-producer.ts";
 import { PeerPartitioner } from "../actors/topics/peer-partitioner.ts";
@@ -154,7 +155,7 @@ export class TopicScenario {
         if (entry?.segment === undefined) continue;
         if (entry.segment.request !== null) return `${label} still has a reshape request`;
         // A segment that never had a record stays for minutes.
-        const isDrained = finalOffset !== null && finalOffset > 0 && entry.startOffset >= finalOffset;
+        const isDrained = finalOffset !== null && finalOffset > 0 && firstNeededOffset(entry) >= finalOffset;
         if (isDrained && parents.every(({ isRemoved }) => isRemoved)) return `${label} has no records left and is not removed`;
       }
     }

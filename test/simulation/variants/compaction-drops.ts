@@ -14,7 +14,7 @@ export function dropTailStates(): () => void {
   };
 }
 
-/** The current node, used by the variant below. One variable suffices because runs are sequential. */
+/** The current node, used by the variants below. One variable suffices because runs are sequential. */
 let compacting: NodeCore | null = null;
 
 export function noteCompacting(core: NodeCore): void {
@@ -27,6 +27,19 @@ export function dropWhatForksNeed(): () => void {
   DataObjectWriter.prototype.startPart = function (this: DataObjectWriter, streamId, tail, kept): void {
     const stream = compacting?.metadata.view.streamById(streamId) ?? null;
     const start = stream === null ? 0 : stream.isDeleted ? kept.end : stream.startOffset;
+    startPart.call(this, streamId, tail, { start: Math.max(start, kept.start), end: kept.end });
+  };
+  return () => {
+    DataObjectWriter.prototype.startPart = startPart;
+  };
+}
+
+/** Drops the records below a stream's trim point even if they are not in a file yet. */
+export function dropUnexported(): () => void {
+  const { startPart } = DataObjectWriter.prototype;
+  DataObjectWriter.prototype.startPart = function (this: DataObjectWriter, streamId, tail, kept): void {
+    const stream = compacting?.metadata.view.streamById(streamId) ?? null;
+    const start = stream?.files === undefined || stream.isDeleted || stream.forkCount > 0 ? 0 : stream.startOffset;
     startPart.call(this, streamId, tail, { start: Math.max(start, kept.start), end: kept.end });
   };
   return () => {

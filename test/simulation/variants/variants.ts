@@ -8,6 +8,7 @@ import { NO_FAULTS } from "../backends/fault-profile.ts";
 import type { NodeFactory } from "../cluster/cluster.ts";
 import { composeNodeFactory } from "../cluster/compose-node.ts";
 import { type ClusterOptions, drawClusterOptions, NODES_MAX } from "../scenario/cluster-options.ts";
+import { type FileOptions, withFiles } from "../scenario/file-options.ts";
 import { type GroupOptions, withGroups } from "../scenario/group-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
 import { withPayloads } from "../scenario/payload-options.ts";
@@ -17,10 +18,11 @@ import { AcknowledgeBeforeDurable } from "./acknowledge-before-durable.ts";
 import { AcknowledgeOutOfOrder } from "./acknowledge-out-of-order.ts";
 import { acquireBeforeEnd } from "./acquire-before-end.ts";
 import { commitAnywhere } from "./commit-anywhere.ts";
-import { dropTailStates, dropWhatForksNeed, noteCompacting } from "./compaction-drops.ts";
+import { dropTailStates, dropUnexported, dropWhatForksNeed, noteCompacting } from "./compaction-drops.ts";
 import { deleteBeforeMarker } from "./delete-before-marker.ts";
 import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
+import { writeBeforePlan } from "./file-before-plan.ts";
 import { forgetSessionsBeforeUpload } from "./forget-sessions-before-upload.ts";
 import { acknowledgeCommitEarly, assignAfterOneParent, forgetAssignment } from "./group-faults.ts";
 import { serveParentDuringReshape, treatTimeoutAsRejection } from "./late-is-refused.ts";
@@ -53,6 +55,8 @@ export interface Variant {
   /** The same for subscriptions. */
   readonly subscriptions?: Partial<SubscriptionOptions>;
   readonly hasPayloads?: boolean;
+  /** Set if the fault only shows when files are exported. Holds the options of the export that all seeds share. */
+  readonly files?: Partial<FileOptions>;
   /** Patches the classes in this process. Returns a function that undoes the patch. */
   readonly install: () => () => void;
 }
@@ -490,6 +494,20 @@ export const VARIANTS: readonly Variant[] = [
     hasPayloads: true,
     install: nothing,
   },
+  {
+    name: "file-before-plan",
+    fault: "a file is written before its plan is recorded",
+    factory: composeNodeFactory(),
+    files: { offChance: 0, fileBytes: 30_000, store: { ...NO_FAULTS, loseResponseChance: 0.3, timeoutMs: 2000 } },
+    install: writeBeforePlan,
+  },
+  {
+    name: "retention-drops-unexported",
+    fault: "uploads and compaction drop trimmed records that are not in a file yet",
+    factory: composeNodeFactory({ core: noteCompacting }),
+    files: { offChance: 0, store: { ...NO_FAULTS, rejectChance: 0.9 } },
+    install: dropUnexported,
+  },
 ];
 
 /** Draws the options of a run that should catch `variant`. */
@@ -498,6 +516,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
   const options =
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
   if (variant.hasPayloads === true) return withPayloads(options);
+  if (variant.files !== undefined) return withFiles(options, variant.files);
   if (topics === undefined) return options;
   if (subscriptions !== undefined) return withSubscriptions(withTopics(options, topics), subscriptions);
   return groups === undefined ? withTopics(options, topics) : withGroups(withTopics(options, topics), groups);

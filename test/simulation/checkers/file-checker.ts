@@ -1,0 +1,122 @@
+/**
+ * Checks each exported file as it appears: no record is in two files, and each row agrees with the models of streams, topics and
+ * payloads. It also finds the records that are missing from the files, without relying on the server's watermarks.
+ *
+ * A scope is a plain stream or a whole topic.
+ */
+import type { Command } from "../../../src/metadata/commands/command.ts";
+import type { PayloadStream } from "../actors/payloads/payload-stage.ts";
+import { type FileRow, readRows } from "../model/file-rows.ts";
+import type { TopicScenarioDeps } from "../scenario/topic-scenario.ts";
+
+const STREAM_ID_IN_KEY = /-(\d+)-\d{20}\.jsonl$/;
+
+/** The offsets below which the records of a scope's streams are known to be durable, by stream id. */
+export type Tails = ReadonlyMap<number, number>;
+
+interface Export {
+  isOn: boolean;
+  /** By stream id: the trim points when the export was last turned on. Later segments have none. */
+  readonly starts: ReadonlyMap<number, number>;
+}
+
+export class FileChecker {
+  /** By scope id. */
+  readonly #exports = new Map<number, Export>();
+  /** The key of each record's file, by stream id and offset. */
+  readonly #keys = new Map<number, string[]>();
+
+  constructor(
+    private readonly deps: TopicScenarioDeps,
+    private readonly payloadStreams: readonly PayloadStream[],
+  ) {}
+
+  /** Call it for each applied command, in log order. */
+  noteApplied(command: Command): void {
+    if (command.type !== "set_files" || command.change.format === undefined) return;
+    const { scopeId, change } = command;
+    const known = this.#exports.get(scopeId);
+    if (change.format === null) {
+      if (known !== undefined) known.isOn = false;
+    } else if (known?.isOn !== true) {
+      const streamIds = this.#segmentsOf(scopeId)?.map(({ streamId }) => streamId) ?? [scopeId];
+      const startOf = (streamId: number) => this.deps.checker.state.streamById(streamId)?.startOffset ?? Number.POSITIVE_INFINITY;
+      this.#exports.set(scopeId, { isOn: true, starts: new Map(streamIds.map((streamId) => [streamId, startOf(streamId)])) });
+    }
+  }
+
+  checkFile(key: string, bytes: Uint8Array): void {
+    const { world } = this.deps.stage;
+    const streamId = Number(STREAM_ID_IN_KEY.exec(key)?.[1]);
+    const keys = this.#keys.get(streamId) ?? [];
+    this.#keys.set(streamId, keys);
+    const rows = readRows(bytes);
+    for (const row of rows) {
+      world.check(keys[row.offset] === undefined, () => `offset ${row.offset} is in ${keys[row.offset]}, and again in ${key}`);
+      keys[row.offset] = key;
+      this.#checkRow(key, streamId, row);
+    }
+    const entry = this.deps.checker.state.streamById(streamId);
+    world.trace.count("file");
+    if (entry?.fork) world.trace.count("file of a fork");
+    if (entry?.segment?.seal) world.trace.count("file of a sealed segment");
+    if (rows.some(({ offset }) => offset < (entry?.startOffset ?? 0))) world.trace.count("file with trimmed records");
+  }
+
+  /** Returns null if nothing has the name, or if it is being deleted. */
+  scopeIdOf(name: string): number | null {
+    const { state } = this.deps.checker;
+    const scopeId = state.topics.byName(name)?.topicId ?? state.streamByName(name)?.streamId ?? null;
+    return scopeId !== null && this.#exists(scopeId) ? scopeId : null;
+  }
+
+  tailsOf(scopeId: number): Tails {
+    const { checker, stage } = this.deps;
+    const segments = this.#segmentsOf(scopeId);
+    if (segments !== null) return new Map(segments.map(({ streamId, tail }) => [streamId, tail]));
+    if (checker.incarnation(scopeId) !== null) return new Map([[scopeId, stage.model.stream(scopeId).floor.nextOffset]]);
+    return new Map([[scopeId, this.payloadStreams.find(({ streamId }) => streamId === scopeId)?.tail ?? 0]]);
+  }
+
+  /** Describes a record below `tails` that must be in a file and is not. Returns null if there is none, or if the scope is deleted. */
+  findMissing(scopeId: number, tails: Tails): string | null {
+    if (!this.#exists(scopeId)) return null;
+    for (const [streamId, tail] of tails) {
+      const keys = this.#keys.get(streamId);
+      for (let offset = this.#exports.get(scopeId)?.starts.get(streamId) ?? 0; offset < tail; offset++) {
+        if (keys?.[offset] === undefined) return `offset ${offset} of stream ${streamId} is in no file`;
+      }
+    }
+    return null;
+  }
+
+  /** Like `findMissing`, for all known records of all scopes whose export is on. */
+  findAnyMissing(): string | null {
+    for (const [scopeId, { isOn }] of this.#exports) {
+      const missing = isOn ? this.findMissing(scopeId, this.tailsOf(scopeId)) : null;
+      if (missing !== null) return missing;
+    }
+    return null;
+  }
+
+  #checkRow(key: string, streamId: number, row: FileRow): void {
+    const { stage, model, checker } = this.deps;
+    const segment = model.history.segment(streamId);
+    stage.world.check(row.segmentId === (segment?.details.segmentId ?? 0), () => `${key} has a row of segment ${row.segmentId}`);
+    if (segment !== null) model.sawRecord(segment, row);
+    else if (row.payloadKey === null || checker.store.payloads === null) stage.model.stream(streamId).seeRecord(row);
+    else checker.store.payloads.sawReference(row.payloadKey, { streamId, offset: row.offset });
+  }
+
+  /** Includes those that were removed. Returns null if the scope is not a topic. */
+  #segmentsOf(scopeId: number) {
+    const topics = this.deps.model.history.topics();
+    return Iterator.from(topics).find(({ topicId }) => topicId === scopeId)?.segments ?? null;
+  }
+
+  #exists(scopeId: number): boolean {
+    const { state } = this.deps.checker;
+    const topic = state.topics.byId(scopeId);
+    return topic === null ? state.streamById(scopeId)?.isDeleted === false : topic.status !== "deleting";
+  }
+}

@@ -1,0 +1,34 @@
+/** The options of a run that exports files. They are drawn from a separate generator, so that changing them does not affect other runs. */
+import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
+import { Prng } from "../world/prng.ts";
+import type { SimulationOptions } from "./options.ts";
+
+export interface FileOptions {
+  /** The size at which a file ends. */
+  readonly fileBytes: number;
+  readonly intervalMsMax: number;
+  /** Mean time between changes of the export's settings. */
+  readonly changeEveryMs: number;
+  /** Probability that a change turns the export off. */
+  readonly offChance: number;
+  readonly flushEveryMs: number;
+  readonly outageEveryMs: number | null;
+  readonly store: FaultProfile;
+}
+
+/** Adds the export of files to a run. */
+export function withFiles(options: SimulationOptions, fixed: Partial<FileOptions> = {}): SimulationOptions {
+  const prng = new Prng(`file options ${options.seed}`);
+  const size = (low: number, high: number): number => Math.round(prng.magnitude(low, high));
+  const files: FileOptions = {
+    fileBytes: size(500, 10_000),
+    intervalMsMax: size(1000, 20_000),
+    changeEveryMs: Math.min(options.thinkMs * 2, size(300, 3000)),
+    offChance: prng.pick([0, 0.1, 0.4]),
+    flushEveryMs: Math.min(options.thinkMs * 8, size(300, 5000)),
+    outageEveryMs: prng.chance(0.5) ? size(5000, 60_000) : null,
+    // This store gets few calls, so more of them must go wrong.
+    store: { ...drawFaultProfile(prng), loseResponseChance: prng.magnitude(0.02, 0.3), lateChance: prng.magnitude(0.02, 0.3) },
+  };
+  return { ...options, files: { ...files, ...fixed } };
+}
