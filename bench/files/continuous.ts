@@ -1,10 +1,11 @@
 /**
  * Appends 50,000 records a second to a stream with Parquet files, and to one without, and compares the two nodes.
  *
- *   bun bench/files/continuous.ts [--seconds 90] [--rate 50000] [--format parquet] [--source]
+ *   bun bench/files/continuous.ts [--seconds 70] [--rate 50000] [--format parquet] [--small-caches] [--source]
  *
  * The nodes run one after the other, with their defaults. Records are JSON of 100 B with random content, sent in keyed batches of 100 on
- * a fixed schedule, so a slow response does not lower the load. A file is full after about 25 s.
+ * a fixed schedule, so a slow response does not lower the load. A file is full after about 25 s. With `--small-caches`, a node's
+ * other memory varies little, so that the export's shows.
  */
 import { parseArgs } from "node:util";
 import { MIB } from "../../src/lib/limits.ts";
@@ -20,12 +21,14 @@ const BATCH_RECORDS = 100;
 const DISTINCT_BATCHES = 1000;
 const WARM_UP_SECONDS = 3;
 const SAMPLE_MS = 200;
+const SMALL_CACHES = ["--wal-upload-threshold", "--wal-cache-size", "--block-cache-size"].flatMap((flag) => [flag, String(8 * MIB)]);
 
 const { values } = parseArgs({
   options: {
-    seconds: { type: "string", default: "90" },
+    seconds: { type: "string", default: "70" },
     rate: { type: "string", default: "50000" },
     format: { type: "string", default: "parquet" },
+    "small-caches": { type: "boolean", default: false },
     source: { type: "boolean", default: false },
   },
 });
@@ -41,7 +44,11 @@ function randomOrder() {
 }
 
 async function measure(format: string | null): Promise<string[]> {
-  await using cluster = await LocalCluster.start({ nodeCount: 1, fromSource: values.source });
+  await using cluster = await LocalCluster.start({
+    nodeCount: 1,
+    fromSource: values.source,
+    flags: values["small-caches"] ? SMALL_CACHES : [],
+  });
   const { pico, admin, server } = cluster.first;
   await fetch(pico + NAME, { method: "PUT", headers: { "content-type": "application/json" } });
   await fetchJson(`${pico}/_streams${NAME}`, { method: "PATCH", body: JSON.stringify({ files: format }) });

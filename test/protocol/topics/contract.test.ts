@@ -294,6 +294,7 @@ describe.each(["one node", "redirect", "proxy"] as const)("%s", (setup) => {
       const current = await t.read();
       await t.patch({ retentionMs: 0 });
       await until(async () => (await t.segments()).every(({ state, startSeq }) => state === "active" && startSeq > 0));
+      await until(async () => (await t.read()).records.length === 0);
       await t.patch({ retentionMs: null });
       await t.batch("5");
       const gone = await fetch(`${t.url}?position=${behind}`);
