@@ -142,6 +142,6 @@ test("a Pico append with a retention header is rejected with the remedy", async 
 test("the Allow header of OPTIONS depends on the path", async () => {
   const { pico } = await serve();
   const allowOf = async (path: string) => (await fetch(new URL(path, pico), { method: "OPTIONS" })).headers.get("allow");
-  expect([await allowOf("/"), await allowOf("/_streams/s")]).toEqual(["GET, HEAD, OPTIONS", "GET, HEAD, PATCH, OPTIONS"]);
+  expect([await allowOf("/"), await allowOf("/_streams/s")]).toEqual(["GET, HEAD, OPTIONS", "GET, HEAD, PATCH, POST, OPTIONS"]);
   expect(await allowOf("/_sys/topics/s")).toBe("GET, HEAD, POST, OPTIONS");
 });
