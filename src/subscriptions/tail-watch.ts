@@ -16,7 +16,7 @@ import { decodeMessage, encodeMessage, type PollMessage } from "./peer-format.ts
 
 const POLL_WAIT_MS = 10_000;
 /** The pause between polls. A busy node's changes are merged meanwhile. */
-const POLL_PAUSE_MS = 50;
+const POLL_PAUSE_MS = 100;
 const RETRY_MS = 500;
 
 export interface TailWatchDeps extends PeerDeps {

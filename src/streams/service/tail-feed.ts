@@ -33,13 +33,14 @@ interface Reader {
 
 export class TailFeed {
   readonly #readers = new Map<string, Reader>();
+  /** The same readers. Every append goes through them, and an array needs no iterator object. */
+  #readerList: readonly Reader[] = [];
   #nextFeedId = 1;
 
   constructor(private readonly clock: Clock) {}
 
   note(streamId: number, durableTail: number): void {
-    if (this.#readers.size === 0) return;
-    for (const reader of this.#readers.values()) {
+    for (const reader of this.#readerList) {
       const { fresh, unacknowledged, waiters } = reader;
       fresh.set(streamId, durableTail);
       if (waiters.size > 0) for (const wake of waiters) wake();
@@ -76,11 +77,13 @@ export class TailFeed {
       lastPolledMs: 0,
     };
     this.#readers.set(readerName, reader);
+    this.#readerList = [...this.#readers.values()];
     return reader;
   }
 
   #drop(isDropped: (reader: Reader) => boolean): void {
     for (const [name, reader] of this.#readers) if (isDropped(reader)) this.#readers.delete(name);
+    this.#readerList = [...this.#readers.values()];
   }
 
   #whenChanged({ waiters }: Reader, waitMs: number, signal: AbortSignal): Promise<void> {
