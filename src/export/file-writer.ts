@@ -5,7 +5,7 @@
  *  encode ─▶ record the plan ─▶ create the file, unless its key exists ─▶ move the watermark
  * ```
  *
- * Whoever finds a plan finishes it, so a crash or a move at any point leaves each record in exactly one file. The file is held in
+ * The owner completes any pending plan first, so each record is in exactly one file after a crash or a move. The file is held in
  * memory until it is written, because the plan needs its end and the store its hash.
  */
 import type { Engine } from "../engine/engine.ts";
