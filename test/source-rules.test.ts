@@ -11,6 +11,7 @@ const FOLDER_ORDER: readonly string[] = [
   "lib/identity",
   "lib/collections",
   "lib/telemetry",
+  "lib/auth",
   "lib/async",
   "storage",
   "storage/file",

@@ -1,0 +1,53 @@
+/** What a token may do, in the form that the API accepts and returns. */
+
+export type Matcher = { readonly prefix: string } | { readonly exact: string };
+
+/** The operations that each flag of `Scope.groups` stands for. */
+export const OPERATION_GROUPS = {
+  stream: { read: ["read", "head", "list"], write: ["create", "append", "trim", "close", "delete"] },
+  tokens: { read: ["list_tokens"], write: ["issue_token", "revoke_token"] },
+  admin: { read: ["cluster_read", "node_read", "stream_inspect"], write: ["transfer_stream", "update_node_slots"] },
+} as const;
+
+export type OperationGroup = keyof typeof OPERATION_GROUPS;
+export type Permission = (typeof OPERATION_GROUPS)[OperationGroup]["read" | "write"][number];
+
+export const PERMISSIONS: readonly Permission[] = Object.values(OPERATION_GROUPS).flatMap(({ read, write }) => [...read, ...write]);
+
+/** The listeners at which a token is valid. */
+export const AUDIENCES = ["pico", "durable_streams", "admin", "kafka"] as const;
+export type Audience = (typeof AUDIENCES)[number];
+
+export interface GroupFlags {
+  readonly read: boolean;
+  readonly write: boolean;
+}
+
+export interface Scope {
+  readonly streams: readonly Matcher[];
+  /** Matches the ids of other tokens. */
+  readonly tokens: readonly Matcher[];
+  readonly groups: Readonly<Record<OperationGroup, GroupFlags>>;
+  readonly ops: readonly Permission[];
+  readonly audiences: readonly Audience[];
+  /** Stream names are relative to the only prefix in `streams`. */
+  readonly autoPrefixStreams: boolean;
+  readonly expiresAtMs: number | null;
+}
+
+/** A scope as a client sends it. Whatever is missing is denied. */
+export type ScopeInput = Partial<Omit<Scope, "groups">> & {
+  readonly groups?: Partial<Record<OperationGroup, Partial<GroupFlags>>>;
+};
+
+const ALL: GroupFlags = { read: true, write: true };
+
+export const ROOT_SCOPE: Scope = {
+  streams: [{ prefix: "" }],
+  tokens: [{ prefix: "" }],
+  groups: { stream: ALL, tokens: ALL, admin: ALL },
+  ops: [],
+  audiences: AUDIENCES,
+  autoPrefixStreams: false,
+  expiresAtMs: null,
+};
