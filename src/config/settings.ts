@@ -3,6 +3,7 @@
  * reads no other configuration. Values are validated once, when the settings are built.
  */
 import { dirname, isAbsolute, join, relative } from "node:path";
+import type { Token } from "../lib/auth/token-format.ts";
 import { PicoError } from "../lib/errors.ts";
 import type { LogFormat, LogLevel } from "../lib/telemetry/log.ts";
 import type { RoutingMode } from "../ownership/router.ts";
@@ -56,6 +57,13 @@ export interface OriginSettings {
   readonly allowedOrigins: readonly string[];
   /** Host names allowed besides loopback ones and the advertised one. @default [] */
   readonly allowedHosts: readonly string[];
+}
+
+export interface AuthSettings {
+  /** Every request needs a token, or must be within the anonymous scope. */
+  readonly isRequired: boolean;
+  /** Stored with the root scope when the node starts. */
+  readonly bootstrapToken: Token | null;
 }
 
 export interface Settings {
@@ -113,6 +121,8 @@ export interface Settings {
   readonly durableStreams: StreamListenerSettings | null;
   /** The admin listener, or null if disabled. @default 127.0.0.1:9090 */
   readonly admin: { readonly listen: ListenAddress } | null;
+  /** @default not required, and no bootstrap token */
+  readonly auth?: AuthSettings;
   readonly streamOrigins: OriginSettings;
   readonly adminOrigins: OriginSettings;
   /** The accept queue length of each listener. It has no effect, because the runtime has no such setting. @default 1024 */
@@ -251,6 +261,21 @@ export function unreachableAddressWarning({
   );
   if (unreachable.length === 0) return null;
   return `other nodes and redirected clients cannot reach this node at ${unreachable.join(" and ")}; set each flag to a reachable address`;
+}
+
+/** Returns a warning if tokens would cross a network unencrypted, or null otherwise. */
+export function plainTextTokenWarning({
+  auth,
+  pico,
+  durableStreams,
+  admin,
+}: Pick<Settings, "auth" | "pico" | "durableStreams" | "admin">): string | null {
+  if (auth?.isRequired !== true) return null;
+  const exposed = [pico, durableStreams, admin].flatMap((listener) =>
+    listener === null || isLoopback(listener.listen.host) ? [] : [formatListenAddress(listener.listen)],
+  );
+  if (exposed.length === 0) return null;
+  return `tokens travel unencrypted to ${exposed.join(", ")}; set --tls-cert and --tls-key, unless a proxy in front of this node terminates TLS`;
 }
 
 export function isWildcardAddress(host: string): boolean {

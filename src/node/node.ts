@@ -21,6 +21,7 @@ import {
   adminUrlsOf,
   isLoopback,
   type ListenAddress,
+  plainTextTokenWarning,
   type Settings,
   type StreamListenerSettings,
   unreachableAddressWarning,
@@ -131,7 +132,7 @@ class Node implements RunningNode {
 
   async start(): Promise<void> {
     const settings = this.#settings;
-    for (const warning of [unreachableAddressWarning(settings), automaticRangeWarning(settings)]) {
+    for (const warning of [unreachableAddressWarning(settings), automaticRangeWarning(settings), plainTextTokenWarning(settings)]) {
       if (warning !== null) this.#log.warn(warning);
     }
     this.#startAdmin();

@@ -183,7 +183,7 @@ test("an invalid command line prints one line, exits with 2 and starts nothing",
   const wrong = [
     ["serve", "--slots", "-1"],
     ["serve", "--kafka-listen=127.0.0.1:1"],
-    ["serve", "--auth", "required"],
+    ["serve", "--auth", "optional"],
     ["serve", "--routing", "sideways"],
     ["serve", "--node-id"],
     ["serve", "--node-id", "abc"],

@@ -163,13 +163,13 @@ export function parseHost(given: RawValue): string {
   return given.text.toLowerCase();
 }
 
-/** A non-loopback address requires `--insecure-allow-remote`, because any client that reaches it can read and write. */
+/** A non-loopback address requires `--auth required` or `--insecure-allow-remote`, or else anyone could read and write. */
 export function assertBindAllowed(flag: string, listen: ListenAddress, isRemoteAllowed: boolean): void {
   if (isRemoteAllowed || isLoopback(listen.host)) return;
   throw new PicoError(
     "settings",
     `${flag} ${JSON.stringify(listen.host)} is reachable from other machines and has no authentication; ` +
-      "listen on 127.0.0.1, or add --insecure-allow-remote if the network is trusted",
+      "add --auth required, or --insecure-allow-remote if the network is trusted, or listen on 127.0.0.1",
     { flag, isStartup: true },
   );
 }

@@ -91,6 +91,9 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
   ]),
 
   ...flagGroup("Access control:", [
+    defineFlag("--auth", "off|required", "whether requests need a token", "off"),
+    defineFlag("--auth-bootstrap-token", "TOKEN", "token from pico auth generate, stored with full access at startup", null),
+    defineFlag("--auth-bootstrap-token-file", "FILE", "file that contains the bootstrap token, which keeps it out of process lists", null),
     defineFlag("--insecure-allow-remote", null, "allow listening on non-loopback addresses, without authentication", null),
     defineFlag("--cors-origin", "ORIGIN...", "web origins that may call the stream listeners, or * for all", "loopback origins"),
     defineFlag("--admin-cors-origin", "ORIGIN...", "web origins that may call the admin listener, or * for all", "loopback origins"),

@@ -59,6 +59,7 @@ import {
   type RawValue,
 } from "../framework/flag-values.ts";
 import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
+import { readAuthSettings } from "./serve-auth.ts";
 
 /** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
 export const CATCH_UP_BYTES = 16 * MIB;
@@ -106,7 +107,8 @@ function parseWebhookTarget(given: RawValue): string {
 }
 
 function readGivenSettings(values: FlagValues, workingDirectory: string): Settings {
-  const listeners = readListeners(values);
+  const auth = readAuthSettings(values, workingDirectory);
+  const listeners = readListeners(values, values.isOn("--insecure-allow-remote") || auth.isRequired);
   const locations = readStorageLocations(values, workingDirectory);
   const { wal } = locations;
   const uploadInterval = values.number("--wal-upload-interval-ms", 0, INTERVAL_MS_MAX) ?? UPLOAD_INTERVAL_MS_DEFAULT;
@@ -126,6 +128,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     payloadEndpoint: readPayloadEndpoint(values),
     routing: values.choice("--routing", ROUTING_MODES) ?? "redirect",
     ...listeners,
+    auth,
     streamOrigins: { allowedOrigins: values.list("--cors-origin").map(parseOrigin), allowedHosts },
     adminOrigins: { allowedOrigins: values.list("--admin-cors-origin").map(parseOrigin), allowedHosts },
     webhookTargets: values.list("--webhook-allow").map(parseWebhookTarget),
@@ -187,8 +190,7 @@ export function readNodeId(values: FlagValues): number {
   return values.number("--node-id", NODE_ID_MIN, NODE_ID_MAX) ?? 1;
 }
 
-function readListeners(values: FlagValues): Pick<Settings, "pico" | "durableStreams" | "admin"> {
-  const isRemoteAllowed = values.isOn("--insecure-allow-remote");
+function readListeners(values: FlagValues, isRemoteAllowed: boolean): Pick<Settings, "pico" | "durableStreams" | "admin"> {
   const taken = new Map<string, string>();
   const bind = (flag: string, defaultText: string): ListenAddress => {
     const given = values.text(flag);

@@ -46,6 +46,7 @@ test("the defaults apply without flags and variables", () => {
     pico: { listen: { host: "127.0.0.1", port: 4437 }, advertisedUrl: null },
     durableStreams: { listen: { host: "127.0.0.1", port: 4438 }, advertisedUrl: null },
     admin: { listen: { host: "127.0.0.1", port: 9090 } },
+    auth: { isRequired: false, bootstrapToken: null },
     streamOrigins: { allowedOrigins: [], allowedHosts: [] },
     adminOrigins: { allowedOrigins: [], allowedHosts: [] },
     acceptQueueMax: 1024,
@@ -156,9 +157,11 @@ test("--protocol ds serves Durable Streams on --listen as the only stream listen
   expect(rejectedOrigin({ "--protocol": "kafka" })).toBe("--protocol");
 });
 
-test("every listener rejects a non-loopback address without --insecure-allow-remote", () => {
+test("every listener rejects a non-loopback address without --auth required or --insecure-allow-remote", () => {
   for (const flag of ["--listen", "--ds-listen", "--admin-listen"]) {
     expect(rejectedOrigin({ [flag]: "0.0.0.0:5000" })).toBe(flag);
+    expect(() => read({ [flag]: "0.0.0.0:5000", "--auth": "off" })).toThrow(/--auth required, or --insecure-allow-remote/);
+    expect(rejectedOrigin({ [flag]: "0.0.0.0:5000", "--auth": "required" })).toBeNull();
     expect(rejectedOrigin({ [flag]: "[::]:5000", "--insecure-allow-remote": [] })).toBeNull();
     expect(rejectedOrigin({ [flag]: "0.0.0.0:5000" }, { PICO_INSECURE_ALLOW_REMOTE: "yes" })).toBeNull();
   }

@@ -1,0 +1,76 @@
+import { afterAll, expect, test } from "bun:test";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type Environment, FlagValues } from "../../../src/cli/framework/flag-values.ts";
+import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
+import { plainTextTokenWarning, type Settings } from "../../../src/config/settings.ts";
+import { formatToken, generateToken } from "../../../src/lib/auth/token-format.ts";
+import { isPicoError } from "../../../src/lib/errors.ts";
+import { systemRandom } from "../../../src/lib/random.ts";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+
+const TOKEN = generateToken("root", systemRandom);
+const TEXT = formatToken(TOKEN);
+const folder = await makeTemporaryFolder();
+afterAll(() => folder[Symbol.asyncDispose]());
+
+function read(flags: Record<string, string>, environment: Environment = {}): Settings {
+  const given = new Map(Object.entries(flags).map(([flag, value]) => [flag, [value]]));
+  return readServeSettings(new FlagValues(given, environment), folder.path);
+}
+
+function fileWith(content: string | Uint8Array): Record<string, string> {
+  writeFileSync(join(folder.path, "token"), content);
+  return { "--auth-bootstrap-token-file": "token" };
+}
+
+/** Returns the error message, after checking that the error does not contain the secret. */
+function refusal(flags: Record<string, string>, environment: Environment = {}): string {
+  try {
+    read(flags, environment);
+  } catch (error) {
+    if (!isPicoError(error, "settings")) throw error;
+    expect(Bun.inspect(error) + JSON.stringify(error.details)).not.toContain(TEXT.slice(-30, -5));
+    return error.message;
+  }
+  throw new Error("the settings were accepted");
+}
+
+test("auth and the bootstrap token come from flags or variables", () => {
+  const auth = { isRequired: true, bootstrapToken: TOKEN };
+  expect(read({ "--auth": "required", "--auth-bootstrap-token": TEXT }).auth).toEqual(auth);
+  expect(read({}, { PICO_AUTH: "required", PICO_AUTH_BOOTSTRAP_TOKEN: `${TEXT}\n` }).auth).toEqual(auth);
+  expect(read({ "--auth": "off" }, { PICO_AUTH: "required" }).auth).toEqual({ isRequired: false, bootstrapToken: null });
+});
+
+test.each([
+  ["a line feed", `${TEXT}\n`],
+  ["a byte order mark and CRLF", `\ufeff${TEXT}\r\n\r\n`],
+  ["UTF-16LE", Buffer.from(`\ufeff${TEXT}\r\n`, "utf16le")],
+  ["UTF-16BE", Buffer.from(`\ufeff${TEXT}\r\n`, "utf16le").swap16()],
+  ["UTF-16 without a byte order mark", Buffer.from(TEXT, "utf16le")],
+])("a token file may have %s", (_, content) => {
+  expect(read(fileWith(content)).auth?.bootstrapToken).toEqual(TOKEN);
+});
+
+test("the token and its file exclude each other, but a flag overrides the other's variable", () => {
+  expect(refusal({ "--auth-bootstrap-token": TEXT, ...fileWith(TEXT) })).toContain("cannot be combined");
+  expect(refusal({}, { PICO_AUTH_BOOTSTRAP_TOKEN: TEXT, PICO_AUTH_BOOTSTRAP_TOKEN_FILE: "token" })).toContain("cannot be combined");
+  expect(read(fileWith(TEXT), { PICO_AUTH_BOOTSTRAP_TOKEN: "stale" }).auth?.bootstrapToken).toEqual(TOKEN);
+});
+
+test("an error names the cause and never the token", () => {
+  expect(refusal({ "--auth-bootstrap-token": TEXT.slice(0, -1) })).toStartWith("--auth-bootstrap-token is not a valid token");
+  expect(refusal({ "--auth": TEXT })).toContain("not a token");
+  expect(refusal({}, { PICO_AUTH_BOOTSTRAP_TOKEN_FILE: TEXT })).toStartWith("PICO_AUTH_BOOTSTRAP_TOKEN_FILE takes the path of a file");
+  expect(refusal(fileWith(`TOKEN="${TEXT}"`))).toContain("other text besides the token");
+  expect(refusal(fileWith("\n"))).toContain("is empty");
+  expect(refusal({ "--auth-bootstrap-token-file": "missing" })).toContain(`"${folder.path}/missing" does not exist`);
+  expect(refusal({ "--auth-bootstrap-token-file": "." })).toContain("is a directory");
+});
+
+test("tokens on a non-loopback listener without TLS cause a warning", () => {
+  expect(plainTextTokenWarning(read({ "--auth": "required" }))).toBeNull();
+  expect(plainTextTokenWarning(read({ "--listen": "0.0.0.0:1", "--insecure-allow-remote": "" }))).toBeNull();
+  expect(plainTextTokenWarning(read({ "--auth": "required", "--admin-listen": "0.0.0.0:1" }))).toContain("0.0.0.0:1; set --tls-cert");
+});
