@@ -8,7 +8,9 @@ import { utf8Encoder } from "../lib/bytes.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { ADMIN_GROUP } from "./admin/admin.ts";
 import { APPEND_COMMAND } from "./append/append.ts";
+import { AUTH_GROUP } from "./auth/auth.ts";
 import { completionCommand } from "./completion/completion.ts";
+import { CONFIG_GROUP } from "./config/config.ts";
 import { GLOBAL_FLAGS } from "./connection/client-flags.ts";
 import { EXPORT_COMMAND } from "./export/export.ts";
 import type { CommandDefinition } from "./framework/command-definition.ts";
@@ -16,6 +18,7 @@ import type { CommandGroup } from "./framework/command-group.ts";
 import { type FlagDefinition, toOption, variablesOf } from "./framework/flag-definition.ts";
 import { type Environment, FlagValues } from "./framework/flag-values.ts";
 import { formatError } from "./framework/format-error.ts";
+import { hideTokens } from "./framework/hide-tokens.ts";
 import { OutputClosed, type ProgramProcess } from "./framework/program-process.ts";
 import { hasColors, paint } from "./framework/terminal-colors.ts";
 import { GROUP_COMMANDS } from "./group/group.ts";
@@ -54,6 +57,8 @@ const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
   IMPORT_COMMAND,
   TOPIC_GROUP,
   GROUP_COMMANDS,
+  AUTH_GROUP,
+  CONFIG_GROUP,
   ADMIN_GROUP,
   BACKUP_COMMAND,
   RESTORE_COMMAND,
@@ -104,24 +109,28 @@ function createProgram(run: ProgramRun): Command {
     .exitOverride();
   configure(program, run, "pico");
   for (const definition of GLOBAL_FLAGS) program.addOption(toOption(definition));
-  for (const definition of [...COMMANDS, completionCommand(program)]) {
-    if ("commands" in definition) addGroup(program, definition, run);
-    else addCommand(program, definition, [], run);
-  }
+  for (const definition of [...COMMANDS, completionCommand(program)]) add(program, definition, [], run);
   program.addHelpText("after", "\nRun pico COMMAND --help for details and examples.");
   return program;
 }
 
-function addGroup(program: Command, group: CommandGroup, run: ProgramRun): void {
+/** `inherited` holds the flags of the enclosing groups. */
+function add(parent: Command, definition: CommandDefinition | CommandGroup, inherited: readonly FlagDefinition[], run: ProgramRun): void {
+  if ("commands" in definition) addGroup(parent, definition, inherited, run);
+  else addCommand(parent, definition, inherited, run);
+}
+
+function addGroup(parent: Command, group: CommandGroup, inherited: readonly FlagDefinition[], run: ProgramRun): void {
   const { name, summary, description, flags, commands } = group;
-  const command = program
+  const command = parent
     .command(name)
     .summary(summary)
     .description([summary, ...description].join("\n\n"))
     .usage("[FLAGS] COMMAND [FLAGS]")
     .helpOption("-h, --help", "print this help")
     .helpCommand("help [COMMAND]", "print help for a command");
-  configure(command, run, `pico ${name}`);
+  const path = pathOf(command);
+  configure(command, run, path);
   for (const [tried, advice] of group.misplaced ?? []) {
     command
       .command(tried, { hidden: true })
@@ -129,12 +138,12 @@ function addGroup(program: Command, group: CommandGroup, run: ProgramRun): void 
       .allowUnknownOption()
       .allowExcessArguments()
       .action(() => {
-        throw new PicoError("settings", `unknown command 'pico ${name} ${tried}'; ${advice}`, { flag: tried });
+        throw new PicoError("settings", `unknown command '${path} ${tried}'; ${advice}`, { flag: tried });
       });
   }
   for (const flag of flags) command.addOption(toOption(flag));
-  for (const definition of commands) addCommand(command, definition, flags, run);
-  command.addHelpText("after", `\nRun pico ${name} COMMAND --help for details and examples.`);
+  for (const definition of commands) add(command, definition, [...inherited, ...flags], run);
+  command.addHelpText("after", `\nRun ${path} COMMAND --help for details and examples.`);
 }
 
 function addCommand(parent: Command, definition: CommandDefinition, groupFlags: readonly FlagDefinition[], run: ProgramRun): void {
@@ -208,8 +217,9 @@ function exampleText(examples: CommandDefinition["examples"], isColored: boolean
 function givenFlags(command: Command, definitions: readonly FlagDefinition[]): Map<string, readonly string[]> {
   const given = new Map<string, readonly string[]>();
   for (const definition of definitions) {
-    const attribute = toOption(definition).attributeName();
-    if (command.getOptionValueSource(attribute) !== "cli") continue;
+    // `--x` and `--no-x` share an attribute, so only the command's own options count.
+    const attribute = command.options.find(({ long }) => long === definition.flag)?.attributeName();
+    if (attribute === undefined || command.getOptionValueSource(attribute) !== "cli") continue;
     const value: unknown = command.getOptionValue(attribute);
     given.set(definition.flag, Array.isArray(value) ? value.map(String) : [String(value)]);
   }
@@ -237,7 +247,7 @@ function usageLine(text: string, help: string): string {
     .replace(/\s*\n\s*/g, " ")
     // If a flag is misspelled, the quoted argument may be a database URL with a password.
     .replace(/'[^']*postgres(?:ql)?:.*'/is, (quoted) => `${hidePostgresUrl(quoted)}'`);
-  return `pico: ${what}; see ${help}`;
+  return `pico: ${hideTokens(what)}; see ${help}`;
 }
 
 /** An unusable location is a startup failure. Any other invalid setting is a usage error. */

@@ -7,9 +7,13 @@ import { runProgram } from "../../src/cli/program.ts";
 import { FakeProcess, type FakeProcessOptions } from "./fake-process.ts";
 
 const COMMANDS =
-  "serve create head append read tail ls close delete trim export import topic group admin backup restore doctor completion".split(" ");
+  "serve create head append read tail ls close delete trim export import topic group auth config admin backup restore doctor completion".split(
+    " ",
+  );
 const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
 const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
+const AUTH_COMMANDS = ["login", "logout", "status", "generate"];
+const CONFIG_COMMANDS = ["set", "get", "ls", "use", "rm", "path"];
 const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc".split(" ");
 
 async function run(words: string, options: FakeProcessOptions = {}) {
@@ -27,9 +31,11 @@ test("the help lists every command", async () => {
 
 /** The commands that have their own examples: every command except the groups. */
 const LEAVES = [
-  ...COMMANDS.filter((name) => !["admin", "topic", "group"].includes(name)),
+  ...COMMANDS.filter((name) => !["admin", "topic", "group", "auth", "config"].includes(name)),
   ...TOPIC_COMMANDS.map((name) => `topic ${name}`),
   ...GROUP_COMMANDS.map((name) => `group ${name}`),
+  ...AUTH_COMMANDS.map((name) => `auth ${name}`),
+  ...CONFIG_COMMANDS.map((name) => `config ${name}`),
   ...ADMIN_COMMANDS.map((name) => `admin ${name}`),
 ];
 
@@ -48,8 +54,9 @@ test.each(LEAVES)("%s --help shows its flags and an example, and matches pico he
   const examples = output.split("Examples:\n")[1] ?? "";
   expect(examples).toMatch(new RegExp(`^  # .+\n  .*pico ${name}\\b`));
   expect(output).not.toContain("\u001b");
-  if (name.includes(" ")) expect(output).toContain(name.startsWith("admin") ? "--admin-endpoint <URL>" : "--endpoint <URL>");
-  else expect((await run(`help ${name}`)).output).toBe(output);
+  if (/^(admin|topic|group) /.test(name))
+    expect(output).toContain(name.startsWith("admin") ? "--admin-endpoint <URL>" : "--endpoint <URL>");
+  else if (!name.includes(" ")) expect((await run(`help ${name}`)).output).toBe(output);
 });
 
 test("serve --help groups its flags by subject, with the common ones first", async () => {
@@ -96,7 +103,7 @@ test("a misspelled command or flag suggests the closest match", async () => {
       errors: expect.stringMatching(new RegExp(`^pico: .+Did you mean ${nearest}\\?\\); see ${help}\n$`)),
     });
   }
-  for (const words of ["--http2 ls", "--profile p ls", "bench", "read a b"]) {
+  for (const words of ["--http3 ls", "bench", "read a b"]) {
     expect(await run(words)).toMatchObject({ exitCode: 2, errors: expect.stringMatching(/^pico: .+\n$/) });
   }
 });
@@ -133,6 +140,9 @@ const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico topic set --ret", ["--retention", "--retention-bytes"]],
   ["pico topic set /s --files ", ["parquet", "jsonl", "off"]],
   ["pico create --seg", ["--segments"]],
+  ["pico config ", [...CONFIG_COMMANDS, "help"]],
+  ["pico auth log", ["login", "logout"]],
+  ["pico ls --tls", ["--tls-ca"]],
   ["pico admin ", [...ADMIN_COMMANDS, "help"]],
   ["pico admin --json st", ["stream"]],
   ["pico admin nodes --admin", ["--admin-endpoint"]],

@@ -2,10 +2,12 @@
  * Runs `pico serve` as a child process that can be killed and restarted with the same ports and data. Uses only APIs that both Bun
  * and Node have. The caller must call `remove`.
  */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { cleanEnvironment } from "../support/clean-environment.ts";
 import type { CaseStage, TestServer } from "./case-stage.ts";
 import { FaultProxy } from "./fault-proxy.ts";
 
@@ -108,9 +110,4 @@ export class ServeProcess implements TestServer {
       child.once("exit", (code) => reject(new Error(`the server exited with ${code} before it was ready: ${output}`)));
     });
   }
-}
-
-/** Removes the developer's own `PICO_*` variables, which must not affect the server. */
-function cleanEnvironment(): NodeJS.ProcessEnv {
-  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("PICO_")));
 }

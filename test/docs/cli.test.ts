@@ -39,7 +39,7 @@ test("the page names every command, and every flag of the stream commands", asyn
     const names = [...output.matchAll(/^ {2}([a-z][a-z-]*) .*$/gm)].map(([, name = ""]) => name).filter((name) => name !== "help");
     return names.map((name) => [...words, name].join(" "));
   };
-  const commands = [...(await listed([])), ...(await listed(["topic"])), ...(await listed(["group"])), ...(await listed(["admin"]))];
+  const commands = (await Promise.all([[], ["topic"], ["group"], ["auth"], ["config"], ["admin"]].map(listed))).flat();
   expect(commands.length).toBeGreaterThan(15);
   const rows = page.split("\n").filter((line) => line.startsWith("| `"));
   for (const command of commands) {

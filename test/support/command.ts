@@ -3,6 +3,7 @@
  * any node that it starts.
  */
 import { dirname, join } from "node:path";
+import { cleanEnvironment } from "./clean-environment.ts";
 
 const root = dirname(dirname(import.meta.dir));
 const program = [process.execPath, join(root, "src/cli/main.ts")];
@@ -54,10 +55,4 @@ export async function serveNode(dataDirectory: string, flags: readonly string[] 
     return child.exited;
   };
   return { ...addresses, stop: () => end("SIGTERM"), kill: () => end("SIGKILL") };
-}
-
-/** Removes the developer's own `PICO_` variables from the environment. */
-function cleanEnvironment(): Record<string, string> {
-  const entries = Object.entries(process.env).filter(([name, value]) => value !== undefined && !name.startsWith("PICO_"));
-  return Object.fromEntries(entries) as Record<string, string>;
 }

@@ -9,7 +9,6 @@ import { ClusterResponse, NodeResponse, NodesResponse, StreamResponse } from "..
 import { type GcRequest, GcResponse } from "../../admin/schemas/gc.ts";
 import { ScrubResponse, type StartScrubRequest } from "../../admin/schemas/scrub.ts";
 import { RemovedNodeResponse, type TransferRequest, TransferResponse } from "../../admin/schemas/transfer.ts";
-import { CLIENT_TIMEOUT_MS } from "../../client/core/limits.ts";
 import { isStreamError, StreamError } from "../../client/core/stream-error.ts";
 import { normalizeName, pathOf } from "../../client/core/stream-path.ts";
 import { codeByStatus } from "../../client/http/error-response.ts";
@@ -17,8 +16,9 @@ import { type ErrorResponse, type HttpRequest, Transport } from "../../client/ht
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { quoteInput } from "../../protocol/wire/quote-input.ts";
+import { toClientOptions } from "../connection/client-flags.ts";
 import { rejectStreamUrl } from "../connection/stream-url.ts";
-import type { FlagValues } from "../framework/flag-values.ts";
+import type { CommandCall } from "../framework/command-definition.ts";
 import { describeError, isRefusedConnection } from "../framework/format-error.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
 import { fillAddedFields } from "./added-fields.ts";
@@ -55,15 +55,14 @@ export class AdminClient {
   readonly #transport: Transport;
   readonly #endpoint: string;
 
-  private constructor({ endpoint, token }: AdminSettings) {
-    this.#endpoint = endpoint;
-    const options = { url: endpoint, timeoutMs: CLIENT_TIMEOUT_MS, retry: { attemptsMax: 1 } };
-    this.#transport = new Transport(token === null ? options : { ...options, token }, toStreamError);
+  private constructor(settings: AdminSettings) {
+    this.#endpoint = settings.endpoint;
+    this.#transport = new Transport(toClientOptions(settings), toStreamError);
   }
 
   /** Returns a client for the node that the flags select. Throws `settings`. */
-  static of(values: FlagValues): AdminClient {
-    return new AdminClient(readAdminSettings(values));
+  static async of({ values, self }: CommandCall): Promise<AdminClient> {
+    return new AdminClient(await readAdminSettings(values, self));
   }
 
   cluster(): Promise<AdminReply<Static<typeof ClusterResponse>>> {

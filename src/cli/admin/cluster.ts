@@ -22,7 +22,7 @@ export const ADMIN_CLUSTER_COMMAND: CommandDefinition = {
   ],
   async run(call) {
     const isLong = call.values.isOn("--long");
-    await printReply(call, await AdminClient.of(call.values).cluster(), (body) =>
+    await printReply(call, await (await AdminClient.of(call)).cluster(), (body) =>
       isLong ? [...describe(body), ...describeHistory(body)] : describe(body),
     );
     return 0;

@@ -34,7 +34,7 @@ export const ADMIN_GC_COMMAND: CommandDefinition = {
 async function gc(call: CommandCall): Promise<number> {
   const { operands, values } = call;
   const holdSeconds = readSeconds(values);
-  const client = AdminClient.of(values);
+  const client = await AdminClient.of(call);
   if (operands[0] === "status") {
     await printReply(call, await client.cluster(), ({ gc: { backlog, refused, refusedSegments, heldUntilMs } }) => [
       `gcBacklog=${backlog} refused=${refused} refusedSegments=${refusedSegments} held=${describeHold(heldUntilMs)}`,

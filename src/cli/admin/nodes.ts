@@ -22,7 +22,7 @@ export const ADMIN_NODES_COMMAND: CommandDefinition = {
   isClient: false,
   examples: [{ line: "pico admin nodes", description: "list the nodes, their stream counts and traffic" }],
   async run(call) {
-    const reply = await AdminClient.of(call.values).nodes();
+    const reply = await (await AdminClient.of(call)).nodes();
     const isLong = call.values.isOn("--long");
     await printReply(call, reply, ({ nodes }) =>
       nodes.flatMap((node) => (isLong ? [describe(node), describeLoad(node)] : [describe(node)])),

@@ -17,7 +17,7 @@ export const ADMIN_REMOVE_NODE_COMMAND: CommandDefinition = {
   examples: [{ line: "pico admin remove-node 3", description: "remove node 3" }],
   async run(call) {
     const nodeId = readNodeOperand(call);
-    const reply = await AdminClient.of(call.values).removeNode(nodeId);
+    const reply = await (await AdminClient.of(call)).removeNode(nodeId);
     call.self.errors.write(`removed node=${nodeId}\n`);
     await printReply(call, reply, () => []);
     return 0;

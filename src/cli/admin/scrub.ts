@@ -51,7 +51,7 @@ export const ADMIN_SCRUB_COMMAND: CommandDefinition = {
 
 async function scrub(call: CommandCall): Promise<number> {
   const { values, self } = call;
-  const client = AdminClient.of(values);
+  const client = await AdminClient.of(call);
   rejectIneffectiveFlags(values);
   const minAgeSeconds = values.number("--min-age", SCRUB_AGE_SECONDS_MIN, SCRUB_AGE_SECONDS_MAX);
   let reply: ScrubReply;

@@ -24,7 +24,7 @@ export const ADMIN_SET_SLOTS_COMMAND: CommandDefinition = {
   async run(call) {
     const nodeId = readNodeOperand(call);
     const slots = requireNumber(call.values, "--slots", 0, SLOTS_MAX);
-    const reply = await AdminClient.of(call.values).setSlots(nodeId, slots);
+    const reply = await (await AdminClient.of(call)).setSlots(nodeId, slots);
     call.self.errors.write(`node=${nodeId} slots=${reply.body.slots}\n`);
     await printReply(call, reply, () => []);
     return 0;

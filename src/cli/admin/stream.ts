@@ -22,7 +22,7 @@ export const ADMIN_STREAM_COMMAND: CommandDefinition = {
   ],
   async run(call) {
     const [name = ""] = call.operands;
-    await printReply(call, await AdminClient.of(call.values).stream(name, readSegment(call.values)), describe);
+    await printReply(call, await (await AdminClient.of(call)).stream(name, readSegment(call.values)), describe);
     return 0;
   },
 };

@@ -34,7 +34,7 @@ export const ADMIN_TRANSFER_COMMAND: CommandDefinition = {
     const { values, self } = call;
     const toNode = requireNumber(values, "--to-node", NODE_ID_MIN, NODE_ID_MAX);
     const segment = readSegment(values);
-    const client = AdminClient.of(values);
+    const client = await AdminClient.of(call);
     const reply = await client.transfer(segment === null ? { stream: name, toNode } : { stream: name, segment, toNode });
     const { stream, streamId } = reply.body;
     self.errors.write(`transfer accepted stream=${stream}${segment === null ? "" : ` segment=${segment}`} id=${streamId} to=${toNode}\n`);

@@ -23,7 +23,7 @@ import { readRecordFlags } from "./record-flags.ts";
 const LINE_FLAGS = ["--key-field", "--batch", "--from-line", "--encoding"] as const;
 
 export async function appendFile({ operands: [name = ""], values, self }: CommandCall, file: RawValue): Promise<number> {
-  const settings = readClientSettings(values);
+  const settings = await readClientSettings(values, self);
   if (settings.protocol === "ds") throw unsupported("--file: Durable Streams has no payloads; use --protocol pico");
   for (const flag of LINE_FLAGS) values.assertAtMostOne(["--file", flag]);
   const { key, headers } = readRecordFlags(values, settings.protocol);

@@ -86,7 +86,7 @@ export const APPEND_COMMAND: CommandDefinition = {
 };
 
 async function append({ operands: [name = ""], values, self }: CommandCall): Promise<number> {
-  const settings = readClientSettings(values);
+  const settings = await readClientSettings(values, self);
   const batchRecordsMax = values.number("--batch", 1, BATCH_RECORDS_MAX) ?? 1;
   const isPico = settings.protocol === "pico";
   if (!isPico && batchRecordsMax > 1) throw unsupported(`--batch ${batchRecordsMax}: Durable Streams takes one message per request`);

@@ -2,10 +2,10 @@
 import type { PicoHeaderInput } from "../../client/pico/records.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
-import type { Protocol } from "../connection/client-flags.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
+import type { Protocol } from "../profiles/config-file.ts";
 import type { KeySource } from "./record-key.ts";
 
 export const RECORD_FLAGS: readonly FlagDefinition[] = [

@@ -2,10 +2,12 @@
 
 import { CLIENT_RETRY_TOTAL_MS } from "../../client/core/limits.ts";
 import type { ClientOptions } from "../../client/core/options.ts";
-import { PicoError } from "../../lib/errors.ts";
 import { defineFlag, type FlagDefinition } from "../framework/flag-definition.ts";
-import { type FlagValues, invalidFlagAddress, type RawValue } from "../framework/flag-values.ts";
+import { type FlagValues, parseEndpoint } from "../framework/flag-values.ts";
+import type { ProgramProcess } from "../framework/program-process.ts";
 import { readSeconds } from "../framework/quantities.ts";
+import { PROTOCOLS, type Protocol, readCurrentProfile } from "../profiles/config-file.ts";
+import { type Access, readAccess } from "./credential.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 
 export const PROTOCOL_FLAG = defineFlag(
@@ -14,6 +16,13 @@ export const PROTOCOL_FLAG = defineFlag(
   "protocol to use, Pico or Durable Streams; for pico serve, the protocol on --listen",
   "pico",
 );
+
+/** The global flags that apply to the admin listener too. */
+export const CONNECTION_FLAGS: readonly FlagDefinition[] = [
+  defineFlag("--profile", "NAME", "profile to take settings and the stored token from; see pico config", "the default profile"),
+  defineFlag("--tls-ca", "FILE", "PEM file of certificate authorities to trust in addition to the usual ones", null),
+  defineFlag("--http2", null, "use HTTP/2 with https servers that offer it; http always uses HTTP/1.1", null),
+];
 
 /** Flags that are accepted before or after the command. */
 export const GLOBAL_FLAGS: readonly FlagDefinition[] = [
@@ -24,7 +33,8 @@ export const GLOBAL_FLAGS: readonly FlagDefinition[] = [
     "http://127.0.0.1:4437, with --protocol ds http://127.0.0.1:4438",
   ),
   PROTOCOL_FLAG,
-  defineFlag("--token", "TOKEN", "bearer token to send with each request", null),
+  defineFlag("--token", "TOKEN", "bearer token to send with each request", "that of pico auth login"),
+  ...CONNECTION_FLAGS,
 ];
 
 const RETRY_SECONDS_DEFAULT = CLIENT_RETRY_TOTAL_MS / 1000;
@@ -38,49 +48,33 @@ export const RETRY_FLAG = defineFlag(
   RETRY_SECONDS_DEFAULT,
 );
 
-export type Protocol = "pico" | "ds";
-
-export interface ClientSettings {
+export interface ClientSettings extends Access {
   readonly protocol: Protocol;
   readonly endpoint: string;
-  readonly token: string | null;
 }
 
 const ENDPOINTS: Readonly<Record<Protocol, string>> = { pico: "http://127.0.0.1:4437", ds: "http://127.0.0.1:4438" };
 
-/** Throws `settings`. */
-export function readClientSettings(values: FlagValues): ClientSettings {
-  const protocol = values.choice("--protocol", ["pico", "ds"]) ?? "pico";
+/** A flag overrides its variable, which overrides the profile. Throws `settings`. */
+export async function readClientSettings(values: FlagValues, self: ProgramProcess): Promise<ClientSettings> {
+  const profile = await readCurrentProfile(values, self);
+  const protocol = values.choice("--protocol", PROTOCOLS) ?? profile.protocol ?? "pico";
   const given = values.text("--endpoint");
-  const endpoint = given === null ? ENDPOINTS[protocol] : parseEndpoint(given);
-  return { protocol, endpoint, token: readToken(values) };
+  const endpoint = given === null ? (profile.endpoint ?? ENDPOINTS[protocol]) : parseEndpoint(given);
+  return { protocol, endpoint, ...(await readAccess(values, self, profile, { listener: "stream", endpoint })) };
 }
 
 export function readRetryMs(values: FlagValues): number {
   return (readSeconds(values, "--retry-sec", RETRY_SECONDS_MAX) ?? RETRY_SECONDS_DEFAULT) * 1000;
 }
 
-export function parseEndpoint(given: RawValue): string {
-  const url = URL.canParse(given.text) ? new URL(given.text) : null;
-  const isAddress = url !== null && /^https?:\/\//i.test(given.text) && url.username + url.password === "" && !/[?#\s]/.test(given.text);
-  if (!isAddress) throw invalidFlagAddress(given, "is not a server URL; use http://HOST:PORT or https://HOST");
-  return given.text;
-}
-
-/** The token is never printed, not even in the error for an invalid one. */
-export function readToken(values: FlagValues, variables?: readonly string[]): string | null {
-  const given = values.text("--token", variables);
-  if (given === null || /^[\x21-\x7e]+$/.test(given.text)) return given?.text ?? null;
-  throw new PicoError("settings", `${given.origin} contains white space or a non-ASCII character; pass only the token`, {
-    flag: given.origin,
-  });
-}
-
 /** Without `notice`, requests are not retried. */
-export function toClientOptions({ endpoint, token }: ClientSettings, notice: OutageNotice | null = null): ClientOptions {
+export function toClientOptions(settings: Omit<ClientSettings, "protocol">, notice: OutageNotice | null = null): ClientOptions {
+  const { endpoint, token, network } = settings;
   return {
     url: endpoint,
     ...(token === null ? {} : { token }),
-    ...(notice === null ? { retry: { attemptsMax: 1 } } : { retry: notice.retry, seams: { fetch: notice.fetch } }),
+    retry: notice?.retry ?? { attemptsMax: 1 },
+    seams: { ...network, fetch: notice?.watch(network.fetch) ?? network.fetch },
   };
 }

@@ -4,7 +4,7 @@
  * Requests are retried only after the server has responded at least once, even if only to say that it is busy or starting. An
  * address that has never responded is probably wrong, so that fails immediately.
  */
-import { type Fetch, globalSeams } from "../../client/core/environment.ts";
+import type { Fetch } from "../../client/core/environment.ts";
 import type { RetryOptions } from "../../client/core/retry.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { describeError } from "../framework/format-error.ts";
@@ -44,12 +44,14 @@ export class OutageNotice {
   }
 
   /** Wraps `fetch` to detect the first successful response after an outage. */
-  readonly fetch: Fetch = async (url, init) => {
-    const response = await globalSeams.fetch(url, init);
-    this.#hasResponded = true;
-    if (response.ok) this.#recovered();
-    return response;
-  };
+  watch(fetch: Fetch): Fetch {
+    return async (url, init) => {
+      const response = await fetch(url, init);
+      this.#hasResponded = true;
+      if (response.ok) this.#recovered();
+      return response;
+    };
+  }
 
   #failed(error: unknown): void {
     if (!this.#hasResponded) throw error;

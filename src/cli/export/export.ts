@@ -51,7 +51,7 @@ export const EXPORT_COMMAND: CommandDefinition = {
 };
 
 async function exportRecords({ operands: [name = ""], values, self }: CommandCall): Promise<number> {
-  const settings = readClientSettings(values);
+  const settings = await readClientSettings(values, self);
   const format = values.choice("--format", FILE_FORMATS) ?? "parquet";
   const output = values.text("--output")?.text ?? ".";
   const range = readRange(values, self.clock.nowMs());

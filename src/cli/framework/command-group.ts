@@ -11,7 +11,7 @@ export interface CommandGroup {
   /** Shared by all subcommands, as are their environment variables. */
   readonly flags: readonly FlagDefinition[];
   /** In help order. Those that call a stream listener also take the global flags. */
-  readonly commands: readonly CommandDefinition[];
+  readonly commands: readonly (CommandDefinition | CommandGroup)[];
   /** Subcommands that users of similar tools will try, each with the advice to print instead. */
   readonly misplaced?: ReadonlyMap<string, string>;
 }

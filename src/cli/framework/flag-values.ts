@@ -95,9 +95,15 @@ export class FlagValues {
 
   /** Whether a switch is on. */
   isOn(flag: string): boolean {
+    return this.switch(flag) ?? false;
+  }
+
+  /** Like `isOn`, but returns null if neither the flag nor its variable is set. */
+  switch(flag: string): boolean | null {
     if (this.#flags.has(flag)) return true;
     const variable = variableOf(flag);
-    const text = this.#environment[variable] ?? "";
+    const text = this.#environment[variable];
+    if (text === undefined) return null;
     if (TRUE_WORDS.includes(text.toLowerCase())) return true;
     if (FALSE_WORDS.includes(text.toLowerCase())) return false;
     throw invalidFlagValue({ text, origin: variable }, "is not a boolean; use 1, true, yes or on, or 0, false, no or off");
@@ -133,6 +139,14 @@ export function parseListenAddress(given: RawValue): ListenAddress {
     throw invalidFlagValue(given, "is not a listen address; use HOST:PORT, for example 127.0.0.1:4437 or [::1]:0");
   }
   return { host, port };
+}
+
+/** Parses the URL of a server to call. */
+export function parseEndpoint(given: RawValue): string {
+  const url = parseUrl(given.text);
+  const isAddress = url !== null && /^https?:\/\//i.test(given.text) && url.username + url.password === "" && !/[?#\s]/.test(given.text);
+  if (!isAddress) throw invalidFlagAddress(given, "is not a server URL; use http://HOST:PORT or https://HOST");
+  return given.text;
 }
 
 /** Parses an `http` or `https` URL to which a stream name can be appended. */

@@ -2,6 +2,7 @@
 import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { errnoOf } from "../../storage/file/errors.ts";
+import { hideTokens } from "./hide-tokens.ts";
 import { shellQuote } from "./shell-quote.ts";
 import { toPlainLine } from "./terminal-text.ts";
 
@@ -51,7 +52,7 @@ export function unsupported(message: string): PicoError {
 
 /** Formats an error as one line for stderr. */
 export function formatError(error: unknown): string {
-  return `pico: ${toPlainLine(describeError(error))}${remedyOf(error)}`;
+  return `pico: ${hideTokens(toPlainLine(describeError(error)))}${remedyOf(error)}`;
 }
 
 /** Returns the advice for a refused connection or a trimmed position of a topic, or "" for any other error. */

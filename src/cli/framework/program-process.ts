@@ -34,6 +34,8 @@ export interface DataInput {
   readonly sizeBytes: number | null;
   /** Reads into the start of `buffer`. Resolves with the number of bytes, or 0 at the end of the input. */
   read(buffer: Uint8Array): Promise<number>;
+  /** In raw mode, a terminal delivers each key at once and does not echo it. */
+  setRawMode?(isRaw: boolean): void;
 }
 
 export interface ProgramProcess extends ServeProcess {

@@ -15,6 +15,7 @@ export function standardInput(fileDescriptor: number, isTerminal: boolean, clock
     get sizeBytes() {
       return regularFileBytes(fileDescriptor);
     },
+    setRawMode: (isRaw) => void process.stdin.setRawMode(isRaw),
     async read(buffer) {
       for (;;) {
         try {

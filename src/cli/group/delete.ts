@@ -14,7 +14,7 @@ export const GROUP_DELETE_COMMAND: CommandDefinition = {
   isClient: true,
   examples: [{ line: "pico group delete billing", description: "delete the group" }],
   async run(call) {
-    call.self.errors.write(`deleted=${await openGroupOperand(call).delete()}\n`);
+    call.self.errors.write(`deleted=${await (await openGroupOperand(call)).delete()}\n`);
     return 0;
   },
 };

@@ -24,7 +24,7 @@ export const GROUP_DESCRIBE_COMMAND: CommandDefinition = {
     { line: "pico group describe billing --json | jq .lag", description: "print the total lag" },
   ],
   async run(call) {
-    const group = openGroupOperand(call);
+    const group = await openGroupOperand(call);
     const description = await group.describe().catch((error: unknown) => {
       if (!isStreamError(error, "not_found")) throw error;
       throw new PicoError("not_found", `there is no group ${JSON.stringify(group.name)}; pico group ls lists the groups`, {}, error);

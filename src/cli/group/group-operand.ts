@@ -7,6 +7,6 @@ import type { CommandCall, OperandDefinition } from "../framework/command-defini
 export const GROUP_OPERAND: OperandDefinition = { name: "GROUP", help: "name of the consumer group, such as billing" };
 
 /** Throws `settings` for an invalid name. */
-export function openGroupOperand({ operands: [text = ""], values }: CommandCall): PicoGroup {
-  return openGroup(readClientSettings(values), { text, origin: GROUP_OPERAND.name });
+export async function openGroupOperand({ operands: [text = ""], values, self }: CommandCall): Promise<PicoGroup> {
+  return openGroup(await readClientSettings(values, self), { text, origin: GROUP_OPERAND.name });
 }

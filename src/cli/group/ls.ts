@@ -18,7 +18,7 @@ export const GROUP_LS_COMMAND: CommandDefinition = {
     // An unset shell variable must not select every group.
     if (prefix === "") throw invalidFlagValue({ text: prefix, origin: "PREFIX" }, "is empty; provide a value or omit it");
     const isJson = values.isOn("--json");
-    for await (const name of openGroupClient(readClientSettings(values)).listGroups(prefix === undefined ? {} : { prefix })) {
+    for await (const name of openGroupClient(await readClientSettings(values, self)).listGroups(prefix === undefined ? {} : { prefix })) {
       await printLines(self, [isJson ? JSON.stringify({ name }) : name]);
     }
     return 0;

@@ -32,7 +32,7 @@ export const GROUP_RESET_COMMAND: CommandDefinition = {
     const { operands, values, self } = call;
     const to = readTarget(values, self.clock.nowMs());
     const scope = operands[1] === undefined ? {} : { names: [parseStreamOperand(operands[1])] };
-    const positions = await openGroupOperand(call).reset({ to, ...scope });
+    const positions = await (await openGroupOperand(call)).reset({ to, ...scope });
     const lines = Object.entries(positions).map(([unit, position]) => `${unit} position=${position}`);
     await printLines(self, lines);
     return 0;

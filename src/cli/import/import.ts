@@ -51,7 +51,7 @@ export const IMPORT_COMMAND: CommandDefinition = {
 };
 
 async function importFiles({ operands: [name = "", ...operands], values, self }: CommandCall): Promise<number> {
-  const settings = readClientSettings(values);
+  const settings = await readClientSettings(values, self);
   const options = readOptions(values);
   const label = values.text("--label")?.text ?? "";
   if (settings.protocol === "ds") throw unsupported("import: Durable Streams carries no keys or headers; use --protocol pico");

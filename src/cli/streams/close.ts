@@ -16,7 +16,7 @@ export const CLOSE_COMMAND: CommandDefinition = {
   isClient: true,
   examples: [{ line: "pico close /logs/app", description: "reject all further appends" }],
   async run({ operands: [name = ""], values, self }) {
-    const settings = readClientSettings(values);
+    const settings = await readClientSettings(values, self);
     try {
       self.errors.write(`closed next=${await openStream(settings, name, null).close()}\n`);
     } catch (error) {

@@ -50,7 +50,7 @@ export const CREATE_COMMAND: CommandDefinition = {
     const interval = values.text("--files-interval");
     if (interval !== null && files === null)
       throw invalidFlagValue(interval, "applies only to files; add --files parquet or --files jsonl");
-    const settings = readClientSettings(values);
+    const settings = await readClientSettings(values, self);
     const shape = readShapeFlags(values);
     const common = {
       contentType,

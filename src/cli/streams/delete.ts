@@ -15,7 +15,7 @@ export const DELETE_COMMAND: CommandDefinition = {
   isClient: true,
   examples: [{ line: "pico delete /logs/app", description: "delete the stream" }],
   async run({ operands: [name = ""], values, self }) {
-    self.errors.write(`deleted=${await openStream(readClientSettings(values), name, null).delete()}\n`);
+    self.errors.write(`deleted=${await openStream(await readClientSettings(values, self), name, null).delete()}\n`);
     return 0;
   },
 };

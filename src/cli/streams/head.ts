@@ -28,7 +28,7 @@ export const HEAD_COMMAND: CommandDefinition = {
     { line: "pico head /logs/app --json | jq .next", description: "print only the next position" },
   ],
   async run({ operands: [name = ""], values, self }) {
-    const settings = readClientSettings(values);
+    const settings = await readClientSettings(values, self);
     const part = readPart(values);
     try {
       const summary = await summarize(settings, name, part);

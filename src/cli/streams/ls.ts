@@ -35,7 +35,7 @@ export const LS_COMMAND: CommandDefinition = {
     { line: "pico ls --limit 100 --after /logs/app", description: "list the 100 streams after /logs/app" },
   ],
   async run({ operands: [operand], values, self }) {
-    const settings = readClientSettings(values);
+    const settings = await readClientSettings(values, self);
     const prefix = readPrefix(operand, values);
     const after = values.text("--after")?.text;
     if (after !== undefined) rejectStreamUrl({ text: after, origin: "--after" }, "stream");

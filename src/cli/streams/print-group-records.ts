@@ -13,9 +13,9 @@ import { OutageNotice } from "../connection/outage-notice.ts";
 import { CLI_PAGE_BYTES } from "../connection/pico-stream-client.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
 import type { FlagValues, RawValue } from "../framework/flag-values.ts";
+import { printNote } from "../framework/print-note.ts";
 import { EXIT_CODE_INTERRUPTED, type ProgramProcess } from "../framework/program-process.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
-import { toPlainLine } from "../framework/terminal-text.ts";
 import { printPage } from "../output/record-lines.ts";
 import { openPayloadSaver } from "../payload/save.ts";
 import { readRecordFormat } from "./read-flags.ts";
@@ -24,7 +24,7 @@ import { readRecordFormat } from "./read-flags.ts";
 export async function printGroupRecords(call: CommandCall, groupName: RawValue): Promise<number> {
   const { operands, values, self } = call;
   const [operand = ""] = operands;
-  const settings = readClientSettings(values);
+  const settings = await readClientSettings(values, self);
   const notice = new OutageNotice(self, readRetryMs(values));
   const group = openGroup(settings, groupName, notice);
   const topic = openPicoTopic(settings, operand, notice);
@@ -77,8 +77,4 @@ async function noteOtherMembers(self: ProgramProcess, group: PicoGroup, name: st
     .reduce((sum, { lag }) => sum + (lag ?? 0), 0);
   if (unread === 0) return;
   printNote(self, `other members have ${formatCount(unread, "record")} left to read; see pico group describe ${shellQuote(group.name)}`);
-}
-
-function printNote(self: ProgramProcess, text: string): void {
-  self.errors.write(`pico: ${toPlainLine(text)}\n`);
 }

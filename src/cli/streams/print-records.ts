@@ -24,7 +24,7 @@ import { readRecordFormat, readStart } from "./read-flags.ts";
 export async function printRecords(call: CommandCall, defaultStart: "start" | "tail"): Promise<number> {
   const { operands, values, self } = call;
   const [name = ""] = operands;
-  const settings = readClientSettings(values);
+  const settings = await readClientSettings(values, self);
   const isFollowing = values.isOn("--follow");
   const start = readStart(values, self.clock.nowMs());
   const format = readRecordFormat(values, settings.protocol);

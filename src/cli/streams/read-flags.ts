@@ -2,13 +2,13 @@
 import { PicoError } from "../../lib/errors.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { formatTimestamp, parsePicoTimestamp, parseTimestamp } from "../../protocol/wire/rfc3339.ts";
-import type { Protocol } from "../connection/client-flags.ts";
 import type { ReadStart } from "../connection/stream-client.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { parseDuration } from "../framework/quantities.ts";
 import { DELIMITER_NAMES, type RecordFormat } from "../output/record-lines.ts";
+import type { Protocol } from "../profiles/config-file.ts";
 
 /** As Unix milliseconds, smaller numbers are before 1974. They are usually Unix seconds, or a duration without its unit. */
 const PLAUSIBLE_UNIX_MS_MIN = 1e11;

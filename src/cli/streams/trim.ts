@@ -26,7 +26,7 @@ export const TRIM_COMMAND: CommandDefinition = {
     const seq = values.number("--seq", 0, OFFSET_MAX);
     if (seq === null)
       throw new PicoError("settings", "--seq is required; pass the sequence number of the first record to keep", { flag: "--seq" });
-    const settings = readClientSettings(values);
+    const settings = await readClientSettings(values, self);
     const part = readPart(values);
     try {
       self.errors.write(`trimmed start=${await openStream(settings, name, null, part).trim(seq)}\n`);

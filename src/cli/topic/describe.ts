@@ -35,7 +35,7 @@ export const TOPIC_DESCRIBE_COMMAND: CommandDefinition = {
     { line: "pico topic describe /orders --json | jq '.segments[].owner'", description: "print the owner of each segment" },
   ],
   async run({ operands: [operand = ""], values, self }) {
-    const client = readClientSettings(values);
+    const client = await readClientSettings(values, self);
     const topic = openTopic(client, operand);
     const isJson = values.isOn("--json");
     const settings = await topic.settings();

@@ -28,7 +28,7 @@ export const TOPIC_FLUSH_COMMAND: CommandDefinition = {
     { line: "pico topic flush /orders && pico delete /orders", description: "delete a stream once its records are in files" },
   ],
   async run({ operands: [name = ""], values, self }) {
-    const status = await flush(openTopic(readClientSettings(values), name));
+    const status = await flush(openTopic(await readClientSettings(values, self), name));
     await printLines(self, [values.isOn("--json") ? JSON.stringify(status) : status.location]);
     return 0;
   },

@@ -26,7 +26,7 @@ export const TOPIC_SPLIT_COMMAND: CommandDefinition = {
   async run(call) {
     const [name = "", text = ""] = call.operands;
     const segment = parseSegment(text, "SEGMENT");
-    await printResult(call, "split", [segment], await openTopic(readClientSettings(call.values), name).split(segment));
+    await printResult(call, "split", [segment], await openTopic(await readClientSettings(call.values, call.self), name).split(segment));
     return 0;
   },
 };
@@ -49,7 +49,7 @@ export const TOPIC_MERGE_COMMAND: CommandDefinition = {
   async run(call) {
     const [name = "", firstText = "", secondText = ""] = call.operands;
     const parents = [parseSegment(firstText, "SEGMENT"), parseSegment(secondText, "NEIGHBOUR")] as const;
-    await printResult(call, "merged", parents, await openTopic(readClientSettings(call.values), name).merge(...parents));
+    await printResult(call, "merged", parents, await openTopic(await readClientSettings(call.values, call.self), name).merge(...parents));
     return 0;
   },
 };

@@ -60,7 +60,7 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
       const remedy = "pass --retention or --retention-bytes, or another flag from pico topic set --help";
       throw new PicoError("settings", `nothing to change; ${remedy}`, { flag: "--retention" });
     }
-    const topic = openTopic(readClientSettings(values), name);
+    const topic = openTopic(await readClientSettings(values, self), name);
     const settings = await topic.updateSettings(changes);
     await printLines(
       self,

@@ -73,11 +73,10 @@ export const globalSeams: ClientSeams = {
   random: { fraction: () => Math.random() },
 };
 
-export const globalUpload: Upload = (url, init) => {
-  // Node keeps a copy of a streamed body unless the request can be neither redirected nor repeated with credentials.
-  const streaming = { duplex: "half", redirect: "error", window: null } as const;
-  return fetch(url, { ...init, ...streaming });
-};
+/** Node keeps a copy of a streamed body unless the request can be neither redirected nor repeated with credentials. */
+export const STREAMED_UPLOAD = { duplex: "half", redirect: "error", window: null } as const;
+
+export const globalUpload: Upload = (url, init) => fetch(url, { ...init, ...STREAMED_UPLOAD });
 
 export interface Hasher {
   update(bytes: Uint8Array): unknown;

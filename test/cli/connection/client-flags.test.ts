@@ -1,7 +1,14 @@
 /** Tests each flag and variable of the stream commands when absent, empty, 0, at its default, at its maximum and beyond it. */
 import { afterAll, beforeEach, expect, test } from "bun:test";
-import { type ClientSettings, parseEndpoint, readClientSettings, readRetryMs } from "../../../src/cli/connection/client-flags.ts";
-import { type Environment, FlagValues, parseAdvertisedUrl, parseOrigin, type RawValue } from "../../../src/cli/framework/flag-values.ts";
+import { readClientSettings, readRetryMs } from "../../../src/cli/connection/client-flags.ts";
+import {
+  type Environment,
+  FlagValues,
+  parseAdvertisedUrl,
+  parseEndpoint,
+  parseOrigin,
+  type RawValue,
+} from "../../../src/cli/framework/flag-values.ts";
 import { runProgram } from "../../../src/cli/program.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import { FakeProcess } from "../fake-process.ts";
@@ -29,22 +36,28 @@ function settleMessage(read: () => string): string {
 
 const flags = (given: Record<string, string>) => new Map(Object.entries(given).map(([flag, text]) => [flag, [text]]));
 const settings = (given: Record<string, string>, environment: Environment = {}) =>
-  settle<ClientSettings>(() => readClientSettings(new FlagValues(flags(given), environment)));
+  readClientSettings(new FlagValues(flags(given), environment), new FakeProcess()).then(
+    ({ protocol, endpoint, token }) => ({ protocol, endpoint, token }),
+    (error: unknown) =>
+      settle(() => {
+        throw error;
+      }),
+  );
 
 const PICO = { protocol: "pico", endpoint: "http://127.0.0.1:4437", token: null } as const;
 const DS = { protocol: "ds", endpoint: "http://127.0.0.1:4438", token: null } as const;
 
-test("--endpoint, --protocol and --token are validated as flags and as variables", () => {
-  expect(settings({})).toEqual(PICO);
+test("--endpoint, --protocol and --token are validated as flags and as variables", async () => {
+  expect(await settings({})).toEqual(PICO);
   for (const [flag, variable] of [
     ["--endpoint", "PICO_ENDPOINT"],
     ["--protocol", "PICO_PROTOCOL"],
     ["--token", "PICO_TOKEN"],
   ] as const) {
-    expect(settings({ [flag]: "" })).toBe(rejected(flag));
-    expect(settings({}, { [variable]: "" })).toBe(rejected(variable));
+    expect(await settings({ [flag]: "" })).toBe(rejected(flag));
+    expect(await settings({}, { [variable]: "" })).toBe(rejected(variable));
   }
-  const cases: [string, string, string, ClientSettings | null][] = [
+  const cases: [string, string, string, Awaited<ReturnType<typeof settings>> | null][] = [
     ["--endpoint", "PICO_ENDPOINT", "0", null],
     ["--endpoint", "PICO_ENDPOINT", "127.0.0.1:4437", null],
     ["--endpoint", "PICO_ENDPOINT", "ftp://h", null],
@@ -63,15 +76,15 @@ test("--endpoint, --protocol and --token are validated as flags and as variables
     ["--token", "PICO_TOKEN", "t".repeat(4096), { ...PICO, token: "t".repeat(4096) }],
   ];
   for (const [flag, variable, text, expected] of cases) {
-    expect([flag, text, settings({ [flag]: text })]).toEqual([flag, text, expected ?? rejected(flag)]);
-    expect([variable, text, settings({}, { [variable]: text })]).toEqual([variable, text, expected ?? rejected(variable)]);
+    expect([flag, text, await settings({ [flag]: text })]).toEqual([flag, text, expected ?? rejected(flag)]);
+    expect([variable, text, await settings({}, { [variable]: text })]).toEqual([variable, text, expected ?? rejected(variable)]);
     // An overridden variable is not validated.
     expect(
-      settings({ [flag]: flag === "--endpoint" ? "http://h" : flag === "--protocol" ? "pico" : "t" }, { [variable]: text }),
+      await settings({ [flag]: flag === "--endpoint" ? "http://h" : flag === "--protocol" ? "pico" : "t" }, { [variable]: text }),
     ).not.toBeString();
   }
-  const secret = settle(() => readClientSettings(new FlagValues(flags({ "--token": "sec ret" }), {})));
-  expect(secret).not.toContain("sec ret");
+  const secret = readClientSettings(new FlagValues(flags({ "--token": "sec ret" }), {}), new FakeProcess());
+  expect(await secret.catch(String)).toMatch(/^(?!.*sec ret).*white space/);
 });
 
 test("a URL with a password is rejected without printing the password", () => {

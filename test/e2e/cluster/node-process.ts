@@ -1,7 +1,9 @@
 /** Runs `pico serve` as a real process, on loopback ports that stay the same across restarts. The caller must stop it. */
+
 import { closeSync, openSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { freePort } from "../../../scripts/free-port.ts";
+import { cleanEnvironment } from "../../support/clean-environment.ts";
 import { HttpConnection } from "./http-connection.ts";
 
 const root = join(import.meta.dir, "../../..");
@@ -153,10 +155,4 @@ export async function failedStart(options: Omit<NodeOptions, "logPath">): Promis
   const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited]);
   clearTimeout(timer);
   return { exitCode, errors };
-}
-
-/** The developer's own `PICO_` variables must not reach the node. */
-function cleanEnvironment(): Record<string, string> {
-  const entries = Object.entries(process.env).filter(([name, value]) => value !== undefined && !name.startsWith("PICO_"));
-  return Object.fromEntries(entries) as Record<string, string>;
 }

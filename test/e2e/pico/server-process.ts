@@ -1,9 +1,11 @@
 /**
  * Runs `pico serve` as a child process, on free loopback ports and with a temporary data directory.
  */
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { cleanEnvironment } from "../../support/clean-environment.ts";
 
 const root = join(import.meta.dir, "../../..");
 
@@ -62,10 +64,4 @@ async function readAddresses(output: ReadableStream<Uint8Array>): Promise<Omit<S
 
 async function drain(reader: { read(): Promise<{ done: boolean }> }): Promise<void> {
   while (!(await reader.read()).done);
-}
-
-/** Drops the developer's own `PICO_` variables, which would configure the server. */
-function cleanEnvironment(): Record<string, string> {
-  const entries = Object.entries(process.env).filter(([name, value]) => value !== undefined && !name.startsWith("PICO_"));
-  return Object.fromEntries(entries) as Record<string, string>;
 }

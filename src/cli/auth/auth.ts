@@ -1,0 +1,21 @@
+/** `pico auth`: the tokens of the user. `pico admin tokens` manages those of the cluster. */
+import type { CommandGroup } from "../framework/command-group.ts";
+import { AUTH_GENERATE_COMMAND } from "./generate.ts";
+import { AUTH_LOGIN_COMMAND, AUTH_LOGOUT_COMMAND } from "./login.ts";
+import { AUTH_STATUS_COMMAND } from "./status.ts";
+
+export const AUTH_GROUP: CommandGroup = {
+  name: "auth",
+  summary: "log in, and create or sign tokens",
+  description: [
+    "A server started with --auth required needs a token. Commands send that of --token or PICO_TOKEN, or else the one that " +
+      "pico auth login has stored for the current profile.",
+  ],
+  flags: [],
+  commands: [AUTH_LOGIN_COMMAND, AUTH_LOGOUT_COMMAND, AUTH_STATUS_COMMAND, AUTH_GENERATE_COMMAND],
+  misplaced: new Map([
+    ["issue", "use pico admin tokens issue"],
+    ["revoke", "use pico admin tokens revoke"],
+    ["whoami", "use pico auth status"],
+  ]),
+};
