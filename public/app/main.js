@@ -4,7 +4,7 @@ import { element } from "./dom.js";
 import { showGroups } from "./group/list-page.js";
 import { showGroup } from "./group/page.js";
 import { NodeFeed } from "./node-feed.js";
-import { showOverview } from "./pages/overview.js";
+import { showOverview } from "./overview/page.js";
 import { showStreamOrTopic } from "./pages/stream-or-topic.js";
 import { showStreams } from "./pages/streams.js";
 import { showUnknown } from "./pages/unknown.js";

@@ -1,7 +1,7 @@
 /** The table of a group's members. */
 import { element, renderWhenChanged } from "../dom.js";
 import { formatCount, NO_VALUE } from "../format.js";
-import { tablePanel } from "../pages/overview-tables.js";
+import { tablePanel } from "../pages/table-panel.js";
 
 const COLUMNS = ["Member", "Client id", "Instance id", "Subscription", "Units"];
 const SUBSCRIBED_NAMES_MAX = 5;

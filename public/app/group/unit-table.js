@@ -1,7 +1,7 @@
 /** The table of a group's unfinished units: how far the group has come in each, and who reads it. */
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatNumberOf, NO_VALUE } from "../format.js";
-import { tablePanel } from "../pages/overview-tables.js";
+import { tablePanel } from "../pages/table-panel.js";
 import { streamHref } from "../routes.js";
 
 const COLUMNS = ["Unit", "Position", "Tail", "Lag", "Holder", "Blocked by"];

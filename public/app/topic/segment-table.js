@@ -1,7 +1,7 @@
 /** The table of an elastic topic's active segments, with the buttons that split and merge them. */
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatBytes, formatCompact } from "../format.js";
-import { tablePanel } from "../pages/overview-tables.js";
+import { tablePanel } from "../pages/table-panel.js";
 import { streamHref } from "../routes.js";
 import { openMergeDialog, openSplitDialog } from "./actions.js";
 import { activeOf, colorsOf, formatOwner, formatRange, formatShare } from "./layout.js";

@@ -1,8 +1,8 @@
 /** The overview's table of the streams with the most appends in the cluster. */
 import { element, renderWhenChanged } from "../dom.js";
 import { formatBytes, formatCompact, NO_VALUE } from "../format.js";
+import { tablePanel } from "../pages/table-panel.js";
 import { groupHref, streamHref } from "../routes.js";
-import { tablePanel } from "./overview-tables.js";
 
 /** Begins the name of the hidden stream that holds a group's state. Other names begin with a slash. */
 const GROUP_PREFIX = "group ";

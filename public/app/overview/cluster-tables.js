@@ -1,7 +1,7 @@
 /** The overview's cluster tables: nodes, pending transfers, and recent failovers and moves. */
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, formatInstant, formatNumberOf, NO_VALUE } from "../format.js";
-import { tablePanel } from "./overview-tables.js";
+import { tablePanel } from "../pages/table-panel.js";
 
 /** Requests are not sent to a node that has missed heartbeats for this long. */
 const UNRESPONSIVE_MS = 2000;

@@ -1,0 +1,136 @@
+/** The overview's tiles. */
+import { element, setState, setText } from "../dom.js";
+import { formatAge, formatBytes, formatCount, formatDuration, formatNumberOf, formatPercent, NO_VALUE } from "../format.js";
+
+/** Each tile is a label and a function of the feed that returns `{ value, note, share?, state? }`, or null before data arrives. */
+export const HEALTH = [
+  [
+    "Write-ahead log",
+    ({ activity }) => {
+      if (activity === null) return null;
+      const { walBytes, walBytesMax, isStalled } = activity.backlog;
+      const tile = usageTile(walBytes, walBytesMax);
+      return isStalled ? { ...tile, state: "bad", note: "stalled: appends are rejected" } : tile;
+    },
+  ],
+  [
+    "Waiting for upload",
+    ({ activity }) => {
+      if (activity === null) return null;
+      const { unuploadedBytes, walBytesMax, oldestAgeMs } = activity.backlog;
+      const tile = usageTile(unuploadedBytes, walBytesMax);
+      return oldestAgeMs === null ? tile : { ...tile, note: `${tile.note}, oldest ${formatDuration(oldestAgeMs)}` };
+    },
+  ],
+  [
+    "Command log",
+    (feed) => {
+      if (feed.activity === null) return null;
+      const { appliedIndex, lastAppliedAtMs, unapplied } = feed.activity.log;
+      const age = lastAppliedAtMs === null ? "nothing applied yet" : `last applied ${formatAge(feed.nodeNowMs - lastAppliedAtMs)}`;
+      const behind = unapplied > 0 ? `${formatNumberOf(unapplied, "row")} behind, ` : "";
+      return { value: `#${formatCount(appliedIndex)}`, note: `${behind}${age}` };
+    },
+  ],
+  [
+    "Rejected or failed",
+    ({ activity }) => {
+      if (activity === null) return null;
+      const rejected = sumOf(activity.samples, "refused");
+      const failed = sumOf(activity.samples, "failed");
+      const note =
+        rejected + failed === 0 ? "in the last 10 min" : `${formatCount(rejected)} rejected, ${formatCount(failed)} failed in 10 min`;
+      return { value: formatCount(rejected + failed), note, state: failed > 0 ? "bad" : rejected > 0 ? "warn" : "good" };
+    },
+  ],
+];
+
+function usageTile(bytes, bytesMax) {
+  if (bytesMax === 0) return { value: formatBytes(bytes), note: "not accepting appends yet" };
+  const share = bytes / bytesMax;
+  const state = share >= 0.9 ? "bad" : share >= 0.7 ? "warn" : "good";
+  return { value: formatBytes(bytes), note: `${formatPercent(share)} of ${formatBytes(bytesMax)}`, share, state };
+}
+
+function sumOf(samples, member) {
+  return samples.reduce((sum, sample) => sum + sample[member], 0);
+}
+
+/** The small tiles: cluster-wide values first, then this node's own. */
+export const STATS = [
+  ["Cluster", ({ cluster }) => cluster && { value: cluster.clusterId, note: "cluster id" }],
+  ["Node", ({ cluster }) => cluster && { value: String(cluster.nodeId), note: "node id" }],
+  ["Applied index", ({ cluster }) => cluster && { value: formatCount(cluster.appliedIndex), note: "of the command log" }],
+  ["Streams", ({ cluster, activity }) => cluster && { value: formatCount(cluster.streamCount), note: streamsNote(cluster, activity) }],
+  ["Objects", ({ cluster }) => cluster && { value: formatCount(cluster.objectCount), note: objectNote(cluster) }],
+  ["Maintenance", ({ cluster }) => cluster && { value: leaseRole(cluster.leaseHolder), note: "this node's lease role" }],
+  [
+    "Live readers",
+    ({ activity }) =>
+      activity && {
+        value: formatCount(activity.readers.longPoll + activity.readers.sse),
+        note: `${formatCount(activity.readers.sse)} SSE, ${formatCount(activity.readers.longPoll)} long poll`,
+      },
+  ],
+  ["Event loop delay", ({ activity }) => activity && loopDelay(activity.samples)],
+  ["Memory", ({ activity }) => activity && { value: formatBytes(activity.memory.residentBytes), note: "resident" }],
+  ["Record cache", ({ activity }) => activity && cacheTile(activity.caches.log)],
+];
+
+function streamsNote({ topicCount, segmentCount }, activity) {
+  if (topicCount > 0) return `${formatCount(segmentCount)} of them in ${formatNumberOf(topicCount, "topic")}`;
+  return activity === null ? "\u00a0" : `${formatCount(activity.streams.open)} in use here`;
+}
+
+function loopDelay(samples) {
+  const worst = Math.max(0, ...samples.map(({ eventLoopDelayMs }) => eventLoopDelayMs));
+  return {
+    value: formatDuration(samples.at(-1)?.eventLoopDelayMs),
+    note: `at most ${formatDuration(worst)}`,
+    state: samples.at(-1)?.eventLoopDelayMs > 500 ? "warn" : "quiet",
+  };
+}
+
+function cacheTile({ bytes, hits, misses }) {
+  const share = hits + misses === 0 ? "no lookups yet" : `${formatPercent(hits / (hits + misses))} hit rate`;
+  return { value: formatBytes(bytes), note: share };
+}
+
+function objectNote({ levels }) {
+  const bytes = (levels ?? []).reduce((sum, level) => sum + level.bytes, 0);
+  return `${formatBytes(bytes)} stored`;
+}
+
+function leaseRole(isHolder) {
+  if (isHolder === null) return NO_VALUE;
+  return isHolder ? "Holder" : "Standby";
+}
+
+export function makeTiles(definitions) {
+  const tiles = definitions.map(([label, read]) => {
+    const value = element("p", { class: "tile-value" }, NO_VALUE);
+    const note = element("p", { class: "tile-note" }, "\u00a0");
+    const meter = element("div", { class: "meter", role: "meter", "aria-label": label, "aria-valuemin": "0", "aria-valuemax": "100" });
+    meter.hidden = true;
+    const node = element("div", { class: "panel tile" }, element("h2", {}, label), value, note, meter);
+    const show = (feed) => {
+      const now = read(feed);
+      if (now === null) return;
+      setText(value, now.value);
+      value.title = now.value;
+      setText(note, now.note);
+      setState(node, now.state ?? "quiet");
+      meter.hidden = now.share === undefined;
+      if (now.share === undefined) return;
+      const percent = Math.min(100, Math.round(now.share * 1000) / 10);
+      meter.setAttribute("aria-valuenow", String(percent));
+      // Give a non-zero value a visible minimum width.
+      meter.style.setProperty("--share", `${now.share > 0 ? Math.max(percent, 0.6) : 0}%`);
+    };
+    return { node, show };
+  });
+  const show = (feed) => {
+    for (const tile of tiles) tile.show(feed);
+  };
+  return { nodes: tiles.map(({ node }) => node), show };
+}
