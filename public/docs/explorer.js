@@ -18,13 +18,24 @@ SwaggerUIBundle({
   tryItOutEnabled: false,
   // Otherwise the document would be sent to a validator on the internet.
   validatorUrl: null,
-  plugins: [tryOnlyThisListener],
+  plugins: [tryOnlyThisListener, acceptLeadingSlash],
 });
 
 // Paths with their own `servers` belong to other listeners, which the Content-Security-Policy blocks.
 function tryOnlyThisListener() {
   const allowTryItOutFor = () => (state, path) => state.getIn(["json", "paths", path, "servers"]) === undefined;
   return { statePlugins: { spec: { wrapSelectors: { allowTryItOutFor } } } };
+}
+
+// The path template already has a name's leading slash. A second one would select another stream.
+function acceptLeadingSlash({ fn }) {
+  const withoutSlash = (parameters = {}) => {
+    const name = parameters["path.name"];
+    return typeof name === "string" ? { ...parameters, "path.name": name.replace(/^\//, "") } : parameters;
+  };
+  const wrap = (original) => (request) => original({ ...request, parameters: withoutSlash(request.parameters) });
+  // `buildRequest` makes the curl command that the page shows.
+  return { fn: { execute: wrap(fn.execute), buildRequest: wrap(fn.buildRequest) } };
 }
 
 // Swagger UI ignores the system's colour scheme and uses only this class.

@@ -134,7 +134,7 @@ function createSpec(): StreamOperation["spec"] {
       NAME_PARAMETER,
       IF_MATCH,
       IF_NONE_MATCH,
-      ...parametersOf(durableStreamsCreateHeaders, { "stream-ttl": "86400" }),
+      ...parametersOf(durableStreamsCreateHeaders),
       ...TOPIC.createParameters,
       filesParameter("Stream"),
     ],

@@ -244,7 +244,7 @@ function listSpec(): StreamOperation["spec"] {
     tag: TAG,
     summary: "List streams",
     description: `Returns one page of streams in byte order of their names: ${LIST_LIMIT_DEFAULT} by default, at most ${LIST_LIMIT_MAX}. A topic is listed once, without its segments. Any node can respond. Also served at \`${PICO_PATH}/\`.`,
-    parameters: parametersOf(picoListQuery, { prefix: "/orders/", limit: "100" }),
+    parameters: parametersOf(picoListQuery, { limit: "100" }),
     responses: {
       200: { description: "A page", schema: PicoList, example: { items: [item], next: "L29yZGVycy9saXZl" } },
       400: badRequest("parameter cursor must be the next field of the previous response; it is x"),
@@ -266,7 +266,7 @@ function createSpec(): StreamOperation["spec"] {
       NAME_PARAMETER,
       IF_MATCH,
       IF_NONE_MATCH,
-      ...parametersOf(picoCreateHeaders, { "pico-ttl": "86400" }),
+      ...parametersOf(picoCreateHeaders),
       ...TOPIC.createParameters,
       filesParameter("Pico"),
       KEY_PARAMETER,

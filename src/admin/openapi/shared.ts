@@ -27,7 +27,7 @@ const NAME_PATTERN = "^(?!(.*/)?\\.\\.?(/|$))[^\\u0000-\\u001f\\u007f-\\u009f]+$
 export const NAME_PARAMETER: ParameterSpec = {
   name: "name",
   in: "path",
-  description: `Stream or topic name without its leading slash. It is the rest of the path, including further slashes, percent-decoded once. With the leading slash it has at most ${STREAM_NAME_BYTES_MAX} bytes. It must not contain control characters or the segments "." and "..".`,
+  description: `Stream or topic name without its leading slash (the explorer removes one). It is the rest of the path, including further slashes, percent-decoded once. With the leading slash it has at most ${STREAM_NAME_BYTES_MAX} bytes. It must not contain control characters or the segments "." and "..".`,
   schema: t.String({ minLength: 1, maxLength: STREAM_NAME_BYTES_MAX - 1, pattern: NAME_PATTERN }),
   example: "orders/live",
 };

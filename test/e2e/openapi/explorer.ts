@@ -48,7 +48,7 @@ async function runCases(page: Page, origin: string): Promise<number> {
   const cases: readonly (readonly [string, () => Promise<void>])[] = [
     ["every operation is shown", () => showsEveryOperation(page, origin)],
     ["Try it out calls the admin API", async () => assertEqual(await tryOut(page, "getAdminCluster"), "200")],
-    ["Try it out creates a stream under /pico", () => createsStream(page, origin)],
+    ["Try it out creates a plain stream from a name with a leading slash", () => createsStream(page, origin)],
     ["operations of another listener cannot be tried", () => cannotTryOtherListener(page)],
     ["no request went to another origin", async () => assertEqual(crossOriginUrls, [])],
     ["the Content-Security-Policy blocked nothing", async () => assertEqual(pageErrors, [])],
@@ -73,10 +73,11 @@ async function showsEveryOperation(page: Page, origin: string): Promise<void> {
 }
 
 /** Runs an operation and returns the response status that the page shows. */
-async function tryOut(page: Page, operationId: string): Promise<string> {
+async function tryOut(page: Page, operationId: string, name?: string): Promise<string> {
   const block = page.locator(`[id$="-${operationId}"]`);
   await block.locator(".opblock-summary-control").click();
   await block.getByRole("button", { name: "Try it out" }).click();
+  if (name !== undefined) await block.locator('[data-param-name="name"] input').fill(name);
   await block.getByRole("button", { name: "Execute" }).click();
   const status = block.locator("tr.response td.response-col_status").first();
   await block.locator(".live-responses-table").first().waitFor();
@@ -84,8 +85,13 @@ async function tryOut(page: Page, operationId: string): Promise<string> {
 }
 
 async function createsStream(page: Page, origin: string): Promise<void> {
-  assertEqual(await tryOut(page, "putPicoName"), "201");
-  assertEqual((await fetch(`${origin}/admin/streams/orders/live`)).status, 200);
+  const sent = page.waitForRequest((request) => request.method() === "PUT");
+  assertEqual(await tryOut(page, "putPicoName", "/orders/eu"), "201");
+  const optionalHeaders = Object.keys((await sent).headers()).filter((name) => /^(pico|if)-/.test(name));
+  assertEqual(optionalHeaders, []);
+  const stream = (await (await fetch(`${origin}/admin/streams/orders/eu`)).json()) as { name: string; ttlSeconds: number | null };
+  assertEqual([stream.name, stream.ttlSeconds], ["/orders/eu", null]);
+  assertEqual(await page.locator('[id$="-putPicoName"] .request-url pre').textContent(), `${origin}/pico/orders%2Feu`);
 }
 
 async function cannotTryOtherListener(page: Page): Promise<void> {
