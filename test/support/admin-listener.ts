@@ -46,6 +46,7 @@ export function testAdminContext({
     cluster: notProvided,
     nodes: notProvided,
     stream: notProvided,
+    catalog: notProvided,
     activity: notProvided,
     scrub: notProvided,
     startScrub: notProvided,

@@ -4,6 +4,7 @@ import { openApiDocument } from "../openapi/document.ts";
 import { COMMON_FAILURES } from "../openapi/error-responses.ts";
 import type { AdminService } from "../service/admin-service.ts";
 import { activityRoutes } from "./activity.ts";
+import { catalogRoutes } from "./catalog.ts";
 import { clusterRoutes } from "./cluster.ts";
 import { gcRoutes } from "./gc.ts";
 import { healthRoutes } from "./health.ts";
@@ -22,6 +23,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(clusterRoutes(source))
     .use(nodeRoutes(source))
     .use(transferRoutes(source))
+    .use(catalogRoutes(source))
     .use(streamRoutes(source))
     .use(scrubRoutes(source))
     .use(gcRoutes(source))

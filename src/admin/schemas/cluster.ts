@@ -215,7 +215,7 @@ export const NodesResponse = t.Object(
 );
 
 /** A JSON integer that may be too large for a JavaScript number. It is a bigint in the code. */
-const U64 = (description: string) => t.Integer({ minimum: 0, description }) as TSchema as TUnsafe<bigint>;
+export const U64 = (description: string) => t.Integer({ minimum: 0, description }) as TSchema as TUnsafe<bigint>;
 /** A 64-bit integer sent as a string, because a JavaScript number cannot hold it. */
 const U64Text = (description: string) => t.String({ pattern: "^[0-9]{1,20}$", description: `${description}, in decimal digits` });
 

@@ -1,10 +1,12 @@
 /** What the admin API needs from the node. Each result is a point-in-time view. No method opens a stream or takes ownership of one. */
 import type { Static } from "@sinclair/typebox";
+import type { CatalogRequest } from "../../streams/service/catalog.ts";
 import type { Activity } from "../schemas/activity.ts";
 import type { ClusterResponse, NodeResponse, NodesResponse, ReadyResponse, StreamResponse } from "../schemas/cluster.ts";
 import type { GcRequest, GcResponse } from "../schemas/gc.ts";
 import type { ScrubResponse, StartScrubRequest } from "../schemas/scrub.ts";
 import type { RemovedNodeResponse, TransferRequest, TransferResponse } from "../schemas/transfer.ts";
+import type { CatalogDescription } from "./catalog.ts";
 
 export interface AdminService {
   ready(): typeof ReadyResponse.static;
@@ -19,6 +21,8 @@ export interface AdminService {
    * data objects, so it also rejects with `corrupt` and with the store's errors. A topic needs `segmentId`: see `findStream`.
    */
   stream(name: string, segmentId: number | null): Promise<typeof StreamResponse.static | null>;
+  /** Throws `unavailable` until the metadata is loaded. */
+  catalog(request: CatalogRequest): Promise<CatalogDescription>;
   scrub(): Static<typeof ScrubResponse>;
   /** Returns null if a scrub is already running. Throws `unavailable` while the node is not serving. */
   startScrub(request: Static<typeof StartScrubRequest>): Static<typeof ScrubResponse> | null;

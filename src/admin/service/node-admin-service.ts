@@ -15,6 +15,7 @@ import type { ClusterResponse, ReadyResponse } from "../schemas/cluster.ts";
 import type { GcResponse } from "../schemas/gc.ts";
 import type { AdminService } from "./admin-service.ts";
 import { describeBusiestStreams } from "./busiest-streams.ts";
+import { describeCatalog } from "./catalog.ts";
 import { describeNodes, statusLookupOf } from "./nodes.ts";
 import { removeNode, requestTransfer, setNodeSlots } from "./operations.ts";
 import { describeScrub, summarizeScrub, toScrubRequest } from "./scrub.ts";
@@ -70,6 +71,11 @@ export function createAdminService(deps: AdminServiceDeps): AdminService {
       const outcome = await withTimeout(clock, hold.outcome);
       if (!outcome.applied) throw unavailable(`the GC hold was rejected (${outcome.code})`);
       return describeHold(node);
+    },
+    catalog: async (request) => {
+      const node = core();
+      if (node === null) throw starting();
+      return describeCatalog(node, clock, request);
     },
     stream: async (name, segmentId) => {
       const node = core();

@@ -6,9 +6,12 @@ import { refreshView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { sortKeyOf } from "../../metadata/state/name-index.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
+import type { View } from "../../metadata/state/view.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
 import type { ListItem, ListRequest, ListResult, MaybePromise } from "../stream-service.ts";
+
+export type NamedEntry = StreamEntry | TopicEntry;
 
 export interface StreamListerDeps {
   readonly clock: Clock;
@@ -30,7 +33,7 @@ export class StreamLister {
   #list(request: ListRequest, items: ListItem[] = []): MaybePromise<ListResult> {
     const slices = new TimeSlicer(this.deps.clock);
     for (let after = request.after; ; ) {
-      const entries = this.#entries(request.prefix, after, request.limit + 1);
+      const entries = entriesByName(this.deps.metadata.view, request.prefix, after, request.limit + 1);
       for (const entry of entries) {
         if ("streamId" in entry && this.deps.isExpired(entry)) {
           const pause = slices.step(0);
@@ -46,16 +49,6 @@ export class StreamLister {
     }
   }
 
-  #entries(prefix: string, after: string | null, limit: number): readonly (StreamEntry | TopicEntry)[] {
-    const { view } = this.deps.metadata;
-    // Only the hidden names of segments lack the slash, and there may be many to skip.
-    if (prefix !== "" && !prefix.startsWith("/")) return [];
-    const streams = view.listStreams(prefix || "/", after, limit);
-    const topics = view.topics.list(prefix, after, limit);
-    if (topics.length === 0) return streams;
-    return [...streams, ...topics].sort((left, right) => (sortKeyOf(left.name) < sortKeyOf(right.name) ? -1 : 1)).slice(0, limit);
-  }
-
   /** Omits the fields that only the owner knows unless the ownership gate is open. */
   #streamItem(entry: StreamEntry): ListItem {
     const session = this.deps.gate.isOpen ? this.deps.table.byId(entry.streamId) : undefined;
@@ -67,6 +60,16 @@ export class StreamLister {
       nextOffset: session === undefined ? null : session.log.durableOffset,
     };
   }
+}
+
+/** Returns the next streams and topics that begin with `prefix`, in byte order of their names. */
+export function entriesByName(view: View, prefix: string, after: string | null, limit: number): readonly NamedEntry[] {
+  // Only the hidden names of segments lack the slash, and there may be many to skip.
+  if (prefix !== "" && !prefix.startsWith("/")) return [];
+  const streams = view.listStreams(prefix || "/", after, limit);
+  const topics = view.topics.list(prefix, after, limit);
+  if (topics.length === 0) return streams;
+  return [...streams, ...topics].sort((left, right) => (sortKeyOf(left.name) < sortKeyOf(right.name) ? -1 : 1)).slice(0, limit);
 }
 
 function topicItem(topic: TopicEntry): ListItem {

@@ -41,6 +41,7 @@ import { StreamDeadlines } from "./deadlines.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
 import { StreamLister } from "./list.ts";
 import { scanPayloads } from "./payload-scan.ts";
+import { peekTail, type TailSummary } from "./peek.ts";
 import { StreamReleaser } from "./release.ts";
 import { SegmentChanges } from "./segment-changes.ts";
 import { SessionChanges } from "./session-changes.ts";
@@ -190,6 +191,19 @@ export class Streams implements StreamService {
     if (session === undefined) return null;
     const { deadlineMs, isDurablyClosed, waiterCount, tail, log } = session;
     return { nextOffset: log.durableOffset, isClosed: isDurablyClosed, deadlineMs, waiterCount, producers: tail.producers };
+  }
+
+  /** Returns the tail of a stream that no other node owns. Never opens the stream or counts as a use. */
+  async peek(entry: StreamEntry): Promise<TailSummary> {
+    this.#assertServing();
+    // The WAL of a previous incarnation may have records that are not replayed yet.
+    if (!this.#engine.isStarted) throw unavailable("this node is still starting");
+    return this.#gated(() => peekTail(this.#engine, entry, this.#table.byId(entry.streamId)));
+  }
+
+  /** Whether the stream is past its deadline, as far as this node knows. */
+  isExpired(entry: StreamEntry): boolean {
+    return this.#deadlines.isExpired(entry);
   }
 
   /** Returns when a stream expires, as far as this node knows. Touches on other nodes are not included. */

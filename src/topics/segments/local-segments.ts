@@ -8,8 +8,9 @@ import type { Random } from "../../lib/random.ts";
 import type { SegmentEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import { isSegment } from "../../metadata/state/topic-table.ts";
 import type { View } from "../../metadata/state/view.ts";
+import type { Streams } from "../../streams/service/streams.ts";
 import { notFound } from "../../streams/sessions/session-table.ts";
-import type { AppendResult, MaybePromise, ReadPage, StreamInfo, StreamService } from "../../streams/stream-service.ts";
+import type { AppendResult, MaybePromise, ReadPage, StreamInfo } from "../../streams/stream-service.ts";
 import { type Cut, LoadSample } from "./load-sample.ts";
 import { type MergeLimits, mergeRuns } from "./merge-runs.ts";
 import {
@@ -35,7 +36,7 @@ export interface LocalSegmentsDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly view: View;
-  readonly streams: Pick<StreamService, "append" | "head" | "read" | "wait" | "scanPayloads">;
+  readonly streams: Pick<Streams, "append" | "head" | "read" | "wait" | "peek" | "scanPayloads">;
 }
 
 export type SegmentHandlers = {
@@ -154,6 +155,10 @@ export class LocalSegments implements SegmentHandlers {
     const waitFor = (part: ReadPart) => this.deps.streams.wait(part.streamId, part.from, timeoutMs, done.signal).then(() => null);
     const results = parts.map((part) => this.#attempt(part, () => waitFor(part)).finally(end));
     return Promise.all(results).finally(() => signal.removeEventListener("abort", end));
+  }
+
+  peek({ parts }: SegmentRequests["peek"]): Promise<PartResults<"peek">> {
+    return mapConcurrently(parts, CONCURRENT_READS_MAX, (part) => this.#attempt(part, (entry) => this.deps.streams.peek(entry)));
   }
 
   scanPayloads({ parts }: SegmentRequests["scanPayloads"]): Promise<PartResults<"scanPayloads">> {

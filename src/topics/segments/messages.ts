@@ -3,6 +3,7 @@ import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { PicoError } from "../../lib/errors.ts";
+import type { TailSummary } from "../../streams/service/peek.ts";
 import type { AppendResult, PayloadScanPage, PayloadScanRequest, PayloadTerms, RoutedRecords } from "../../streams/stream-service.ts";
 
 export interface SegmentPart {
@@ -35,6 +36,8 @@ export interface SegmentRequests {
   readonly locate: { readonly parts: readonly SegmentPart[]; readonly sinceMs: number | null };
   /** Returns when any part has something new, or after `timeoutMs`. */
   readonly wait: { readonly parts: readonly ReadPart[]; readonly timeoutMs: number };
+  /** Finds the durable tail without opening the stream. */
+  readonly peek: { readonly parts: readonly SegmentPart[] };
   readonly scanPayloads: { readonly parts: readonly PayloadScanRequest[] };
 }
 
@@ -57,6 +60,7 @@ export interface SegmentValues {
   readonly read: SegmentRun;
   readonly locate: { readonly offset: number; readonly isSealed: boolean };
   readonly wait: null;
+  readonly peek: TailSummary;
   readonly scanPayloads: PayloadScanPage;
 }
 

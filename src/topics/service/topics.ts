@@ -12,6 +12,7 @@ import { segmentName, segmentNoun, type TopicEntry } from "../../metadata/state/
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import type { ListenerKind, Router, RoutingMode } from "../../ownership/router.ts";
 import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
+import type { TailSummary } from "../../streams/service/peek.ts";
 import type { Streams } from "../../streams/service/streams.ts";
 import { gone } from "../../streams/sessions/session-table.ts";
 import type { MaybePromise, PayloadScanPage, PayloadScanRequest } from "../../streams/stream-service.ts";
@@ -90,6 +91,12 @@ export class Topics implements TopicService {
   async tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>> {
     const results = await this.#dispatcher.send("locate", { parts: streamIds.map((streamId) => ({ streamId })), sinceMs: null }, listener);
     return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value.offset]] : [])));
+  }
+
+  /** Runs `Streams.peek` on the owners of any streams. Leaves out those for which it fails. */
+  async peekTails(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, TailSummary>> {
+    const results = await this.#dispatcher.send("peek", { parts: streamIds.map((streamId) => ({ streamId })) }, listener);
+    return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value]] : [])));
   }
 
   /** Runs `StreamService.scanPayloads` on the owner of any stream. */
