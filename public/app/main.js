@@ -1,4 +1,6 @@
 /** The dashboard's entry point: routing, the status bar, the theme and global keyboard shortcuts. */
+
+import { showStreams } from "./catalog/page.js";
 import { repaintCharts } from "./charts.js";
 import { element } from "./dom.js";
 import { showGroups } from "./group/list-page.js";
@@ -6,7 +8,6 @@ import { showGroup } from "./group/page.js";
 import { NodeFeed } from "./node-feed.js";
 import { showOverview } from "./overview/page.js";
 import { showStreamOrTopic } from "./pages/stream-or-topic.js";
-import { showStreams } from "./pages/streams.js";
 import { showUnknown } from "./pages/unknown.js";
 import { parseRoute, streamsHref } from "./routes.js";
 import { wireStatusBar } from "./status-bar.js";

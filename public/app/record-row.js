@@ -1,9 +1,15 @@
 /** One row of a record list, which expands to show the key, headers and body. */
 import { element } from "./dom.js";
-import { formatBytes, formatClock, formatInstant } from "./format.js";
+import { formatBytes, formatInstant, formatMoment } from "./format.js";
 import { formatBody, previewOf, sizeOf, truncateBody } from "./record-body.js";
 import { streamHref } from "./routes.js";
 import { streamPath } from "./streams-api.js";
+
+/** The column headings above the rows. */
+export function recordHeadings(offsetLabel = "Offset") {
+  const labels = [offsetLabel, "Time", "Key", "Body", "Size"].map((label) => element("span", {}, label));
+  return element("div", { class: "record-headings" }, labels);
+}
 
 /** With `truncate`, the row keeps only the start of a large body in memory. A record from a whole topic names its own segment. */
 export function recordRow(record, { name, segment: selected = null, mode, isOpen = false, truncate = false }) {
@@ -18,7 +24,7 @@ export function recordRow(record, { name, segment: selected = null, mode, isOpen
       "summary",
       {},
       element("span", { class: "record-offset" }, record.segment === undefined ? String(record.seq) : `${record.segment}:${record.seq}`),
-      element("time", { class: "record-time", title: formatInstant(record.timestamp) }, formatClock(record.timestamp)),
+      element("time", { class: "record-time", title: formatInstant(record.timestamp) }, formatMoment(record.timestamp, Date.now())),
       element("span", { class: "record-key", title: "key" }, keyOf(record) ?? ""),
       element("span", { class: "record-preview" }, record.payload ? `payload, ${record.payload.contentType}` : previewOf(retained)),
       element("span", { class: "record-size" }, formatBytes(size)),
@@ -30,6 +36,7 @@ export function recordRow(record, { name, segment: selected = null, mode, isOpen
     if (row.open) fillBody(body, retained, { name, segment, mode: newMode, size });
   };
   row.mode = mode;
+  row.record = retained;
   // Format the body only when the row is expanded, because most rows never are.
   row.addEventListener("toggle", () => row.showAs(row.mode));
   if (isOpen) {

@@ -2,7 +2,7 @@
  * The dashboard's routes. They are in the URL fragment, so links can be shared and the back button works:
  *
  *   #/                                      overview
- *   #/streams?prefix=/a&cursor=…            list of streams
+ *   #/streams?prefix=/a/&search=b&cursor=…  list of streams; `flat=1` shows no folders
  *   #/streams/orders/1?view=live&from=100   one stream or topic; each part of its name is percent-encoded
  *   #/streams/orders?segment=3              one segment or partition of a topic
  *   #/groups?prefix=a&cursor=…              list of consumer groups
@@ -47,7 +47,9 @@ export function parseRoute(hash) {
   const parameters = new URLSearchParams(query);
   if (path === "/") return { page: "overview" };
   const list = /^\/(streams|groups)\/?$/.exec(path)?.[1];
-  if (list !== undefined) return { page: list, prefix: parameters.get("prefix") ?? "", cursor: parameters.get("cursor") ?? "" };
+  const [prefix, cursor, search] = ["prefix", "cursor", "search"].map((name) => parameters.get(name) ?? "");
+  if (list === "groups") return { page: list, prefix, cursor };
+  if (list === "streams") return { page: list, prefix, cursor, search, isFlat: parameters.get("flat") === "1" };
   if (path.startsWith("/groups/")) {
     const name = decodeOrNull(path.slice("/groups/".length));
     return name === null ? { page: "unknown", path } : { page: "group", name };

@@ -14,13 +14,6 @@ const EPOCHS_PER_MS = 1024;
 
 export const streamPath = (name, parameters = {}) => `/pico${encodeName(name)}${encodeQuery(parameters)}`;
 
-/** Returns one page of streams as `{ items, next? }`. */
-export async function listStreams({ prefix, cursor, limit, signal }) {
-  const query = new URLSearchParams({ prefix: prefix === "" ? "/" : prefix, limit: String(limit) });
-  if (cursor !== "") query.set("cursor", cursor);
-  return (await sendForJson(`/pico/?${query}`, { signal })).value;
-}
-
 /** Returns false if the stream already existed with the same settings. `partitions` or `segments` creates a topic. */
 export async function createStream({ name, contentType, ttlSeconds = "", partitions = "", segments = "" }) {
   const headers = {};
@@ -51,6 +44,15 @@ export async function headOfStream(name, segment, signal) {
     nextSegments: headers.get("pico-next-segments")?.split(",") ?? [],
   };
 }
+
+/** Returns the offset of the first record at or after a time, or null if there is none. */
+export async function findOffsetAt(name, segment, sinceMs, signal) {
+  const path = streamPath(name, { segment, since: timeParameter(sinceMs), count: 1 });
+  return (await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS })).value[0]?.seq ?? null;
+}
+
+/** Formats a time for `since`. No record is older than 1970. */
+export const timeParameter = (ms) => new Date(Math.max(0, ms)).toISOString();
 
 /** Returns a page of records as `{ records, next, isUpToDate, isClosed }`. */
 export async function readRecords({ name, segment, from, count, bytes, signal }) {

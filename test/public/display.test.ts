@@ -134,7 +134,13 @@ describe("routes", () => {
 
   test("parses the other routes, and invalid parameters", () => {
     expect(parseRoute("")).toEqual({ page: "overview" });
-    expect(parseRoute("#/streams?prefix=%2Fa%2F&cursor=x")).toEqual({ page: "streams", prefix: "/a/", cursor: "x" });
+    expect(parseRoute("#/streams?prefix=%2Fa%2F&cursor=x&search=b&flat=1")).toEqual({
+      page: "streams",
+      prefix: "/a/",
+      cursor: "x",
+      search: "b",
+      isFlat: true,
+    });
     expect(parseRoute("#/streams/%zz")).toEqual({ page: "unknown", path: "/streams/%zz" });
     expect(parseRoute("#/streams/a?view=nonsense&from=-1&segment=x")).toEqual({
       page: "stream",

@@ -4,14 +4,19 @@ import { formatCount } from "../format.js";
 import { makeCommandBox } from "../pages/command-box.js";
 import { makeListLoader } from "../pages/list-loader.js";
 import { makeListPager } from "../pages/list-pager.js";
-import { makePrefixSearch } from "../pages/prefix-search.js";
+import { makeNameSearch } from "../pages/name-search.js";
 import { groupHref, groupsHref } from "../routes.js";
 import { listGroups } from "./api.js";
 
 const PAGE_NAMES = 100;
 
 export function showGroups(root, route, { signal, navigate }) {
-  const search = makePrefixSearch("billing", (prefix) => navigate(groupsHref({ prefix }), { replace: true }), signal);
+  const search = makeNameSearch(
+    "Names that begin with",
+    "billing",
+    (prefix) => navigate(groupsHref({ prefix }), { replace: true }),
+    signal,
+  );
   const body = element("tbody");
   const head = element("thead", {}, element("tr", {}, element("th", { scope: "col" }, "Name")));
   const table = element("table", { class: "streams-table" }, head, body);

@@ -1,4 +1,4 @@
-/** The overview page: the node's health, traffic and components. */
+/** The overview page: problems and traffic first, then the cluster, then the node's components. */
 import { element, setState, setText } from "../dom.js";
 import { formatAge } from "../format.js";
 import { nodeState } from "../status-bar.js";
@@ -7,13 +7,14 @@ import { makeHistory, makeNodes, makeTransfers } from "./cluster-tables.js";
 import { makeErrors } from "./errors.js";
 import { makeLoops } from "./loops.js";
 import { makeThisNode } from "./this-node.js";
-import { HEALTH, makeTiles, STATS } from "./tiles.js";
+import { makeTiles, STATS, STORAGE, SUMMARY } from "./tiles.js";
 import { makeCharts } from "./traffic-charts.js";
 
 export function showOverview(root, _route, { feed, signal }) {
   const headline = element("p", { class: "headline" });
   const subline = element("p", { class: "subline" });
-  const health = makeTiles(HEALTH);
+  const summary = makeTiles(SUMMARY);
+  const storage = makeTiles(STORAGE);
   const stats = makeTiles(STATS);
   const charts = makeCharts(signal);
   const tables = {
@@ -28,31 +29,28 @@ export function showOverview(root, _route, { feed, signal }) {
   const { busiest, loops, nodes, transfers, history, errors, thisNode } = tables;
   root.append(
     element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Overview"), headline, subline),
-    element("section", { class: "tiles", "aria-label": "Health" }, health.nodes),
+    loops.alert,
+    element("section", { class: "tiles", "aria-label": "Summary" }, summary.nodes),
     element(
       "section",
       { class: "charts", "aria-label": "Traffic in the last ten minutes" },
       charts.map(({ node }) => node),
     ),
-    busiest.node,
-    element("section", { class: "tiles small-tiles fact-tiles", "aria-label": "Statistics" }, stats.nodes),
-    element(
-      "div",
-      { class: "panels" },
-      element("div", { class: "panel-column" }, loops.node),
-      element("div", { class: "panel-column" }, errors.node, thisNode.node),
-    ),
+    element("div", { class: "panels" }, busiest.node, errors.node),
+    element("h2", { class: "section-title" }, "Cluster"),
     nodes.node,
-    transfers.node,
-    history.node,
+    element("div", { class: "panels" }, history.node, transfers.node),
+    element("h2", { class: "section-title" }, "Storage and internals"),
+    element("section", { class: "tiles", "aria-label": "Storage" }, storage.nodes),
+    element("section", { class: "tiles small-tiles fact-tiles", "aria-label": "Statistics" }, stats.nodes),
+    element("div", { class: "panels" }, thisNode.node, loops.node),
   );
   const show = () => {
     const { state, long } = nodeState(feed);
     setState(headline, state);
     setText(headline, long);
     setText(subline, sublineOf(feed));
-    health.show(feed);
-    stats.show(feed);
+    for (const tiles of [summary, storage, stats]) tiles.show(feed);
     if (feed.activity !== null && feed.link !== "stale")
       for (const chart of charts) chart.show(feed.activity.samples, feed.nodeNowMs, feed.activity.startedAtMs);
     for (const table of Object.values(tables)) table.show(feed);

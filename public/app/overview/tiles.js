@@ -1,9 +1,37 @@
 /** The overview's tiles. */
 import { element, setState, setText } from "../dom.js";
-import { formatAge, formatBytes, formatCount, formatDuration, formatNumberOf, formatPercent, NO_VALUE } from "../format.js";
+import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, formatNumberOf, formatPercent, NO_VALUE } from "../format.js";
+
+/** The append rate is the average of this many samples. */
+const RATE_SAMPLES = 5;
 
 /** Each tile is a label and a function of the feed that returns `{ value, note, share?, state? }`, or null before data arrives. */
-export const HEALTH = [
+export const SUMMARY = [
+  ["Streams", ({ cluster, activity }) => cluster && { value: formatCount(cluster.streamCount), note: streamsNote(cluster, activity) }],
+  ["Records appended", ({ activity }) => activity && appendTile(activity.samples)],
+  [
+    "Live readers",
+    ({ activity }) =>
+      activity && {
+        value: formatCount(activity.readers.longPoll + activity.readers.sse),
+        note: `${formatCount(activity.readers.sse)} SSE, ${formatCount(activity.readers.longPoll)} long poll`,
+      },
+  ],
+  [
+    "Rejected or failed",
+    ({ activity }) => {
+      if (activity === null) return null;
+      const rejected = sumOf(activity.samples, "refused");
+      const failed = sumOf(activity.samples, "failed");
+      const note =
+        rejected + failed === 0 ? "in the last 10 min" : `${formatCount(rejected)} rejected, ${formatCount(failed)} failed in 10 min`;
+      return { value: formatCount(rejected + failed), note, state: failed > 0 ? "bad" : rejected > 0 ? "warn" : "good" };
+    },
+  ],
+];
+
+export const STORAGE = [
+  ["Stored", ({ cluster }) => cluster && storedTile(cluster)],
   [
     "Write-ahead log",
     ({ activity }) => {
@@ -32,17 +60,6 @@ export const HEALTH = [
       return { value: `#${formatCount(appliedIndex)}`, note: `${behind}${age}` };
     },
   ],
-  [
-    "Rejected or failed",
-    ({ activity }) => {
-      if (activity === null) return null;
-      const rejected = sumOf(activity.samples, "refused");
-      const failed = sumOf(activity.samples, "failed");
-      const note =
-        rejected + failed === 0 ? "in the last 10 min" : `${formatCount(rejected)} rejected, ${formatCount(failed)} failed in 10 min`;
-      return { value: formatCount(rejected + failed), note, state: failed > 0 ? "bad" : rejected > 0 ? "warn" : "good" };
-    },
-  ],
 ];
 
 function usageTile(bytes, bytesMax) {
@@ -60,18 +77,7 @@ function sumOf(samples, member) {
 export const STATS = [
   ["Cluster", ({ cluster }) => cluster && { value: cluster.clusterId, note: "cluster id" }],
   ["Node", ({ cluster }) => cluster && { value: String(cluster.nodeId), note: "node id" }],
-  ["Applied index", ({ cluster }) => cluster && { value: formatCount(cluster.appliedIndex), note: "of the command log" }],
-  ["Streams", ({ cluster, activity }) => cluster && { value: formatCount(cluster.streamCount), note: streamsNote(cluster, activity) }],
-  ["Objects", ({ cluster }) => cluster && { value: formatCount(cluster.objectCount), note: objectNote(cluster) }],
   ["Maintenance", ({ cluster }) => cluster && { value: leaseRole(cluster.leaseHolder), note: "this node's lease role" }],
-  [
-    "Live readers",
-    ({ activity }) =>
-      activity && {
-        value: formatCount(activity.readers.longPoll + activity.readers.sse),
-        note: `${formatCount(activity.readers.sse)} SSE, ${formatCount(activity.readers.longPoll)} long poll`,
-      },
-  ],
   ["Event loop delay", ({ activity }) => activity && loopDelay(activity.samples)],
   ["Memory", ({ activity }) => activity && { value: formatBytes(activity.memory.residentBytes), note: "resident" }],
   ["Record cache", ({ activity }) => activity && cacheTile(activity.caches.log)],
@@ -96,9 +102,15 @@ function cacheTile({ bytes, hits, misses }) {
   return { value: formatBytes(bytes), note: share };
 }
 
-function objectNote({ levels }) {
-  const bytes = (levels ?? []).reduce((sum, level) => sum + level.bytes, 0);
-  return `${formatBytes(bytes)} stored`;
+function storedTile({ levels, objectCount }) {
+  return { value: formatBytes(sumOf(levels ?? [], "bytes")), note: `in ${formatNumberOf(objectCount, "data object")}` };
+}
+
+function appendTile(samples) {
+  const recent = samples.slice(-RATE_SAMPLES);
+  const seconds = sumOf(recent, "spanMs") / 1000;
+  const rate = (member) => (seconds === 0 ? 0 : sumOf(recent, member) / seconds);
+  return { value: `${formatCompact(rate("appendRecords"))}/s`, note: `${formatBytes(rate("appendBytes"))}/s on this node` };
 }
 
 function leaseRole(isHolder) {

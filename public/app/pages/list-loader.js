@@ -5,7 +5,7 @@ import { errorMessage } from "../requests.js";
 const REFRESH_MS = 10_000;
 
 /** Returns a function that loads the page now. `panel` is dimmed meanwhile, and `status` shows a failure. */
-export function makeListLoader({ fetchPage, showPage, panel, status, signal }) {
+export function makeListLoader({ fetchPage, showPage, isRefreshed = () => true, panel, status, signal }) {
   let pending = new AbortController();
   let timer = null;
   const load = async () => {
@@ -25,7 +25,7 @@ export function makeListLoader({ fetchPage, showPage, panel, status, signal }) {
       setText(status, `Failed to load the list: ${errorMessage(error)}`);
     }
     delete panel.dataset.loading;
-    if (!document.hidden) timer = setTimeout(load, REFRESH_MS);
+    if (!document.hidden && isRefreshed()) timer = setTimeout(load, REFRESH_MS);
   };
   document.addEventListener("visibilitychange", () => (document.hidden ? clearTimeout(timer) : load()), { signal });
   signal.addEventListener("abort", () => {

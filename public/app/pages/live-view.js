@@ -1,17 +1,18 @@
-/** The Live tail tab. It keeps the last few hundred records on the page; older ones remain in the stream. */
+/** The Live tail tab. The newest record is at the top, where it is visible in a window of any height. Only the last few hundred stay. */
 import { choiceRow, element, setState, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
 import { StreamCursor, TopicCursor } from "../live-cursors.js";
 import { LiveTail } from "../live-tail.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
-import { recordRow } from "../record-row.js";
+import { recordHeadings, recordRow } from "../record-row.js";
 import { streamHref } from "../routes.js";
+import { makeFilterInput } from "./record-controls.js";
 
 const ROWS_MAX = 400;
 /** How many existing records to show at first, so that the view is not empty. */
 const RECORDS_BEFORE = 20;
-/** The view auto-scrolls while the user is within this distance of the bottom. */
-const NEAR_END_PX = 60;
+/** New rows push the others down while the user is within this distance of the top. */
+const NEAR_TOP_PX = 8;
 
 const STATES = {
   connecting: ["quiet", "Connecting"],
@@ -24,30 +25,38 @@ const STATES = {
   gone: ["bad", "The {noun} no longer exists"],
 };
 
-export async function showLiveView(container, { name, segment, stream, signal }) {
+export async function showLiveView(container, { name, segment, stream, filter, signal }) {
   const state = element("span", { class: "live-state", role: "status" });
   const toggle = element("button", { type: "button", disabled: true }, "Pause");
   const clear = element("button", { type: "button", onclick: () => list.replaceChildren() }, "Clear");
-  const modes = element("div");
+  const newest = element("button", { type: "button", class: "primary show-newest", hidden: true }, "Show the newest");
+  const filterBar = element("div", { class: "view-bar" });
   const list = element("div", { class: "records" });
   const scroller = element(
     "div",
     { class: "live-scroller", tabindex: "0", role: "log", "aria-live": "off", "aria-label": "Live records" },
     list,
   );
+  const panel = element("div", { class: "panel table-panel live-panel" }, scroller, newest);
   const count = element("p", { class: "list-status" }, "No records yet");
   container.append(
     element(
       "div",
       { class: "view-bar" },
       element("span", { class: "live-head" }, element("span", { class: "dot live-dot" }), state),
-      modes,
       toggle,
       clear,
     ),
-    element("div", { class: "panel table-panel" }, scroller),
+    filterBar,
+    panel,
     element("div", { class: "list-foot" }, count),
   );
+  scroller.addEventListener("scroll", () => (newest.hidden = scroller.scrollTop <= NEAR_TOP_PX));
+  newest.addEventListener("click", () => {
+    for (const row of list.querySelectorAll(".record[open]")) row.open = false;
+    scroller.scrollTop = 0;
+    scroller.focus({ preventScroll: true });
+  });
   const showState = (key, detail) => {
     const [kind, template] = STATES[key];
     const text = template.replace("{noun}", stream.noun);
@@ -62,16 +71,24 @@ export async function showLiveView(container, { name, segment, stream, signal })
   const head = await stream.waitForHead();
   if (signal.aborted) return;
   let mode = modeFor(head.contentType);
-  modes.replaceChildren(
+  const isTopic = head.topicKind !== null;
+  panel.toggleAttribute("data-topic", isTopic);
+  panel.prepend(recordHeadings(isTopic ? `${head.topicKind === "elastic" ? "segment" : "partition"}:offset` : "Offset"));
+  const hideMismatches = () => {
+    for (const row of list.querySelectorAll(".record")) row.hidden = !filter.matches(row.record);
+  };
+  filterBar.append(
+    makeFilterInput(filter, hideMismatches, signal),
     choiceRow("Show bodies as", BODY_MODES, mode, (chosen) => {
       mode = chosen;
       for (const row of list.querySelectorAll(".record")) row.showAs(chosen);
     }),
   );
-  const rows = makeRows({ list, scroller, count, makeRow: (record) => recordRow(record, { name, segment, mode, truncate: true }), signal });
+  const makeRow = (record) => recordRow(record, { name, segment, mode, truncate: true });
+  const rows = makeRows({ list, scroller, count, filter, makeRow, signal });
   const from = Math.max(head.startOffset, head.nextOffset - RECORDS_BEFORE);
   const tail = new LiveTail({
-    cursor: head.topicKind === null ? new StreamCursor(name, segment, from) : new TopicCursor(name, RECORDS_BEFORE),
+    cursor: isTopic ? new TopicCursor(name, RECORDS_BEFORE) : new StreamCursor(name, segment, from),
     onRecords: (records) => rows.add(records),
     onGap: (gap) => rows.addGap(gapRow(name, segment, gap)),
     onState: showState,
@@ -93,19 +110,21 @@ function gapRow(name, segment, { from, to }) {
 }
 
 /** Adds rows once per animation frame, however fast records arrive, and keeps only the newest. */
-function makeRows({ list, scroller, count, makeRow, signal }) {
+function makeRows({ list, scroller, count, filter, makeRow, signal }) {
   let waiting = [];
   let frame = 0;
   let total = 0;
   signal.addEventListener("abort", () => cancelAnimationFrame(frame));
   const flush = () => {
     frame = 0;
-    const isFollowing = scroller.scrollHeight - scroller.scrollTop - scroller.clientHeight < NEAR_END_PX;
-    list.append(...waiting.map((item) => (item instanceof Node ? item : makeRow(item))));
+    const isReading = scroller.scrollTop > NEAR_TOP_PX || list.querySelector(".record[open]") !== null;
+    const heightBefore = list.offsetHeight;
+    list.prepend(...waiting.reverse().map((item) => (item instanceof Node ? item : makeRow(item))));
     waiting = [];
-    while (list.children.length > ROWS_MAX) list.firstElementChild.remove();
-    if (isFollowing) scroller.scrollTop = scroller.scrollHeight;
-    setText(count, `${formatNumberOf(total, "record")} since this view was opened; showing at most the last ${ROWS_MAX}`);
+    // Keep the rows that the user is reading in place.
+    if (isReading) scroller.scrollTop += list.offsetHeight - heightBefore;
+    while (list.children.length > ROWS_MAX) list.lastElementChild.remove();
+    setText(count, `${formatNumberOf(total, "record")} since this view was opened; showing at most the last ${ROWS_MAX}, newest first`);
   };
   const push = (items) => {
     waiting = [...waiting, ...items].slice(-ROWS_MAX);
@@ -114,7 +133,8 @@ function makeRows({ list, scroller, count, makeRow, signal }) {
   return {
     add(records) {
       total += records.length;
-      push(records);
+      // Mismatches are dropped, or they would push rare matches off the page.
+      push(records.filter((record) => filter.matches(record)));
     },
     addGap: (row) => push([row]),
   };

@@ -1,39 +1,54 @@
-/** The Records tab: one page at a time from any offset, by default the last page. */
+/** The Records tab: one page at a time from any offset or time, by default the last page. */
 import { choiceRow, element, field, setText } from "../dom.js";
-import { formatCount, formatNumberOf } from "../format.js";
+import { formatCount, formatInstant, formatNumberOf } from "../format.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
-import { recordRow } from "../record-row.js";
+import { recordHeadings, recordRow } from "../record-row.js";
 import { errorMessage, RequestError } from "../requests.js";
 import { parseOffset, streamHref } from "../routes.js";
-import { readRecords } from "../streams-api.js";
+import { findOffsetAt, readRecords } from "../streams-api.js";
+import { makeFilterInput, makeTimeForm, noMatches } from "./record-controls.js";
 
-const PAGE_RECORDS = 50;
-const PAGE_BYTES = 1024 * 1024;
-
-export async function showRecordsView(container, { name, segment, from, stream, signal, navigate }) {
+export async function showRecordsView(container, { name, segment, from, stream, filter, signal, navigate }) {
   const offset = element("input", { type: "text", inputmode: "numeric", class: "offset-input", autocomplete: "off" });
   const status = element("p", { class: "list-status", role: "status" }, "Reading…");
   const list = element("div", { class: "records" });
   const empty = element("div", { class: "empty", hidden: true });
   const expand = element("button", { type: "button", disabled: true }, "Expand all");
-  const pager = makePager((to) => navigate(streamHref(name, { segment, from: to })));
+  const goTo = (to) => navigate(streamHref(name, { segment, from: to }));
+  const pager = makePager(goTo);
+  const headings = recordHeadings();
+  const problem = element("p", { class: "form-problem", role: "alert" });
+  const timeForm = makeTimeForm(async (sinceMs) => {
+    setText(problem, "");
+    try {
+      const found = await findOffsetAt(name, segment, sinceMs, signal);
+      if (found === null) setText(problem, `No record was written at or after ${formatInstant(sinceMs)}.`);
+      else goTo(found);
+    } catch (error) {
+      setText(problem, errorMessage(error));
+    }
+  });
   const goForm = element("form", { class: "go-form" }, field("From offset", offset), element("button", { type: "submit" }, "Go"));
   let mode = "text";
   let page = null;
-  let isLoading = false;
+  let start = from;
+  /** The read in flight, or null. */
+  let loading = null;
   let isRejected = false;
 
-  const modes = element("div");
+  const filterBar = element("div", { class: "view-bar" });
   container.append(
-    element("div", { class: "view-bar" }, goForm, modes, expand),
-    element("div", { class: "panel table-panel" }, list, empty),
+    element("div", { class: "view-bar" }, goForm, timeForm),
+    problem,
+    filterBar,
+    element("div", { class: "panel table-panel" }, headings, list, empty),
     element("div", { class: "list-foot" }, status, pager.node),
   );
   goForm.addEventListener("submit", (event) => {
     event.preventDefault();
     const wanted = parseOffset(offset.value);
-    if (wanted === null) setText(status, `Invalid offset "${offset.value}": enter a whole number, 0 or greater`);
-    else navigate(streamHref(name, { segment, from: wanted }));
+    if (wanted === null) setText(problem, `Invalid offset "${offset.value}": enter a whole number, 0 or greater`);
+    else goTo(wanted);
   });
   expand.addEventListener("click", () => {
     const isOpening = [...list.children].some((row) => !row.open);
@@ -44,45 +59,53 @@ export async function showRecordsView(container, { name, segment, from, stream, 
   const head = await stream.waitForHead();
   if (signal.aborted) return;
   mode = modeFor(head.contentType);
-  modes.replaceChildren(
+  filterBar.append(
+    makeFilterInput(filter, () => load(), signal),
     choiceRow("Show bodies as", BODY_MODES, mode, (chosen) => {
       mode = chosen;
       for (const row of list.children) row.showAs(chosen);
     }),
+    expand,
   );
-  const start = from ?? Math.max(head.startOffset, head.nextOffset - PAGE_RECORDS);
-  offset.value = String(start);
 
   const showPage = () => {
-    list.replaceChildren(...page.records.map((record) => recordRow(record, { name, segment, mode })));
-    const isEmpty = page.records.length === 0;
+    const matches = page.records.filter((record) => filter.matches(record));
+    list.replaceChildren(...matches.map((record) => recordRow(record, { name, segment, mode })));
+    const isEmpty = matches.length === 0;
     empty.hidden = !isEmpty;
     expand.disabled = isEmpty;
-    if (isEmpty) empty.replaceChildren(...emptyState(name, segment, stream.head));
+    expand.textContent = "Expand all";
+    if (isEmpty) empty.replaceChildren(...(page.records.length > 0 ? noMatches(page.records) : emptyState(name, segment, stream.head)));
     showFooter();
   };
   const showFooter = () => {
     const { startOffset, nextOffset } = stream.head;
     const newer = nextOffset - page.next;
-    const range = page.records.length === 0 ? "No records here" : `${formatCount(page.records[0].seq)} to ${formatCount(page.next - 1)}`;
+    const matching = filter.isOn ? `${formatCount(list.children.length)} matching in ` : "";
+    const [first] = page.records;
+    const range = first === undefined ? "No records here" : `${matching}${formatCount(first.seq)} to ${formatCount(page.next - 1)}`;
     setText(status, newer > 0 ? `${range}; ${formatNumberOf(newer, "newer record")}` : `${range}, the end`);
-    pager.show({ start, next: page.next, startOffset, nextOffset });
+    pager.show({ start, next: page.next, startOffset, nextOffset, ...filter.pageLimits });
   };
   const load = async () => {
-    isLoading = true;
-    try {
-      page = await readRecords({ name, segment, from: start, count: PAGE_RECORDS, bytes: PAGE_BYTES, signal });
-      delete status.dataset.state;
-      showPage();
-    } catch (error) {
-      if (!signal.aborted) showProblem(error);
-    }
-    isLoading = false;
+    const limits = filter.pageLimits;
+    start = from ?? Math.max(stream.head.startOffset, stream.head.nextOffset - limits.count);
+    if (document.activeElement !== offset) offset.value = String(start);
+    const read = readRecords({ name, segment, from: start, ...limits, signal });
+    loading = read;
+    const [result] = await Promise.allSettled([read]);
+    if (signal.aborted || loading !== read) return;
+    loading = null;
+    page = result.value ?? null;
+    if (page === null) return showProblem(result.reason);
+    delete status.dataset.state;
+    showPage();
   };
   const showProblem = (error) => {
     status.dataset.state = "bad";
     setText(status, errorMessage(error));
-    pager.show({ start, next: start, startOffset: stream.head.startOffset, nextOffset: stream.head.nextOffset });
+    pager.show({ start, next: start, startOffset: stream.head.startOffset, nextOffset: stream.head.nextOffset, ...filter.pageLimits });
+    list.replaceChildren();
     const code = error instanceof RequestError ? error.status : 0;
     isRejected = code >= 400 && code < 500 && code !== 429;
     empty.hidden = false;
@@ -94,7 +117,7 @@ export async function showRecordsView(container, { name, segment, from, stream, 
   // Retry a transient failure once the stream responds again. Do not retry a request that was rejected as invalid.
   stream.listen(() => {
     if (page !== null) showFooter();
-    else if (!isLoading && !isRejected && stream.problem === null) void load();
+    else if (loading === null && !isRejected && stream.problem === null) void load();
   }, signal);
   await load();
 }
@@ -122,14 +145,14 @@ function makePager(go) {
   const following = element("button", { type: "button" }, "Next");
   const latest = element("button", { type: "button" }, "Latest");
   const node = element("div", { class: "pager" }, first, previous, following, latest);
-  const show = ({ start, next, startOffset, nextOffset }) => {
+  const show = ({ start, next, startOffset, nextOffset, count }) => {
     first.disabled = start <= startOffset;
     previous.disabled = start <= startOffset;
     following.disabled = next >= nextOffset;
     first.onclick = () => go(startOffset);
-    previous.onclick = () => go(Math.max(startOffset, Math.min(start, nextOffset) - PAGE_RECORDS));
+    previous.onclick = () => go(Math.max(startOffset, Math.min(start, nextOffset) - count));
     following.onclick = () => go(next);
-    latest.onclick = () => go(Math.max(startOffset, nextOffset - PAGE_RECORDS));
+    latest.onclick = () => go(Math.max(startOffset, nextOffset - count));
   };
   return { node, show };
 }

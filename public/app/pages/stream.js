@@ -10,6 +10,7 @@ import { showDetailsView } from "./details-view.js";
 import { showFilesPanel } from "./files-panel.js";
 import { showLiveView } from "./live-view.js";
 import { headTags, markTabs, pageHead, statTile } from "./page-parts.js";
+import { RecordFilter } from "./record-controls.js";
 import { showRecordsView } from "./records-view.js";
 import { openCloseDialog, openDeleteDialog, openTrimDialog } from "./stream-actions.js";
 
@@ -29,6 +30,7 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
   const parts = makeLayout(name, stream, navigate);
   root.append(parts.head, parts.missing, parts.present);
 
+  const filter = new RecordFilter();
   let viewAbort = null;
   let shown = null;
   const update = ({ view, from }) => {
@@ -43,7 +45,7 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
     viewAbort = new AbortController();
     const container = element("div", { class: "view" });
     parts.view.replaceChildren(container);
-    VIEWS[view](container, { name, segment, from, stream, signal: viewAbort.signal, navigate });
+    VIEWS[view](container, { name, segment, from, stream, filter, signal: viewAbort.signal, navigate });
     // Files belong to a whole topic, not to one of its segments.
     if (view === "details" && segment === null) showFilesPanel(container, { name, stream, signal: viewAbort.signal });
   };

@@ -29,7 +29,7 @@ export async function growTopic(name, partitions) {
   await sendForJson(configPath(name), { method: "PATCH", headers: JSON_HEADERS, body, timeoutMs: WRITE_TIMEOUT_MS });
 }
 
-/** Returns a page as `{ records, position, isUpToDate, isClosed }`. `start` is `{ seq: 0 }`, `{ last }` or `{ position }`. */
+/** Returns a page as `{ records, position, isUpToDate, isClosed }`. `start` is `{ seq: 0 }`, `{ last }`, `{ since }` or `{ position }`. */
 export async function readTopic({ name, start, count, bytes, signal }) {
   const { value, headers } = await sendForJson(streamPath(name, { ...start, count, bytes }), { signal, timeoutMs: WRITE_TIMEOUT_MS });
   return {

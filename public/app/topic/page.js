@@ -5,6 +5,7 @@ import { showAppendView } from "../pages/append-view.js";
 import { showFilesPanel } from "../pages/files-panel.js";
 import { showLiveView } from "../pages/live-view.js";
 import { headTags, markTabs, pageHead, statTile } from "../pages/page-parts.js";
+import { RecordFilter } from "../pages/record-controls.js";
 import { openCloseDialog, openDeleteDialog } from "../pages/stream-actions.js";
 import { streamHref } from "../routes.js";
 import { openGrowDialog, openTopicTrimDialog } from "./actions.js";
@@ -63,6 +64,7 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
     label,
     href: streamHref(name, key === "layout" ? {} : { view: key }),
   }));
+  const filter = new RecordFilter();
   let viewAbort = new AbortController();
   let shown = null;
   const update = (wanted) => {
@@ -74,7 +76,7 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
     viewAbort = new AbortController();
     const container = element("div", { class: "view" });
     view.replaceChildren(container);
-    void VIEWS[key](container, { name, segment: null, stream: topic, signal: viewAbort.signal });
+    void VIEWS[key](container, { name, segment: null, stream: topic, filter, signal: viewAbort.signal });
     if (key === "details") showFilesPanel(container, { name, stream: topic, signal: viewAbort.signal });
   };
   signal.addEventListener("abort", () => viewAbort.abort(), { once: true });

@@ -1,18 +1,18 @@
 /** A topic's Records tab: one page at a time from all its segments, by default the newest records. */
 import { choiceRow, element, setText } from "../dom.js";
-import { formatNumberOf } from "../format.js";
+import { formatCount, formatNumberOf } from "../format.js";
+import { makeFilterInput, makeTimeForm, noMatches } from "../pages/record-controls.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
-import { recordRow } from "../record-row.js";
+import { recordHeadings, recordRow } from "../record-row.js";
 import { errorMessage, RequestError } from "../requests.js";
+import { timeParameter } from "../streams-api.js";
 import { readTopic } from "./api.js";
 import { nounOf } from "./layout.js";
 
-const PAGE_RECORDS = 50;
-const PAGE_BYTES = 1024 * 1024;
 const OLDEST = { seq: 0 };
-const NEWEST = { last: PAGE_RECORDS };
+const NEWEST = Symbol("the newest records");
 
-export async function showTopicRecordsView(container, { name, stream: topic, signal }) {
+export async function showTopicRecordsView(container, { name, stream: topic, filter, signal }) {
   const head = await topic.waitForHead();
   if (signal.aborted) return;
   const noun = nounOf(topic.layout);
@@ -36,8 +36,18 @@ export async function showTopicRecordsView(container, { name, stream: topic, sig
     for (const row of list.children) row.showAs(chosen);
   });
   container.append(
-    element("div", { class: "view-bar" }, element("span", { class: "hint view-note" }, `Each row starts with ${noun}:offset.`), modes),
-    element("div", { class: "panel table-panel" }, list, empty),
+    element(
+      "div",
+      { class: "view-bar" },
+      makeTimeForm((sinceMs) => load([{ since: timeParameter(sinceMs) }])),
+    ),
+    element(
+      "div",
+      { class: "view-bar" },
+      makeFilterInput(filter, () => load([...trail]), signal),
+      modes,
+    ),
+    element("div", { class: "panel table-panel", "data-topic": true }, recordHeadings(`${noun}:offset`), list, empty),
     element("div", { class: "list-foot" }, status, element("div", { class: "pager" }, pager)),
   );
 
@@ -47,10 +57,13 @@ export async function showTopicRecordsView(container, { name, stream: topic, sig
   };
   const showPage = ({ records, position, isUpToDate, isClosed }) => {
     next = isClosed || records.length === 0 ? null : { position };
-    list.replaceChildren(...records.map((record) => recordRow(record, { name, mode })));
+    const matches = records.filter((record) => filter.matches(record));
+    list.replaceChildren(...matches.map((record) => recordRow(record, { name, mode })));
     if (records.length === 0) showEmpty("No records here", isClosed ? "The topic is closed." : "New records appear in the live tail.");
+    else if (matches.length === 0) empty.replaceChildren(...noMatches(records));
     delete status.dataset.state;
-    setText(status, `${formatNumberOf(records.length, "record")}${isUpToDate ? ", the end" : "; newer ones follow"}`);
+    const matching = filter.isOn ? `${formatCount(matches.length)} matching in ` : "";
+    setText(status, `${matching}${formatNumberOf(records.length, "record")}${isUpToDate ? ", the end" : "; newer ones follow"}`);
   };
   const showProblem = (error) => {
     const code = error instanceof RequestError ? error.status : 0;
@@ -66,7 +79,9 @@ export async function showTopicRecordsView(container, { name, stream: topic, sig
     mustRetry = false;
     previous.disabled = true;
     following.disabled = true;
-    const [result] = await Promise.allSettled([readTopic({ name, start: trail.at(-1), count: PAGE_RECORDS, bytes: PAGE_BYTES, signal })]);
+    const limits = filter.pageLimits;
+    const start = trail.at(-1) === NEWEST ? { last: limits.count } : trail.at(-1);
+    const [result] = await Promise.allSettled([readTopic({ name, start, ...limits, signal })]);
     if (signal.aborted || trail !== wanted) return;
     if (result.status === "fulfilled") showPage(result.value);
     else showProblem(result.reason);

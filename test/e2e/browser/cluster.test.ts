@@ -59,6 +59,9 @@ describeInBrowser("several nodes", () => {
       await stream.getByRole("link", { name: "Live tail" }).click();
       await stream.getByText("Live", { exact: true }).waitFor();
       await until(stream, 'document.querySelectorAll(".record").length === 2');
+      await stream.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Streams" }).click();
+      // The second record is not uploaded yet, so only the owner knows of it.
+      await stream.getByRole("row", { name: "/moves" }).getByRole("cell", { name: "2", exact: true }).waitFor();
       await stream.close();
 
       await other.process.kill();

@@ -67,7 +67,8 @@ describeInBrowser("EventSource", () => {
     expect(await page.textContent("#answer")).toBe("Café <b>au</b>\nlait");
   });
 
-  test.each([
+  // Each case mostly waits for the browser's delay before it reconnects.
+  test.concurrent.each([
     ["pico", "seq=0"],
     ["pico", "seq=now"],
     ["durableStreams", "offset=-1"],

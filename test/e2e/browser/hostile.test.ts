@@ -86,6 +86,10 @@ describeInBrowser("XSS payloads", () => {
       await expectAsText(page, 'p"><img src=x onerror=window.picoCanary=1>');
       await page.goto(`${dashboard.adminUrl}/#/streams?prefix=${encodeURIComponent(`/nothing/${HOSTILE}/x`)}`);
       await expectAsText(page, `No stream begins with /nothing/${HOSTILE}/x`);
+      await page.locator("#search").fill(HOSTILE);
+      await page.getByRole("link", { name: "Search all folders" }).click();
+      await page.locator("mark").getByText(HOSTILE).waitFor();
+      expect(await dashboard.hasRun(page)).toBe(false);
       await page.goto(`${dashboard.adminUrl}/#/${HOSTILE}`);
       await page.getByText("Page not found").waitFor();
       expect(await dashboard.hasRun(page)).toBe(false);
@@ -159,7 +163,7 @@ describeInBrowser("XSS payloads", () => {
   test(
     "each unusual name links to its own records, and its URL survives a reload",
     async () => {
-      const page = await dashboard.open("#/streams");
+      const page = await dashboard.open("#/streams?flat=1");
       for (const name of ODD_NAMES) {
         await page.getByRole("link", { name, exact: true }).click();
         await page.locator(".record").waitFor();
@@ -170,7 +174,7 @@ describeInBrowser("XSS payloads", () => {
         expect(await page.locator(".record-preview").textContent()).toBe(JSON.stringify({ name }));
         await page.getByRole("link", { name: "Details" }).click();
         await page.getByText("This stream is not a fork and has no forks.").waitFor();
-        await page.goto(`${dashboard.adminUrl}/#/streams`);
+        await page.goto(`${dashboard.adminUrl}/#/streams?flat=1`);
       }
       await page.close();
     },

@@ -52,6 +52,8 @@ describeInBrowser("pages", () => {
       await tile(page, "Write-ahead log").getByText("%").waitFor();
       expect(await page.getByRole("meter").count()).toBeGreaterThan(0);
       await page.getByRole("row").filter({ hasText: "this node" }).waitFor();
+      await page.getByText(/^\d+ loops, none failing$/).waitFor();
+      await page.getByText("Background loops").click();
       await page.getByRole("rowheader", { name: "upload" }).waitFor();
       const scrub = page.locator(".facts div", { hasText: "Last scrub" });
       await scrub.getByText("none since this node started").waitFor();
@@ -109,16 +111,17 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "the overview shows the date of errors and loop failures unless they happened today",
+    "the overview shows the date of errors and loop failures unless they happened today, and unfolds the loops only if one fails",
     async () => {
       const page = await dashboard.open("#/x");
       // Set the node's clock to noon, far from a change of date.
       const nowMs = new Date().setHours(12, 0, 0, 0);
       const dayOf = (atMs: number) => new Intl.DateTimeFormat("en-GB", { dateStyle: "medium" }).format(atMs);
       const oldMs = nowMs - 3 * 86_400_000;
+      let lastSuccessAtMs: number | null = nowMs;
       await page.route("**/admin/activity?*", async (route) => {
         const activity = await (await route.fetch()).json();
-        const [loop] = activity.loops;
+        const loop = { name: "upload", intervalMs: 0, lastSuccessAtMs };
         const errors = [
           { atMs: nowMs, level: "warn", message: "a new one", count: 1 },
           { atMs: oldMs, level: "error", message: "an old one", count: 1 },
@@ -129,6 +132,10 @@ describeInBrowser("pages", () => {
       await page.goto(`${dashboard.adminUrl}/#/`);
       await page.locator(".errors li", { hasText: "an old one" }).getByText(dayOf(oldMs)).waitFor();
       expect(await page.locator(".errors li", { hasText: "a new one" }).locator("time").textContent()).toMatch(/^\d\d:\d\d:\d\d$/);
+      expect(await page.getByRole("region", { name: "Background loops" }).isVisible()).toBe(false);
+      lastSuccessAtMs = null;
+      await page.evaluate('document.dispatchEvent(new Event("visibilitychange"))');
+      await page.getByRole("alert").getByText('The background loop "upload" is failing').waitFor();
       await page.locator(".row-note", { hasText: "failed long ago" }).getByText(dayOf(oldMs)).waitFor();
       await page.unrouteAll({ behavior: "wait" });
       await page.close();
@@ -137,28 +144,30 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "lists streams by prefix, opens one, and returns with the back button",
+    "lists streams by folder and by search with their record counts, opens one, and returns with the back button",
     async () => {
       const page = await dashboard.open("#/streams");
-      await page.getByRole("link", { name: "/orders/eu" }).waitFor();
-      expect(await page.locator(".stream-name").allTextContents()).toEqual([
-        "/logs/app",
-        "/orders/eu",
-        "/orders/replay",
-        "/orders/us",
-        "/raw",
-      ]);
+      const cellsOf = (name: string) => page.getByRole("row", { name }).getByRole("cell").allTextContents();
+      await page.getByText("1 folder and 2 streams").waitFor();
+      expect(await page.locator("tbody a").allTextContents()).toEqual(["/logs/app", "/orders/", "/raw"]);
+      expect(await cellsOf("/raw")).toEqual(["1", expect.stringMatching(/ago$|just now/), "application/octet-stream", "never", "open"]);
+      await page.getByRole("link", { name: "/orders/" }).click();
+      await page.getByText("3 streams in /orders/").waitFor();
+      expect((await cellsOf("/orders/replay")).slice(0, 2)).toEqual(["100", "never"]);
+      await page.getByRole("link", { name: "All", exact: true }).click();
+      await page.getByText("All names").click();
+      await page.getByText("5 streams").waitFor();
       await page.keyboard.press("/");
-      await page.keyboard.type("orders/");
-      await until(page, 'location.hash === "#/streams?prefix=%2Forders%2F"');
-      await until(page, 'document.querySelectorAll(".stream-name").length === 3');
+      await page.keyboard.type("DERS/");
+      await until(page, 'location.hash === "#/streams?search=DERS%2F&flat=1"');
+      await page.getByText("3 matching streams").waitFor();
       await page.getByRole("link", { name: "/orders/eu" }).click();
       await page.getByRole("heading", { name: "/orders/eu" }).waitFor();
       await page.locator(".record").first().waitFor();
       expect(await page.locator(".record").count()).toBe(50);
       await page.goBack();
       await until(page, 'document.querySelectorAll(".stream-name").length === 3');
-      expect(await page.locator("#search").inputValue()).toBe("/orders/");
+      expect(await page.locator("#search").inputValue()).toBe("DERS/");
       await page.close();
     },
     TEST_MS_MAX,
@@ -184,6 +193,36 @@ describeInBrowser("pages", () => {
       await page.getByRole("button", { name: "Go" }).click();
       await page.getByText("No records at this offset").waitFor();
       await page.close();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "filters records, and jumps to a local time",
+    async () => {
+      await createStream(dashboard.picoUrl, "/timed");
+      await appendMany(dashboard.picoUrl, "/timed", 120, (index) => `"Early ${index}"`);
+      const laterMs = Math.ceil((Date.now() + 100) / 1000) * 1000;
+      const context = await dashboard.newContext({ timezoneId: "Asia/Tokyo" });
+      const page = await dashboard.open("#/streams/timed?from=0", context);
+      expect(await page.locator(".record-headings span").allTextContents()).toEqual(["Offset", "Time", "Key", "Body", "Size"]);
+      await page.getByLabel("Filter").fill('early 11"');
+      await page.getByText("1 matching in 0 to 119, the end").waitFor();
+      expect(await page.locator(".record-offset").allTextContents()).toEqual(["11"]);
+      await page.getByLabel("Filter").fill("late");
+      await page.getByText("No match in 120 records").waitFor();
+
+      // The field drops zero seconds from its value, which `fill` takes for a failure.
+      const tokyoTime = new Date(laterMs + 9 * 3_600_000).toISOString().slice(0, 19).replace(/:00$/, "");
+      await page.getByLabel("From time").fill(tokyoTime);
+      await page.getByRole("button", { name: "Jump" }).click();
+      await page.getByText("No record was written at or after").waitFor();
+      await eventually("the time has passed", async () => Date.now() > laterMs + 100);
+      await append(dashboard.picoUrl, "/timed", '"late"');
+      await page.getByRole("button", { name: "Jump" }).click();
+      await page.getByText("1 matching in 120 to 120").waitFor();
+      await context.close();
+      await fetch(`${dashboard.picoUrl}/timed`, { method: "DELETE" });
     },
     TEST_MS_MAX,
   );
@@ -222,7 +261,7 @@ describeInBrowser("pages", () => {
       await nextOffset.getByText("201", { exact: true }).waitFor();
       for (const [view, first] of [
         ["Records", "151"],
-        ["Live tail", "181"],
+        ["Live tail", "200"],
       ] as const) {
         await page.getByRole("link", { name: view }).click();
         await page.locator('[data-offset="200"]').waitFor();

@@ -36,7 +36,7 @@ describeInBrowser("a node that dies and restarts", () => {
       const lines = () => live.locator(".record-preview").allTextContents();
       const expectLines = async (count: number) => {
         await until(live, `document.querySelectorAll(".record").length >= ${count}`);
-        expect(await lines()).toEqual(Array.from({ length: count }, (_, index) => `line ${index}`));
+        expect(await lines()).toEqual(Array.from({ length: count }, (_, index) => `line ${count - 1 - index}`));
       };
       await live.getByText("Live", { exact: true }).waitFor();
       await appendRange(0, 20);
@@ -127,7 +127,7 @@ describeInBrowser("a node that dies and restarts", () => {
       await page.getByRole("button", { name: "Resume" }).click();
       await page.getByText("Offsets 1 to 1 were trimmed").waitFor();
       await page.locator('[data-offset="2"]').waitFor();
-      expect(await page.locator(".record-preview").allTextContents()).toEqual(["kept by the page", "seen"]);
+      expect(await page.locator(".record-preview").allTextContents()).toEqual(["seen", "kept by the page"]);
       await page.close();
     },
     TEST_MS_MAX,
@@ -148,7 +148,7 @@ describeInBrowser("a node that dies and restarts", () => {
       await page.getByRole("button", { name: "Resume" }).click();
       await page.getByText("The stream was deleted and recreated").waitFor();
       await until(page, 'document.querySelectorAll(".record").length === 4');
-      expect(await page.locator(".record-preview").allTextContents()).toEqual(["a", "b", "c", "new"]);
+      expect(await page.locator(".record-preview").allTextContents()).toEqual(["new", "c", "b", "a"]);
       await page.close();
     },
     TEST_MS_MAX,

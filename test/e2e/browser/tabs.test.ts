@@ -46,7 +46,7 @@ describeInBrowser("tabs", () => {
       for (const page of pages) {
         await until(page, 'document.querySelectorAll(".record").length >= 30');
         expect(await page.locator(".record-preview").allTextContents()).toEqual(
-          Array.from({ length: 30 }, (_, index) => `record ${index}`),
+          Array.from({ length: 30 }, (_, index) => `record ${29 - index}`),
         );
         expect(await page.locator("#status-pill").textContent()).toBe("Ready");
       }
@@ -82,7 +82,7 @@ describeInBrowser("tabs", () => {
       await setHidden(page, false);
       await until(page, `document.querySelectorAll(".record").length >= ${before + 30}`);
       const offsets = await page.locator(".record-offset").allTextContents();
-      expect(offsets).toEqual(Array.from({ length: before + 30 }, (_, index) => String(60 - before - 30 + index)));
+      expect(offsets).toEqual(Array.from({ length: before + 30 }, (_, index) => String(59 - index)));
       await page.close();
       await other.close();
     },
@@ -90,7 +90,7 @@ describeInBrowser("tabs", () => {
   );
 
   test(
-    "a live tail keeps only the last 400 of thousands of records",
+    "a live tail keeps the last 400 of thousands of records, shows the newest unless the user scrolls, and filters",
     async () => {
       await createStream(dashboard.picoUrl, "/busy", { "content-type": "text/plain" });
       const page = await dashboard.open("#/streams/busy?view=live");
@@ -101,8 +101,25 @@ describeInBrowser("tabs", () => {
       }
       await page.locator('[data-offset="4999"]').waitFor();
       expect(await page.locator(".record").count()).toBe(400);
-      expect(await page.locator(".record-offset").first().textContent()).toBe("4600");
+      expect(await page.locator(".record-offset").last().textContent()).toBe("4600");
       await page.getByText("5,000 records since this view was opened").waitFor();
+      const topOf = async (offset: number) => (await page.locator(`[data-offset="${offset}"]`).boundingBox())?.y ?? Number.NaN;
+      const isInWindow = async (offset: number) => (await topOf(offset)) > 0 && (await topOf(offset)) < 700;
+      expect(await isInWindow(4999)).toBe(true);
+
+      await page.evaluate('document.querySelector(".live-scroller").scrollTop = 1000');
+      const topBefore = await topOf(4965);
+      await append(dashboard.picoUrl, "/busy", "one more");
+      await page.getByText("5,001 records since").waitFor();
+      expect(Math.abs((await topOf(4965)) - topBefore)).toBeLessThan(2);
+      await page.getByRole("button", { name: "Show the newest" }).click();
+      expect(await isInWindow(5000)).toBe(true);
+
+      await page.getByLabel("Filter").fill("MORE");
+      await page.locator('[data-offset="4999"]').waitFor({ state: "hidden" });
+      for (const body of ["and more", "no match"]) await append(dashboard.picoUrl, "/busy", body);
+      await page.getByText("5,003 records since").waitFor();
+      expect(await page.locator(".record-preview:visible").allTextContents()).toEqual(["and more", "one more"]);
       await page.close();
     },
     TEST_MS_MAX,

@@ -85,6 +85,16 @@ describeInBrowser("topics", () => {
       await page.getByText("50 records; newer ones follow").waitFor();
       await press(page, "Next");
       await page.getByText("10 records, the end").waitFor();
+      await page.getByLabel("From time").fill("2999-01-01T00:00");
+      await press(page, "Jump");
+      await page.getByText("No records here").waitFor();
+      await page.getByLabel("From time").fill("2001-01-01T00:00");
+      await press(page, "Jump");
+      await page.getByText("50 records; newer ones follow").waitFor();
+      await page.getByLabel("Filter").fill("key-3");
+      await page.getByText("9 matching in 60 records, the end").waitFor();
+      await page.getByLabel("Filter").fill("");
+      await page.getByText("50 records; newer ones follow").waitFor();
 
       await follow(page, "Live tail");
       await page.getByText("20 records since").waitFor();
@@ -98,7 +108,7 @@ describeInBrowser("topics", () => {
       const positions = await page.locator(".record-offset").allTextContents();
       expect(new Set(positions.filter((position) => /^\d+:\d+$/.test(position))).size).toBe(28);
 
-      await page.locator(".record summary").last().click();
+      await page.locator(".record summary").first().click();
       const download = await page.getByRole("link", { name: "Download" }).getAttribute("href");
       expect(await (await fetch(dashboard.adminUrl + download)).text()).toBe(HOSTILE);
       expect(await dashboard.hasRun(page)).toBe(false);

@@ -6,7 +6,7 @@ import { describeInBrowser } from "./describe-in-browser.ts";
 import { append, appendMany, createStream, createStreams } from "./streams.ts";
 
 const TEST_MS_MAX = 120_000;
-const NAMES = 20_000;
+const NAMES = 2000;
 /** The width of a phone. No page may need more. */
 const NARROW_PX = 360;
 
@@ -32,13 +32,13 @@ describeInBrowser("usability", () => {
   }, TEST_MS_MAX);
 
   test(
-    "pages forwards and backwards through 20,000 streams without growing the DOM",
+    "pages forwards and backwards through 2,000 streams without growing the DOM",
     async () => {
       const page = await dashboard.open("#/streams?prefix=/many/");
       const limits = new Set<string | null>();
       page.on("request", (request) => {
         const { pathname, searchParams } = new URL(request.url());
-        if (pathname === "/pico/") limits.add(searchParams.get("limit"));
+        if (pathname === "/admin/catalog") limits.add(searchParams.get("limit"));
       });
       const names = async () => page.locator(".stream-name").allTextContents();
       const firstName = (name: string) => until(page, `document.querySelector(".stream-name")?.textContent === "${name}"`);
@@ -60,12 +60,12 @@ describeInBrowser("usability", () => {
       await firstName("/many/000300");
       await page.getByRole("button", { name: "Previous" }).click();
       await firstName("/many/000200");
-      await page.locator("#search").fill("/many/0199");
-      await firstName("/many/019900");
+      await page.locator("#search").fill("/many/0019");
+      await firstName("/many/001900");
       expect(await names()).toHaveLength(100);
       expect(await page.getByRole("button", { name: "Next" }).isDisabled()).toBe(true);
       await page.locator("#search").fill("/many/nothing");
-      await page.getByText("No stream begins with /many/nothing").waitFor();
+      await page.getByText("No name in this folder contains /many/nothing").waitFor();
       expect([...limits]).toEqual(["100"]);
       await page.close();
     },

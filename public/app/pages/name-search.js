@@ -4,7 +4,7 @@ import { element } from "../dom.js";
 const DEBOUNCE_MS = 200;
 
 /** Calls `onSearch` with the text once the user pauses. `show` sets the text, unless the user is typing. */
-export function makePrefixSearch(placeholder, onSearch, signal) {
+export function makeNameSearch(label, placeholder, onSearch, signal) {
   const input = element("input", {
     id: "search",
     type: "search",
@@ -18,7 +18,7 @@ export function makePrefixSearch(placeholder, onSearch, signal) {
   const node = element(
     "div",
     { class: "search-row" },
-    element("label", { for: "search" }, "Names that begin with"),
+    element("label", { for: "search" }, label),
     input,
     element("span", { id: "search-hint", class: "hint" }, "Press ", element("kbd", {}, "/"), " to search"),
   );
@@ -28,8 +28,8 @@ export function makePrefixSearch(placeholder, onSearch, signal) {
     typing = setTimeout(() => onSearch(input.value), DEBOUNCE_MS);
   });
   signal.addEventListener("abort", () => clearTimeout(typing));
-  const show = (prefix) => {
-    if (document.activeElement !== input) input.value = prefix;
+  const show = (text) => {
+    if (document.activeElement !== input) input.value = text;
   };
   return { node, show };
 }

@@ -1,5 +1,5 @@
 /** Example commands for an empty node, with the node's own address. */
-import { makeCommandBox } from "./command-box.js";
+import { makeCommandBox } from "../pages/command-box.js";
 
 export function makeCurlHelp({ cluster }) {
   const url = `${cluster?.advertisedAddress ?? "http://127.0.0.1:4437"}/hello`;

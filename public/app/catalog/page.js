@@ -1,0 +1,152 @@
+/**
+ * The stream list, in byte order, one page at a time. The folder, the search and the cursor are in the URL; the cursors of earlier
+ * pages are in the history entry.
+ */
+import { openCreateDialog } from "../create-dialog.js";
+import { choiceRow, element, renderWhenChanged, setText } from "../dom.js";
+import { formatCount, formatNumberOf } from "../format.js";
+import { makeListLoader } from "../pages/list-loader.js";
+import { makeListPager } from "../pages/list-pager.js";
+import { makeNameSearch } from "../pages/name-search.js";
+import { streamsHref } from "../routes.js";
+import { readCatalog } from "./api.js";
+import { makeCurlHelp } from "./curl-help.js";
+import { COLUMNS, catalogRow } from "./rows.js";
+
+const LAYOUTS = [
+  ["folders", "Folders"],
+  ["flat", "All names"],
+];
+/** A page that took this many names to find is not refreshed on a timer. */
+const REFRESHED_SCAN_MAX = 100_000;
+
+const hrefOf = ({ prefix, search, isFlat, cursor }) => streamsHref({ prefix, search, flat: isFlat ? 1 : null, cursor });
+
+export function showStreams(root, route, { feed, signal, navigate }) {
+  let current = route;
+  /** The route of the last complete page, and the page itself. */
+  let shown = null;
+  const change = (changes) => navigate(hrefOf({ ...current, ...changes, cursor: "" }), { replace: true });
+  const search = makeNameSearch("Names that contain", "orders", (text) => change({ search: text.trim() }), signal);
+  const layouts = choiceRow("Show", LAYOUTS, "folders", (layout) => change({ isFlat: layout === "flat" }));
+  search.node.append(layouts);
+  const create = element(
+    "button",
+    { type: "button", class: "primary", onclick: () => openCreateDialog(current.prefix, navigate) },
+    "Create stream",
+  );
+  const crumbs = element("nav", { class: "crumbs", "aria-label": "Folder" });
+  const body = element("tbody");
+  const status = element("p", { class: "list-status", role: "status" });
+  const empty = element("div", { class: "empty", hidden: true });
+  const pager = makeListPager(hrefOf, navigate);
+  const headings = COLUMNS.map((column) => element("th", { scope: "col" }, column));
+  const table = element("table", { class: "streams-table" }, element("thead", {}, element("tr", {}, headings)), body);
+  const panel = element("div", { class: "panel table-panel" }, table, empty);
+  root.append(
+    element("div", { class: "page-head with-action" }, element("h1", { tabindex: "-1" }, "Streams"), create),
+    search.node,
+    crumbs,
+    panel,
+    element("div", { class: "list-foot" }, status, pager.node),
+  );
+
+  const showRows = (items) => {
+    const nowMs = feed.nodeNowMs;
+    const key = [items, current.search, items.some(({ lastWriteAtMs }) => lastWriteAtMs) ? nowMs : null];
+    renderWhenChanged(body, key, () => items.map((item) => catalogRow(item, current.search, nowMs)));
+    table.hidden = items.length === 0;
+  };
+  const showEmpty = () => {
+    const key = [shown.route, shown.next, feed.cluster?.advertisedAddress];
+    renderWhenChanged(empty, key, () => emptyState(shown.route, shown, feed, navigate));
+  };
+  const showProgress = ({ items, scanned }) => {
+    // A refresh keeps the old rows until it is complete.
+    if (shown?.route === current) return;
+    showRows(items);
+    empty.hidden = true;
+    setText(status, `Searching: ${formatCount(items.length)} found in ${formatNumberOf(scanned, "name")}`);
+  };
+  const showPage = (page) => {
+    shown = { ...page, route: current };
+    showRows(page.items);
+    empty.hidden = page.items.length > 0;
+    if (!empty.hidden) showEmpty();
+    setText(status, empty.hidden ? listText(page, current) : "");
+    pager.show(current, page.next);
+  };
+  const fetchPage = (request) => readCatalog(current, request, showProgress);
+  const isRefreshed = () => shown?.route !== current || shown.scanned <= REFRESHED_SCAN_MAX;
+  const load = makeListLoader({ fetchPage, showPage, isRefreshed, panel, status, signal });
+
+  const update = (newRoute) => {
+    current = newRoute;
+    search.show(current.search);
+    layouts.disabled = current.search !== "";
+    layouts.querySelector(`[value=${current.isFlat || layouts.disabled ? "flat" : "folders"}]`).checked = true;
+    renderWhenChanged(crumbs, [current.prefix, current.search, current.isFlat], () => crumbLinks(current));
+    void load();
+  };
+
+  // The example commands need the node's address, which arrives with the feed.
+  feed.listenToAll(() => {
+    if (!empty.hidden) showEmpty();
+  }, signal);
+  update(route);
+  return { title: "Streams", update };
+}
+
+/** Builds breadcrumbs: `/a/b/` links to `/`, `/a/` and itself. */
+function crumbLinks({ prefix, search, isFlat }) {
+  if (isRoot(prefix)) return [];
+  const parts = prefix.split("/").slice(1, -1);
+  const links = [element("a", { href: hrefOf({ search, isFlat }) }, "All")];
+  for (const [index, part] of parts.entries()) {
+    const href = hrefOf({ prefix: `/${parts.slice(0, index + 1).join("/")}/`, search, isFlat });
+    links.push(element("span", { "aria-hidden": "true" }, "/"), element("a", { href }, part === "" ? "(empty)" : part));
+  }
+  return links;
+}
+
+function isRoot(prefix) {
+  return prefix === "" || prefix === "/";
+}
+
+function listText({ items, next }, { prefix, search, cursor }) {
+  const folderCount = items.filter(({ kind }) => kind === "folder").length;
+  const counts = [
+    [folderCount, "folder"],
+    [items.length - folderCount, search === "" ? "stream" : "matching stream"],
+  ];
+  const text = counts.flatMap(([count, noun]) => (count === 0 ? [] : formatNumberOf(count, noun))).join(" and ");
+  return `${text}${isRoot(prefix) ? "" : ` in ${prefix}`}${cursor === "" && next === undefined ? "" : " on this page"}`;
+}
+
+function emptyState(route, { next, scanned }, feed, navigate) {
+  const { prefix, search, cursor } = route;
+  const create = element("button", { type: "button", onclick: () => openCreateDialog(prefix, navigate) }, "Create one here");
+  if (next !== undefined) {
+    return [element("h2", {}, `No match in ${formatNumberOf(scanned, "name")}`), element("p", {}, "Next continues the search.")];
+  }
+  if (cursor !== "") {
+    return [element("h2", {}, "No more streams"), element("a", { href: hrefOf({ ...route, cursor: "" }) }, "First page")];
+  }
+  if (search !== "") {
+    const everywhere = isRoot(prefix) ? [] : [element("a", { href: streamsHref({ search }) }, "Search all folders")];
+    return [element("h2", {}, `No name${isRoot(prefix) ? "" : " in this folder"} contains `, element("code", {}, search)), ...everywhere];
+  }
+  if (!isRoot(prefix)) {
+    return [
+      element("h2", {}, "No stream begins with ", element("code", {}, prefix)),
+      element("p", {}, "Names are case-sensitive and begin with a slash."),
+      create,
+    ];
+  }
+  return [
+    element("h2", {}, "No streams yet"),
+    element("p", {}, "A stream is an append-only sequence of records at a URL. Create the first one:"),
+    makeCurlHelp(feed),
+    create,
+  ];
+}

@@ -1,0 +1,68 @@
+/** The rows of the stream list: folders, streams and topics. */
+import { element } from "../dom.js";
+import { formatAge, formatCount, formatInstant, formatNumberOf, formatTtl } from "../format.js";
+import { streamHref, streamsHref } from "../routes.js";
+
+export const COLUMNS = ["Name", "Records", "Last write", "Content type", "Expiry", "State"];
+/** The node stops counting a folder's names here. */
+const FOLDER_COUNT_MAX = 1000;
+
+export function catalogRow(item, search, nowMs) {
+  return item.kind === "folder" ? folderRow(item) : streamRow(item, search, nowMs);
+}
+
+function folderRow({ name, count }) {
+  return element(
+    "tr",
+    {},
+    element("th", { scope: "row" }, element("a", { class: "folder-name mono", href: streamsHref({ prefix: name }) }, name)),
+    element(
+      "td",
+      { colspan: COLUMNS.length - 1, "data-cell": "folder" },
+      count >= FOLDER_COUNT_MAX ? `${formatCount(count)}+ streams` : formatNumberOf(count, "stream"),
+    ),
+  );
+}
+
+function streamRow(item, search, nowMs) {
+  const { name, contentType, closed, ttlSeconds, expiresAtMs } = item;
+  const fixedExpiry = expiresAtMs === null ? null : `until ${formatInstant(expiresAtMs)}`;
+  const expiry = ttlSeconds === null ? fixedExpiry : `${formatTtl(ttlSeconds)} after last use`;
+  const link = element("a", { class: "stream-name mono", href: streamHref(name) }, highlight(name, search));
+  const state = element("span", { class: "tag", "data-state": closed ? "quiet" : "good" }, closed ? "closed" : "open");
+  return element(
+    "tr",
+    {},
+    element("th", { scope: "row" }, link, topicTag(item)),
+    tailCells(item, nowMs),
+    element("td", { class: "mono", "data-cell": "type" }, contentType),
+    element("td", { "data-cell": expiry === null ? "absent" : "lifetime" }, expiry ?? "never"),
+    element("td", { "data-cell": "state" }, state),
+  );
+}
+
+function tailCells({ records, lastWriteAtMs }, nowMs) {
+  if (records === null) {
+    const title = "The stream's node or the object store did not respond in time";
+    return [0, 1].map(() => element("td", { "data-cell": "absent", title }, "unknown"));
+  }
+  return [
+    element("td", { class: "number", "data-cell": "records", "data-unit": records === 1 ? "record" : "records" }, formatCount(records)),
+    lastWriteAtMs === null
+      ? element("td", { "data-cell": "absent" }, "never")
+      : element("td", { class: "number", "data-cell": "written", title: formatInstant(lastWriteAtMs) }, formatAge(nowMs - lastWriteAtMs)),
+  ];
+}
+
+function topicTag({ kind, partitions }) {
+  if (kind === "stream") return null;
+  return element("span", { class: "tag", "data-state": "topic" }, formatNumberOf(partitions, kind === "elastic" ? "segment" : "partition"));
+}
+
+function highlight(name, search) {
+  const lower = name.toLowerCase();
+  // A few letters are longer in lower case, which would shift the match.
+  const at = search === "" || lower.length !== name.length ? -1 : lower.indexOf(search.toLowerCase());
+  if (at < 0) return name;
+  return [name.slice(0, at), element("mark", {}, name.slice(at, at + search.length)), name.slice(at + search.length)];
+}
