@@ -17,6 +17,7 @@ const FOLDER_ORDER: readonly string[] = [
   "storage/file",
   "storage/s3/transport",
   "storage/s3",
+  "tls",
   "sql",
   "sql/sqlite",
   "sql/postgres",

@@ -46,6 +46,7 @@ void runProgram(process.argv.slice(2), {
   onStopSignal: (listener) => {
     for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => listener(signal));
   },
+  onReloadSignal: (listener) => process.on("SIGHUP", listener),
   exitImmediately: (code) => process.exit(code),
   startNode: startServer,
 }).then(async (exitCode) => {

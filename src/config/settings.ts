@@ -9,6 +9,7 @@ import type { LogFormat, LogLevel } from "../lib/telemetry/log.ts";
 import type { RoutingMode } from "../ownership/router.ts";
 import type { PostgresConfig } from "../sql/postgres/config.ts";
 import type { S3Config } from "../storage/s3/transport/config.ts";
+import type { TlsSettings } from "../tls/sources.ts";
 import { BUCKET_ID_MIN, type BucketUri, readWalParameters, type WalParameters } from "./bucket-uri.ts";
 import { s3ConfigFromUri } from "./s3-uri.ts";
 
@@ -23,7 +24,7 @@ export interface ListenAddress {
 /** One listener for streams. */
 export interface StreamListenerSettings {
   readonly listen: ListenAddress;
-  /** The URL that redirects and peers use, without a trailing slash. If null, `http://` plus the bound address. @default null */
+  /** The URL that redirects and peers use, without a trailing slash. If null, the URL of the bound address. @default null */
   readonly advertisedUrl: string | null;
 }
 
@@ -123,6 +124,8 @@ export interface Settings {
   readonly admin: { readonly listen: ListenAddress } | null;
   /** @default not required, and no bootstrap token */
   readonly auth?: AuthSettings;
+  /** @default plain HTTP, and the default roots */
+  readonly tls?: TlsSettings | undefined;
   readonly streamOrigins: OriginSettings;
   readonly adminOrigins: OriginSettings;
   /** The accept queue length of each listener. It has no effect, because the runtime has no such setting. @default 1024 */
@@ -228,49 +231,52 @@ export function formatListenAddress(address: ListenAddress): string {
   return address.host.includes(":") ? `[${address.host}]:${address.port}` : `${address.host}:${address.port}`;
 }
 
+/** The URL scheme of all listeners. */
+export function schemeOf({ tls }: Pick<Settings, "tls">): "http" | "https" {
+  return tls?.certificate ? "https" : "http";
+}
+
+/** Returns the enabled stream listeners, each with the flag that sets its advertised URL. */
+export function streamListenersOf({
+  pico,
+  durableStreams,
+}: Pick<Settings, "pico" | "durableStreams">): readonly { readonly listener: StreamListenerSettings; readonly urlFlag: string }[] {
+  const listeners = [pico, durableStreams].filter((listener) => listener !== null);
+  return listeners.map((listener, index) => ({ listener, urlFlag: index === 0 ? "--http-address" : "--ds-http-address" }));
+}
+
 /**
  * Returns the origins of the admin listener's own pages: its listen address, and its port on each advertised stream host. A
  * wildcard listen address is left out, because it names no host.
  */
-export function adminUrlsOf({ admin, pico, durableStreams }: Pick<Settings, "admin" | "pico" | "durableStreams">): readonly string[] {
+export function adminUrlsOf(settings: Pick<Settings, "admin" | "pico" | "durableStreams" | "tls">): readonly string[] {
+  const { admin, pico, durableStreams } = settings;
   if (admin === null) return [];
   const { host, port } = admin.listen;
   const advertised = [pico, durableStreams].map((listener) => listener?.advertisedUrl ?? null).filter((url) => url !== null);
   const own = isWildcardAddress(host) ? [] : [formatListenAddress(admin.listen)];
-  return [...own, ...advertised.map((url) => `${new URL(url).hostname}:${port}`)].map((authority) => `http://${authority}`);
+  return [...own, ...advertised.map((url) => `${new URL(url).hostname}:${port}`)].map(
+    (authority) => `${schemeOf(settings)}://${authority}`,
+  );
 }
 
 /**
  * Returns a warning if this node would advertise a wildcard address, or null otherwise. Only a node on Postgres is checked, because
  * clients are never redirected to a node that does not share its database.
  */
-export function unreachableAddressWarning({
-  metadata,
-  pico,
-  durableStreams,
-}: Pick<Settings, "metadata" | "pico" | "durableStreams">): string | null {
-  if (metadata.kind !== "postgres") return null;
-  const listeners = [
-    { settings: pico, flag: "--http-address" },
-    { settings: durableStreams, flag: pico === null ? "--http-address" : "--ds-http-address" },
-  ];
-  const unreachable = listeners.flatMap(({ settings, flag }) =>
-    settings !== null && settings.advertisedUrl === null && isWildcardAddress(settings.listen.host)
-      ? [`http://${formatListenAddress(settings.listen)} (${flag})`]
-      : [],
-  );
+export function unreachableAddressWarning(settings: Pick<Settings, "metadata" | "pico" | "durableStreams" | "tls">): string | null {
+  if (settings.metadata.kind !== "postgres") return null;
+  const unreachable = streamListenersOf(settings)
+    .filter(({ listener }) => listener.advertisedUrl === null && isWildcardAddress(listener.listen.host))
+    .map(({ listener, urlFlag }) => `${schemeOf(settings)}://${formatListenAddress(listener.listen)} (${urlFlag})`);
   if (unreachable.length === 0) return null;
   return `other nodes and redirected clients cannot reach this node at ${unreachable.join(" and ")}; set each flag to a reachable address`;
 }
 
 /** Returns a warning if tokens would cross a network unencrypted, or null otherwise. */
-export function plainTextTokenWarning({
-  auth,
-  pico,
-  durableStreams,
-  admin,
-}: Pick<Settings, "auth" | "pico" | "durableStreams" | "admin">): string | null {
-  if (auth?.isRequired !== true) return null;
+export function plainTextTokenWarning(settings: Pick<Settings, "auth" | "tls" | "pico" | "durableStreams" | "admin">): string | null {
+  const { auth, pico, durableStreams, admin } = settings;
+  if (auth?.isRequired !== true || schemeOf(settings) === "https") return null;
   const exposed = [pico, durableStreams, admin].flatMap((listener) =>
     listener === null || isLoopback(listener.listen.host) ? [] : [formatListenAddress(listener.listen)],
   );

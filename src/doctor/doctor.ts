@@ -9,11 +9,12 @@
  * - `metadata.ts`: the snapshot and the command log in it.
  * - `stores.ts`: whether the stores belong to this database, or are empty if the database is missing.
  * - `ports.ts`: the listeners' addresses.
+ * - `tls.ts`: the certificate, its key and the trusted roots.
  * - `system.ts`: open files, and the clock.
  */
 import { join } from "node:path";
 import { automaticRangeWarning } from "../config/node-id.ts";
-import { formatListenAddress, type Settings, unreachableAddressWarning } from "../config/settings.ts";
+import { formatListenAddress, plainTextTokenWarning, type Settings, schemeOf, unreachableAddressWarning } from "../config/settings.ts";
 import type { Clock } from "../lib/clock.ts";
 import { checkBuckets } from "./buckets.ts";
 import { checkDatabase } from "./database.ts";
@@ -22,6 +23,7 @@ import type { Finding } from "./finding.ts";
 import { checkPorts, isNodeOf } from "./ports.ts";
 import { checkIdentity, checkMissingDatabase } from "./stores.ts";
 import { checkClock, checkOpenFiles, readClocks } from "./system.ts";
+import { checkTls } from "./tls.ts";
 
 /** Yields findings as the checks finish. `settings` are those of the node to check. */
 export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {
@@ -41,6 +43,9 @@ export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerat
   yield* checkPorts(settings, isRunning);
   const unreachable = unreachableAddressWarning(settings);
   if (unreachable !== null) yield { level: "warn", what: "advertised address", detail: unreachable };
+  yield* checkTls(settings, clock.nowMs());
+  const plainText = plainTextTokenWarning(settings);
+  if (plainText !== null) yield { level: "warn", what: "TLS", detail: plainText };
   yield* checkNodeId(settings);
   yield await checkOpenFiles();
   yield checkClock(before, readClocks(clock), lastWriteMs);
@@ -53,7 +58,7 @@ function checkNodeId(settings: Settings): readonly Finding[] {
   if (warning !== null) return [{ level: "warn", what, detail: warning }];
   if (settings.isNodeIdAutomatic !== true) return [];
   const listeners = [settings.pico, settings.durableStreams].filter((listener) => listener !== null);
-  const urls = listeners.map(({ advertisedUrl, listen }) => advertisedUrl ?? `http://${formatListenAddress(listen)}`);
+  const urls = listeners.map(({ advertisedUrl, listen }) => advertisedUrl ?? `${schemeOf(settings)}://${formatListenAddress(listen)}`);
   return [{ level: "ok", what, detail: `chosen at startup; other nodes must reach this one at ${urls.join(" and ")}` }];
 }
 

@@ -22,6 +22,11 @@ interface Listener {
   readonly isOurs: (response: Response, text: string) => boolean;
 }
 
+interface Reply {
+  readonly response: Response;
+  readonly text: string;
+}
+
 const NodeIdentity = t.Pick(ClusterResponse, ["clusterIdentity", "nodeId", "nodeEpoch"]);
 
 /**
@@ -64,8 +69,8 @@ const DURABLE_STREAMS = {
   isOurs: ({ headers }: Response) => /Stream-Next-Offset/i.test(headers.get("access-control-expose-headers") ?? ""),
 };
 
-function isListOfStreams(_: Response, text: string): boolean {
-  return /^\{"items":\[/.test(text);
+function isListOfStreams({ status }: Response, text: string): boolean {
+  return status === 401 ? text.startsWith('{"error":"unauthenticated"') : /^\{"items":\[/.test(text);
 }
 
 function isHealth({ status }: Response, text: string): boolean {
@@ -111,11 +116,18 @@ function tryBind({ host, port }: ListenAddress): Promise<unknown> {
   });
 }
 
-/** Returns null if there is no response. */
-async function probe(listen: ListenAddress, method: string, path: string): Promise<{ response: Response; text: string } | null> {
+/** Returns null if there is no response. Tries both schemes, because the running node may have other TLS flags than the checked ones. */
+async function probe(listen: ListenAddress, method: string, path: string): Promise<Reply | null> {
+  const target = formatListenAddress(toReachable(listen)) + path;
+  return (await request(`http://${target}`, method)) ?? request(`https://${target}`, method);
+}
+
+async function request(url: string, method: string): Promise<Reply | null> {
   try {
-    const response = await fetch(`http://${formatListenAddress(toReachable(listen))}${path}`, {
+    const response = await fetch(url, {
       method,
+      // The request carries no secret, and the certificate need not name the listen address.
+      tls: { rejectUnauthorized: false },
       signal: AbortSignal.timeout(PROBE_TIMEOUT_MS),
     });
     return { response, text: await response.text() };

@@ -1,8 +1,8 @@
 /**
  * The composition root: turns the settings into a running node, and defines the order of startup and shutdown.
  *
- * Startup: the admin listener (so that health checks respond), locks and stores, metadata, stream listeners, then registration and
- * recovery. An automatic node that loses the race for its id repeats the steps from the metadata on.
+ * Startup: TLS files, the admin listener (so that health checks respond), locks and stores, metadata, stream listeners, then
+ * registration and recovery. An automatic node that loses the race for its id repeats the steps from the metadata on.
  *
  * Shutdown: report not ready, drain, end live reads and stop accepting connections, upload everything and end the registration,
  * then close the admin listener. If this exceeds the stop timeout, the node stops as in a crash. A cluster node responds with `503`
@@ -26,6 +26,7 @@ import {
   type StreamListenerSettings,
   unreachableAddressWarning,
 } from "../config/settings.ts";
+import { advertisedUrlWarnings } from "../config/tls-warnings.ts";
 import { retryWhileIdTaken } from "../core/automatic-id.ts";
 import { assertLimitsAgree } from "../core/limit-checks.ts";
 import { END_NOTICE_MS } from "../core/limits.ts";
@@ -40,7 +41,7 @@ import type { Addresses } from "../metadata/commands/command.ts";
 import { WorkQueue } from "../protocol/codec/work-queue.ts";
 import { createDurableStreamsListener } from "../protocol/durable-streams/listener.ts";
 import { ForwardHeaders } from "../protocol/http/forward-headers.ts";
-import type { HttpListener } from "../protocol/http/listener.ts";
+import type { HttpListener, ListenOptions } from "../protocol/http/listener.ts";
 import { makeOriginPolicy } from "../protocol/http/origin-policy.ts";
 import { RequestBodies } from "../protocol/http/request-body.ts";
 import { createPicoListener } from "../protocol/pico/listener.ts";
@@ -50,6 +51,7 @@ import { PeerClient } from "../protocol/proxy/peer-client.ts";
 import { WebhookClient } from "../protocol/webhooks/client.ts";
 import { WebhookPolicy } from "../protocol/webhooks/policy.ts";
 import { findEmbeddedAssets } from "../storage/file/embedded-assets.ts";
+import { openTlsSources, type TlsSettings, type TlsSources } from "../tls/sources.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
 
 const UPLOAD_SEGMENTS_DEFAULT = 1000;
@@ -61,6 +63,8 @@ export interface RunningNode {
   readonly addresses: { readonly pico: string | null; readonly durableStreams: string | null; readonly admin: string | null };
   /** Stops gracefully, within `stopTimeoutSeconds`; `reason` is for the log. */
   stop(reason: string): Promise<void>;
+  /** Reads the TLS files now, without waiting for the next poll. */
+  reloadTls(): Promise<void>;
   /** Resolves with the error if the node stops because of a fatal failure. */
   readonly stopped: Promise<{ readonly error: unknown }>;
 }
@@ -101,6 +105,7 @@ class Node implements RunningNode {
   /** The stream API on the admin listener, or null if that listener is disabled. */
   #picoMount: PicoMount | null = null;
   readonly #listeners: HttpListener[] = [];
+  #tls: TlsSources | null = null;
   #backends: OpenedBackends | null = null;
   #core: NodeCore | null = null;
   #isServing = false;
@@ -114,6 +119,7 @@ class Node implements RunningNode {
       clock: systemClock,
       log: recentErrors,
       core: () => this.#core,
+      certificateExpiresAtMs: () => this.#tls?.certificate?.current.expiresAtMs ?? null,
       storeStats: () => this.#backends?.storeStats ?? null,
       isReady: () => this.#isServing && this.#core?.isReady === true,
     });
@@ -135,6 +141,7 @@ class Node implements RunningNode {
     for (const warning of [unreachableAddressWarning(settings), automaticRangeWarning(settings), plainTextTokenWarning(settings)]) {
       if (warning !== null) this.#log.warn(warning);
     }
+    if (settings.tls !== undefined) await this.#openTls(settings.tls);
     this.#startAdmin();
     this.#backends = await openBackends(settings, this.#log, this.#stopping.signal);
     this.#assertNotStopping();
@@ -148,10 +155,27 @@ class Node implements RunningNode {
     this.#log.info("node ready", { ...metadata.registration, streams: metadata.view.streamCount });
   }
 
+  async #openTls(tls: TlsSettings): Promise<void> {
+    this.#tls = await openTlsSources(tls, { clock: systemClock, log: this.#log, stopping: this.#stopping.signal });
+    this.#assertNotStopping();
+    const pair = this.#tls.certificate?.current;
+    if (pair !== undefined) for (const warning of advertisedUrlWarnings(this.#settings, pair)) this.#log.warn(warning);
+  }
+
+  async reloadTls(): Promise<void> {
+    await this.#tls?.reload();
+  }
+
+  #listenOptions({ host, port }: ListenAddress): ListenOptions {
+    const certificates = this.#tls?.certificate ?? null;
+    const tls = certificates === null ? null : { certificates, onLost: (error: unknown) => this.#stopAfterFailure(error) };
+    return { hostname: host, port, tls };
+  }
+
   async #startCore(deps: NodeDeps): Promise<NodeCore> {
     const startupDeps = { clock: deps.clock, random: deps.random, log: deps.log, stopping: this.#stopping.signal };
     const secret = new ClusterSecret({ sql: deps.sql, ...startupDeps });
-    const peers = new PeerClient(deps.clock, () => secret.value);
+    const peers = new PeerClient(deps.clock, () => secret.value, { trust: this.#tls?.trust ?? null, log: deps.log });
     this.#stopping.signal.addEventListener("abort", () => peers.close(), { once: true });
     const webhooks = new WebhookClient(deps.clock, webhookPolicyOf(this.#settings));
     const core = await awaitDatabase(
@@ -216,7 +240,7 @@ class Node implements RunningNode {
     const pico = new PicoMount({ policy, log: this.#log, clock: systemClock, observer: this.#metrics.traffic.pico });
     this.#picoMount = pico;
     this.#admin = createAdminListener({ service, policy, log: this.#log, clock: systemClock, files: findEmbeddedAssets(), pico });
-    this.#bound.admin = this.#admin.listen(bindOptions(admin.listen)).address;
+    this.#bound.admin = this.#admin.listen(this.#listenOptions(admin.listen)).address;
   }
 
   /** Binds the stream listeners. They respond with `unavailable` until startup has finished. */
@@ -262,7 +286,7 @@ class Node implements RunningNode {
     const bind = (settings: StreamListenerSettings | null, listener: () => HttpListener): string | null => {
       if (settings === null) return null;
       const created = listener();
-      const { address } = created.listen(bindOptions(settings.listen));
+      const { address } = created.listen(this.#listenOptions(settings.listen));
       this.#listeners.push(created);
       return address;
     };
@@ -274,7 +298,8 @@ class Node implements RunningNode {
   #createForwarder({ router }: NodeCore, bodies: RequestBodies, marks: ForwardHeaders): RequestForwarder {
     const { longPollSeconds } = this.#settings;
     const stopping = this.#stopping.signal;
-    return new RequestForwarder({ marks, router, bodies, clock: systemClock, log: this.#log, longPollSeconds, stopping });
+    const trust = this.#tls?.trust ?? null;
+    return new RequestForwarder({ marks, router, bodies, clock: systemClock, log: this.#log, longPollSeconds, stopping, trust });
   }
 
   #advertised(kind: "pico" | "durableStreams"): string | null {
@@ -381,10 +406,6 @@ function coreSettings(settings: Settings): NodeCoreSettings {
 function webhookPolicyOf({ pico, durableStreams, admin, webhookTargets = [] }: Settings): WebhookPolicy {
   const isLocal = [pico, durableStreams, admin].every((listener) => listener === null || isLoopback(listener.listen.host));
   return new WebhookPolicy(webhookTargets, isLocal);
-}
-
-function bindOptions({ host, port }: ListenAddress): { hostname: string; port: number } {
-  return { hostname: host, port };
 }
 
 function withoutScheme(address: string | null): string | null {

@@ -15,7 +15,7 @@ const never = new Promise<never>(() => {});
 const addresses = { pico: "127.0.0.1:4437", durableStreams: "127.0.0.1:4438", admin: "127.0.0.1:9090" };
 
 function nodeThat(overrides: Partial<RunningNode> = {}): RunningNode {
-  return { addresses, stop: async () => {}, stopped: never, ...overrides };
+  return { addresses, stop: async () => {}, stopped: never, reloadTls: async () => {}, ...overrides };
 }
 
 /** A process whose signals, clock and streams the test controls. */

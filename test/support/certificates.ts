@@ -1,7 +1,10 @@
 /** A throwaway certificate authority for tests, built with `openssl`. Its keys are elliptic-curve keys, which take milliseconds. */
+import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { connect } from "node:tls";
+import { type CertificatePair, parseCertificatePair } from "../../src/tls/certificate-pair.ts";
 
 const NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"];
 const LOOPBACK_NAMES = "DNS:localhost,IP:127.0.0.1,IP:::1";
@@ -20,6 +23,25 @@ export function openssl(...args: readonly string[]): Buffer {
   const { exitCode, stdout, stderr } = Bun.spawnSync(["openssl", ...args]);
   if (exitCode !== 0) throw new Error(`openssl ${args.join(" ")} failed: ${stderr}`);
   return stdout;
+}
+
+export function pairOf({ cert, key }: { readonly cert: string | Uint8Array; readonly key: string | Uint8Array }): CertificatePair {
+  return parseCertificatePair(
+    { file: { origin: "--tls-cert", path: "/tls/cert" }, bytes: Buffer.from(cert) },
+    { file: { origin: "--tls-key", path: "/tls/key" }, bytes: Buffer.from(key) },
+  );
+}
+
+/** Opens a new connection, verifies it against `ca`, and returns the SHA-256 fingerprint of the server's certificate. */
+export async function servedFingerprint(url: string, ca: string): Promise<string> {
+  const { hostname, port } = new URL(url);
+  const socket = connect({ host: hostname, port: Number(port), ca });
+  try {
+    await once(socket, "secureConnect");
+    return socket.getPeerCertificate().fingerprint256;
+  } finally {
+    socket.destroy();
+  }
 }
 
 /** Signs through an intermediate, so that a client can verify a certificate only if the server sends the whole chain. */

@@ -12,8 +12,8 @@ export class EventReader {
     this.#reader = response.body?.getReader();
   }
 
-  static async open(url: string, headers: Record<string, string> = {}) {
-    return new EventReader(await fetch(url, { headers }));
+  static async open(url: string, headers: Record<string, string> = {}, tls: { ca?: string } = {}) {
+    return new EventReader(await fetch(url, { headers, tls }));
   }
 
   /** Reads up to the next control event. Returns null if the response ends first. */

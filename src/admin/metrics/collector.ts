@@ -25,6 +25,8 @@ export interface MetricsCollectorDeps {
   readonly core: () => NodeCore | null;
   /** Null before the stores are opened. */
   readonly storeStats: () => StoreStats | null;
+  /** When the TLS certificate expires, or null without TLS. */
+  readonly certificateExpiresAtMs?: () => number | null;
   /** Whether the node is ready for requests. */
   readonly isReady: () => boolean;
 }
@@ -83,6 +85,7 @@ export class MetricsCollector {
       residentBytes: process.memoryUsage.rss(),
       cpuSeconds: (user + system) / 1e6,
       openFileDescriptors,
+      certificateExpiresAtMs: this.#deps.certificateExpiresAtMs?.() ?? null,
       isReady: this.#deps.isReady(),
       logCounts: this.#deps.log.counts,
       core: core === null ? null : coreStats(core),

@@ -447,6 +447,9 @@ const PROCESS: readonly MetricDefinition[] = [
   ),
   counter("process_cpu_seconds_total", "User and system CPU time", ({ cpuSeconds }) => cpuSeconds),
   gauge("process_start_time_seconds", "When the process started", ({ startedAtMs }) => seconds(startedAtMs)),
+  gauge("pico_tls_certificate_expiry_timestamp_seconds", "When the TLS certificate in use expires", ({ certificateExpiresAtMs }) =>
+    certificateExpiresAtMs === null ? null : seconds(certificateExpiresAtMs),
+  ),
   labelled("gauge", "pico_build_info", "Always 1; the labels give the running versions", ["version", "bun"], ({ version, bunVersion }) => [
     { labels: { version, bun: bunVersion }, value: 1 },
   ]),

@@ -84,6 +84,8 @@ export interface NodeStats {
   readonly cpuSeconds: number;
   /** Null if the platform does not report it. */
   readonly openFileDescriptors: number | null;
+  /** Null without TLS. */
+  readonly certificateExpiresAtMs: number | null;
   /** Whether the node is ready for requests. */
   readonly isReady: boolean;
   /** Warnings and errors logged since startup. */

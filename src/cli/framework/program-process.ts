@@ -15,6 +15,8 @@ export interface ServeProcess {
   print(line: string): void;
   /** Calls `listener` at each SIGINT and SIGTERM. */
   onStopSignal(listener: (signal: string) => void): void;
+  /** Calls `listener` at each SIGHUP, which then no longer ends the process. Absent if the process receives no such signal. */
+  onReloadSignal?(listener: () => void): void;
   /** Ends the process without waiting for anything. */
   exitImmediately(exitCode: number): void;
   /** Times the gap between signals, and the deadline of a stop during startup. */

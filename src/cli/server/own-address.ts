@@ -16,10 +16,11 @@ const BRIDGE_NAME = /^(docker|podman|br-|veth|virbr|cni)/;
 const LINK_LOCAL_ADDRESS = /^(169\.254\.|fe80:)/i;
 
 /** Throws `settings` unless exactly one address qualifies. `flag` is the flag that sets the URL explicitly. */
-export function findOwnUrl(listen: ListenAddress, flag: string, interfaces: NetworkInterfaces): string {
+export function findOwnUrl(listen: ListenAddress, flag: string, interfaces: NetworkInterfaces, scheme: "http" | "https" = "http"): string {
   const hosts = reachableHosts(listen, interfaces);
   const [host] = hosts;
-  if (host !== undefined && hosts.length === 1 && listen.port !== 0) return `http://${formatListenAddress({ host, port: listen.port })}`;
+  if (host !== undefined && hosts.length === 1 && listen.port !== 0)
+    return `${scheme}://${formatListenAddress({ host, port: listen.port })}`;
   const found = host === undefined ? "no network address" : `several network addresses (${hosts.join(", ")})`;
   const problem = listen.port === 0 ? "its port is not fixed" : `this machine has ${found}`;
   throw new PicoError(

@@ -1,9 +1,9 @@
 /** Reads the auth flags of `pico serve`. No error repeats a token, even one that was given to the wrong flag. */
 import { resolve } from "node:path";
-import { decodeSavedText, invalidFile, readNamedFile } from "../../config/secret-file.ts";
 import type { AuthSettings } from "../../config/settings.ts";
 import { parseToken, type Token } from "../../lib/auth/token-format.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { decodeSavedText, invalidFile, readNamedFile } from "../../storage/file/named-file.ts";
 import type { FlagValues, RawValue } from "../framework/flag-values.ts";
 
 const TOKEN_FLAG = "--auth-bootstrap-token";

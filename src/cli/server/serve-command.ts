@@ -13,7 +13,7 @@ export const SERVE_COMMAND: CommandDefinition = {
   summary: "run a node",
   description: [
     "Prints its listen addresses on stdout and logs to stderr. SIGINT or SIGTERM stops it gracefully; a second signal stops it " +
-      "immediately.",
+      "immediately. With TLS, SIGHUP reloads the certificate.",
   ],
   operands: [],
   flags: SERVE_FLAGS,

@@ -83,11 +83,17 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
 
   ...flagGroup("Network:", [
     PROTOCOL_FLAG,
-    defineFlag("--http-address", "URL", "public URL of --listen, advertised to clients", "http://LISTEN"),
-    defineFlag("--ds-http-address", "URL", "public URL of --ds-listen, advertised to clients", "http://DS-LISTEN"),
+    defineFlag("--http-address", "URL", "public URL of --listen, advertised to clients", "http://LISTEN, or https:// with TLS"),
+    defineFlag("--ds-http-address", "URL", "public URL of --ds-listen, advertised to clients", "http://DS-LISTEN, or https:// with TLS"),
     defineFlag("--no-ds", null, "disable the additional Durable Streams listener", null),
     defineFlag("--no-admin", null, "disable the admin listener", null),
     defineFlag("--backlog", "NUMBER", "accepted but ignored: the system sets the size of the accept queue", null),
+  ]),
+
+  ...flagGroup("TLS:", [
+    defineFlag("--tls-cert", "FILE", "PEM certificate chain; turns on TLS for all listeners, and is reloaded when it changes", null),
+    defineFlag("--tls-key", "FILE", "PEM private key of the certificate, without a passphrase", null),
+    defineFlag("--tls-ca", "FILE", "PEM root certificates to trust in other nodes, besides the default ones", null),
   ]),
 
   ...flagGroup("Access control:", [

@@ -25,6 +25,7 @@ import {
   type Settings,
   type StateLocations,
   type StreamListenerSettings,
+  schemeOf,
   storageFromUri,
   type WalSettings,
   walFromUri,
@@ -60,6 +61,7 @@ import {
 } from "../framework/flag-values.ts";
 import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
 import { readAuthSettings } from "./serve-auth.ts";
+import { readTlsSettings } from "./serve-tls.ts";
 
 /** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
 export const CATCH_UP_BYTES = 16 * MIB;
@@ -91,7 +93,7 @@ export function readServeSettings(
   const withOwnUrl = (listener: StreamListenerSettings | null, flag: string): StreamListenerSettings | null =>
     listener === null || listener.advertisedUrl !== null || !isWildcardAddress(listener.listen.host)
       ? listener
-      : { ...listener, advertisedUrl: findOwnUrl(listener.listen, flag, readInterfaces()) };
+      : { ...listener, advertisedUrl: findOwnUrl(listener.listen, flag, readInterfaces(), schemeOf(settings)) };
   return {
     ...settings,
     isNodeIdAutomatic: true,
@@ -129,6 +131,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     routing: values.choice("--routing", ROUTING_MODES) ?? "redirect",
     ...listeners,
     auth,
+    tls: readTlsSettings(values, workingDirectory),
     streamOrigins: { allowedOrigins: values.list("--cors-origin").map(parseOrigin), allowedHosts },
     adminOrigins: { allowedOrigins: values.list("--admin-cors-origin").map(parseOrigin), allowedHosts },
     webhookTargets: values.list("--webhook-allow").map(parseWebhookTarget),

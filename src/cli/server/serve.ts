@@ -3,10 +3,10 @@
  * for go to stdout; everything else is logged.
  *
  * The first SIGINT or SIGTERM stops the node gracefully. A second one exits immediately, which is safe because the next start
- * recovers as after a crash.
+ * recovers as after a crash. SIGHUP reloads the TLS files; without any, it keeps its default of ending the process.
  */
 
-import type { Settings } from "../../config/settings.ts";
+import { type Settings, schemeOf } from "../../config/settings.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { RunningNode, StartNode } from "../../node/node.ts";
 import type { ServeProcess } from "../framework/program-process.ts";
@@ -25,6 +25,14 @@ export async function serve(settings: Settings, log: Logger, start: StartNode, s
   const stopping = new AbortController();
   const starting = start(settings, log, stopping.signal);
   starting.catch(() => {}); // Awaited below; a signal may come first.
+  if (settings.tls !== undefined)
+    self.onReloadSignal?.(
+      () =>
+        void starting.then(
+          (node) => node.reloadTls(),
+          () => {},
+        ),
+    );
   const first = await Promise.race([starting, stopSignal]);
   if (typeof first === "string") {
     stopping.abort();
@@ -48,14 +56,15 @@ export async function serve(settings: Settings, log: Logger, start: StartNode, s
 
 function announce(node: RunningNode, settings: Settings, self: ServeProcess): void {
   const { pico, durableStreams, admin } = node.addresses;
+  const scheme = schemeOf(settings);
   const main = pico ?? durableStreams;
   const mainUrl = (settings.pico ?? settings.durableStreams)?.advertisedUrl;
-  if (main !== null) self.print(`serving on http://${main} (advertised ${mainUrl ?? `http://${main}`})`);
+  if (main !== null) self.print(`serving on ${scheme}://${main} (advertised ${mainUrl ?? `${scheme}://${main}`})`);
   if (pico !== null && durableStreams !== null) {
-    const url = settings.durableStreams?.advertisedUrl ?? `http://${durableStreams}`;
-    self.print(`durable streams on http://${durableStreams} (advertised ${url})`);
+    const url = settings.durableStreams?.advertisedUrl ?? `${scheme}://${durableStreams}`;
+    self.print(`durable streams on ${scheme}://${durableStreams} (advertised ${url})`);
   }
-  if (admin !== null) self.print(`admin on http://${admin}`);
+  if (admin !== null) self.print(`admin on ${scheme}://${admin}`);
 }
 
 async function stop(node: RunningNode, signal: string, self: ServeProcess): Promise<number> {

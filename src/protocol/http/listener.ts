@@ -1,13 +1,16 @@
 /**
- * The HTTP server behind every listener: HTTP/1.1 and cleartext HTTP/2 on one port. Elysia's first hook passes each
+ * The HTTP server behind every listener: HTTP/1.1 and HTTP/2 on one port, with or without TLS. Elysia's first hook passes each
  * request to the handler with its method, path and body untouched. Stream requests never reach a router
  * (`docs/dependencies.md` explains why); the admin listener passes its API requests on to its own routes.
  */
 
+import type { Server } from "bun";
 import { Elysia } from "elysia";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
+import type { CertificatePair } from "../../tls/certificate-pair.ts";
 import { type Exchange, type ExchangeHandler, openExchange } from "./exchange.ts";
+import { type ListenerTls, RenewingServer } from "./renewing-server.ts";
 
 /**
  * The idle timeout of a connection, which also ends a stalled upload. Live reads are exempt (`suspendIdleTimer`): they
@@ -35,6 +38,8 @@ export interface ListenOptions {
   readonly hostname: string;
   /** 0 picks a free port. */
   readonly port: number;
+  /** @default null, for plain HTTP */
+  readonly tls?: ListenerTls | null;
 }
 
 export interface HttpListener {
@@ -57,47 +62,55 @@ export function createHttpListener(
   handle: ExchangeHandler,
   onFailure: (error: unknown) => Response,
 ): HttpListener {
-  const app = new Elysia({
-    serve: { idleTimeout: idleSeconds, maxRequestBodySize: BUN_BODY_BYTES_MAX, development: false, http2: true },
-  })
-    .onError(({ error }) => onFailure(error))
-    // A catch-all route would cost two router lookups and two more promises per request.
-    .onRequest(({ request, server }) => handle(openExchange(request, server)));
+  let running: Pick<RenewingServer, "servers" | "port" | "stopRenewing"> | null = null;
+  const pendingRequests = (): number => (running?.servers ?? []).reduce((sum, server) => sum + server.pendingRequests, 0);
+
+  const bind = (hostname: string, port: number, handler: ExchangeHandler, pair: CertificatePair | null): Server<unknown> => {
+    const app = new Elysia({
+      serve: { idleTimeout: idleSeconds, maxRequestBodySize: BUN_BODY_BYTES_MAX, development: false, http2: true },
+    })
+      .onError(({ error }) => onFailure(error))
+      // A catch-all route would cost two router lookups and two more promises per request.
+      .onRequest(({ request, server }) => handler(openExchange(request, server)));
+    try {
+      // With Elysia's default, a second server on this port would start and take half of the connections.
+      app.listen({ hostname, port, reusePort: false, ...(pair === null ? {} : { tls: { cert: pair.cert, key: pair.key } }) });
+    } catch (error) {
+      const message = `cannot listen on ${hostname}:${port}: ${describeBindError(error)}`;
+      throw new PicoError("settings", message, { hostname, port, isStartup: true }, error);
+    }
+    if (app.server === null) throw new PicoError("settings", `cannot listen on ${hostname}:${port}`, { hostname, port, isStartup: true });
+    return app.server;
+  };
 
   return {
-    listen({ hostname, port }) {
-      try {
-        // With Elysia's default, a second server on this port would start and take half of the connections.
-        app.listen({ hostname, port, reusePort: false });
-      } catch (error) {
-        throw new PicoError(
-          "settings",
-          `cannot listen on ${hostname}:${port}: ${describeBindError(error)}`,
-          { hostname, port, isStartup: true },
-          error,
-        );
+    listen({ hostname, port, tls = null }) {
+      if (tls === null) {
+        const server = bind(hostname, port, handle, null);
+        running = { servers: [server], port: server.port ?? port, stopRenewing: () => {} };
+      } else {
+        running = new RenewingServer({ ...tls, clock, handle, port, bind: (...rest) => bind(hostname, ...rest) });
       }
-      const bound = app.server;
-      if (bound === null) throw new PicoError("settings", `cannot listen on ${hostname}:${port}`, { hostname, port, isStartup: true });
       const host = hostname.includes(":") ? `[${hostname}]` : hostname;
-      return { address: `http://${host}:${bound.port}` };
+      return { address: `${tls === null ? "http" : "https"}://${host}:${running.port}` };
     },
     get pendingRequests() {
-      return app.server?.pendingRequests ?? 0;
+      return pendingRequests();
     },
     async whenIdle(deadlineMs) {
       // Bun reports the count but has no event for changes, so this polls.
       const endMs = clock.monotonicMs() + deadlineMs;
-      while ((app.server?.pendingRequests ?? 0) > 0 && clock.monotonicMs() < endMs) await sleep(clock, IDLE_POLL_MS);
+      while (pendingRequests() > 0 && clock.monotonicMs() < endMs) await sleep(clock, IDLE_POLL_MS);
     },
     async stop(deadlineMs) {
-      const { server } = app;
-      if (server === null) return;
-      const drained = server.stop();
+      if (running === null) return;
+      running.stopRenewing();
+      const { servers } = running;
+      const drained = Promise.all(servers.map((server) => server.stop()));
       const timer = new AbortController();
       await Promise.race([drained, sleep(clock, deadlineMs, timer.signal)]);
       timer.abort();
-      await server.stop(true);
+      await Promise.all(servers.map((server) => server.stop(true)));
     },
   };
 }

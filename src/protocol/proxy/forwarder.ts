@@ -15,6 +15,7 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { PAGE_BYTES_DEFAULT } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { RouteElsewhere, Router } from "../../ownership/router.ts";
+import type { TrustSource } from "../../tls/sources.ts";
 import { type Exchange, needsContentLength, targetOf } from "../http/exchange.ts";
 import type { ForwardHeaders } from "../http/forward-headers.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
@@ -43,6 +44,8 @@ export interface RequestForwarderDeps {
   readonly longPollSeconds: number;
   /** Aborts when the node begins to stop, which ends live reads. */
   readonly stopping: AbortSignal;
+  /** Verifies the certificates of other nodes. @default the default roots */
+  readonly trust?: TrustSource | null;
   /** @default FORWARDED_REQUESTS_MAX */
   readonly countMax?: number;
   /** The listeners' idle timeout. */
@@ -63,12 +66,13 @@ interface Forward {
 
 export class RequestForwarder {
   readonly #deps: RequestForwarderDeps;
-  readonly #pool = new ConnectionPool();
+  readonly #pool: ConnectionPool;
   readonly #forwards = new Set<Forward>();
   #checkTimer: Timer | null = null;
 
   constructor(deps: RequestForwarderDeps) {
     this.#deps = deps;
+    this.#pool = new ConnectionPool({ trust: deps.trust ?? null, log: deps.log });
     deps.stopping.addEventListener("abort", () => this.#stop(), { once: true });
   }
 

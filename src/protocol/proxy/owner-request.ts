@@ -4,6 +4,7 @@ import type { Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf } from "../../lib/errors.ts";
 import type { BodyChunks } from "../http/request-body.ts";
+import { describeHandshakeError } from "./handshake-errors.ts";
 
 /** Allows for two lost packets. */
 export const FORWARD_CONNECT_MS = 5000;
@@ -19,7 +20,7 @@ export class ConnectionLost extends Error {
     readonly stage: RequestStage,
     cause: unknown,
   ) {
-    super(messageOf(cause), { cause });
+    super(describeHandshakeError(cause) ?? messageOf(cause), { cause });
   }
 }
 

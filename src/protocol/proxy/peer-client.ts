@@ -6,19 +6,22 @@ import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { RouteElsewhere } from "../../ownership/router.ts";
 import type { PeerTransport } from "../../topics/topic-service.ts";
 import { FORWARD_HEADERS } from "../http/forward-headers.ts";
-import { ConnectionPool } from "./connection-pool.ts";
+import { ConnectionPool, type PeerTls } from "./connection-pool.ts";
 import { ConnectionLost, OwnerRequest } from "./owner-request.ts";
 
 export const PEER_PATH = "/_sys/peer";
 
 export class PeerClient implements PeerTransport {
-  readonly #pool = new ConnectionPool();
+  readonly #pool: ConnectionPool;
 
   constructor(
     private readonly clock: Clock,
     /** Returns null until the cluster secret is loaded. */
     private readonly secret: () => string | null,
-  ) {}
+    tls: PeerTls | null = null,
+  ) {
+    this.#pool = new ConnectionPool(tls);
+  }
 
   /** Closes the idle connections, and the others when their requests end. */
   close(): void {

@@ -45,6 +45,7 @@ const STATS: NodeStats = {
   residentBytes: 105,
   cpuSeconds: 106.5,
   openFileDescriptors: 107,
+  certificateExpiresAtMs: 1_770_000_000_000,
   isReady: true,
   logCounts: { warn: 108, error: 109 },
   store: {
@@ -141,6 +142,7 @@ const EXPECTED = {
   process_cpu_seconds_total: 106.5,
   process_open_fds: 107,
   process_start_time_seconds: 1_760_000_000.5,
+  pico_tls_certificate_expiry_timestamp_seconds: 1_770_000_000,
   pico_ready: 1,
   'pico_problems_total{"level":"warn"}': 108,
   'pico_problems_total{"level":"error"}': 109,

@@ -1,6 +1,8 @@
 /** Reads the small files that flags name, such as tokens, keys and certificates. No error repeats a file's content. */
 import { readFileSync } from "node:fs";
-import { PicoError } from "../lib/errors.ts";
+import { readFile } from "node:fs/promises";
+import { PicoError } from "../../lib/errors.ts";
+import { errnoOf } from "./errors.ts";
 
 /** A file that a flag or variable names. */
 export interface NamedFile {
@@ -26,9 +28,20 @@ export function readNamedFile(file: NamedFile): Uint8Array {
   try {
     return readFileSync(file.path);
   } catch (error) {
-    const code = error instanceof Error && "code" in error ? String(error.code) : "unknown error";
-    throw invalidFile(file, READ_PROBLEMS[code] ?? `cannot be read (${code})`);
+    throw unreadableFile(file, error);
   }
+}
+
+/** Like `readNamedFile`, for a running node, which must not block on a slow file system. */
+export function loadNamedFile(file: NamedFile): Promise<Uint8Array> {
+  return readFile(file.path).catch((error: unknown) => {
+    throw unreadableFile(file, error);
+  });
+}
+
+function unreadableFile(file: NamedFile, error: unknown): PicoError {
+  const code = errnoOf(error) ?? "unknown error";
+  return invalidFile(file, READ_PROBLEMS[code] ?? `cannot be read (${code})`);
 }
 
 /** Decodes text that starts with an ASCII character, in UTF-8 or in UTF-16 as Windows saves it, and drops a byte order mark. */
