@@ -1,15 +1,19 @@
 /** The Elysia app of the admin API: the routes, and the hooks that give all of their responses one format. */
 import { type AnyElysia, type Context, Elysia, NotFoundError, ParseError, ValidationError } from "elysia";
 import { PicoError } from "../lib/errors.ts";
-import { exchangeOf } from "./http/api-request.ts";
+import { exchangeOf, grantOf } from "./http/api-request.ts";
 import type { AdminContext } from "./http/context.ts";
 import { invalidValue } from "./http/json-body.ts";
 import { adminResponse, jsonResponse, methodNotAllowedResponse, thrownErrorResponse } from "./http/responses.ts";
+import { checkRoute } from "./http/route-permissions.ts";
 import { adminRoutes } from "./routes/all.ts";
 
 /** Pass requests to the app as `app.handle(toApiRequest(exchange))`. */
-export function createAdminApi({ service, log }: Pick<AdminContext, "service" | "log">): AnyElysia {
-  const routes = adminRoutes(service);
+export function createAdminApi(
+  { service, log, access }: Pick<AdminContext, "service" | "log" | "access">,
+  routes: AnyElysia = adminRoutes(service),
+): AnyElysia {
+  const served = new Set(routes.routes.map(({ method, path }) => `${method} ${path}`));
   // By default Elysia ignores a trailing slash, and silently removes the fields that a schema does not list.
   const app = new Elysia({ strictPath: true, normalize: false })
     .onError(({ request, set, error }) => {
@@ -17,6 +21,11 @@ export function createAdminApi({ service, log }: Pick<AdminContext, "service" | 
       return thrownErrorResponse(exchangeOf(request), fromElysiaError(error, request), log);
     })
     .mapResponse(({ request, set, responseValue }) => toResponse(request, set, responseValue))
+    .onTransform(({ request, route }) => {
+      const matched = `${request.method} ${route}`;
+      // Any other request gets a 405.
+      if (access !== undefined && served.has(matched)) checkRoute(matched, grantOf(request));
+    })
     .use(routes);
 
   // Elysia itself returns 404 for a known path with the wrong method.

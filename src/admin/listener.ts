@@ -3,6 +3,7 @@
  * the dashboard's pages. No `GET` of the API opens a stream or queries the database, so the listener responds
  * from the first moment of startup, however long the WAL replay takes.
  */
+import { unavailable } from "../lib/errors.ts";
 import type { Exchange, ExchangeHandler } from "../protocol/http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../protocol/http/listener.ts";
 import { Pipeline, type PipelineProtocol } from "../protocol/pipeline/pipeline.ts";
@@ -11,6 +12,7 @@ import { toApiRequest } from "./http/api-request.ts";
 import type { AdminContext } from "./http/context.ts";
 import { isBelowPico } from "./http/pico-mount.ts";
 import { errorResponse, preflightResponse, thrownErrorResponse } from "./http/responses.ts";
+import { isOpenPath } from "./http/route-permissions.ts";
 import { StaticFiles } from "./http/static-files.ts";
 
 export function createAdminListener(context: AdminContext): HttpListener {
@@ -19,6 +21,7 @@ export function createAdminListener(context: AdminContext): HttpListener {
   const files = new StaticFiles(context.files);
 
   const protocol: PipelineProtocol = {
+    authorize: (exchange) => (isOpenPath(exchange.rawPath) || files.has(exchange.rawPath) ? null : authenticate(context, exchange)),
     handle: (exchange) => files.handle(exchange) ?? api.handle(toApiRequest(exchange)),
     preflight: preflightResponse,
     errorResponse: (exchange, error) => thrownErrorResponse(exchange, error, log),
@@ -31,6 +34,16 @@ export function createAdminListener(context: AdminContext): HttpListener {
   return createHttpListener(context, handle, (error) => {
     log.error("admin request failed before routing", { error });
     return Response.json({ error: "the server failed; its log has the cause" }, { status: 500 });
+  });
+}
+
+/** The API checks the grant once it has matched a route. */
+function authenticate({ access }: AdminContext, exchange: Exchange): Promise<void> | null {
+  if (access === undefined) return null;
+  const authenticator = access();
+  if (authenticator === null) throw unavailable("this node is starting, and has not loaded the tokens yet");
+  return Promise.resolve(authenticator.authenticate(exchange, "admin")).then((grant) => {
+    exchange.grant = grant;
   });
 }
 

@@ -12,6 +12,7 @@
  * would, and leaves recovery to the next incarnation.
  */
 
+import { Tokens } from "../auth/tokens.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { BlockCache } from "../engine/read/block-cache.ts";
 import type { RecoveryProgress } from "../engine/recovery/self-recovery.ts";
@@ -81,6 +82,7 @@ export class NodeCore {
   readonly exporter: Exporter;
   readonly groups: Groups;
   readonly subscriptions: Subscriptions;
+  readonly tokens: Tokens;
   readonly committed: CommittedReads;
   readonly router: Router;
   readonly liveness: OwnerLiveness;
@@ -199,6 +201,7 @@ export class NodeCore {
     const { streams, topics, router } = this;
     const shared = { clock, random: context.random, log, metadata, streams, topics, stopping: stopping.signal };
     this.groups = new Groups(shared);
+    this.tokens = new Tokens({ ...shared, isAllowed, onFatal });
     this.subscriptions = new Subscriptions({
       ...shared,
       router,
@@ -224,6 +227,7 @@ export class NodeCore {
       this.topics.worker.loop,
       this.subscriptions.loop,
       this.exporter.loop,
+      this.tokens.loop,
       new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,
     ];
     this.#start = new NodeStartup(context, (name) => this.#own.add(formatRegistration(name)));

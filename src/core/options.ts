@@ -5,6 +5,7 @@ import type { CompactionSettings } from "../engine/compaction/settings.ts";
 import type { EngineSettings } from "../engine/engine.ts";
 import type { FileStore } from "../export/file-service.ts";
 import type { OpenFileBuilder } from "../files/file-builder.ts";
+import type { Token } from "../lib/auth/token-format.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
@@ -29,6 +30,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly routing?: RoutingMode;
   /** Accept the loss of a previous incarnation's WAL or of the newest data objects. @default false */
   readonly acceptsMissing?: boolean;
+  /** Stored with the root scope when the node registers. @default none */
+  readonly bootstrapToken?: Token | null;
   /** Trim nothing by retention. @default false */
   readonly isRetentionPaused?: boolean;
   /** The store's origin for the clients of payloads, or `node` to send payloads through the nodes. @default the origin that the node uses */

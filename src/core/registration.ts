@@ -4,6 +4,7 @@
  * heartbeats.
  */
 
+import { bootstrapCommands } from "../auth/bootstrap.ts";
 import { assertDatabaseFitsStores } from "../backends/consistency-check.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
@@ -54,7 +55,7 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
         replaces,
       },
       counter,
-      [...keptSlots(), ...raised],
+      [...keptSlots(), ...raised, ...bootstrapCommands(metadata.view, settings.bootstrapToken ?? null)],
     );
   let node = { nodeId, nodeEpoch: settings.nodeEpoch ?? Math.max(clock.nowMs(), (replaces ?? -1) + 1) };
   let outcome = await register(node);

@@ -9,7 +9,7 @@ import { PicoError, unavailable } from "../lib/errors.ts";
 import { GROUP_UNITS_MAX } from "../lib/limits.ts";
 import type { View } from "../metadata/state/view.ts";
 import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
-import { liveEntry } from "../topics/live-entry.ts";
+import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import type { AssignedUnit, Assignment, HeldUnits, JoinRequest, MemberClaim, UnitCommit } from "./group-service.ts";
 import { heldBy, type Member, Membership } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
@@ -68,6 +68,16 @@ export class Coordinator {
     if (this.#isEnded) throw changed(this.log.name);
     this.#lastUsedMs = this.deps.clock.monotonicMs();
     return this.log.confirm(request, () => this.end());
+  }
+
+  /** The streams and topics that the group subscribes to or has committed for, sorted. */
+  streamNames(): string[] {
+    const { membership, offsets } = this;
+    const { view } = this.deps;
+    const committed = [...offsets.byStreamId.keys()].flatMap((streamId) => liveEntry(view, streamId) ?? []);
+    // A consumer that fails before its first commit leaves no offsets, but its group still lags.
+    const subscribed = membership.stored.lastSubscription ?? membership.subscribedNames();
+    return [...new Set([...subscribed, ...committed.map((entry) => sourceName(view, entry))])].sort();
   }
 
   async join(request: JoinRequest, newId: string, signal: AbortSignal): Promise<Assignment> {

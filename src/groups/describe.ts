@@ -1,6 +1,5 @@
 /** Describes a group for operators: its members, and how far it has come in each unit. */
 import type { View } from "../metadata/state/view.ts";
-import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { GroupDescription, UnitDescription } from "./group-service.ts";
 import { heldBy } from "./membership.ts";
@@ -14,10 +13,6 @@ export async function describeGroup(view: View, coordinator: Coordinator, findTa
   const { units, ...group } = await coordinator.respond(() => {
     const stored = Array.from(membership.members.values(), (member) => member.stored);
     const holders = new Map(stored.flatMap((member) => heldBy(member).map((streamId) => [streamId, member.memberId] as const)));
-    const committed = [...offsets.byStreamId.keys()].flatMap((streamId) => liveEntry(view, streamId) ?? []);
-    // A consumer that fails before its first commit leaves no offsets, but its group still lags.
-    const subscribed = membership.stored.lastSubscription ?? membership.subscribedNames();
-    const names = new Set([...subscribed, ...committed.map((entry) => sourceName(view, entry))]);
     return {
       state: membership.state,
       generation: membership.generation,
@@ -25,7 +20,7 @@ export async function describeGroup(view: View, coordinator: Coordinator, findTa
         const { memberId, instanceId, clientId, subscription } = member.stored;
         return { memberId, instanceId, clientId, subscription, assignment: coordinator.assignmentOf(member).units.map(({ unit }) => unit) };
       }),
-      units: [...names].sort().flatMap((name) =>
+      units: coordinator.streamNames().flatMap((name) =>
         unitsOf(view, name, offsets.byStreamId).map(({ entry, blockedBy }) => ({
           entry,
           unit: unitName(view, entry),

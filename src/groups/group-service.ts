@@ -106,7 +106,12 @@ export interface GroupDescription {
   readonly units: readonly UnitDescription[];
 }
 
+/** Throws to reject a request for a group that has these streams and topics. */
+export type GroupGuard = (streams: readonly string[]) => void;
+
 export interface GroupService {
+  /** Returns the same service, except that each request for an existing group must pass `guard` first. */
+  guardedBy(guard: GroupGuard): GroupService;
   /** Creates the group if needed. Resolves when the rebalance is complete. Rejects with `unavailable` if `signal` aborts first. */
   join(group: string, request: JoinRequest, signal: AbortSignal): Promise<Assignment>;
   assignment(group: string, claim: MemberClaim): Promise<Assignment>;

@@ -16,6 +16,7 @@ import {
   type Assignment,
   type CommittedOffset,
   type GroupDescription,
+  type GroupGuard,
   type GroupService,
   groupOfStream,
   groupStreamName,
@@ -37,15 +38,27 @@ export interface GroupsDeps extends CoordinatorTableDeps {
 
 export class Groups implements GroupService {
   readonly #table: CoordinatorTable;
+  readonly #guard: GroupGuard | null;
 
-  constructor(private readonly deps: GroupsDeps) {
-    this.#table = new CoordinatorTable(deps);
+  constructor(
+    private readonly deps: GroupsDeps,
+    table = new CoordinatorTable(deps),
+    guard: GroupGuard | null = null,
+  ) {
+    this.#table = table;
+    this.#guard = guard;
+  }
+
+  guardedBy(guard: GroupGuard): GroupService {
+    return new Groups(this.deps, this.#table, guard);
   }
 
   async join(group: string, request: JoinRequest, signal: AbortSignal): Promise<Assignment> {
     // The first assignment should include a stream that was just created on another node.
     await refreshView(this.deps.metadata);
     const coordinator = request.memberId === null ? await this.#create(group) : await this.#ofMember(group, request.memberId);
+    // Again, without an await before the join: two tokens may have created the group together.
+    this.#guard?.(coordinator.streamNames());
     return coordinator.join(request, `${request.clientId}-${randomUuid(this.deps.random)}`, signal);
   }
 
@@ -128,7 +141,9 @@ export class Groups implements GroupService {
 
   async #find(group: string): Promise<Coordinator | null> {
     try {
-      return await this.#table.get(groupStreamName(group));
+      const coordinator = await this.#table.get(groupStreamName(group));
+      this.#guard?.(coordinator.streamNames());
+      return coordinator;
     } catch (error) {
       if (isPicoError(error, "not_found")) return null;
       throw error;

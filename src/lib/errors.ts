@@ -32,6 +32,8 @@ export type ErrorCode =
   | "expired_ticket"
   | "foreign_ticket" // a payload ticket of another stream or topic
   | "method_not_allowed"
+  | "unauthenticated" // the token is missing, unknown, revoked, expired, or not for this listener
+  | "permission_denied" // the token's scope does not allow the request
   | "forbidden_origin" // a cross-origin page, or an unknown host
   // The server cannot serve the request now, but a retry may succeed.
   | "unavailable" // overloaded, recovering, frozen or stopping; detail `retryAfterSeconds`; `ownedElsewhere` names a stream that another node owns

@@ -203,3 +203,9 @@ export const SSE_HEARTBEAT_MS = 15_000;
 // The admin API.
 /** Items per list in a response: nodes, forks, producers, data objects, transfers. */
 export const ADMIN_ITEMS_MAX = 100;
+
+/** How long a signed token is valid. */
+export const SIGNED_TOKEN_SECONDS_DEFAULT = 600;
+export const SIGNED_TOKEN_SECONDS_MAX = 86_400;
+/** A signed token must fit into the request line that common proxies accept. */
+export const SIGNED_TOKEN_BYTES_MAX = 4 * KIB;

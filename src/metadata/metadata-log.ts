@@ -82,6 +82,7 @@ const FEATURES: Partial<Readonly<Record<StoredType, string>>> = {
   grow_topic: "topics",
   note_payloads: "payloads",
   set_files: "files",
+  issue_token: "tokens",
 };
 
 export class MetadataLog implements Metadata {

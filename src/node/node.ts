@@ -14,6 +14,7 @@ import { createAdminListener } from "../admin/listener.ts";
 import { MetricsCollector } from "../admin/metrics/collector.ts";
 import { RecentErrorLogger } from "../admin/metrics/recent-errors.ts";
 import { createAdminService } from "../admin/service/node-admin-service.ts";
+import { Authenticator } from "../auth/authenticator.ts";
 import { awaitDatabase } from "../backends/await-database.ts";
 import { type OpenedBackends, openBackends } from "../backends/open.ts";
 import { automaticRangeWarning } from "../config/node-id.ts";
@@ -38,6 +39,7 @@ import { PicoError } from "../lib/errors.ts";
 import { systemRandom } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
+import { RequestAuthenticator } from "../protocol/access/request-authenticator.ts";
 import { WorkQueue } from "../protocol/codec/work-queue.ts";
 import { createDurableStreamsListener } from "../protocol/durable-streams/listener.ts";
 import { ForwardHeaders } from "../protocol/http/forward-headers.ts";
@@ -108,6 +110,8 @@ class Node implements RunningNode {
   #tls: TlsSources | null = null;
   #backends: OpenedBackends | null = null;
   #core: NodeCore | null = null;
+  /** Null if auth is off, and until the metadata is loaded. */
+  #access: RequestAuthenticator | null = null;
   #isServing = false;
   #isStopping = false;
 
@@ -153,6 +157,9 @@ class Node implements RunningNode {
       () => this.#discardCore(),
     );
     this.#log.info("node ready", { ...metadata.registration, streams: metadata.view.streamCount });
+    if (this.#access !== null && metadata.view.tokenCount === 0) {
+      this.#log.warn("auth is required, but no token exists; create the first one with pico auth init");
+    }
   }
 
   async #openTls(tls: TlsSettings): Promise<void> {
@@ -184,6 +191,10 @@ class Node implements RunningNode {
       startupDeps,
     );
     this.#core = core;
+    if (this.#settings.auth?.isRequired === true) {
+      const authenticator = new Authenticator({ clock: deps.clock, metadata: core.metadata, secret: () => secret.value });
+      this.#access = new RequestAuthenticator(authenticator, deps.clock);
+    }
     this.#assertNotStopping();
     void core.failed.then((error) => this.#stopAfterFailure(error));
     await secret.load();
@@ -200,6 +211,7 @@ class Node implements RunningNode {
     this.#picoMount?.close();
     this.#core?.abandon();
     this.#core = null;
+    this.#access = null;
     await Promise.all(this.#listeners.splice(0).map((listener) => listener.stop(0)));
     this.#assertNotStopping();
   }
@@ -239,7 +251,8 @@ class Node implements RunningNode {
     const policy = makeOriginPolicy({ originFlag: "--admin-cors-origin", corsOrigins: allowedOrigins, allowedHosts, advertisedUrls });
     const pico = new PicoMount({ policy, log: this.#log, clock: systemClock, observer: this.#metrics.traffic.pico });
     this.#picoMount = pico;
-    this.#admin = createAdminListener({ service, policy, log: this.#log, clock: systemClock, files: findEmbeddedAssets(), pico });
+    const access = this.#settings.auth?.isRequired === true ? () => this.#access : undefined;
+    this.#admin = createAdminListener({ service, policy, log: this.#log, clock: systemClock, files: findEmbeddedAssets(), pico, access });
     this.#bound.admin = this.#admin.listen(this.#listenOptions(admin.listen)).address;
   }
 
@@ -259,6 +272,7 @@ class Node implements RunningNode {
       subscriptions: core.subscriptions,
       committed: core.committed,
       router: core.router,
+      access: this.#access ?? undefined,
       gate: core.gate,
       clock: systemClock,
       random: systemRandom,
@@ -397,6 +411,7 @@ function coreSettings(settings: Settings): NodeCoreSettings {
     routing: settings.routing,
     isMirrored: settings.isMirrored,
     acceptsMissing: settings.acceptsMissing,
+    bootstrapToken: settings.auth?.bootstrapToken ?? null,
     isRetentionPaused: settings.isRetentionPaused ?? false,
     payloadEndpoint: settings.payloadEndpoint ?? null,
     scrubIntervalMs: settings.scrubIntervalSeconds * 1000,

@@ -55,6 +55,8 @@ export interface PayloadService {
    * reports every other problem, because it must recognize a producer's retry first.
    */
   check(records: readonly SentRecord[], signal: AbortSignal): Promise<CheckedRecords>;
+  /** Returns the streams whose records may refer to the payload: its own stream or topic, and the forks of that. None if it is unknown. */
+  streamsOf(path: string): Promise<readonly string[]>;
   /** Returns a short-lived URL at the store, or null if downloads go through the node. Throws `not_found`. */
   presignDownload(path: string, contentType: string): Promise<string | null>;
   /** Throws `not_found`. */

@@ -172,6 +172,18 @@ export class Payloads implements PayloadService {
     }
   }
 
+  async streamsOf(path: string): Promise<readonly string[]> {
+    const { metadata } = this.#deps;
+    const { view } = metadata;
+    const scopeId = parsePayloadPath(path)?.scopeId;
+    if (scopeId === undefined) return [];
+    if (!scopeExists(view, scopeId)) await requireCurrentView(metadata);
+    const own = view.topics.byId(scopeId) ?? view.streamById(scopeId);
+    const forks = [...view.forksOf(scopeId)];
+    for (const { streamId } of forks) forks.push(...view.forksOf(streamId));
+    return [...(own === null ? [] : [own]), ...forks].map(({ name }) => name);
+  }
+
   async presignDownload(path: string, contentType: string): Promise<string | null> {
     const { clusterId, endpoint: origin } = this.#deps;
     const presigner = this.#presigner;

@@ -4,7 +4,7 @@
  */
 import { createHash, createHmac, createPrivateKey, createPublicKey, type KeyObject, sign, timingSafeEqual } from "node:crypto";
 import { unavailable } from "../lib/errors.ts";
-import { rejection, type SigningKey } from "./subscription-service.ts";
+import { foreignToken, type SigningKey } from "./subscription-service.ts";
 
 /** The PKCS #8 encoding of an Ed25519 private key, up to its 32-byte seed (RFC 8410). */
 const ED25519_PKCS8_PREFIX = "302e020100300506032b657004220420";
@@ -42,7 +42,7 @@ export class SubscriptionKeys {
     const [wakeId = ""] = token.split(".", 1);
     const [given, expected] = [Buffer.from(token), Buffer.from(this.issueToken(streamId, wakeId))];
     if (given.length === expected.length && timingSafeEqual(given, expected)) return wakeId;
-    throw rejection("TOKEN_INVALID", "this subscription did not issue the token; send the one from the webhook or the claim");
+    throw foreignToken();
   }
 
   get #keys(): DerivedKeys {

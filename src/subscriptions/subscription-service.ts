@@ -147,3 +147,7 @@ const REJECTIONS = {
 export function rejection(subscriptionCode: keyof typeof REJECTIONS, message: string, details: ErrorDetails = {}): PicoError {
   return new PicoError(REJECTIONS[subscriptionCode], message, { subscriptionCode, ...details });
 }
+
+export function foreignToken(): PicoError {
+  return rejection("TOKEN_INVALID", "this subscription did not issue the token; send the one from the webhook or the claim");
+}

@@ -1,9 +1,10 @@
 /** Hands a request of the admin listener to the Elysia app of the admin API. */
+import type { Grant } from "../../auth/grant.ts";
 import { assert } from "../../lib/assert.ts";
 import type { Exchange } from "../../protocol/http/exchange.ts";
 
 /** Paths whose parameter is the whole rest of the path, slashes included. */
-const REST_PARAMETER_PATH = /^(\/admin\/(?:streams|nodes)\/)(.+)$/s;
+const REST_PARAMETER_PATH = /^(\/admin\/(?:streams|nodes|tokens)\/)(.+)$/s;
 
 const exchanges = new WeakMap<Request, Exchange>();
 
@@ -29,6 +30,11 @@ export function toApiRequest(exchange: Exchange): Request {
   const request = new Request(url.href, { method, headers: exchange.request.headers });
   exchanges.set(request, exchange);
   return request;
+}
+
+/** Returns what the request's token allows, or null if auth is off. */
+export function grantOf(request: Request): Grant | null {
+  return exchangeOf(request).grant;
 }
 
 /** Returns the exchange that `toApiRequest` made the request from. */

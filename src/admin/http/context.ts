@@ -1,6 +1,7 @@
 /** The dependencies of the admin listener. */
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import type { RequestAuthenticator } from "../../protocol/access/request-authenticator.ts";
 import type { OriginPolicy } from "../../protocol/http/origin-policy.ts";
 import type { EmbeddedAsset } from "../../storage/file/embedded-assets.ts";
 import type { AdminService } from "../service/admin-service.ts";
@@ -12,6 +13,8 @@ export interface AdminContext {
   readonly log: Logger;
   readonly clock: Clock;
   readonly pico: PicoMount;
+  /** Returns null until the metadata is loaded. @default auth is off */
+  readonly access?: (() => RequestAuthenticator | null) | undefined;
   /** The files of the dashboard and the API explorer. */
   readonly files: readonly EmbeddedAsset[];
 }

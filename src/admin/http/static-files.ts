@@ -53,6 +53,10 @@ export class StaticFiles {
       this.#files.set("/", toStaticFile({ path: "index.html", bytes: async () => new TextEncoder().encode(FALLBACK_PAGE) }));
   }
 
+  has(rawPath: string): boolean {
+    return this.#files.has(rawPath);
+  }
+
   /** Returns null if there is no file at the path. */
   handle(exchange: Exchange): MaybePromise<Response> | null {
     const file = this.#files.get(exchange.rawPath);

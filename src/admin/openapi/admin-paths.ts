@@ -39,10 +39,10 @@ function liftAnnotations({ parameters, requestBody, responses, ...operation }: G
       required: Object.values(requestBody.content).every(({ schema }) => schema.default === undefined),
       content: mapValues(requestBody.content, toMediaType),
     },
-    responses: mapValues(responses, ({ content, headers, ...response }) => ({
+    responses: mapValues(responses, ({ content, headers, ...response }, status) => ({
       ...response,
       headers: headers && mapValues(headers, (header) => ({ ...splitSchema(header), required: true })),
-      content: mapValues(content, toMediaType),
+      content: status === "204" ? undefined : mapValues(content, toMediaType),
     })),
   };
 }

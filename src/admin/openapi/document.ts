@@ -31,7 +31,9 @@ export function openApiDocument(routes: AnyElysia, durableStreamsUrl: string | n
     servers: [{ url: "/", description: "This listener" }],
     tags: [...tags].map((name) => ({ name })),
     paths: extractNamedSchemas(paths, schemas),
-    components: { schemas },
+    // The empty requirement stands for a node without auth.
+    security: [{ token: [] }, {}],
+    components: { schemas, securitySchemes: { token: { type: "http", scheme: "bearer", description: "Needed with `--auth required`" } } },
   };
 }
 

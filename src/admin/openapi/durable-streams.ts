@@ -6,6 +6,7 @@ import {
   durableStreamsCreateHeaders,
   durableStreamsReadQuery,
 } from "../../protocol/durable-streams/schemas.ts";
+import { SIGN_PATH } from "../../protocol/pipeline/sign-path.ts";
 import { filesParameter } from "./files.ts";
 import type { BodySpec, HeaderSpec, ResponseSpec } from "./operation-spec.ts";
 import {
@@ -23,6 +24,7 @@ import {
   type SharedRoute,
   type StreamOperation,
 } from "./shared.ts";
+import { signOperation } from "./sign.ts";
 import { configOperations } from "./stream-config.ts";
 import { SUBSCRIPTION_OPERATIONS } from "./subscriptions.ts";
 import { SELECTOR_PARAMETERS, topicFields } from "./topic-fields.ts";
@@ -36,6 +38,7 @@ export const DURABLE_STREAMS_PATHS: readonly string[] = [
   DURABLE_STREAMS_PATH,
   CONFIG_PATH,
   LAYOUT_PATH,
+  SIGN_PATH,
   ...SUBSCRIPTION_OPERATIONS.map(({ path }) => path),
 ];
 const TOPIC = topicFields("Stream");
@@ -118,6 +121,7 @@ export function durableStreamsOperations(): readonly StreamOperation[] {
     { path: DURABLE_STREAMS_PATH, method: "HEAD", spec: headSpec() },
     { path: DURABLE_STREAMS_PATH, method: "DELETE", spec: deleteSpec() },
     ...configOperations(CONFIG_PATH, SHARED_ROUTE),
+    signOperation(SIGN_PATH, SHARED_ROUTE),
     ...layoutOperations(LAYOUT_PATH, SHARED_ROUTE),
     ...SUBSCRIPTION_OPERATIONS,
   ];

@@ -11,8 +11,12 @@ export function failure(description: string, exampleMessage: string): typeof Adm
 
 /** Any route may return these. */
 export const COMMON_FAILURES = {
+  401: failure(
+    "Auth is on, and the token is missing, unknown, revoked, expired, or lacks the audience `admin`",
+    "this server requires a token; send the header Authorization: Bearer TOKEN",
+  ),
   403: failure(
-    "The request comes from a web page whose origin or host is not allowed (`--admin-cors-origin`, `--allowed-host`)",
+    "The token does not allow the request, or it comes from a web page whose origin or host is not allowed (`--admin-cors-origin`, `--allowed-host`)",
     "forbidden: the origin is not allowed; add it with --admin-cors-origin",
   ),
   500: failure("The node failed; its log has the cause", "the server failed; its log has the cause"),

@@ -4,6 +4,7 @@ import { type TSchema, Type as t } from "@sinclair/typebox";
 import { BATCH_RECORDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../protocol/pico/schemas.ts";
 import { GROUPS_PATH } from "../../protocol/pipeline/groups-path.ts";
+import { SIGN_PATH } from "../../protocol/pipeline/sign-path.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
 import { PICO_PATH } from "../http/pico-mount.ts";
 import { filesParameter } from "./files.ts";
@@ -26,6 +27,7 @@ import {
   type SharedRoute,
   type StreamOperation,
 } from "./shared.ts";
+import { signOperation } from "./sign.ts";
 import { configOperations } from "./stream-config.ts";
 import { SELECTOR_PARAMETERS, topicFields } from "./topic-fields.ts";
 import { layoutOperations } from "./topic-layout.ts";
@@ -234,6 +236,7 @@ export function picoOperations(): readonly StreamOperation[] {
     ...configOperations(`${PICO_PATH}/_streams/{name}`, SHARED_ROUTE),
     ...layoutOperations(`${PICO_PATH}/_sys/topics/{name}`, SHARED_ROUTE),
     ...groupOperations(PICO_PATH + GROUPS_PATH, errorSpec),
+    signOperation(`${PICO_PATH}${SIGN_PATH}`, SHARED_ROUTE),
     ...payloadOperations({ tag: TAG, responses: { 403: FORBIDDEN, 500: FAILED, 503: UNAVAILABLE }, error: errorSpec }),
   ];
 }

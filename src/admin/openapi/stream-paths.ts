@@ -3,6 +3,10 @@ import { type Json, mapValues, type Paths } from "./admin-paths.ts";
 import type { OperationSpec, ResponseSpec } from "./operation-spec.ts";
 import type { StreamOperation } from "./shared.ts";
 
+const UNAUTHENTICATED: ResponseSpec = {
+  description: "Auth is on, and the token is missing, unknown, revoked, expired, or for another listener",
+};
+
 export function streamPaths(operations: readonly StreamOperation[]): Paths {
   const paths: Paths = {};
   for (const { path, method, spec } of operations) paths[path] = { ...paths[path], [method.toLowerCase()]: toOperation(spec) };
@@ -16,8 +20,15 @@ function toOperation({ tag, summary, description, parameters, body, responses }:
     description,
     parameters: parameters?.map((parameter) => (parameter.in === "path" ? { ...parameter, required: true } : parameter)),
     requestBody: body && { description: body.description, required: body.isRequired || undefined, content: body.contents },
-    responses: mapValues<ResponseSpec, Json>(responses, toResponse),
+    responses: mapValues<ResponseSpec, Json>(withAuthFailures(responses), toResponse),
   };
+}
+
+function withAuthFailures(responses: OperationSpec["responses"]): OperationSpec["responses"] {
+  const forbidden = responses[403];
+  if (forbidden === undefined) return responses;
+  const description = `${forbidden.description}. With auth, also if the token does not allow the request`;
+  return { 401: UNAUTHENTICATED, ...responses, 403: { ...forbidden, description } };
 }
 
 function toResponse({ description, schema, example, contentType = "application/json", contents, headers }: ResponseSpec): Json {

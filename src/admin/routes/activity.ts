@@ -4,11 +4,12 @@ import { Elysia } from "elysia";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { queryOf } from "../../protocol/http/exchange.ts";
 import { STRICT_U64_PATTERN } from "../../protocol/wire/integers.ts";
-import { exchangeOf } from "../http/api-request.ts";
+import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
 import { type Activity, ActivityResponse } from "../schemas/activity.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";
+import { confineActivity } from "../service/confinement.ts";
 
 const CACHE_EXAMPLE: Activity["caches"]["log"] = {
   bytes: 1_048_576,
@@ -87,7 +88,11 @@ const ActivityQuery = t.Object({
 export function activityRoutes(source: AdminService) {
   return new Elysia({ tags: ["Node"] }).get(
     "/admin/activity",
-    ({ query }) => source.activity(query.since === undefined ? null : Math.min(Number(query.since), OFFSET_MAX)),
+    async ({ request, query }) =>
+      confineActivity(
+        grantOf(request),
+        await source.activity(query.since === undefined ? null : Math.min(Number(query.since), OFFSET_MAX)),
+      ),
     {
       query: ActivityQuery,
       // As in the Pico protocol, the first value of a repeated parameter counts. Elysia would take the last.

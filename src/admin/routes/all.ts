@@ -13,6 +13,7 @@ import { nodeRoutes } from "./nodes.ts";
 import { documentRoutes } from "./openapi.ts";
 import { scrubRoutes } from "./scrub.ts";
 import { streamRoutes } from "./streams.ts";
+import { tokenRoutes } from "./tokens.ts";
 import { transferRoutes } from "./transfers.ts";
 
 /** The `routes` property of the result lists the method and path of every route that is served. */
@@ -25,6 +26,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(transferRoutes(source))
     .use(catalogRoutes(source))
     .use(streamRoutes(source))
+    .use(tokenRoutes(source))
     .use(scrubRoutes(source))
     .use(gcRoutes(source))
     .use(activityRoutes(source))

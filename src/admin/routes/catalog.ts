@@ -5,7 +5,7 @@ import { ROOT_SCOPE } from "../../lib/auth/scope.ts";
 import { STREAM_NAME_BYTES_MAX } from "../../lib/limits.ts";
 import { queryOf } from "../../protocol/http/exchange.ts";
 import { type CatalogPosition, SCANNED_NAMES_MAX } from "../../streams/service/catalog.ts";
-import { exchangeOf } from "../http/api-request.ts";
+import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
 import { CATALOG_ITEMS_MAX, CatalogResponse } from "../schemas/catalog.ts";
 import { response } from "../schemas/response-schema.ts";
@@ -62,9 +62,9 @@ const CatalogQuery = t.Object({
 export function catalogRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).get(
     "/admin/catalog",
-    async ({ query }) => {
+    async ({ request, query }) => {
       const page = await source.catalog({
-        allowed: ROOT_SCOPE.streams,
+        allowed: (grantOf(request)?.scope ?? ROOT_SCOPE).streams,
         prefix: query.prefix || "/",
         search: query.search ?? "",
         hasFolders: query.folders === "true",

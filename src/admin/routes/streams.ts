@@ -3,12 +3,13 @@ import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { queryOf } from "../../protocol/http/exchange.ts";
 import { parseStreamName } from "../../protocol/wire/stream-name.ts";
-import { exchangeOf } from "../http/api-request.ts";
+import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
 import { NAME_PARAMETER } from "../openapi/shared.ts";
 import { StreamResponse } from "../schemas/cluster.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";
+import { checkConfinement, confineStream } from "../service/confinement.ts";
 
 const STREAM_EXAMPLE = {
   name: "/orders/live",
@@ -64,10 +65,12 @@ const StreamQuery = t.Object({
 export function streamRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).get(
     "/admin/streams/:name",
-    async ({ params, query, status }) => {
+    async ({ request, params, query, status }) => {
       const name = parseStreamName(`/${params.name}`);
       const segmentId = query.segment === undefined ? null : Number(query.segment);
-      return (await source.stream(name, segmentId)) ?? status(404, { error: `there is no stream ${name}` });
+      checkConfinement(grantOf(request), name);
+      const stream = await source.stream(name, segmentId);
+      return stream === null ? status(404, { error: `there is no stream ${name}` }) : confineStream(grantOf(request), stream);
     },
     {
       params: StreamParams,

@@ -2,19 +2,22 @@
 import { Elysia } from "elysia";
 import { STREAM_NAME_BYTES_MAX } from "../../lib/limits.ts";
 import { quoteInput } from "../../protocol/wire/quote-input.ts";
+import { grantOf } from "../http/api-request.ts";
 import { jsonBody } from "../http/json-body.ts";
 import { BODY_TOO_LARGE, failure, unavailable } from "../openapi/error-responses.ts";
 import { response } from "../schemas/response-schema.ts";
 import { TransferRequest, TransferResponse } from "../schemas/transfer.ts";
 import type { AdminService } from "../service/admin-service.ts";
+import { checkConfinement } from "../service/confinement.ts";
 
 export function transferRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).post(
     "/admin/transfer",
-    async ({ body, status }) => {
+    async ({ request, body, status }) => {
       const stream = body.stream.startsWith("/") ? body.stream : `/${body.stream}`;
       // No stream can have a name this long. Shortening it keeps the response from growing with the request.
       if (stream.length > STREAM_NAME_BYTES_MAX) return status(404, { error: `there is no stream ${quoteInput(stream)}` });
+      checkConfinement(grantOf(request), stream);
       const { segment, toNode } = body;
       return status(202, await source.transfer(segment === undefined ? { stream, toNode } : { stream, segment, toNode }));
     },

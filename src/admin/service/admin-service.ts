@@ -1,5 +1,6 @@
 /** What the admin API needs from the node. Each result is a point-in-time view. No method opens a stream or takes ownership of one. */
 import type { Static } from "@sinclair/typebox";
+import type { Tokens } from "../../auth/tokens.ts";
 import type { CatalogRequest } from "../../streams/service/catalog.ts";
 import type { Activity } from "../schemas/activity.ts";
 import type { ClusterResponse, NodeResponse, NodesResponse, ReadyResponse, StreamResponse } from "../schemas/cluster.ts";
@@ -43,6 +44,10 @@ export interface AdminService {
   transfer(request: Static<typeof TransferRequest>): Promise<Static<typeof TransferResponse>>;
   setSlots(nodeId: number, slots: number): Promise<Static<typeof NodeResponse>>;
   removeNode(nodeId: number): Promise<Static<typeof RemovedNodeResponse>>;
+  /** These three reject with `unavailable` while the node is starting. */
+  readonly listTokens: Tokens["list"];
+  readonly issueToken: Tokens["issue"];
+  readonly revokeToken: Tokens["revoke"];
   /** Returns the public URL of the Durable Streams listener, or null if there is none or it has not started yet. */
   durableStreamsUrl(): string | null;
 }

@@ -55,6 +55,9 @@ export function createAdminService(deps: AdminServiceDeps): AdminService {
       return withTimeout(clock, setNodeSlots(node.metadata, nodeId, slots, settings.nodeId, statusLookupOf(node, clock)));
     },
     removeNode: async (nodeId) => withTimeout(clock, removeNode(requireReady(core()), nodeId)),
+    listTokens: async (caller) => requireLoaded(core()).tokens.list(caller),
+    issueToken: async (caller, id, scope) => withTimeout(clock, requireReady(core()).tokens.issue(caller, id, scope)),
+    revokeToken: async (caller, id) => withTimeout(clock, requireReady(core()).tokens.revoke(caller, id)),
     scrub: () => describeScrub(core()?.maintenance.scrubber.run ?? null, settings.scrubIntervalSeconds),
     startScrub: (request) => {
       const node = core();
@@ -78,12 +81,16 @@ export function createAdminService(deps: AdminServiceDeps): AdminService {
       return describeCatalog(node, clock, request);
     },
     stream: async (name, segmentId) => {
-      const node = core();
-      if (node === null) throw starting();
+      const node = requireLoaded(core());
       const entry = findStream(node.metadata.view, name, segmentId);
       return entry === null ? null : describeStream(entry, node, { nodeId: settings.nodeId, address: advertisedAddress() });
     },
   };
+}
+
+function requireLoaded(node: NodeCore | null): NodeCore {
+  if (node === null) throw starting();
+  return node;
 }
 
 function requireReady(node: NodeCore | null): NodeCore {

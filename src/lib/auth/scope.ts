@@ -51,3 +51,7 @@ export const ROOT_SCOPE: Scope = {
   autoPrefixStreams: false,
   expiresAtMs: null,
 };
+
+export function hasExpired({ expiresAtMs }: Pick<Scope, "expiresAtMs">, nowMs: number): boolean {
+  return expiresAtMs !== null && nowMs >= expiresAtMs;
+}

@@ -25,6 +25,7 @@ import { applyClosePayloads, applyForgetPayloads, applyMarkPayloadsSwept, applyN
 import { applyRequestReshape, applyReshape, applySkipReshape } from "./reshape.ts";
 import { applyRetentionTrim, applySetRetention } from "./retention.ts";
 import { applyCreate, applyDelete, applyExpire, applyTrim } from "./stream.ts";
+import { applyIssueToken, applyRevokeToken } from "./token.ts";
 import { applyCloseSegment, applyConfigureTopic, applyCreateTopic, applyGrowTopic, applyMarkTopic, applyRemoveSegment } from "./topic.ts";
 
 /** A log row with its payload decoded. */
@@ -149,6 +150,10 @@ function applyCommand(state: MetadataState, row: CommandRow, command: Command): 
       return applyFinishFile(context, command);
     case "fail_file":
       return applyFailFile(context, command);
+    case "issue_token":
+      return applyIssueToken(context, command);
+    case "revoke_token":
+      return applyRevokeToken(context, command);
     case "prepare_objects":
       return applyPrepare(context, command);
     case "commit":

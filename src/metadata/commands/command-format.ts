@@ -49,10 +49,11 @@ import {
 import { readFileFields, writeFileFields } from "./file-command-format.ts";
 import type { CommandOf } from "./outcome.ts";
 import { readPayloadFields, writePayloadFields } from "./payload-commands.ts";
+import { readTokenFields, writeTokenFields } from "./token-commands.ts";
 import { readTopicFields, writeTopicFields } from "./topic-command-format.ts";
 
 /** The highest command version that this build reads and writes. */
-export const COMMAND_VERSION = 5;
+export const COMMAND_VERSION = 6;
 
 /** A create with retention is stored as a type of its own, so that every node can still read a create without. */
 export type StoredType = Command["type"] | "create_stream_with_retention";
@@ -83,6 +84,8 @@ const VERSIONS: Partial<Readonly<Record<StoredType, number>>> = {
   plan_file: 5,
   finish_file: 5,
   fail_file: 5,
+  issue_token: 6,
+  revoke_token: 6,
 };
 
 const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
@@ -129,6 +132,8 @@ const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
   plan_file: 98,
   finish_file: 99,
   fail_file: 100,
+  issue_token: 112,
+  revoke_token: 113,
 };
 const TYPES = invert(TYPE_NUMBERS);
 
@@ -300,6 +305,10 @@ function writeFields(writer: ByteWriter, command: Command): void {
     case "forget_payloads":
       writePayloadFields(writer, command);
       return;
+    case "issue_token":
+    case "revoke_token":
+      writeTokenFields(writer, command);
+      return;
     case "set_files":
     case "flush_files":
     case "plan_file":
@@ -390,6 +399,9 @@ function readFields(reader: ByteReader, type: StoredType): Command {
     case "mark_payloads_swept":
     case "forget_payloads":
       return readPayloadFields(reader, type);
+    case "issue_token":
+    case "revoke_token":
+      return readTokenFields(reader, type);
     case "set_files":
     case "flush_files":
     case "plan_file":

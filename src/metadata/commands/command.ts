@@ -11,6 +11,7 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { FileCommand } from "./file-commands.ts";
 import type { PayloadCommand } from "./payload-commands.ts";
 import type { Retention, RetentionChange } from "./retention.ts";
+import type { TokenCommand } from "./token-commands.ts";
 import type { TopicCommand } from "./topic-commands.ts";
 
 /** Where a registration's WAL is and whether another node can take it over by fencing. */
@@ -134,6 +135,7 @@ export type Command =
   | TopicCommand
   | PayloadCommand
   | FileCommand
+  | TokenCommand
   // Objects.
   | {
       readonly type: "prepare_objects";
@@ -186,6 +188,8 @@ export type RejectionCode =
   | "segment_limit" // the topic's minimum or maximum number of segments
   | "reshape_pending"
   | "gc_held" // layouts do not change during a GC hold
+  | "unknown_token"
+  | "token_limit"
   | "batch_order"; // out of sequence for its registration: a delayed retry of an older batch
 
 /** The result of applying one command, with any numeric values that the proposer needs. */

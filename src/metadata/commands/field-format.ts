@@ -48,6 +48,8 @@ const REJECTION_NUMBERS: Readonly<Record<RejectionCode, number>> = {
   segment_limit: 27,
   reshape_pending: 28,
   gc_held: 29,
+  unknown_token: 30,
+  token_limit: 31,
 };
 const REJECTIONS = invert(REJECTION_NUMBERS);
 

@@ -9,10 +9,15 @@ type ViewSource = Pick<Metadata, "view" | "registration" | "catchUp">;
  * null if there is no peer, so the view is current already. Use it before denying something that a client may have seen on a peer.
  */
 export function requireCurrentView(metadata: ViewSource): Promise<void> | null {
+  return hasPeers(metadata) ? metadata.catchUp() : null;
+}
+
+/** Whether another process may add to the log. */
+export function hasPeers(metadata: ViewSource): boolean {
   for (const { name } of metadata.view.unendedRegistrations()) {
-    if (!sameRegistration(name, metadata.registration)) return metadata.catchUp();
+    if (!sameRegistration(name, metadata.registration)) return true;
   }
-  return null;
+  return false;
 }
 
 /** Like `requireCurrentView`, but also resolves if the log cannot be read. */

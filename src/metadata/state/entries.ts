@@ -4,6 +4,7 @@
  */
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Addresses, ForkOrigin, ObjectSummary, Outcome, StreamSettings, WalLocation } from "../commands/command.ts";
+import type { TokenDefinition } from "../commands/token-commands.ts";
 import type { FileExport } from "./file-export.ts";
 import type { SegmentDetails } from "./topic-entries.ts";
 
@@ -63,6 +64,10 @@ export interface RegistrationEntry {
 }
 
 /** A node id. The entry outlives its registrations, so that epochs never decrease. */
+export interface TokenEntry extends TokenDefinition {
+  readonly createdAtMs: number;
+}
+
 export interface NodeEntry {
   readonly nodeId: number;
   readonly lastEpoch: number;

@@ -10,6 +10,7 @@
  * | `o<object id>` | data object |
  * | `t<topic id>` | topic (`topic-format.ts`) |
  * | `p<scope id>` | payloads of a stream or topic |
+ * | `k<token id, in hex>` | token |
  *
  * The value does not repeat what is in the key. The functions below define the field order; shared fields and permanent codes
  * are in `../commands/field-format.ts`. An unknown row version or key prefix throws `incompatible`.
@@ -48,7 +49,8 @@ import {
   writeWalLocation,
 } from "../commands/field-format.ts";
 import { withRetention } from "../commands/retention.ts";
-import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
+import { readTokenDefinition, writeTokenDefinition } from "../commands/token-commands.ts";
+import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "./entries.ts";
 import { readFileExport, writeFileExport } from "./file-export.ts";
 import type { PayloadScopeEntry } from "./payload-scope.ts";
 import type { TopicEntry } from "./topic-entries.ts";
@@ -63,6 +65,7 @@ const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = {
   object: 1,
   topic: 1,
   payloads: 1,
+  token: 1,
 };
 
 /** Cluster-wide values, stored in a single row. */
@@ -85,12 +88,14 @@ export type StateRow =
   | { readonly kind: "stream"; readonly entry: StreamEntry }
   | { readonly kind: "object"; readonly entry: ObjectEntry }
   | { readonly kind: "topic"; readonly entry: TopicEntry }
-  | { readonly kind: "payloads"; readonly entry: PayloadScopeEntry };
+  | { readonly kind: "payloads"; readonly entry: PayloadScopeEntry }
+  | { readonly kind: "token"; readonly entry: TokenEntry };
 
 /** A parsed row key. */
 export type RowName =
   | { readonly kind: "counters" }
   | { readonly kind: "node" | "stream" | "object" | "topic" | "payloads"; readonly id: number }
+  | { readonly kind: "token"; readonly id: string }
   | { readonly kind: "registration"; readonly name: RegistrationName };
 
 export const COUNTERS_KEY = "c";
@@ -100,6 +105,7 @@ export const streamKey = (streamId: number): string => `s${streamId}`;
 export const objectRowKey = (objectId: number): string => `o${objectId}`;
 export const topicKey = (topicId: number): string => `t${topicId}`;
 export const payloadScopeKey = (scopeId: number): string => `p${scopeId}`;
+export const tokenKey = (id: string): string => `k${Buffer.from(id).toString("hex")}`;
 
 const REGISTRATION_STATE_NUMBERS: Readonly<Record<RegistrationEntry["state"], number>> = { live: 1, fenced: 2, ended: 3 };
 const REGISTRATION_STATES = invert(REGISTRATION_STATE_NUMBERS);
@@ -136,6 +142,10 @@ export function encodeRowValue(row: StateRow): Uint8Array {
       writer.varint(row.entry.lastPeriod);
       writer.varint(row.entry.closedBelow);
       writer.varint(row.entry.sweptBelow);
+      break;
+    case "token":
+      writeTokenDefinition(writer, row.entry);
+      writer.varint(row.entry.createdAtMs);
       break;
     default:
       unreachable(row);
@@ -189,12 +199,14 @@ function readRow(reader: ByteReader, name: RowName, version: number): StateRow {
         kind: "payloads",
         entry: { scopeId: name.id, lastPeriod: reader.varint(), closedBelow: reader.varint(), sweptBelow: reader.varint() },
       };
+    case "token":
+      return { kind: "token", entry: { ...readTokenDefinition(reader, name.id), createdAtMs: reader.varint() } };
     default:
       return unreachable(name);
   }
 }
 
-const KEY_FORM = /^(?:c|([nsotp])(-?\d{1,16})|r(-?\d{1,10})@(\d{1,16}))$/;
+const KEY_FORM = /^(?:c|([nsotp])(-?\d{1,16})|r(-?\d{1,10})@(\d{1,16})|k((?:[0-9a-f]{2})+))$/;
 
 /** Throws `incompatible` for an unknown kind of key. */
 export function parseRowKey(key: string): RowName {
@@ -204,7 +216,8 @@ export function parseRowKey(key: string): RowName {
       key,
     });
   }
-  const [, letter, id, nodeId, nodeEpoch] = match;
+  const [, letter, id, nodeId, nodeEpoch, tokenId] = match;
+  if (tokenId !== undefined) return { kind: "token", id: Buffer.from(tokenId, "hex").toString() };
   if (letter === undefined) {
     if (nodeId === undefined) return { kind: "counters" };
     return { kind: "registration", name: { nodeId: Number(nodeId), nodeEpoch: Number(nodeEpoch) } };

@@ -18,7 +18,7 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { StreamSettings } from "../commands/command.ts";
 import { DirtyRows } from "./dirty-rows.ts";
-import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
+import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "./entries.ts";
 import { NameIndex } from "./name-index.ts";
 import { ObjectCounts, type ObjectStats } from "./object-counts.ts";
 import { ObjectIndex } from "./object-index.ts";
@@ -35,6 +35,7 @@ import {
   registrationKey,
   type StateRow,
   streamKey,
+  tokenKey,
   topicKey,
 } from "./state-format.ts";
 import { type HashedRows, StateHash } from "./state-hash.ts";
@@ -61,6 +62,7 @@ export class MetadataState implements View {
   readonly #registrations = new RegistrationTable();
   readonly #objects = new Map<number, ObjectEntry>();
   readonly #payloadScopes = new Map<number, PayloadScopeEntry>();
+  readonly #tokens = new Map<string, TokenEntry>();
   readonly #preparedIds = new Set<number>();
   readonly #liveObjects = new ObjectIndex();
   readonly #objectCounts = new ObjectCounts();
@@ -221,6 +223,18 @@ export class MetadataState implements View {
     return this.#payloadScopes.values();
   }
 
+  token(id: string): TokenEntry | null {
+    return this.#tokens.get(id) ?? null;
+  }
+
+  tokens(): Iterable<TokenEntry> {
+    return this.#tokens.values();
+  }
+
+  get tokenCount(): number {
+    return this.#tokens.size;
+  }
+
   object(objectId: number): ObjectEntry | null {
     return this.#objects.get(objectId) ?? null;
   }
@@ -281,6 +295,8 @@ export class MetadataState implements View {
         return rowOf("topic", this.topics.byId(name.id));
       case "payloads":
         return rowOf("payloads", this.payloadScope(name.id));
+      case "token":
+        return rowOf("token", this.token(name.id));
     }
   }
 
@@ -293,6 +309,7 @@ export class MetadataState implements View {
     for (const objectId of this.#objects.keys()) yield objectRowKey(objectId);
     for (const { topicId } of this.topics.all()) yield topicKey(topicId);
     for (const scopeId of this.#payloadScopes.keys()) yield payloadScopeKey(scopeId);
+    for (const id of this.#tokens.keys()) yield tokenKey(id);
   }
 
   /** Returns the count and sum of all rows. They are the same on every node at the same index. */
@@ -327,6 +344,9 @@ export class MetadataState implements View {
         break;
       case "payloads":
         this.#payloadScopes.set(row.entry.scopeId, row.entry);
+        break;
+      case "token":
+        this.#tokens.set(row.entry.id, row.entry);
         break;
     }
   }
@@ -411,6 +431,16 @@ export class MetadataState implements View {
   removePayloadScope(scopeId: number): void {
     this.#touch(payloadScopeKey(scopeId), rowOf("payloads", this.payloadScope(scopeId)));
     this.#payloadScopes.delete(scopeId);
+  }
+
+  putToken(entry: TokenEntry): void {
+    this.#touch(tokenKey(entry.id), rowOf("token", this.token(entry.id)));
+    this.#tokens.set(entry.id, entry);
+  }
+
+  removeToken(id: string): void {
+    this.#touch(tokenKey(id), rowOf("token", this.token(id)));
+    this.#tokens.delete(id);
   }
 
   putObject(entry: ObjectEntry): void {

@@ -4,7 +4,7 @@
  */
 
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry } from "./entries.ts";
+import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "./entries.ts";
 import type { ObjectStats } from "./object-counts.ts";
 import type { PayloadScopeEntry } from "./payload-scope.ts";
 import type { TopicView } from "./topic-table.ts";
@@ -77,6 +77,11 @@ export interface View {
   payloadScope(scopeId: number): PayloadScopeEntry | null;
   /** The state may change during iteration, as for `streams`. */
   payloadScopes(): Iterable<PayloadScopeEntry>;
+
+  /** Includes an expired token until it is removed. The entry of a token is the same object for as long as it exists. */
+  token(id: string): TokenEntry | null;
+  tokens(): Iterable<TokenEntry>;
+  readonly tokenCount: number;
 
   object(objectId: number): ObjectEntry | null;
   /** Greater than every object id allocated so far. */

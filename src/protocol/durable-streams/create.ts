@@ -2,7 +2,7 @@
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import type { CreateRequest } from "../../streams/stream-service.ts";
-import { type Exchange, type HeaderRecord, reachedAt } from "../http/exchange.ts";
+import { absoluteName, type Exchange, type HeaderRecord, reachedAt, requestedName } from "../http/exchange.ts";
 import { readU64 } from "../http/header-values.ts";
 import { createConditionally } from "../http/preconditions.ts";
 import { readRetentionHeaders } from "../pipeline/retention-headers.ts";
@@ -22,7 +22,7 @@ export async function createDurableStream(context: DurableStreamsContext, exchan
   const body = await context.bodies.read(exchange);
   const { headers } = exchange;
   checkFields(durableStreamsCreateHeaders, headers);
-  const fork = readFork(headers);
+  const fork = readFork(exchange);
   let contentType = readContentType(headers, fork !== null);
   // Pass the type to the create too, so that a concurrent change cannot put the body into a stream of another type.
   if (contentType === null && fork !== null && body.length > 0) contentType = await forkType(context, name, fork.sourceName);
@@ -68,7 +68,8 @@ function readLifetime(headers: HeaderRecord): Pick<CreateRequest, "ttlSeconds" |
   return { ttlSeconds: null, expiresAtMs };
 }
 
-function readFork(headers: HeaderRecord): CreateRequest["fork"] {
+function readFork(exchange: Exchange): CreateRequest["fork"] {
+  const { headers } = exchange;
   const source = headers[NAMES.forkedFrom];
   const offset = headers[NAMES.forkOffset];
   const subOffset = headers[NAMES.forkSubOffset];
@@ -84,7 +85,7 @@ function readFork(headers: HeaderRecord): CreateRequest["fork"] {
     });
   }
   return {
-    sourceName: parseStreamReference(source),
+    sourceName: absoluteName(exchange, parseStreamReference(source)),
     offset: offset === undefined ? null : parseIssuedOffset("header", NAMES.forkOffset, offset).from,
     subOffset: past,
   };
@@ -93,5 +94,7 @@ function readFork(headers: HeaderRecord): CreateRequest["fork"] {
 /** Uses the address at which the client reached this node or the forwarding node. Absolute, as clients resolve it without a base. */
 export function absoluteLocation(context: DurableStreamsContext, exchange: Exchange, name: string): string {
   const reached = exchange.forwarded?.reachedAt ?? reachedAt(exchange);
-  return (reached ?? context.settings.advertisedUrls.durableStreams ?? "http://localhost") + encodeStreamPath(name);
+  return (
+    (reached ?? context.settings.advertisedUrls.durableStreams ?? "http://localhost") + encodeStreamPath(requestedName(exchange, name))
+  );
 }

@@ -3,11 +3,12 @@ import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { WAITERS_MAX } from "../../lib/limits.ts";
 import type { MaybePromise, StreamInfo } from "../../streams/stream-service.ts";
 import { isCommittedRead, markCommitted } from "../http/committed-read.ts";
-import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
+import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../http/listener.ts";
 import { isNotModified, preconditionOf } from "../http/preconditions.ts";
 import { bodyOfUnknownLength, NO_STORE } from "../http/response.ts";
 import { LiveReads } from "../live/live-reads.ts";
+import { authorize } from "../pipeline/authorize.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";
@@ -38,8 +39,8 @@ const CONTROL_PREFIX = /^\/__ds(\/|$)/;
 export function createDurableStreamsListener(base: ProtocolContext): HttpListener {
   const liveReads = new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.durableStreams);
   const context: DurableStreamsContext = { ...base, liveReads };
-  const { router, forwarder = null } = base;
-  const routing = { router, forwarder, listener: "durableStreams", redirect: durableStreamsRedirect } as const;
+  const { router, forwarder = null, access } = base;
+  const routing = { router, forwarder, access, listener: "durableStreams", redirect: durableStreamsRedirect } as const;
   const routed = new OwnerRouting(routing);
   const forwarded = new OwnerRouting({ ...routing, forwarder: base.tokenForwarder ?? forwarder });
   const routingOfSubscription = ({ headers }: Exchange) => (headers.authorization === undefined ? routed : forwarded);
@@ -66,6 +67,7 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   };
 
   const protocol: PipelineProtocol = {
+    authorize: (exchange) => authorize(base, "durableStreams", exchange),
     handle(exchange) {
       const path = findSubscriptionsPath(base, exchange.rawPath);
       if (path !== null) return serveSubscriptionRequest(base, routingOfSubscription(exchange), exchange, path);
@@ -131,7 +133,7 @@ async function dispatchCommitted(context: DurableStreamsContext, exchange: Excha
 async function dispatchFork(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
   const { context, routing } = protocol;
   const serve = () => dispatch(protocol, exchange, name);
-  const sourceName = parseStreamReference(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? "");
+  const sourceName = absoluteName(exchange, parseStreamReference(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? ""));
   if ((await context.topics.lookUp(sourceName)) !== null) {
     throw new PicoError("bad_request", `header Stream-Forked-From names the topic ${sourceName}; only a plain stream can be forked`, {
       what: DURABLE_STREAMS_HEADERS.forkedFrom,

@@ -38,8 +38,10 @@ async function waitForPage(context: DurableStreamsContext, exchange: Exchange, r
   const { streamId } = empty.info;
   const resume = suspendIdleTimer(context, exchange);
   try {
-    const outcome = await liveReads.wait(exchange.request.signal, (signal) =>
-      service.wait(streamId, empty.next, settings.longPollSeconds * 1000, signal),
+    const outcome = await liveReads.wait(
+      exchange.request.signal,
+      (signal) => service.wait(streamId, empty.next, settings.longPollSeconds * 1000, signal),
+      exchange.grant,
     );
     // Not a conflict: clients retry only after 429 and 5xx, and the retry is routed to the new owner.
     if (outcome === "moved") throw unavailable("the stream moved to another node while the read waited");
@@ -81,7 +83,7 @@ export async function followDurableStream(context: DurableStreamsContext, exchan
   if (events.isBase64) head["Stream-SSE-Data-Encoding"] = "base64";
   liveReads.checkCapacity();
   const resume = suspendIdleTimer(context, exchange);
-  const body = liveReads.stream(source, { clock, durationMs: settings.sseSeconds * 1000, budget, onEnd: resume });
+  const body = liveReads.stream(source, { clock, durationMs: settings.sseSeconds * 1000, budget, grant: exchange.grant, onEnd: resume });
   return durableStreamsResponse(exchange, 200, body, head);
 }
 

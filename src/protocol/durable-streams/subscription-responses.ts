@@ -56,7 +56,7 @@ export function subscriptionError(exchange: Exchange, error: unknown, log: Proto
   if (status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
   const holder = code === "ALREADY_CLAIMED" ? { current_holder: details.holder, generation: details.generation } : {};
   const document = { error: { code, message, ...holder } };
-  if (code === "TOKEN_INVALID") return jsonResponse(exchange, 401, document, { "www-authenticate": "Bearer" });
+  if (code === "TOKEN_INVALID") return jsonResponse(exchange, 401, document);
   if (status === 405) return jsonResponse(exchange, status, document, { allow: allowedMethods(exchange) });
   return jsonResponse(exchange, status, document, status === 503 ? { "retry-after": String(details.retryAfterSeconds ?? 1) } : {});
 }

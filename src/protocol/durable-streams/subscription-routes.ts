@@ -1,8 +1,13 @@
 /** The routes under `{root}/__ds`. Any node serves the keys and the list. The others go to the owner of the subscription's stream. */
-import { PicoError } from "../../lib/errors.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
-import { type SubscriptionDescription, type SubscriptionName, subscriptionStreamName } from "../../subscriptions/subscription-service.ts";
+import {
+  foreignToken,
+  type SubscriptionDescription,
+  type SubscriptionName,
+  subscriptionStreamName,
+} from "../../subscriptions/subscription-service.ts";
 import { type Exchange, methodNotAllowed, queryOf, reachedAt } from "../http/exchange.ts";
 import { NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
@@ -40,7 +45,7 @@ interface Call {
 type Handler = (call: Call) => Promise<Response | undefined>;
 
 /** By route, as in `subscriptions-path.ts`, and then by method. */
-const ROUTES: ReadonlyMap<string, Readonly<Record<string, Handler>>> = new Map<string, Record<string, Handler>>([
+export const SUBSCRIPTION_ROUTES: ReadonlyMap<string, Readonly<Record<string, Handler>>> = new Map<string, Record<string, Handler>>([
   ["jwks.json", { GET: keySet }],
   ["subscriptions", { GET: list }],
   ["subscriptions/*", { PUT: create, GET: describe, DELETE: remove }],
@@ -59,7 +64,7 @@ export function serveSubscriptionRequest(
   path: SubscriptionsPath,
 ): MaybePromise<Response> {
   exchange.operation = "other";
-  const route = ROUTES.get(path.route);
+  const route = SUBSCRIPTION_ROUTES.get(path.route);
   if (route === undefined) {
     const message = "a subscription has only /streams, /claim, /ack, /callback and /release; write a slash in its id as %2F";
     throw new PicoError("not_found", message, { what: "path" });
@@ -73,7 +78,14 @@ export function serveSubscriptionRequest(
     durableStreamsResponse(exchange, 204, null, { "cache-control": NO_STORE });
   if (!hasId) return serve();
   exchange.gate = context.gate ?? null;
-  return routing.route(exchange, subscriptionStreamName(name), serve);
+  if (context.access === undefined || exchange.grant !== null) return routing.route(exchange, subscriptionStreamName(name), serve);
+  // Only the token of a wake admits this request. Without a valid one, it must not learn whether the subscription exists.
+  readToken(exchange.headers.authorization);
+  return routing.route(exchange, subscriptionStreamName(name), () => serve().catch(hideAbsence));
+}
+
+function hideAbsence(error: unknown): never {
+  throw isPicoError(error, "not_found") ? foreignToken() : error;
 }
 
 async function keySet({ context, exchange }: Call): Promise<Response> {
@@ -89,7 +101,9 @@ async function list({ context, exchange, name }: Call): Promise<Response> {
 
 async function create(call: Call): Promise<Response> {
   const fields = await readFields(call, '{"type": "pull-wake", "pattern": "events/*", "wake_stream": "wake"}');
-  const description = await call.context.subscriptions.create(readConfig(call.name, fields), baseUrlOf(call));
+  const config = readConfig(call.name, fields);
+  if (config.delivery.type === "pull-wake") call.exchange.grant?.require("append", config.delivery.wakeStream);
+  const description = await call.context.subscriptions.create(config, baseUrlOf(call));
   return describedResponse(call, description.isNew ? 201 : 200, description);
 }
 

@@ -6,7 +6,6 @@ import { invalidMember, isWholeNumber } from "../topics/json-object.ts";
 import type { QueryParameters } from "../wire/query.ts";
 import { quoteInput } from "../wire/quote-input.ts";
 import { invalidField } from "../wire/schema-check.ts";
-import { checkStreamName } from "../wire/stream-name.ts";
 
 const SESSION_MS_DEFAULT = 30_000;
 
@@ -30,16 +29,17 @@ function isIdentifier(value: unknown): value is string {
   return typeof value === "string" && value !== "" && Buffer.byteLength(value) <= GROUP_NAME_BYTES_MAX && !/[\p{Cc}\p{Cs}]/u.test(value);
 }
 
-export function readJoin(fields: Fields): JoinRequest {
+/** `readName` checks the name of a stream or topic, and returns its absolute form. */
+export function readJoin(fields: Fields, readName: (given: string) => string): JoinRequest {
   const { subscription, incremental = null } = fields;
   if (!Array.isArray(subscription) || subscription.length === 0 || !subscription.every((name) => typeof name === "string")) {
     throw invalidMember("subscription", 'a list of one or more stream or topic names, such as ["/orders"]', subscription);
   }
-  for (const name of subscription) checkStreamName(name);
+  const names = subscription.map((name) => readName(name));
   if (incremental !== null && typeof incremental !== "boolean") throw invalidMember("incremental", "true or false", incremental);
   const sessionTimeoutMs = readNumber(fields, "sessionTimeoutMs", GROUP_SESSION_MS_MIN, GROUP_SESSION_MS_MAX) ?? SESSION_MS_DEFAULT;
   return {
-    subscription: [...new Set(subscription)].sort(),
+    subscription: [...new Set(names)].sort(),
     memberId: readMemberId(fields),
     instanceId: readIdentifier(fields, "instanceId"),
     clientId: readIdentifier(fields, "clientId") ?? "pico",

@@ -1,27 +1,35 @@
 /** The JSON documents that the routes under `/_groups` return. */
 import type { Assignment, GroupDescription } from "../../groups/group-service.ts";
 
+/** Returns a stream, topic or unit as the client names it. */
+type ShowName = (name: string) => string;
+
 /** `units` adds what a member needs to start reading, so that it does not have to fetch the offsets. */
-export function assignmentDocument({ generation, revision, units }: Assignment): object {
+export function assignmentDocument({ generation, revision, units }: Assignment, show: ShowName): object {
   return {
     generation,
-    assignment: units.map(({ unit }) => unit),
+    assignment: units.map(({ unit }) => show(unit)),
     revision,
-    units: units.map(({ unit, streamId, position, skippedCount }) => ({ unit, id: streamId, position, skipped: skippedCount })),
+    units: units.map(({ unit, streamId, position, skippedCount }) => ({ unit: show(unit), id: streamId, position, skipped: skippedCount })),
   };
 }
 
-export function joinDocument(assignment: Assignment): object {
-  return { memberId: assignment.memberId, ...assignmentDocument(assignment), members: assignment.memberIds };
+export function joinDocument(assignment: Assignment, show: ShowName): object {
+  return { memberId: assignment.memberId, ...assignmentDocument(assignment, show), members: assignment.memberIds };
 }
 
-export function groupDocument(group: string, { state, generation, members, units }: GroupDescription): object {
+export function groupDocument(group: string, { state, generation, members, units }: GroupDescription, show: ShowName): object {
   return {
     group,
     state,
     generation,
     ...(members.length === 0 ? {} : { protocolType: "consumer" }),
-    members,
-    units: units.map(({ nextOffset, ...unit }) => ({ ...unit, nextSeq: nextOffset })),
+    members: members.map((member) => ({ ...member, subscription: member.subscription.map(show), assignment: member.assignment.map(show) })),
+    units: units.map(({ nextOffset, ...unit }) => ({
+      ...unit,
+      unit: show(unit.unit),
+      blockedBy: unit.blockedBy.map(show),
+      nextSeq: nextOffset,
+    })),
   };
 }

@@ -3,10 +3,12 @@
  * every request on the hot path, so it allocates as little as possible.
  */
 import type { Server } from "bun";
+import type { Grant } from "../../auth/grant.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { OwnershipGate } from "../../streams/ownership-gate.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { NO_QUERY, QueryParameters } from "../wire/query.ts";
+import { checkStreamName, parseStreamName } from "../wire/stream-name.ts";
 import { type Operation, operationOf } from "./request-stats.ts";
 
 /** What the forwarding node reports about a forwarded request. */
@@ -39,6 +41,8 @@ export interface Exchange {
   readonly authority: string | null;
   /** Set if another node of the cluster forwarded the request; null if it came directly from a client. */
   forwarded: ForwardInfo | null;
+  /** What the request's token allows. Null if auth is off, or if the route needs no token. */
+  grant: Grant | null;
   /** The body, once fully read. Retained because the request may have to be routed again. */
   body: Uint8Array | null;
   /** Returns the body's memory to the budget for request bodies. Null if nothing is reserved. */
@@ -78,6 +82,7 @@ export function openExchange(request: Request, server: Server<unknown> | null): 
     rawQuery: queryStart < 0 ? "" : url.slice(queryStart + 1),
     authority: isAbsolute && pathStart > 0 ? url.slice(schemeEnd + 3, pathStart) : null,
     forwarded: null,
+    grant: null,
     body: null,
     releaseBody: null,
     allowOrigin: null,
@@ -120,15 +125,29 @@ export function needsContentLength({ headers }: Pick<Exchange, "headers">): bool
   return /\bclose\b/i.test(headers.connection ?? "") || headers[NEEDS_LENGTH_HEADER] !== undefined;
 }
 
+/** Returns the absolute form of a stream name in the request, which is relative if the token has an automatic prefix. */
+export function absoluteName({ grant }: Exchange, name: string): string {
+  if (grant === null || grant.namePrefix === null) return name;
+  const resolved = grant.resolve(name);
+  checkStreamName(resolved);
+  return resolved;
+}
+
+/** Returns the name of the stream in the path as the client wrote it. `name` is its absolute form. */
+export function requestedName({ grant, rawPath }: Exchange, name: string): string {
+  return grant === null || grant.namePrefix === null ? name : parseStreamName(rawPath);
+}
+
 export function queryOf(exchange: Exchange): QueryParameters {
   return exchange.rawQuery === "" ? NO_QUERY : new QueryParameters(exchange.rawQuery);
 }
 
 /**
  * Returns the path and query, with characters that are invalid in a request line percent-encoded. The runtime leaves them
- * unescaped if `Host` is invalid, and only their low byte would be sent, which could be a line feed.
+ * unescaped if `Host` is invalid. Only their low byte would be sent, which could be a line feed, and the next node would take a backslash for
+ * a slash, and so see another route.
  */
 export function targetOf({ rawPath, rawQuery }: Pick<Exchange, "rawPath" | "rawQuery">): string {
   const target = rawQuery === "" ? rawPath : `${rawPath}?${rawQuery}`;
-  return target.replace(/[^\x21-\x7e]+/g, (part) => encodeURIComponent(part.toWellFormed()));
+  return target.replace(/[^\x21-\x5b\x5d-\x7e]+/g, (part) => encodeURIComponent(part.toWellFormed()));
 }

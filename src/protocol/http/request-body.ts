@@ -57,8 +57,8 @@ export class RequestBodies {
 
   /**
    * Reads the whole body and stores it in the exchange. It counts against the budget until `dropBody`. Throws
-   * `payload_too_large`, `unavailable` if the budget is exhausted, and `bad_request` for a compressed body. The body may exceed the
-   * size limit by `extraBytes`.
+   * `payload_too_large`, `unavailable` if the budget is exhausted, `bad_request` for a compressed body, and `unauthenticated` if the
+   * token has ended meanwhile. The body may exceed the size limit by `extraBytes`.
    */
   read(exchange: Exchange, extraBytes = 0): MaybePromise<Uint8Array> {
     if (exchange.body !== null) return exchange.body;
@@ -133,6 +133,7 @@ export class RequestBodies {
     return exchange.request.bytes().then(
       (bytes) => {
         this.#bytesDeclared -= length;
+        exchange.grant?.checkValid();
         exchange.body = bytes;
         return bytes;
       },
@@ -194,6 +195,7 @@ export class RequestBodies {
       buffer.set(chunk, size);
       size = end;
     }
+    exchange.grant?.checkValid();
     exchange.body = buffer.subarray(0, size);
     return exchange.body;
   }

@@ -26,9 +26,17 @@ export function buildResponse(exchange: Exchange, status: number, body: Body, he
   head["x-content-type-options"] = "nosniff";
   head["cross-origin-resource-policy"] = "same-origin";
   if (exchange.allowOrigin !== null) addCorsHeaders(exchange, head, exposed);
+  if (exchange.grant !== null) keepPrivate(head);
+  if (status === 401) head["www-authenticate"] = "Bearer";
   // The runtime sets `Content-Length` only for a non-streamed body, and an HTTP/1.0 proxy needs it to detect truncation.
   reserveUntilSent(exchange, sizeOf(body));
   return new Response(body, { status, headers: head });
+}
+
+/** A shared cache must not store what only some tokens may read. */
+function keepPrivate(head: ResponseHeaders): void {
+  const caching = head["cache-control"];
+  if (caching !== undefined && caching !== NO_STORE) head["cache-control"] = `private, ${caching.replace(/^(public|private), /, "")}`;
 }
 
 /** The body of a 200 to HEAD. For a null body the runtime would send `Content-Length: 0`, which claims that a GET returns nothing. */

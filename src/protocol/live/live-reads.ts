@@ -1,6 +1,6 @@
 /**
- * The live reads of a listener: long polls and event streams. Each ends on data, a timeout or a disconnect, and a graceful stop
- * ends all of them cleanly.
+ * The live reads of a listener: long polls and event streams. Each ends on data, a timeout, a disconnect or the end of its token,
+ * and a graceful stop ends all of them cleanly.
  *
  * Nothing is queued for a reader. An event stream produces its next chunk only after the previous one was sent, so a stalled
  * reader costs only its position. If a large chunk does not fit the budget, the stream waits instead of ending, because clients
@@ -9,6 +9,7 @@
  * Woken readers are served in FIFO order, a few per turn of the event loop. A record with very many readers therefore does not
  * delay appends, and the readers served last also get the records appended in the meantime.
  */
+import type { Grant } from "../../auth/grant.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { SSE_HEARTBEAT_MS } from "../../lib/limits.ts";
@@ -50,6 +51,8 @@ export interface EventStreamOptions {
   readonly durationMs: number;
   /** @default unlimited */
   readonly budget?: ResponseBudget;
+  /** The stream ends when this is no longer valid. */
+  readonly grant?: Grant | null;
   /** Called once, however the stream ends. */
   readonly onEnd: () => void;
 }
@@ -99,10 +102,10 @@ export class LiveReads {
   }
 
   /**
-   * Runs a wait whose signal aborts when the client disconnects or the listener stops. Resolves when it is this client's turn
-   * to be served. Throws the same errors as `checkOpen` and `checkCapacity`.
+   * Runs a wait whose signal aborts when the client disconnects, `grant` ends or the listener stops. Resolves when it is this
+   * client's turn to be served. Throws the same errors as `checkOpen` and `checkCapacity`.
    */
-  async wait<T>(clientSignal: AbortSignal, run: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  async wait<T>(clientSignal: AbortSignal, run: (signal: AbortSignal) => Promise<T>, grant: Grant | null = null): Promise<T> {
     this.checkOpen();
     this.checkCapacity();
     const abort = new AbortController();
@@ -111,6 +114,7 @@ export class LiveReads {
     this.#reads.add(read);
     this.observer.longPollBegan();
     clientSignal.addEventListener("abort", end, { once: true });
+    const unwatch = grant?.watch(end);
     try {
       if (clientSignal.aborted) end();
       const outcome = await run(abort.signal);
@@ -120,6 +124,7 @@ export class LiveReads {
     } finally {
       this.#reads.delete(read);
       this.observer.longPollEnded();
+      unwatch?.();
       clientSignal.removeEventListener("abort", end);
     }
   }
@@ -189,7 +194,7 @@ class EventStream implements LiveRead {
   #sentMs: number;
   #heartbeatTimer: Timer;
 
-  constructor(source: EventSource, { clock, durationMs, budget, onEnd }: EventStreamOptions, events: EventStreamEvents) {
+  constructor(source: EventSource, { clock, durationMs, budget, grant, onEnd }: EventStreamOptions, events: EventStreamEvents) {
     this.#source = source;
     this.#clock = clock;
     this.#reserve = (bytes) => {
@@ -203,7 +208,9 @@ class EventStream implements LiveRead {
     // A stalled reader never pulls, so a timer has to end its stream.
     const endTimer = clock.schedule(durationMs, () => this.end());
     this.#heartbeatTimer = clock.schedule(SSE_HEARTBEAT_MS, () => this.#heartbeat());
+    const unwatch = grant?.watch(() => this.end());
     this.#onEnd = () => {
+      unwatch?.();
       endTimer.cancel();
       this.#heartbeatTimer.cancel();
       this.#retryTimer?.cancel();

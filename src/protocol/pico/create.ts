@@ -2,7 +2,7 @@
 
 import { PicoError } from "../../lib/errors.ts";
 import type { CreateRequest } from "../../streams/stream-service.ts";
-import type { Exchange, HeaderRecord } from "../http/exchange.ts";
+import { type Exchange, type HeaderRecord, requestedName } from "../http/exchange.ts";
 import { readU64 } from "../http/header-values.ts";
 import { createConditionally } from "../http/preconditions.ts";
 import { readRetentionHeaders } from "../pipeline/retention-headers.ts";
@@ -31,7 +31,7 @@ export async function createInPico(context: PicoContext, exchange: Exchange, nam
 }
 
 export function picoLocation(exchange: Exchange, name: string): string {
-  return (exchange.forwarded ?? exchange).basePath + encodeStreamPath(name);
+  return (exchange.forwarded ?? exchange).basePath + encodeStreamPath(requestedName(exchange, name));
 }
 
 function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {

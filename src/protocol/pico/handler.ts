@@ -8,6 +8,7 @@ import type { MaybePromise } from "../../streams/stream-service.ts";
 import { serveGroupRequest } from "../groups/routes.ts";
 import { isCommittedRead, markCommitted } from "../http/committed-read.ts";
 import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
+import { authorize } from "../pipeline/authorize.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { isGroupsPath } from "../pipeline/groups-path.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
@@ -41,10 +42,15 @@ export function picoProtocol(context: () => PicoContext | null, log: ProtocolCon
     if (cached?.context !== current) cached = topicProtocolOf(current);
     return cached;
   };
+  const serving = (): PicoContext => {
+    const current = context();
+    if (current === null) throw unavailable("this node is starting or stopping");
+    return current;
+  };
   return {
+    authorize: (exchange) => authorize(serving(), "pico", exchange),
     handle(exchange) {
-      const current = context();
-      if (current === null) throw unavailable("this node is starting or stopping");
+      const current = serving();
       if (isGroupsPath(exchange.rawPath)) return serveGroupRequest(topicProtocol(current), exchange);
       if (isPayloadsPath(exchange.rawPath)) return servePayloadRequest(current, exchange);
       return exchange.rawPath === "/" ? handleRoot(current, exchange) : routeRequest(topicProtocol(current), exchange);

@@ -1,4 +1,5 @@
 /** `GET /`: lists streams. */
+import type { Grant } from "../../auth/grant.ts";
 import { ByteWriter, decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../lib/limits.ts";
@@ -25,21 +26,32 @@ export function listPico(context: PicoContext, exchange: Exchange): MaybePromise
   checkFields(picoListQuery, query.pick(PICO_LIST_PARAMETERS));
   const limit = toCount(readU64("parameter", "limit", query.get("limit")) ?? 0n);
   const cursor = query.get("cursor");
+  const { grant } = exchange;
+  const resolve = (name: string) => grant?.resolve(name) ?? name;
+  const startAfter = query.get("start_after");
   const request: ListRequest = {
-    prefix: query.get("prefix") ?? "/",
-    after: cursor ? decodeListCursor(cursor) : query.get("start_after") || null,
+    prefix: resolve(query.get("prefix") ?? "/"),
+    after: cursor ? decodeListCursor(cursor) : startAfter ? resolve(startAfter) : null,
     limit: Math.min(limit === 0 ? LIST_LIMIT_DEFAULT : limit, LIST_LIMIT_MAX),
   };
   const respond = (body: Uint8Array) =>
     picoResponse(exchange, 200, bodyOf(body), { "content-type": "application/json", "cache-control": NO_STORE });
   const finish = (first: ListResult): MaybePromise<Response> => {
-    const body = new ListBody();
+    const body = new ListBody(grant);
     if (!first.hasMore || request.limit <= STEP_ITEMS) return respond(body.add(first).finish());
     const lane = request.limit > LIST_LIMIT_DEFAULT ? "largeList" : "list";
     return context.work.run(lane, listRest(context.service, request, first, body), exchange.request.signal).then(respond);
   };
+  if (grant !== null && !grant.coversPrefix(request.prefix || "/")) return listOne(context.service, grant, request).then(finish);
   const first = context.service.list({ ...request, limit: Math.min(request.limit, STEP_ITEMS) });
   return first instanceof Promise ? first.then(finish) : finish(first);
+}
+
+/** A token that covers a name, but not all that begin with it, sees only that one. */
+async function listOne(service: StreamService, grant: Grant, { prefix, after }: ListRequest): Promise<ListResult> {
+  if (!grant.covers(prefix)) throw grant.notCovered(`all streams with the prefix ${JSON.stringify(prefix)}, so list a longer prefix`);
+  const { items } = await service.list({ prefix, after, limit: 1 });
+  return { items: items.filter(({ name }) => name === prefix), hasMore: false };
 }
 
 /** Each step continues after the last name, so a stream that exists throughout is listed exactly once. */
@@ -61,13 +73,15 @@ class ListBody {
   readonly #out = new ByteWriter();
   #isEmpty = true;
 
-  constructor() {
+  constructor(private readonly grant: Grant | null) {
     this.#write('{"items":[');
   }
 
   add({ items, hasMore }: ListResult): this {
     this.next = hasMore ? (items.at(-1)?.name ?? null) : null;
-    const shown = items.filter((item) => reservedSegmentOf(item.name) === null).map(encodeItem);
+    const shown = items
+      .filter((item) => reservedSegmentOf(item.name) === null)
+      .map((item) => encodeItem(listedName(this.grant, item.name), item));
     if (shown.length === 0) return this;
     this.#write((this.#isEmpty ? "" : ",") + shown.join(","));
     this.#isEmpty = false;
@@ -84,10 +98,16 @@ class ListBody {
   }
 }
 
+/** An automatic prefix is left out, with its last slash if it has one. */
+function listedName(grant: Grant | null, name: string): string {
+  const relative = grant?.relative(name) ?? name;
+  return relative === name ? name : name.slice(grant?.namePrefix?.length);
+}
+
 /** Builds the JSON by hand, because a TTL can be any u64, which a JavaScript number cannot represent. */
-function encodeItem(item: ListItem): string {
+function encodeItem(name: string, item: ListItem): string {
   const { contentType, ttlSeconds, expiresAtMs, retention } = item.settings;
-  let text = `{"name":${JSON.stringify(item.name)},"content_type":${JSON.stringify(contentType)},"partitions":${item.topic?.active.length ?? 1},"closed":${item.isClosed}`;
+  let text = `{"name":${JSON.stringify(name)},"content_type":${JSON.stringify(contentType)},"partitions":${item.topic?.active.length ?? 1},"closed":${item.isClosed}`;
   const scaling = item.topic?.scaling ?? null;
   if (scaling !== null) text += `,"min_segments":${scaling.minSegments},"max_segments":${scaling.maxSegments}`;
   if (ttlSeconds !== null) text += `,"ttl":${ttlSeconds}`;

@@ -32,8 +32,10 @@ async function waitForPage(context: PicoContext, exchange: Exchange, empty: Read
   const { name, streamId } = empty.info;
   const resume = suspendIdleTimer(context, exchange);
   try {
-    const outcome = await liveReads.wait(exchange.request.signal, (signal) =>
-      service.wait(streamId, empty.next, settings.longPollSeconds * 1000, signal),
+    const outcome = await liveReads.wait(
+      exchange.request.signal,
+      (signal) => service.wait(streamId, empty.next, settings.longPollSeconds * 1000, signal),
+      exchange.grant,
     );
     if (outcome === "deleted") throw new PicoError("not_found", "the stream was deleted while the read waited");
     if (outcome === "moved") throw new PicoError("conflict", "the stream moved to another node while the read waited; retry the request");
@@ -82,6 +84,7 @@ export async function followPico(context: PicoContext, exchange: Exchange, name:
     clock: context.clock,
     durationMs: context.settings.sseSeconds * 1000,
     budget: budgetOf(exchange),
+    grant: exchange.grant,
     onEnd: resume,
   });
   return picoResponse(exchange, 200, body, head);

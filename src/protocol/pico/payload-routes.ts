@@ -3,7 +3,7 @@ import { PAYLOADS_PATH } from "../../lib/claim-check.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { PAYLOAD_BYTES_MAX, PAYLOAD_CONTENT_TYPE_BYTES_MAX } from "../../lib/limits.ts";
 import type { ReserveRequest, StoredPayload } from "../../payloads/payload-service.ts";
-import { type Exchange, methodNotAllowed, queryOf, type ResponseHeaders, reachedAt } from "../http/exchange.ts";
+import { absoluteName, type Exchange, methodNotAllowed, queryOf, type ResponseHeaders, reachedAt } from "../http/exchange.ts";
 import { NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { invalidMember, isWholeNumber, parseObject } from "../topics/json-object.ts";
@@ -30,7 +30,10 @@ export function servePayloadRequest(context: ProtocolContext, exchange: Exchange
 }
 
 async function reserve({ payloads, bodies, settings }: ProtocolContext, exchange: Exchange): Promise<Response> {
-  const { ticket, expiresAtMs, path, direct } = await payloads.reserve(readReservation(await bodies.read(exchange)));
+  const request = readReservation(await bodies.read(exchange));
+  const name = absoluteName(exchange, request.name);
+  exchange.grant?.require("append", name);
+  const { ticket, expiresAtMs, path, direct } = await payloads.reserve({ ...request, name });
   const { url, headers } = direct ?? {
     url: `${reachedAt(exchange) ?? settings.advertisedUrls.pico ?? ""}${exchange.basePath}${PAYLOADS_PATH}/${path}`,
     headers: { [PICO_HEADERS.payload]: ticket },
@@ -71,6 +74,10 @@ async function upload({ payloads, bodies }: ProtocolContext, exchange: Exchange,
 }
 
 async function download({ payloads }: ProtocolContext, exchange: Exchange, path: string): Promise<Response> {
+  const { grant } = exchange;
+  if (grant !== null && !grant.coversAllStreams && !(await payloads.streamsOf(path)).some((name) => grant.covers(name))) {
+    throw grant.refusal("does not cover the stream of this payload, or that stream is deleted");
+  }
   const contentType = queryOf(exchange).get("type") ?? DEFAULT_CONTENT_TYPE;
   if (!isMediaType(contentType)) throw invalidField("parameter", "type", MEDIA_TYPE_EXPECTED, contentType);
   // A presigned URL is valid for one method only.

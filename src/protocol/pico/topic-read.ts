@@ -83,8 +83,10 @@ async function longPoll(context: PicoContext, exchange: Exchange, request: Topic
   try {
     while (page.records.length === 0 && !page.isEnd && endMs - clock.monotonicMs() >= 1) {
       const empty = page;
-      const isEnded = await liveReads.wait(exchange.request.signal, (signal) =>
-        topics.wait(empty, request.listener, endMs - clock.monotonicMs(), signal).then(() => signal.aborted),
+      const isEnded = await liveReads.wait(
+        exchange.request.signal,
+        (signal) => topics.wait(empty, request.listener, endMs - clock.monotonicMs(), signal).then(() => signal.aborted),
+        exchange.grant,
       );
       if (isEnded) break;
       page = await topics
@@ -110,7 +112,13 @@ async function follow(context: PicoContext, exchange: Exchange, request: TopicRe
   if (isReconnect && first.isEnd && first.records.length === 0) return picoResponse(exchange, 204, null, pageHeaders(first));
   context.liveReads.checkCapacity();
   const durationMs = context.settings.sseSeconds * 1000;
-  const options = { clock: context.clock, durationMs, budget: budgetOf(exchange), onEnd: suspendIdleTimer(context, exchange) };
+  const options = {
+    clock: context.clock,
+    durationMs,
+    budget: budgetOf(exchange),
+    grant: exchange.grant,
+    onEnd: suspendIdleTimer(context, exchange),
+  };
   const body = context.liveReads.stream(new TopicEvents(context, request, first, durationMs), options);
   return picoResponse(exchange, 200, body, {
     "content-type": "text/event-stream",

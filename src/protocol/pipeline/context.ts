@@ -12,6 +12,7 @@ import type { OwnershipGate } from "../../streams/ownership-gate.ts";
 import type { CommittedService, StreamService } from "../../streams/stream-service.ts";
 import type { SubscriptionService } from "../../subscriptions/subscription-service.ts";
 import type { TopicService } from "../../topics/topic-service.ts";
+import type { RequestAuthenticator } from "../access/request-authenticator.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
 import type { ForwardHeaders } from "../http/forward-headers.ts";
 import type { RequestBodies } from "../http/request-body.ts";
@@ -49,6 +50,8 @@ export interface ProtocolContext {
   /** Reads any stream from data objects, whichever node owns it. */
   readonly committed: CommittedService;
   readonly router: Router;
+  /** @default auth is off */
+  readonly access?: RequestAuthenticator | undefined;
   /** The ownership check for responses that report a stream's state. @default OPEN_GATE */
   readonly gate?: OwnershipGate;
   readonly clock: Clock;

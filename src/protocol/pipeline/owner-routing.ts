@@ -8,6 +8,7 @@
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../ownership/router.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
+import type { RequestAuthenticator } from "../access/request-authenticator.ts";
 import { type Exchange, targetOf } from "../http/exchange.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
 import { newerFeatureOf } from "./newer-features.ts";
@@ -17,6 +18,7 @@ export interface OwnerRoutingDeps {
   /** If null, clients are redirected instead. */
   readonly forwarder: RequestForwarder | null;
   readonly listener: ListenerKind;
+  readonly access?: RequestAuthenticator | undefined;
   /** Builds the response that redirects a client to `location`. */
   readonly redirect: (exchange: Exchange, location: string) => Response;
 }
@@ -29,8 +31,10 @@ export class OwnerRouting {
     return this.deps.forwarder === null;
   }
 
-  redirect(exchange: Exchange, { address }: RouteElsewhere): Response {
-    return this.deps.redirect(exchange, `${address}${targetOf(exchange)}`);
+  redirect(exchange: Exchange, { address }: RouteElsewhere): MaybePromise<Response> {
+    const { access, redirect } = this.deps;
+    if (access === undefined || exchange.grant === null) return redirect(exchange, `${address}${targetOf(exchange)}`);
+    return access.redirectTarget(exchange, exchange.grant).then((target) => redirect(exchange, `${address}${target}`));
   }
 
   /**

@@ -2,7 +2,7 @@
  * The steps that every HTTP request goes through, on every listener:
  *
  *  1. The origin check, and the response to a preflight.
- *  2. Authentication. There is none yet; `#admit` marks its place.
+ *  2. Authentication and authorization, if auth is on.
  *  3. The protocol's handler. If it finds that another node owns the stream, or that the name is a topic, the request is routed again.
  *  4. Any error becomes a response in the protocol's format.
  *  5. The ownership check: a response that reports a stream's state waits until this node is known to still own the stream.
@@ -24,6 +24,8 @@ import { checkRequestOrigin } from "./origin-check.ts";
 /** What a protocol, or the admin API, contributes to the pipeline. */
 export interface PipelineProtocol {
   handle: ExchangeHandler;
+  /** Throws or rejects unless the request's token allows it. Returns null if it did not have to wait. */
+  authorize(exchange: Exchange): Promise<void> | null;
   preflight(exchange: Exchange): Response;
   /** Must not throw. */
   errorResponse(exchange: Exchange, error: unknown): Response;
@@ -65,7 +67,7 @@ export class Pipeline {
     );
   };
 
-  /** Returns null if the request may go on to the protocol. Runs before the body is read. */
+  /** Returns null if the request may go on to the protocol now. Runs before the body is read. */
   #admit(exchange: Exchange): MaybePromise<Response> | null {
     const { protocol } = this;
     const origin = checkRequestOrigin(this.deps.policy, exchange, protocol.forwardHeaders?.());
@@ -74,8 +76,7 @@ export class Pipeline {
       if (protocol.forbiddenOrigin === undefined) throw new PicoError("forbidden_origin", origin.reason);
       return protocol.forbiddenOrigin(exchange, origin.reason);
     }
-    // Authentication belongs here: after preflights, which carry no credentials, and before every handler.
-    return null;
+    return protocol.authorize(exchange)?.then(() => protocol.handle(exchange)) ?? null;
   }
 
   #fail(exchange: Exchange, error: unknown, startedMs: number): MaybePromise<Response> {
@@ -92,19 +93,23 @@ export class Pipeline {
     return this.protocol.errorResponse(exchange, error);
   }
 
-  /** The ownership check comes last, because the process may have been paused, and fenced, since it built the response. */
+  /** A read that waited may have outlived its token. The ownership check comes last, because the process may have been paused, and fenced, since it built the response. */
   #send(exchange: Exchange, response: Response, startedMs: number): MaybePromise<Response> {
     dropBody(exchange);
-    const { gate } = exchange;
+    const { gate, grant } = exchange;
+    if (grant !== null && exchange.method === "GET" && !grant.isValid)
+      return this.#withhold(exchange, response, grant.invalidError(), startedMs);
     if (gate === null || !reportsOwnerState(exchange, response) || gate.isOpen) return this.#count(exchange, response, startedMs);
     return gate.whenOpen().then(
       () => this.#count(exchange, response, startedMs),
-      async (error: unknown) => {
-        // Cancelling ends the body's source, such as a live read. If that fails, there is nothing left to release.
-        await response.body?.cancel().catch(() => {});
-        return this.#count(exchange, this.#errorResponse(exchange, error), startedMs);
-      },
+      (error: unknown) => this.#withhold(exchange, response, error, startedMs),
     );
+  }
+
+  async #withhold(exchange: Exchange, response: Response, error: unknown, startedMs: number): Promise<Response> {
+    // Cancelling ends the body's source, such as a live read. If that fails, there is nothing left to release.
+    await response.body?.cancel().catch(() => {});
+    return this.#count(exchange, this.#errorResponse(exchange, error), startedMs);
   }
 
   #count(exchange: Exchange, response: Response, startedMs: number): Response {

@@ -5,6 +5,7 @@ import { CONFIG_METHODS, isConfigPath } from "./config-path.ts";
 import { groupMethods, isGroupsPath } from "./groups-path.ts";
 import { isLayoutPath, LAYOUT_METHODS } from "./layout-path.ts";
 import { isPayloadsPath, payloadMethods } from "./payloads-path.ts";
+import { SIGN_METHODS, SIGN_PATH } from "./sign-path.ts";
 import { splitSubscriptionsPath, subscriptionMethods } from "./subscriptions-path.ts";
 
 const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
@@ -21,6 +22,7 @@ export function allowedMethods({ rawPath }: Exchange): string {
   const subscriptionsPath = splitSubscriptionsPath(rawPath);
   if (subscriptionsPath !== null) return subscriptionMethods(subscriptionsPath);
   if (isPayloadsPath(rawPath)) return payloadMethods(rawPath);
+  if (rawPath === SIGN_PATH) return SIGN_METHODS;
   if (isLayoutPath(rawPath)) return LAYOUT_METHODS;
   return isConfigPath(rawPath) ? CONFIG_METHODS : STREAM_METHODS;
 }

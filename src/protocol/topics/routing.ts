@@ -9,7 +9,7 @@ import type { SegmentEntry } from "../../metadata/state/entries.ts";
 import { segmentNoun, type TopicEntry } from "../../metadata/state/topic-entries.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { isCommittedRead } from "../http/committed-read.ts";
-import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
+import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
 import { ownedElsewhere } from "../pipeline/owner-routing.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { PICO_HEADERS } from "../wire/header-names.ts";
@@ -27,7 +27,7 @@ export function routeRequest(protocol: TopicProtocol, exchange: Exchange): Maybe
   const isReserved = exchange.rawPath.startsWith("/_s");
   if (isReserved && isSystemRequest(exchange)) return serveSystemRequest(protocol, exchange);
   const isConfig = isReserved && isConfigRequest(exchange);
-  const name = isConfig ? configNameOf(exchange) : parseStreamName(exchange.rawPath);
+  const name = absoluteName(exchange, isConfig ? configNameOf(exchange) : parseStreamName(exchange.rawPath));
   const topic = protocol.context.topics.find(name);
   exchange.name = name;
   exchange.topicId = topic?.topicId ?? null;

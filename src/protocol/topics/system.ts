@@ -1,14 +1,16 @@
-/** `GET` and `POST /_sys/topics/{name}`, which show and change a topic's layout, and the route for messages from other nodes. */
+/** `GET` and `POST /_sys/topics/{name}`, which show and change a topic's layout, `/_sys/sign`, and the route for messages from other nodes. */
 import { PicoError } from "../../lib/errors.ts";
 import { KIB } from "../../lib/limits.ts";
 import { isSubscriptionMessage } from "../../subscriptions/peer-format.ts";
-import { type Exchange, queryOf } from "../http/exchange.ts";
+import { absoluteName, type Exchange, queryOf } from "../http/exchange.ts";
 import { bodyOf, NO_STORE } from "../http/response.ts";
 import { isLayoutPath, LAYOUT_PATH } from "../pipeline/layout-path.ts";
+import { SIGN_PATH } from "../pipeline/sign-path.ts";
 import { PEER_PATH } from "../proxy/peer-client.ts";
 import { invalidField } from "../wire/schema-check.ts";
 import { parseStreamName } from "../wire/stream-name.ts";
 import { invalidMember, isWholeNumber, parseObject } from "./json-object.ts";
+import { serveSign } from "./sign.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
 const RESHAPE_EXAMPLE = '{"split": 3} or {"merge": [4, 5]}';
@@ -18,17 +20,19 @@ const PEER_OVERHEAD_BYTES = 256 * KIB;
 /** Any other request is rejected like one for any reserved name. */
 export function isSystemRequest({ rawPath, method, forwarded }: Exchange): boolean {
   if (rawPath === PEER_PATH) return method === "POST" && forwarded !== null;
+  if (rawPath === SIGN_PATH) return true;
   return isLayoutPath(rawPath) && (method === "GET" || method === "HEAD" || method === "POST");
 }
 
 export function serveSystemRequest(protocol: TopicProtocol, exchange: Exchange): Promise<Response> {
   exchange.operation = "other";
+  if (exchange.rawPath === SIGN_PATH) return serveSign(protocol, exchange);
   return exchange.rawPath === PEER_PATH ? servePeer(protocol, exchange) : serveLayout(protocol, exchange);
 }
 
 async function serveLayout(protocol: TopicProtocol, exchange: Exchange): Promise<Response> {
   const { topics, bodies } = protocol.context;
-  const name = parseStreamName(exchange.rawPath.slice(LAYOUT_PATH.length));
+  const name = absoluteName(exchange, parseStreamName(exchange.rawPath.slice(LAYOUT_PATH.length)));
   const state = queryOf(exchange).get("state");
   if (state && state !== "active") throw invalidField("parameter", "state", "active, or absent to list sealed segments too", state);
   if (exchange.method === "POST") await topics.reshape(name, readReshape(await bodies.read(exchange)));

@@ -42,6 +42,8 @@ export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
   expired_ticket: exposed(403, "expired_ticket"),
   foreign_ticket: exposed(403, "foreign_ticket"),
   method_not_allowed: exposed(405, "method_not_allowed"),
+  unauthenticated: exposed(401, "unauthenticated"),
+  permission_denied: exposed(403, "permission_denied"),
   forbidden_origin: exposed(403, "permission_denied"),
   unavailable: exposed(503, "unavailable"),
   durability: exposed(500, "durability"),

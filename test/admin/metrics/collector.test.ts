@@ -86,6 +86,7 @@ test("each background loop reports its last success", async () => {
     "session_sweep",
     "snapshot",
     "subscriptions",
+    "token_expiry",
     "topic_scaling",
     "topic_segments",
     "transfer_acquire",

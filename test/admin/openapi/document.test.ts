@@ -117,7 +117,8 @@ test.each(routes.map((route) => [route.method, route.path, route] as const))(
   (_method, _path, route) => {
     const { body, response } = route.hooks as { body?: TSchema; response: Record<string, TSchema> };
     expect(Object.keys(response)).toEqual(expect.arrayContaining(["403", "500"]));
-    for (const schema of [...Object.values(response), ...(body === undefined ? [] : [body])])
+    const { 204: _bodyless, ...withBody } = response;
+    for (const schema of [...Object.values(withBody), ...(body === undefined ? [] : [body])])
       expectValidExample(schema, schema.examples?.[0]);
   },
 );

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { CHECKSUM_BYTES, checksum64 } from "../../../src/lib/checksum.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
-import { decodeBatch, encodeBatch, encodeCommand, storedTypeOf } from "../../../src/metadata/commands/command-format.ts";
+import { COMMAND_VERSION, decodeBatch, encodeBatch, encodeCommand, storedTypeOf } from "../../../src/metadata/commands/command-format.ts";
 
 const node = { nodeId: -7, nodeEpoch: 1_760_000_000_000 };
 const summary = {
@@ -137,7 +137,7 @@ test("an unknown command type is incompatible, never skipped", () => {
 });
 
 test("a newer command version is incompatible", () => {
-  expect(codeOf(() => decodeBatch(sealed([6, 0]), "row 1"))).toBe("incompatible");
+  expect(codeOf(() => decodeBatch(sealed([COMMAND_VERSION + 1, 0]), "row 1"))).toBe("incompatible");
 });
 
 test("a batch with any bit flipped is corrupt", () => {

@@ -29,6 +29,8 @@ test("wire codes and statuses match the protocol", () => {
     expired_ticket: "403 expired_ticket",
     foreign_ticket: "403 foreign_ticket",
     method_not_allowed: "405 method_not_allowed",
+    unauthenticated: "401 unauthenticated",
+    permission_denied: "403 permission_denied",
     forbidden_origin: "403 permission_denied",
     unavailable: "503 unavailable",
     durability: "500 durability",

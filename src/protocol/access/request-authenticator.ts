@@ -1,0 +1,68 @@
+/** Finds the credential of an HTTP request, and passes it on to the node that a client is redirected to. */
+import { createHash } from "node:crypto";
+import type { Authenticator } from "../../auth/authenticator.ts";
+import type { Grant } from "../../auth/grant.ts";
+import { isSignedToken } from "../../auth/signed-token.ts";
+import { Signer } from "../../auth/signer.ts";
+import type { Audience } from "../../lib/auth/scope.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { PicoError } from "../../lib/errors.ts";
+import type { MaybePromise } from "../../streams/stream-service.ts";
+import { type Exchange, queryOf, targetOf } from "../http/exchange.ts";
+
+/** The query parameter of RFC 6750. */
+const TOKEN_PARAMETER = "access_token";
+const BEARER = "Bearer ";
+
+export class RequestAuthenticator {
+  readonly signer: Signer;
+
+  constructor(
+    private readonly authenticator: Authenticator,
+    clock: Clock,
+  ) {
+    this.signer = new Signer(authenticator, clock);
+  }
+
+  /** Fails with `unauthenticated`. The header wins over the query. */
+  authenticate(exchange: Exchange, audience: Audience): MaybePromise<Grant> {
+    const { authenticator } = this;
+    const bearer = bearerOf(exchange);
+    if (bearer !== null) return authenticator.authenticate(bearer, audience);
+    const inQuery = queryOf(exchange).get(TOKEN_PARAMETER);
+    if (inQuery === undefined) {
+      const grant = authenticator.anonymous(audience);
+      if (grant !== null) return grant;
+      throw new PicoError("unauthenticated", "this server requires a token; send the header Authorization: Bearer TOKEN");
+    }
+    if (isSignedToken(inQuery)) return authenticator.authenticate(inQuery, audience, () => requestHashOf(exchange));
+    const reason = "because URLs end up in logs; get one from POST /_sys/sign, or use the Authorization header";
+    throw new PicoError("unauthenticated", `${TOKEN_PARAMETER} takes only a signed token, ${reason}`);
+  }
+
+  /** The path and query of a redirect. Most clients drop `Authorization` when they follow one, so the query stands in for it. */
+  async redirectTarget(exchange: Exchange, grant: Grant): Promise<string> {
+    const bearer = bearerOf(exchange);
+    if (bearer === null) return targetOf(exchange);
+    const token = grant.kind === "stored" ? await this.signer.signRedirect(grant, requestHashOf(exchange)) : bearer;
+    const others = exchange.rawQuery.split("&").filter((pair) => pair !== "" && !pair.startsWith(`${TOKEN_PARAMETER}=`));
+    return targetOf({ rawPath: exchange.rawPath, rawQuery: [...others, `${TOKEN_PARAMETER}=${token}`].join("&") });
+  }
+}
+
+/** The scheme may have any case, or be left out. */
+function bearerOf({ headers: { authorization } }: Exchange): string | null {
+  if (authorization === undefined || authorization === "") return null;
+  if (authorization.startsWith(BEARER) && authorization[BEARER.length] !== " ") return authorization.slice(BEARER.length);
+  const [, token] = /^(?:bearer +)?(\S+)$/i.exec(authorization) ?? [];
+  if (token !== undefined) return token;
+  throw new PicoError("unauthenticated", "header Authorization must have the form Bearer TOKEN");
+}
+
+/** Clients differ in which characters of a `Location` they escape, so escapes do not count. */
+function requestHashOf({ method, rawPath }: Exchange): string {
+  const path = targetOf({ rawPath, rawQuery: "" }).replace(/%(?!2f|25)[0-7][0-9a-f]/gi, decodeURIComponent);
+  return createHash("sha256")
+    .update(`${method} ${path.replace(/%../g, (escaped) => escaped.toUpperCase())}`)
+    .digest("base64url");
+}

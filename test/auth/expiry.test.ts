@@ -1,0 +1,76 @@
+/** What depends on time, on a manual clock. */
+import { expect, spyOn, test } from "bun:test";
+import { Authenticator } from "../../src/auth/authenticator.ts";
+import { EXPIRY_CHECK_MS } from "../../src/auth/grant-watch.ts";
+import { Signer } from "../../src/auth/signer.ts";
+import { TOKEN_SWEEP_MS } from "../../src/auth/tokens.ts";
+import { formatToken, generateToken } from "../../src/lib/auth/token-format.ts";
+import { systemRandom } from "../../src/lib/random.ts";
+import { ManualClock, settled } from "../support/manual-clock.ts";
+import { memoryBackends, startMemoryCore } from "../support/memory-core.ts";
+
+async function start(expiresInMs: number | null) {
+  const clock = new ManualClock();
+  const backends = memoryBackends(clock);
+  const core = await startMemoryCore(clock, backends);
+  const authenticator = new Authenticator({ clock, metadata: core.metadata, secret: () => "cluster secret" });
+  const expiresAtMs = expiresInMs === null ? null : clock.nowMs() + expiresInMs;
+  const scope = { streams: [{ prefix: "/" }], ops: ["read"], audiences: ["pico"], expiresAtMs } as const;
+  const { token } = await settled(core.tokens.issue(null, "a", scope));
+  const authenticate = async (credential: string, request?: string) => authenticator.authenticate(credential, "pico", () => request ?? "");
+  return {
+    clock,
+    core,
+    sql: backends.sql,
+    scope,
+    token,
+    authenticate,
+    signer: new Signer(authenticator, clock),
+    [Symbol.dispose]: () => core.abandon(),
+  };
+}
+
+test("a token is refused from its expiry on, its live reads end, and the lease holder removes it", async () => {
+  using node = await start(5000);
+  const { clock, core, token, authenticate } = node;
+  let endedCount = 0;
+  (await authenticate(token)).watch(() => endedCount++);
+  await clock.advance(4999);
+  expect([(await authenticate(token)).isValid, endedCount]).toEqual([true, 0]);
+  await clock.advance(1);
+  await expect(authenticate(token)).rejects.toThrow('token "a" expired at');
+  await clock.advance(EXPIRY_CHECK_MS);
+  expect(endedCount).toBe(1);
+  await clock.advance(3 * TOKEN_SWEEP_MS);
+  expect([core.metadata.view.tokenCount, endedCount]).toEqual([0, 1]);
+});
+
+test("the id of an expired token can be used again before it is removed", async () => {
+  using node = await start(1000);
+  await node.clock.advance(1001);
+  const { token } = await settled(node.core.tokens.issue(null, "a", { ...node.scope, expiresAtMs: null }));
+  expect((await node.authenticate(token)).isValid).toBe(true);
+});
+
+test("a signed token expires, and a redirect's token limits only when its request begins", async () => {
+  using node = await start(null);
+  const { clock, signer, authenticate } = node;
+  const grant = await authenticate(node.token);
+  const { token } = await signer.sign(grant, { streams: [{ exact: "/s" }], ops: null, ttlMs: 60_000, audience: "pico" });
+  const redirect = await signer.signRedirect(grant, "request");
+  const [signed, redirected] = [await authenticate(token), await authenticate(redirect, "request")];
+  await clock.advance(60_000);
+  expect([signed.isValid, redirected.isValid]).toEqual([false, true]);
+  await expect(authenticate(token)).rejects.toThrow("the signed token expired at");
+  await expect(authenticate(redirect, "request")).rejects.toThrow("valid only briefly");
+});
+
+test("no check calls the database, even for an unknown token", async () => {
+  using node = await start(null);
+  const methods = Object.getOwnPropertyNames(Object.getPrototypeOf(node.sql)).filter((name) => /^(read|insert|cluster)/.test(name));
+  const spies = methods.map((name) => spyOn(node.sql, name as "readLog"));
+  await node.authenticate(node.token);
+  await expect(node.authenticate(formatToken(generateToken("b", systemRandom)))).rejects.toThrow("unknown");
+  expect(methods).toContain("readLog");
+  expect(spies.flatMap((spy) => spy.mock.calls)).toEqual([]);
+});
