@@ -4,7 +4,7 @@ import { type RetryDeps, retryAtStartup } from "./startup-retry.ts";
 
 /**
  * Retries `call` until it succeeds. `flag` is the flag that configures the database. Throws `settings` if the server rejects the
- * user, password or database name, `incompatible` for an old server or a connection pooler, `unavailable` if the node is stopping,
+ * user, password or database name, `incompatible` for an old server or a transaction pooler, `unavailable` if the node is stopping,
  * and `database_failed` for an unusable file. Other errors from `call` are rethrown.
  */
 export function awaitDatabase<Result>(flag: string, call: () => Promise<Result>, deps: RetryDeps): Promise<Result> {

@@ -168,7 +168,7 @@ function addCommand(parent: Command, definition: CommandDefinition, groupFlags: 
   command.action(async () => {
     const known = [...GLOBAL_FLAGS, ...shared, ...flags];
     const given = new Map([...ancestorsOf(command), command].flatMap((one) => [...givenFlags(one, known)]));
-    const values = new FlagValues(given, pickVariables(known, self.environment));
+    const values = new FlagValues(given, pickVariables(known, self.environment), self.environment);
     run.exitCode = await definition.run({ operands: command.args, values, self });
   });
 }
@@ -246,7 +246,7 @@ function usageLine(text: string, help: string): string {
     .replace(/\.$/, "")
     .replace(/\s*\n\s*/g, " ")
     // If a flag is misspelled, the quoted argument may be a database URL with a password.
-    .replace(/'[^']*postgres(?:ql)?:.*'/is, (quoted) => `${hidePostgresUrl(quoted)}'`);
+    .replace(/'[^']*(?:postgres(?:ql)?:|password\s*=).*'/is, (quoted) => `${hidePostgresUrl(quoted)}'`);
   return `pico: ${hideTokens(what)}; see ${help}`;
 }
 

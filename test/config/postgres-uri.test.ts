@@ -1,13 +1,16 @@
 import { expect, test } from "bun:test";
-import { postgresConfigFromUrl } from "../../src/config/postgres-uri.ts";
+import { postgresConfigFromUrl, postgresWalFromUri } from "../../src/config/postgres-uri.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { formatPostgresLocation } from "../../src/sql/postgres/config.ts";
 
-const read = (text: string) => postgresConfigFromUrl(text, "--meta-url", (path) => `/home/me/${path}`);
+type Variables = Readonly<Record<string, string>>;
 
-function errorOf(text: string): string {
+const read = (text: string, variables: Variables = {}) =>
+  postgresConfigFromUrl(text, "--meta-url", (path) => `/home/me/${path}`, variables);
+
+function errorOf(text: string, variables: Variables = {}): string {
   try {
-    read(text);
+    read(text, variables);
   } catch (error) {
     if (error instanceof PicoError && error.code === "settings") return error.message;
     throw error;
@@ -64,18 +67,83 @@ test("sslrootcert=system selects the system's certificate authorities", () => {
   });
 });
 
+test("accepts URLs in the forms that providers print", () => {
+  const forms: readonly (readonly [string, object])[] = [
+    [
+      "postgresql://u:p@ep-a-1.us-east-2.aws.neon.tech/neondb?sslmode=require&channel_binding=require&options=endpoint%3Dep-a-1",
+      { tls: { mode: "verify-full", rootCertificatePath: null }, options: { settings: [], startup: "endpoint=ep-a-1" } },
+    ],
+    [
+      "postgres://postgres.ref:p@aws-0-eu-west-1.pooler.supabase.com:5432/postgres?sslmode=require&supa=base-pooler.x&pgbouncer=true",
+      { user: "postgres.ref", tls: { mode: "require" } },
+    ],
+    ["postgresql://u:p@/d?host=/cloudsql/project:region:name", { hosts: [{ host: "/cloudsql/project:region:name", port: 5432 }] }],
+    ["postgresql://a.postgres.database.azure.com:5432/postgres?user=u@a&password=p&ssl=true", { user: "u@a", tls: { mode: "require" } }],
+    [
+      String.raw`host=a.rds.amazonaws.com port = 5433 dbname=d user=u password='it\'s a=b' sslrootcert=ca.pem sslmode=verify-full`,
+      { hosts: [{ host: "a.rds.amazonaws.com", port: 5433 }], password: "it's a=b", tls: { rootCertificatePath: "/home/me/ca.pem" } },
+    ],
+    ["postgres://u:p@a.compute-1.amazonaws.com:5432/d?sslmode=no-verify", { tls: { mode: "require" } }],
+  ];
+  for (const [text, expected] of forms) expect(read(text)).toMatchObject(expected);
+});
+
+test("reads the rest of libpq's syntax", () => {
+  const forms: readonly (readonly [string, object])[] = [
+    ["postgres://u:a#b?c:d+e&f=[g]@h/d", { password: "a#b?c:d+e&f=[g]", database: "d" }],
+    ["postgres://u:p@h:1/d?user=v&password=q&host=a,::1&port=2&dbname=e", { user: "v", password: "q", database: "e" }],
+    ["postgres://u@/d?host=a,::1&port=2", { hosts: ["a", "::1"].map((host) => ({ host, port: 2 })) }],
+    ["postgres://u@h/d?sslrootcert=system", { tls: { mode: "verify-full" } }],
+    ["postgres://u@h/d?sslrootcert=ca.pem", { tls: { mode: "require", rootCertificatePath: "/home/me/ca.pem" } }],
+    ["postgres://u@h/d?sslmode=allow&channel_binding=prefer&gssencmode=disable&target_session_attrs=any", { tls: { mode: "prefer" } }],
+    ["postgres://u@h/d?connect_timeout=0&fallback_application_name=x", { connectTimeoutMs: 60_000, applicationName: "x" }],
+  ];
+  for (const [text, expected] of forms) expect(read(text)).toMatchObject(expected);
+  expect(formatPostgresLocation(read("postgres://u@%2Frun%2Fpg:5433/d"))).toBe("postgres://%2Frun%2Fpg:5433/d");
+  expect(read(String.raw`postgres://u@h/d?options=-c a.b=1\ 2 endpoint=x -cc=3 --work-mem=8MB`).options).toEqual({
+    settings: [
+      ["a.b", "1 2"],
+      ["c", "3"],
+      ["work_mem", "8MB"],
+    ],
+    startup: "endpoint=x",
+  });
+});
+
+test("variables supply what the URL leaves out, and errors name them", () => {
+  const variables = { PGHOST: "e", PGPORT: "7", PGDATABASE: "ed", PGUSER: "eu", PGPASSWORD: "ep", PGSSLROOTCERT: "ca.pem", PGAPPNAME: "" };
+  const fromVariables = { hosts: [{ host: "e", port: 7 }], database: "ed", user: "eu", password: "ep", applicationName: "pico" };
+  expect(read("postgres://", variables)).toMatchObject({ ...fromVariables, tls: { mode: "require" } });
+  expect(read("postgres://u:p@h:1/d?sslmode=disable", variables)).toEqual(read("postgres://u:p@h:1/d?sslmode=disable"));
+  expect(read("postgres://h/d", { USER: "me", HOME: "x" })).toMatchObject({ user: "me", passwordFile: { path: "/home/me/x/.pgpass" } });
+  expect(errorOf("postgres://u@h/d", { PGSSLMODE: "verify" })).toContain("PGSSLMODE must be one of");
+  expect(errorOf("postgres://u@h/d", { PGREQUIREAUTH: "md5" })).toContain("PGREQUIREAUTH cannot be honoured");
+  expect(errorOf("postgres://u@h/d", { PGPORT: "x" })).toContain("in PGPORT is invalid");
+  expect(errorOf("postgres://u@h/d?sslrootcert=ca.pem", { PGSSLMODE: "disable" })).toContain("needs sslmode");
+});
+
+test("a WAL's URL is read in the same way", () => {
+  const wal = (text: string) => postgresWalFromUri(text, 2, "--wal", (path) => path, { PGUSER: "eu" });
+  expect(wal("7@postgres://:a?linger=9&b@h/d?channel_binding=require&maxInflight=8")).toMatchObject({
+    id: 7,
+    config: { user: "eu", password: "a?linger=9&b", tls: { mode: "verify-full" } },
+    parameters: { lingerMs: 0, inFlightMax: 8 },
+  });
+  expect(wal("host=h dbname=d allowUnsafe=true")).toMatchObject({ id: 2, isUnsafeAllowed: true });
+});
+
 test("rejects invalid URLs without revealing the password", () => {
   const invalidUrls: readonly (readonly [string, RegExp])[] = [
     ["postgres://h/d", /user is missing/],
     ["postgres://:secret@h/d", /user is missing/],
     ["postgres://u:secret@/d", /host is missing/],
-    ["postgres://u:secret@h", /expected postgres:/],
+    ["postgres://u:secret@h", /database name is missing/],
     ["postgres://u:secret@h/", /database name is missing/],
     ["postgres:u:secret@h/d", /expected postgres:/],
     ["postgres://u:sec@ret@h/d", /percent-encode special/],
     ["postgres://u:secret%zz@h/d", /percent-encoding/],
     ["postgres://u:secret%00@h/d", /zero byte/],
-    ["postgres://u:secret/d", /user is missing/],
+    ["postgres://u:secret/d", /host 1 is invalid/],
     ["postgres://u@v:secret/d", /host 1 is invalid/],
     ["postgres://u:secret@h:0/d", /port of host 1/],
     ["postgres://u:secret@h,h:65536/d", /port of host 2/],
@@ -86,8 +154,22 @@ test("rejects invalid URLs without revealing the password", () => {
     ["postgres://u:secret@h/d?max=1", /from 2 to 100/],
     ["postgres://u:secret@h/d?max=4&max=5", /twice/],
     ["postgres://u:secret@h/d?max=", /is empty/],
-    ["postgres://u:secret@h/d?connect_timeout=0", /from 1 to 60/],
-    ["postgres://u:secret@h/d?sslrootcert=ca.pem", /require sslmode/],
+    ["postgres://u:secret@h/d?connect_timeout=soon", /connect_timeout must be an integer/],
+    ["postgres://u:secret@h/d?sslmode=prefer&sslrootcert=ca.pem", /sslrootcert needs sslmode=require/],
+    ["postgres://u:secret@h/d?sslmode=disable&sslnegotiation=direct", /sslnegotiation needs sslmode=require/],
+    ["postgres://u:secret@h/d?sslmode=disable&channel_binding=require", /channel_binding requires TLS/],
+    ["postgres://u:secret@%2Ftmp/d?channel_binding=require", /channel_binding requires TLS/],
+    ["postgres://u:secret@h/d?require_auth=scram-sha-256", /require_auth cannot be honoured: .*verify-full/],
+    ["postgres://u:secret@h/d?gssencmode=require", /gssencmode cannot be honoured/],
+    ["postgres://u:secret@h/d?sslcrl=secret", /sslcrl cannot be honoured/],
+    ["postgres://u:secret@h/d?connection_limit=1", /connection_limit cannot be honoured: use max/],
+    ["postgres://u:secret@h/d?constructor=1", /parameter 1 is unknown/],
+    ["postgres://u:secret@h/d?options=--Synchronous-Commit%3Doff", /options sets synchronous_commit.*use synchronousCommit/],
+    ["postgres://u:secret@h/d?options=-c%20statement_timeout%3D0", /options sets statement_timeout/],
+    ["postgres://u:secret@h/d?options=-c+secret%3D1", /options is invalid.*%20/],
+    ["postgres://u:secret@a,b,c/d?port=1,2", /one port for all hosts/],
+    ["postgres://u@h/d&password=secret", /put \? before/],
+    ["host=h dbname=d user=u password='secret", /expected NAME=VALUE/],
     ["postgres://u:secret@h/d?sslmode=require&sslcert=c.pem", /must be given together/],
     ["postgres://u:secret@h/d?sslmode=require&sslrootcert=system", /needs sslmode=verify-full/],
     ["postgres://u:secret@h/d?synchronousCommit=off", /synchronousCommit must be one of/],

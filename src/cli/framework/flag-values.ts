@@ -39,10 +39,13 @@ export function invalidFlagAddress({ text, origin }: RawValue, remedy: string): 
 }
 
 export class FlagValues {
+  /** The whole environment, for variables that belong to no flag, such as `PGPASSWORD`. */
+  readonly processEnvironment: Environment;
   readonly #flags: RawFlags;
   readonly #environment: Environment;
 
-  constructor(flags: RawFlags, environment: Environment) {
+  constructor(flags: RawFlags, environment: Environment, processEnvironment = environment) {
+    this.processEnvironment = processEnvironment;
     this.#flags = flags;
     this.#environment = environment;
   }

@@ -160,7 +160,7 @@ export function readStorageLocations(values: FlagValues, workingDirectory: strin
   return {
     clusterId: readClusterId(values),
     dataDirectory,
-    metadata: readMetadata(values.text("--meta-url"), dataDirectory, workingDirectory),
+    metadata: readMetadata(values, dataDirectory, workingDirectory),
     ...readBuckets(values, dataDirectory, workingDirectory),
   };
 }
@@ -224,7 +224,8 @@ function readListeners(values: FlagValues, isRemoteAllowed: boolean): Pick<Setti
   };
 }
 
-function readMetadata(given: RawValue | null, dataDirectory: string, workingDirectory: string): MetadataSettings {
+function readMetadata(values: FlagValues, dataDirectory: string, workingDirectory: string): MetadataSettings {
+  const given = values.text("--meta-url");
   if (given === null) return { kind: "sqlite-file", path: join(dataDirectory, "meta.db") };
   const invalid = (reason: string) =>
     new PicoError("settings", `unsupported --meta-url ${JSON.stringify(hideCredentials(given.text))}: ${reason}`, {
@@ -232,7 +233,7 @@ function readMetadata(given: RawValue | null, dataDirectory: string, workingDire
       isStartup: true,
     });
   if (isPostgresUrl(given.text)) {
-    const config = postgresConfigFromUrl(given.text, given.origin, (path) => resolve(workingDirectory, path));
+    const config = postgresConfigFromUrl(given.text, given.origin, (path) => resolve(workingDirectory, path), values.processEnvironment);
     return { kind: "postgres", config };
   }
   const path = /^sqlite:(?:\/\/)?(.*)$/s.exec(given.text)?.[1];
@@ -265,7 +266,7 @@ function readWal(values: FlagValues, storage: GivenBucket, toAbsolute: (path: st
   const idDefault = defaultWalId(storage.uri);
   const text = values.text("--wal");
   if (text === null) return defaultWalFor(storage.uri, toAbsolute, storage.origin);
-  const inPostgres = postgresWalFromUri(text.text, idDefault, text.origin, toAbsolute);
+  const inPostgres = postgresWalFromUri(text.text, idDefault, text.origin, toAbsolute, values.processEnvironment);
   return inPostgres ?? walFromUri(parseBucketUri(text.text, text.origin, idDefault), toAbsolute, text.origin);
 }
 

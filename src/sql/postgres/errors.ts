@@ -27,13 +27,19 @@ const ADVICE: readonly { readonly state: RegExp; readonly advice: string }[] = [
   { state: /^25006/, advice: "the server is a standby or read-only; connect to the primary" },
   { state: /^55P03/, advice: "another session holds a lock on the rows" },
   { state: /^57014/, advice: "the server is too slow, or another session holds a lock" },
-  {
-    state: /^08P01/,
-    advice: "if a connection pooler such as pgbouncer is in use, connect to the server directly: sessions need their own timeouts",
-  },
+  { state: /^42601/, advice: "check options in the database URL, and PGOPTIONS" },
 ];
 /** Errors that only a configuration change can fix. */
-const PERMANENT_STATES = /^(28|3D000|42501|08P01)/;
+const PERMANENT_STATES = /^(28|3D000|42501|42601)/;
+/** Poolers use these codes for every error of their own, including a full pool or a server that is down, so only the text tells. */
+const POOLER_STATES = /^(08P01|XX000)/;
+const POOLER_REJECTIONS =
+  /authentication failed|no such (user|database)|user not found|database ".*" does not exist|unsupported startup parameter/i;
+const POOLER_ADVICE = "check the user, password, database and options in the database URL against the pooler's configuration";
+/** The codes of TLS errors for a certificate that cannot be verified. */
+const CERTIFICATE_CODES = /CERT|UNABLE_TO_VERIFY/;
+const CERTIFICATE_ADVICE =
+  "use the host name that is in the server's certificate, and give its CA with sslrootcert=FILE (channel_binding=require also verifies the certificate)";
 
 /** Returns the SQLSTATE of an error that the server sent, or null for any other error. */
 export function serverErrorOf(error: unknown): { readonly state: string; readonly endsSession: boolean } | null {
@@ -68,7 +74,7 @@ export function postgresError(operation: PostgresOperation, error: unknown, loca
     );
   }
   const isFull = server?.state === DISK_FULL;
-  const advice = isFull ? "free space on its disk" : ADVICE.find(({ state }) => state.test(server?.state ?? ""))?.advice;
+  const advice = isFull ? "free space on its disk" : adviceFor(error, server?.state ?? "");
   return new PicoError(
     isFull ? "storage_full" : "database_failed",
     `${operation.name} failed in ${location}: ${messageOf(error)}${advice === undefined ? "" : `; ${advice}`}`,
@@ -84,11 +90,21 @@ export function noResponseError(operation: PostgresOperation, reason: string, lo
   return new PicoError("database_failed", `${operation.name} failed in ${location}: ${reason}`, details);
 }
 
-/** Whether retrying cannot help: the user, password or database is wrong, a privilege is missing, or a pooler is in the way. */
+/** Whether retrying cannot help: the user, password or database is wrong, an option is invalid, or a privilege is missing. */
 export function isPermanentPostgresError(error: unknown): boolean {
   if (!(error instanceof PicoError)) return false;
   const { sqlState } = error.details;
-  return typeof sqlState === "string" && PERMANENT_STATES.test(sqlState);
+  return typeof sqlState === "string" && (PERMANENT_STATES.test(sqlState) || isPoolerRejection(error.cause, sqlState));
+}
+
+function isPoolerRejection(error: unknown, state: string): boolean {
+  return POOLER_STATES.test(state) && POOLER_REJECTIONS.test(messageOf(error));
+}
+
+function adviceFor(error: unknown, sqlState: string): string | undefined {
+  if (isPoolerRejection(error, sqlState)) return POOLER_ADVICE;
+  if (error instanceof Error && "code" in error && CERTIFICATE_CODES.test(String(error.code))) return CERTIFICATE_ADVICE;
+  return ADVICE.find(({ state }) => state.test(sqlState))?.advice;
 }
 
 function unknownOutcome(operation: PostgresOperation, reason: string, details: PicoError["details"], cause?: unknown): PicoError {

@@ -8,31 +8,20 @@
  * - Inside a transaction, the server waits at most `POSTGRES_IDLE_TRANSACTION_MS` for this process, so a frozen node cannot
  *   hold locks. At any point, the server detects a dead host with TCP keepalives.
  */
-import fs from "node:fs";
-import net from "node:net";
-import postgres from "postgres";
+import type postgres from "postgres";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { transferMs } from "../../lib/transfer-time.ts";
 import { SQL_CALL_TIMEOUT_MS } from "../sqlite/limits.ts";
-import { formatPostgresLocation, type PostgresConfig, type PostgresTls } from "./config.ts";
+import { formatPostgresLocation, type PostgresConfig, type PostgresHost } from "./config.ts";
+import { connect, type PostgresConnection } from "./connection.ts";
 import { endsSession, isPermanentPostgresError, noResponseError, type PostgresOperation, postgresError } from "./errors.ts";
-import {
-  POSTGRES_IDLE_TRANSACTION_MS,
-  POSTGRES_LOCK_TIMEOUT_MS,
-  POSTGRES_STATEMENT_TIMEOUT_MS,
-  POSTGRES_TRANSACTION_TIMEOUT_MS,
-} from "./limits.ts";
-import { formatBytea, parseBytea, toNumber } from "./values.ts";
+import { POSTGRES_STATEMENT_TIMEOUT_MS, POSTGRES_TRANSACTION_TIMEOUT_MS } from "./limits.ts";
+import { assertOwnBackend } from "./pooler.ts";
+import { applySessionSettings } from "./session-settings.ts";
 
 /** The idle timeout of a read-only transaction. It can be long, because such a transaction blocks no other client. */
 const POSTGRES_READ_IDLE_MS = 60_000;
-/** Idle time before our side sends TCP keepalives. */
-const POSTGRES_KEEP_ALIVE_SECONDS = 10;
-/** Server-side TCP keepalives: idle time, probe interval, and failed probes before the session is closed. */
-const POSTGRES_SERVER_KEEP_ALIVE_SECONDS = 5;
-const POSTGRES_SERVER_PROBE_SECONDS = 2;
-const POSTGRES_SERVER_PROBES = 3;
 /** Time allowed for a graceful close. */
 const POSTGRES_CLOSE_SECONDS = 1;
 
@@ -62,7 +51,8 @@ export type TransactionKind =
 
 interface ServerSettings {
   readonly is_read_only: boolean;
-  readonly statement_timeout: string;
+  readonly pid: number;
+  readonly is_used: boolean;
   readonly version: number;
   readonly fsync: string;
 }
@@ -75,22 +65,24 @@ export class PostgresSession {
   readonly isDurable: boolean;
   readonly #location: string;
   readonly #clock: Clock;
-  readonly #sql: postgres.Sql;
-  readonly #socket: net.Socket;
+  readonly #connection: PostgresConnection;
   #isEnded = false;
   #hasTimedOut = false;
   #invalidReason: string | null = null;
 
-  /** Connects to the first host that is a primary. Throws `database_failed`, and `incompatible` for an old server or a pooler. */
+  /**
+   * Connects to the first host that is a primary. Throws `database_failed`, and `incompatible` for an old server, a transaction
+   * pooler, or `options` that the server rejects.
+   */
   static async open(options: PostgresSessionOptions): Promise<PostgresSession> {
     const { config, clock } = options;
     const untilMs = Math.min(clock.monotonicMs() + config.connectTimeoutMs, options.untilMs ?? Number.POSITIVE_INFINITY);
     const failures: unknown[] = [];
-    for (const [at, { host, port }] of config.hosts.entries()) {
+    for (const [at, address] of config.hosts.entries()) {
       // A host that is down never responds, so each host gets only its share of the remaining time.
       const shareMs = (untilMs - clock.monotonicMs()) / (config.hosts.length - at);
       try {
-        return await openAt(options, host, port, clock.monotonicMs() + shareMs);
+        return await openAt(options, address, clock.monotonicMs() + shareMs);
       } catch (error) {
         failures.push(error);
       }
@@ -102,11 +94,10 @@ export class PostgresSession {
     throw new PicoError(failure.code, failures.map(messageOf).join("; at the next host: "), failure.details, failure.cause);
   }
 
-  constructor(config: PostgresConfig, clock: Clock, sql: postgres.Sql, socket: net.Socket, isDurable: boolean) {
+  constructor(config: PostgresConfig, clock: Clock, connection: PostgresConnection, isDurable: boolean) {
     this.#location = formatPostgresLocation(config);
     this.#clock = clock;
-    this.#sql = sql;
-    this.#socket = socket;
+    this.#connection = connection;
     this.isDurable = isDurable;
   }
 
@@ -202,12 +193,14 @@ export class PostgresSession {
     if (this.#isEnded) return;
     this.#isEnded = true;
     // Pending queries are rejected.
-    await disconnect(this.#sql, this.#socket, seconds);
+    await this.#connection.close(seconds);
   }
 
   async #send<Row>(text: string, parameters: readonly PostgresParameter[]): Promise<readonly Row[]> {
     const prepared = parameters.length > 0;
-    return (await this.#sql.unsafe(text, [...parameters] as postgres.ParameterOrJSON<never>[], { prepare: prepared })) as unknown as Row[];
+    return (await this.#connection.sql.unsafe(text, [...parameters] as postgres.ParameterOrJSON<never>[], {
+      prepare: prepared,
+    })) as unknown as Row[];
   }
 }
 
@@ -225,118 +218,43 @@ function longerTimeouts(extraMs: number): string {
     FROM pg_settings WHERE name IN ('statement_timeout', 'transaction_timeout')`;
 }
 
-async function openAt(options: PostgresSessionOptions, host: string, port: number, untilMs: number): Promise<PostgresSession> {
-  const { config, clock } = options;
+async function openAt(options: PostgresSessionOptions, address: PostgresHost, untilMs: number): Promise<PostgresSession> {
+  const { config, clock, onNotify } = options;
   const where = formatPostgresLocation(config);
-  const ssl = tlsOptions(config.tls);
-  const socket = net.connect({ host, port });
-  // Attach the handlers now, because the socket may fail before the driver requests it.
-  const connected = whenConnected(socket);
-  connected.catch(() => undefined);
   let session: PostgresSession | null = null;
-  let closed = "the server closed the connection";
-  const connecting = clock.schedule(untilMs - clock.monotonicMs(), () => {
-    closed = "timed out waiting for the server";
-    socket.destroy();
-  });
-  let isTaken = false;
-  const takeSocket = async () => {
-    // A second call means that the driver is reconnecting, which would bypass validation.
-    if (isTaken) throw new Error(closed);
-    isTaken = true;
-    await connected;
-    // The driver checks the certificate against `host`.
-    return Object.assign(socket, { host });
-  };
   const onClosed = () => {
     if (session === null || session.isEnded) return;
     session.end();
     options.onClosed?.();
   };
-  const onInvalid = (reason: string) => session?.invalidate(reason);
-  const sql = postgres({ ...driverOptions(options, takeSocket, onClosed, onInvalid), host, port, ssl } as unknown as DriverOptions);
+  let invalidReason: string | null = null;
+  const onInvalid = (reason: string) => {
+    invalidReason = reason;
+    session?.invalidate(reason);
+  };
+  const target = { config, address, clock, untilMs };
+  const connection = connect(target, { onNotify, onClosed, onInvalid });
   try {
-    const [found] = (await sql.unsafe(SELECT_SERVER_SETTINGS)) as unknown as ServerSettings[];
-    session = new PostgresSession(config, clock, sql, socket, validateServer(found, where));
+    const result = await connection.setUp<ServerSettings>(SELECT_SERVER_SETTINGS);
+    const found = validateServer(result[0], where);
+    // A pooler replays an old handshake, so only what the server reports from here on counts.
+    invalidReason = null;
+    // This comes before the settings, which a transaction pooler would pass on to other applications.
+    await assertOwnBackend(target, connection, { announcedPid: result.state.pid, pid: found.pid, isUsed: found.is_used });
+    await applySessionSettings(connection, config);
+    session = new PostgresSession(config, clock, connection, found.fsync !== "off");
+    if (invalidReason !== null) session.invalidate(invalidReason);
     return session;
   } catch (error) {
-    void disconnect(sql, socket, 0);
+    void connection.close(0);
     throw postgresError({ name: "connecting", mayCommit: false }, error, where);
   } finally {
-    connecting.cancel();
+    connection.cancelDeadline();
   }
 }
 
-async function disconnect(sql: postgres.Sql, socket: net.Socket, seconds: number): Promise<void> {
-  try {
-    await sql.end({ timeout: seconds });
-  } catch {
-    // The socket is destroyed regardless.
-  } finally {
-    socket.destroy();
-  }
-}
-
-type DriverOptions = postgres.Options<Record<string, postgres.PostgresType>>;
-
-/** Sets every option that the driver would otherwise read from the environment. `socket` and `onnotify` are missing from its types. */
-function driverOptions(
-  { config, onNotify }: PostgresSessionOptions,
-  socket: () => Promise<net.Socket>,
-  onclose: () => void,
-  onInvalid: (reason: string) => void,
-): object {
-  return {
-    socket,
-    onclose,
-    onnotify: (_channel: string, payload: string) => onNotify?.(payload),
-    onnotice: ({ routine }: { readonly routine?: string }) => {
-      // Match on the routine, because the message is localized and the warning has no dedicated code.
-      if (routine === SYNCHRONOUS_WAIT) onInvalid("the wait for a standby was cancelled");
-    },
-    onparameter: (name: string, value: string) => {
-      // Reported with the next result. Another server may have become the primary, in which case reads here are stale.
-      if (name === "default_transaction_read_only" && value === "on") onInvalid("the server no longer accepts writes");
-    },
-    database: config.database,
-    user: config.user,
-    password: () => config.password ?? "",
-    types: TYPES,
-    max: 1,
-    max_pipeline: 1,
-    prepare: true,
-    fetch_types: false,
-    debug: false,
-    backoff: false,
-    idle_timeout: 0,
-    max_lifetime: null,
-    connect_timeout: Math.ceil(config.connectTimeoutMs / 1000),
-    keep_alive: POSTGRES_KEEP_ALIVE_SECONDS,
-    sslnegotiation: null,
-    connection: {
-      application_name: config.applicationName,
-      client_min_messages: "warning",
-      statement_timeout: POSTGRES_STATEMENT_TIMEOUT_MS,
-      lock_timeout: POSTGRES_LOCK_TIMEOUT_MS,
-      idle_in_transaction_session_timeout: POSTGRES_IDLE_TRANSACTION_MS,
-      // No timeout above covers the gap between executing a statement and receiving its Sync message, while locks are still held.
-      tcp_keepalives_idle: POSTGRES_SERVER_KEEP_ALIVE_SECONDS,
-      tcp_keepalives_interval: POSTGRES_SERVER_PROBE_SECONDS,
-      tcp_keepalives_count: POSTGRES_SERVER_PROBES,
-      synchronous_commit: config.synchronousCommit,
-      // Override database and user defaults. With stricter isolation, a read after taking a lock would see an older snapshot, and
-      // `parseBytea` needs hex.
-      default_transaction_isolation: "read committed",
-      bytea_output: "hex",
-    },
-  };
-}
-
-/**
- * Validates the server and returns whether it is durable. Throws `database_failed` if it may become usable later, and
- * `incompatible` if it never will.
- */
-function validateServer(found: ServerSettings | undefined, where: string): boolean {
+/** Throws `database_failed` if the server may become usable later, and `incompatible` if it never will. */
+function validateServer(found: ServerSettings | undefined, where: string): ServerSettings {
   const connectError = (reason: string) =>
     new PicoError("database_failed", `connecting failed in ${where}: ${reason}`, { operation: "connecting" });
   if (found === undefined) throw connectError("the server did not return its settings");
@@ -344,65 +262,12 @@ function validateServer(found: ServerSettings | undefined, where: string): boole
     throw new PicoError("incompatible", `${where} runs Postgres version ${found.version}; use ${SERVER_VERSION_MIN / 10_000} or later`);
   }
   if (found.is_read_only) throw connectError("the server is a standby or read-only; connect to the primary");
-  if (found.statement_timeout !== String(POSTGRES_STATEMENT_TIMEOUT_MS)) {
-    throw new PicoError(
-      "incompatible",
-      `the connection to ${where} drops session timeouts, as connection poolers do; connect to the server directly`,
-    );
-  }
-  return found.fsync !== "off";
+  return found;
 }
 
-/** The server routine that warns when a wait for a synchronous standby is cancelled. */
-const SYNCHRONOUS_WAIT = "SyncRepWaitForLSN";
-
-/** Reads the settings to validate, and sets `transaction_timeout` if the server has it (Postgres 17 and later). */
 const SELECT_SERVER_SETTINGS = `
   SELECT current_setting('transaction_read_only')::boolean AS is_read_only,
-    (SELECT setting FROM pg_settings WHERE name = 'statement_timeout') AS statement_timeout,
     current_setting('server_version_num')::integer AS version,
     current_setting('fsync') AS fsync,
-    (SELECT set_config(name, '${POSTGRES_TRANSACTION_TIMEOUT_MS}', false) FROM pg_settings WHERE name = 'transaction_timeout') AS total`;
-
-/** Custom conversions for int8 and bytea, by type OID. */
-const TYPES = {
-  bigint: { to: 20, from: [20], parse: toNumber, serialize: (value: number | bigint) => String(value) },
-  bytea: { to: 17, from: [17], parse: parseBytea, serialize: formatBytea },
-};
-
-function whenConnected(socket: net.Socket): Promise<void> {
-  return new Promise((resolve, reject) => {
-    socket.once("connect", () => resolve());
-    socket.once("error", reject);
-    socket.once("close", () => reject(new Error("the server closed the connection")));
-  });
-}
-
-/** Converts the TLS settings to the driver's format. Throws `database_failed` if a file cannot be read. */
-function tlsOptions({ mode, rootCertificatePath, certificatePath, keyPath }: PostgresTls): boolean | string | object {
-  if (mode === "disable") return false;
-  // The driver falls back to plaintext only for this exact string.
-  if (mode === "prefer") return "prefer";
-  const isVerified = mode !== "require" || rootCertificatePath !== null;
-  return {
-    rejectUnauthorized: isVerified,
-    ...(mode === "verify-full" ? {} : { checkServerIdentity: () => undefined }),
-    ...(rootCertificatePath === null ? {} : { ca: readPem("sslrootcert", rootCertificatePath) }),
-    ...(certificatePath === null ? {} : { cert: readPem("sslcert", certificatePath) }),
-    ...(keyPath === null ? {} : { key: readPem("sslkey", keyPath) }),
-  };
-}
-
-/** `parameter` is the URL parameter that specified the file. */
-function readPem(parameter: string, path: string): string {
-  try {
-    return fs.readFileSync(path, "utf8");
-  } catch (error) {
-    throw new PicoError(
-      "database_failed",
-      `cannot read the ${parameter} file given in the database URL: ${messageOf(error)}`,
-      { path },
-      error,
-    );
-  }
-}
+    pg_backend_pid() AS pid,
+    (SELECT source = 'session' FROM pg_settings WHERE name = 'statement_timeout') AS is_used`;

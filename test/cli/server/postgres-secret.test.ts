@@ -20,7 +20,9 @@ const WRONG_URLS = [
   `postgres://u@h/db?${SECRET}`,
   `postgres://u@h/db?${SECRET}=1`,
   `postgres://u@h/db?sslmode=${SECRET}`,
-  `postgres://u:p#${SECRET}@h/db`,
+  `postgres://u:p#${SECRET}@h:0/db`,
+  `postgres://u@h/db&password=${SECRET}`,
+  `postgres://u@h/db?password=p&${SECRET}`,
   `postgres://u:%zz${SECRET}@h/db`,
   `postgres://u:p@h,${SECRET}!/db`,
   `postgres:u:${SECRET}/db`,
@@ -76,6 +78,21 @@ for (const command of COMMANDS) {
     }
   });
 }
+
+test("an invalid string of keywords is redacted too", async () => {
+  const texts = [
+    `host=h password=${SECRET}`,
+    `"host=h password=${SECRET}"`,
+    `host=h dbname=d user= password=${SECRET}`,
+    `Server=h;User Id=u;Password=${SECRET};`,
+  ];
+  for (const words of texts.flatMap((text) => [["--meta-url", text], ["--wal", text], [`--meta-ur=${text}`], [text]])) {
+    const self = new FakeProcess();
+    expect(await runProgram(["doctor", ...words], self)).not.toBe(0);
+    expect(self.errorText).toContain("***");
+    expect(self.errorText).not.toContain(SECRET);
+  }
+});
 
 test("a URL given as the command is redacted too", async () => {
   const self = new FakeProcess();

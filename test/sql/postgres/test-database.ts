@@ -1,7 +1,10 @@
 /** Helpers for the Postgres test database. */
 import type { Sql } from "postgres";
 import { POSTGRES_DATABASE, POSTGRES_PASSWORD, POSTGRES_USER, type PostgresServer } from "../../../scripts/postgres.ts";
+import { postgresConfigFromUrl } from "../../../src/config/postgres-uri.ts";
+import { systemClock } from "../../../src/lib/clock.ts";
 import type { PostgresConfig } from "../../../src/sql/postgres/config.ts";
+import { PostgresSession } from "../../../src/sql/postgres/session.ts";
 
 /** Returns the config that the CLI would parse from the server's URL. */
 export function testPostgresConfig(server: PostgresServer, changes: Partial<PostgresConfig> = {}): PostgresConfig {
@@ -17,6 +20,24 @@ export function testPostgresConfig(server: PostgresServer, changes: Partial<Post
     synchronousCommit: "on",
     ...changes,
   };
+}
+
+/** Parses a connection string as the CLI would, with time to connect on a slow machine. */
+export function configFromUrl(url: string, variables: Readonly<Record<string, string>> = {}): PostgresConfig {
+  return postgresConfigFromUrl(url, "--meta-url", (path) => path, { PGCONNECT_TIMEOUT: "20", ...variables });
+}
+
+/** Runs a query in a new session. Returns its first row, or the error. */
+export async function queryOnce(config: PostgresConfig, text = "SELECT true AS is_connected"): Promise<unknown> {
+  let session: PostgresSession | null = null;
+  try {
+    session = await PostgresSession.open({ config, clock: systemClock });
+    return (await session.query({ name: "query", mayCommit: false }, text))[0];
+  } catch (error) {
+    return error;
+  } finally {
+    await session?.close();
+  }
 }
 
 /**

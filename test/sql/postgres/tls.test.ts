@@ -2,14 +2,17 @@
 import { beforeAll, describe, expect, test } from "bun:test";
 import { chmodSync, chownSync, statSync } from "node:fs";
 import { join } from "node:path";
-import type { PostgresServer } from "../../../scripts/postgres.ts";
+import { POSTGRES_PASSWORD, POSTGRES_USER, type PostgresServer } from "../../../scripts/postgres.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import type { PostgresConfig, PostgresTls } from "../../../src/sql/postgres/config.ts";
 import { PostgresSession } from "../../../src/sql/postgres/session.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
-import { testPostgresConfig } from "./test-database.ts";
+import { configFromUrl, queryOnce, testPostgresConfig } from "./test-database.ts";
 
+const ENCRYPTION = "SELECT ssl, version, client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
+/** Keeps `pico doctor` away from the default ports. */
+const DOCTOR_FLAGS = ["--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0", "--no-admin"];
 const QUERY = { name: "query", mayCommit: false };
 const NO_FILES = { rootCertificatePath: null, certificatePath: null, keyPath: null };
 
@@ -59,6 +62,7 @@ describeWithTls("Postgres with TLS", (server: () => PostgresServer) => {
     for (const path of [certificate, key]) chownSync(path, uid, gid);
     chmodSync(key, 0o600);
     await admin.unsafe("ALTER SYSTEM SET ssl = on");
+    await admin.unsafe("ALTER SYSTEM SET ssl_ca_file = 'server.crt'");
     await admin`SELECT pg_reload_conf()`;
     await admin.end();
     rootCertificatePath = certificate;
@@ -83,6 +87,63 @@ describeWithTls("Postgres with TLS", (server: () => PostgresServer) => {
       expect([mode, await connect(server(), { mode, rootCertificatePath })]).toEqual([mode, true]);
     expect(await connect(server(), { mode: "verify-ca" })).toContain("connecting failed");
   });
+
+  const urlOf = (host: string, parameters: string) => server().url(undefined, parameters).replace("127.0.0.1", host);
+  const query = (host: string, parameters: string) => queryOnce(configFromUrl(urlOf(host, parameters)), ENCRYPTION);
+  const unverified = { message: expect.stringMatching(/connecting failed.*give its CA with sslrootcert/) };
+
+  test("channel_binding=require verifies the certificate and the host name", async () => {
+    const bound = "sslmode=require&channel_binding=require";
+    expect(await query("localhost", `${bound}&sslrootcert=${rootCertificatePath}`)).toMatchObject({ ssl: true });
+    expect(await query("127.0.0.1", `${bound}&sslrootcert=${rootCertificatePath}`)).toMatchObject(unverified);
+    expect(await query("localhost", bound)).toMatchObject(unverified);
+    expect(await query("localhost", "sslrootcert=system")).toMatchObject(unverified);
+  });
+
+  test("the command line trusts the system's authorities, and reads PGPASSWORD", async () => {
+    const url = `postgres://${POSTGRES_USER}@localhost:${server().port}/picomq?sslmode=require&channel_binding=require`;
+    const child = Bun.spawn(
+      [process.execPath, join(import.meta.dir, "../../../src/cli/main.ts"), "doctor", "--meta-url", url, ...DOCTOR_FLAGS],
+      {
+        cwd: server().dataPath,
+        stderr: "ignore",
+        env: { SSL_CERT_FILE: rootCertificatePath, PGPASSWORD: POSTGRES_PASSWORD, PGCONNECT_TIMEOUT: "30", PGTARGETSESSIONATTRS: "any" },
+      },
+    );
+    expect(await child.stdout.text()).toContain("is reachable and has no cluster yet");
+    await child.exited;
+  }, 60_000);
+
+  test("sslpassword decrypts the client's key", async () => {
+    const [key, encrypted] = [join(server().dataPath, "server.key"), join(server().dataPath, "encrypted.key")];
+    await Bun.spawn(["openssl", "pkey", "-in", key, "-aes256", "-passout", "pass:hunter2", "-out", encrypted]).exited;
+    const files = `sslcert=${rootCertificatePath}&sslkey=${encrypted}`;
+    expect(await query("localhost", `${files}&sslpassword=hunter2`)).toMatchObject({ client_dn: "/CN=localhost" });
+    const error = await query("localhost", `${files}&sslpassword=hunter3`);
+    expect(error).toMatchObject({ code: "database_failed", message: expect.stringContaining("sslpassword") });
+    expect(Bun.inspect(error)).not.toContain("hunter3");
+  });
+
+  test("sslnegotiation=direct connects if the server supports it", async () => {
+    const found = await queryOnce(
+      testPostgresConfig(server()),
+      "SELECT current_setting('server_version_num')::integer >= 170000 AS is_new",
+    );
+    const expected = (found as { is_new: boolean }).is_new ? { ssl: true } : { code: "database_failed" };
+    expect(await query("localhost", "sslmode=require&sslnegotiation=direct")).toMatchObject(expected);
+  });
+
+  test("ssl_min_protocol_version rejects a server with older TLS", async () => {
+    const limitTo = async (version: string) => {
+      await queryOnce(testPostgresConfig(server()), `ALTER SYSTEM SET ssl_max_protocol_version = '${version}'`);
+      await queryOnce(testPostgresConfig(server()), "SELECT pg_reload_conf()");
+      while (((await query("localhost", "sslmode=require")) as { version?: string }).version !== version) await Bun.sleep(20);
+    };
+    await limitTo("TLSv1.2");
+    expect(await query("localhost", "ssl_min_protocol_version=TLSv1.3")).toMatchObject({ code: "database_failed" });
+    await limitTo("TLSv1.3");
+    expect(await query("localhost", "ssl_min_protocol_version=TLSv1.3")).toMatchObject({ version: "TLSv1.3" });
+  }, 30_000);
 
   test("an encrypted session ends when the server kills it or the client abandons it", async () => {
     const config = testPostgresConfig(server(), { tls: { mode: "require", ...NO_FILES } });

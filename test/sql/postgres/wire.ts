@@ -40,6 +40,34 @@ async function startProxy(serverPort: number, connect: () => Forward): Promise<F
   };
 }
 
+/** Starts a proxy that passes each unencrypted startup message's parameters through `filter`. Null rejects the connection. */
+export function startStartupProxy(
+  serverPort: number,
+  filter: (parameters: Readonly<Record<string, string>>) => Readonly<Record<string, string>> | null,
+): Promise<FaultProxy> {
+  let connected = 0;
+  return startProxy(serverPort, () => {
+    let isStarted = connected++ % 2 === 1;
+    return (bytes, from, to) => {
+      if (isStarted || bytes.readInt32BE(4) !== PROTOCOL_VERSION) return void to.write(bytes);
+      isStarted = true;
+      const pairs = [...bytes.toString("utf8", 8).matchAll(/([^\0]+)\0([^\0]*)\0/g)];
+      const kept = filter(Object.fromEntries(pairs.map(([, name, value]) => [name, value])));
+      if (kept === null) from.end(Buffer.concat([Buffer.from("E"), withLength(Buffer.from(STARTUP_REJECTION))]));
+      else to.write(withLength(Buffer.concat([bytes.subarray(4, 8), Buffer.from(`${Object.entries(kept).flat().join("\0")}\0\0`)])));
+    };
+  });
+}
+
+const PROTOCOL_VERSION = 0x3_0000;
+const STARTUP_REJECTION = "SFATAL\0VFATAL\0C08P01\0Munsupported startup parameter\0\0";
+
+function withLength(body: Buffer): Buffer {
+  const message = Buffer.concat([Buffer.alloc(4), body]);
+  message.writeInt32BE(message.length);
+  return message;
+}
+
 /** Starts a proxy that limits each direction of each connection to `bytesPerSecond`. */
 export function startThrottledProxy(serverPort: number, bytesPerSecond: number): Promise<FaultProxy> {
   return startProxy(serverPort, () => {
