@@ -70,6 +70,8 @@ const FOLDER_ORDER: readonly string[] = [
   "protocol/webhooks",
   "protocol/pico",
   "protocol/durable-streams",
+  "kafka/wire",
+  "kafka/records",
   "config",
   "backends",
   "backup",

@@ -1,0 +1,191 @@
+/** Validates the record batch of one partition in a Produce request, and converts it to the records of an append. */
+import { type NewRecords, type PackedRecords, RecordPacker } from "../../engine/records/packed-records.ts";
+import type { NewRecord } from "../../engine/records/record.ts";
+import { BATCH_HEADERS_MAX, MIB } from "../../lib/limits.ts";
+import { KafkaError } from "../wire/errors.ts";
+import {
+  ATTRIBUTES_AT,
+  BASE_SEQUENCE_AT,
+  BASE_TIMESTAMP_AT,
+  COMPRESSION_MASK,
+  CONTROL_FLAG,
+  COUNT_AT,
+  CRC_AT,
+  LAST_OFFSET_DELTA_AT,
+  LEADER_EPOCH_AT,
+  LENGTH_AT,
+  MAGIC,
+  MAGIC_AT,
+  PRODUCER_EPOCH_AT,
+  PRODUCER_ID_AT,
+  RECORDS_AT,
+  TIMESTAMP_MS_MAX,
+  TRANSACTIONAL_FLAG,
+} from "./batch-format.ts";
+import { COMPRESSIONS, type Compression, decompress } from "./compression.ts";
+import { crc32c } from "./crc32c.ts";
+import { RecordScanner } from "./record-scanner.ts";
+
+export interface BatchLimits {
+  /** The batch as it was sent. */
+  readonly batchBytesMax: number;
+  /** The records of a compressed batch, once decompressed. At least 1. */
+  readonly decompressedBytesMax: number;
+}
+
+/** The batch size is Kafka's default for `message.max.bytes`. */
+export const BATCH_LIMITS_DEFAULT: BatchLimits = { batchBytesMax: MIB + 12, decompressedBytesMax: 16 * MIB };
+
+/** More than fit in an uncompressed batch of the default size. It bounds the objects that a compressed batch can turn into. */
+export const PRODUCE_RECORDS_MAX = 150_000;
+
+const RECORD_BYTES_MIN = 7;
+const ZSTD_PRODUCE_VERSION_MIN = 7;
+
+export interface BatchProducer {
+  readonly producerId: bigint;
+  readonly producerEpoch: number;
+  /** The sequence of the first record. Each record takes one, and 0 follows 2^31 - 1. */
+  readonly baseSequence: number;
+}
+
+export interface ProduceBatch {
+  /** At least one. Packed if no record has a key, a header or a null value. Otherwise they may share memory with the input. */
+  readonly records: NewRecords;
+  /** The producer's timestamp of each record, in Unix ms, or `NO_TIMESTAMP`. They need not be in order. */
+  readonly timestampsMs: Float64Array;
+  /** The highest of `timestampsMs`, whatever the batch's header claims. */
+  readonly maxTimestampMs: number;
+  /** Null unless the producer is idempotent. */
+  readonly producer: BatchProducer | null;
+  readonly compression: Compression;
+  /** The size of the records in Kafka's format, after decompression. */
+  readonly decompressedBytes: number;
+}
+
+/** Throws `KafkaError` with the error for the partition's response. The input is not changed. */
+export function decodeProduceBatch(batch: Uint8Array | null, produceVersion: number, limits = BATCH_LIMITS_DEFAULT): ProduceBatch {
+  if (batch === null || batch.length <= MAGIC_AT) throw invalid("the partition has no record batch");
+  const header = new DataView(batch.buffer, batch.byteOffset, batch.length);
+  checkEnvelope(batch, header, limits);
+  const compression = checkAttributes(header.getInt16(ATTRIBUTES_AT), produceVersion);
+  const count = checkOffsets(header);
+  const producer = readProducer(header);
+
+  const sent = batch.subarray(RECORDS_AT);
+  const bytes = compression === "none" ? sent : decompress(compression, sent, limits.decompressedBytesMax);
+  if (count * RECORD_BYTES_MIN > bytes.length) throw invalid(`the batch counts ${count} records, but they have only ${bytes.length} bytes`);
+  if (count > PRODUCE_RECORDS_MAX) throw tooLarge(`${count} records`, PRODUCE_RECORDS_MAX);
+  const timestampsMs = new Float64Array(count);
+  const { isPlain, maxTimestampMs } = checkRecords(bytes, Number(header.getBigInt64(BASE_TIMESTAMP_AT)), timestampsMs);
+  const records = isPlain ? packValues(bytes === sent ? new Uint8Array(sent) : bytes, count) : listRecords(bytes, count);
+  return { records, timestampsMs, maxTimestampMs, producer, compression, decompressedBytes: bytes.length };
+}
+
+function checkEnvelope(batch: Uint8Array, header: DataView, { batchBytesMax }: BatchLimits): void {
+  const size = LEADER_EPOCH_AT + header.getInt32(LENGTH_AT);
+  const magic = header.getInt8(MAGIC_AT);
+  if (size > batch.length) throw invalid(`the record batch declares ${size} bytes, but has only ${batch.length}`);
+  if (magic === 0 || magic === 1) throw invalid(`message format ${magic} is not supported; use a client for Kafka 0.11 or later`);
+  if (magic !== MAGIC) throw new KafkaError("CORRUPT_MESSAGE", `the record batch has the unknown magic ${magic}`);
+  if (size < RECORDS_AT) throw new KafkaError("CORRUPT_MESSAGE", `the record batch declares ${size} bytes, less than its header`);
+  if (size < batch.length) throw invalid("a Produce request must have exactly one record batch per partition");
+  if (size > batchBytesMax) throw tooLarge(`${size} bytes`, batchBytesMax);
+  if (header.getUint32(CRC_AT) !== crc32c(batch.subarray(ATTRIBUTES_AT))) {
+    throw new KafkaError("CORRUPT_MESSAGE", "the checksum of the record batch does not match");
+  }
+}
+
+/** Like Kafka, ignores the timestamp type. */
+function checkAttributes(attributes: number, produceVersion: number): Compression {
+  const compression = COMPRESSIONS[attributes & COMPRESSION_MASK];
+  if (compression === undefined) {
+    throw new KafkaError("UNSUPPORTED_COMPRESSION_TYPE", `compression type ${attributes & COMPRESSION_MASK} is unknown`);
+  }
+  if (compression === "zstd" && produceVersion < ZSTD_PRODUCE_VERSION_MIN) {
+    throw new KafkaError("UNSUPPORTED_COMPRESSION_TYPE", `zstd needs Produce version ${ZSTD_PRODUCE_VERSION_MIN} or later`);
+  }
+  if (attributes & TRANSACTIONAL_FLAG) {
+    throw new KafkaError("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "transactions are not supported; remove transactional.id");
+  }
+  if (attributes & CONTROL_FLAG) throw invalid("clients may not write control batches");
+  return compression;
+}
+
+/** Returns the count of records. */
+function checkOffsets(header: DataView): number {
+  const baseOffset = header.getBigInt64(0);
+  const count = header.getInt32(COUNT_AT);
+  const offsets = header.getInt32(LAST_OFFSET_DELTA_AT) + 1;
+  if (baseOffset !== 0n) throw invalid(`the base offset of the record batch is ${baseOffset}, expected 0`);
+  if (count < 1 || count !== offsets) throw invalid(`the record batch counts ${count} records and spans ${offsets} offsets`);
+  return count;
+}
+
+function readProducer(header: DataView): BatchProducer | null {
+  const producerId = header.getBigInt64(PRODUCER_ID_AT);
+  if (producerId < 0n) return null;
+  const producerEpoch = header.getInt16(PRODUCER_EPOCH_AT);
+  const baseSequence = header.getInt32(BASE_SEQUENCE_AT);
+  if (producerEpoch < 0 || baseSequence < 0) {
+    throw invalid(`producer ${producerId} sent epoch ${producerEpoch} and sequence ${baseSequence}, but neither may be negative`);
+  }
+  return { producerId, producerEpoch, baseSequence };
+}
+
+/** Checks that the bytes are exactly one record per element of `timestampsMs`, and fills that in. */
+function checkRecords(bytes: Uint8Array, baseMs: number, timestampsMs: Float64Array): { isPlain: boolean; maxTimestampMs: number } {
+  const scanner = new RecordScanner(bytes);
+  let isPlain = true;
+  let headerCount = 0;
+  let maxTimestampMs = -Infinity;
+  if (Math.abs(baseMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(baseMs);
+  for (let i = 0; i < timestampsMs.length; i++) {
+    scanner.next();
+    const timestampMs = baseMs + scanner.timestampDelta;
+    if (Math.abs(timestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(timestampMs);
+    timestampsMs[i] = timestampMs;
+    if (timestampMs > maxTimestampMs) maxTimestampMs = timestampMs;
+    if (scanner.keyLength >= 0 || scanner.valueLength < 0) isPlain = false;
+    headerCount += scanner.headerCount;
+  }
+  if (scanner.at < bytes.length) throw invalid(`the record batch holds more than the ${timestampsMs.length} records that it counts`);
+  if (headerCount > BATCH_HEADERS_MAX) throw tooLarge(`${headerCount} headers`, BATCH_HEADERS_MAX);
+  return { isPlain: isPlain && headerCount === 0, maxTimestampMs };
+}
+
+/** Moves the values together within `bytes`, which needs no view per record. The writes stay behind the scanner. */
+function packValues(bytes: Uint8Array, count: number): PackedRecords {
+  const scanner = new RecordScanner(bytes);
+  const packer = new RecordPacker(bytes);
+  let end = 0;
+  for (let i = 0; i < count; i++) {
+    scanner.next();
+    bytes.copyWithin(end, scanner.valueStart, scanner.valueStart + scanner.valueLength);
+    end += scanner.valueLength;
+    packer.add(end);
+  }
+  return packer.finish();
+}
+
+function listRecords(bytes: Uint8Array, count: number): NewRecord[] {
+  const scanner = new RecordScanner(bytes);
+  const records: NewRecord[] = [];
+  for (let i = 0; i < count; i++) {
+    scanner.next();
+    records.push({ key: scanner.key(), headers: scanner.headers(), body: scanner.value() });
+  }
+  return records;
+}
+
+function invalid(message: string): KafkaError {
+  return new KafkaError("INVALID_RECORD", message);
+}
+
+function tooLarge(amount: string, limit: number): KafkaError {
+  return new KafkaError("MESSAGE_TOO_LARGE", `the record batch has ${amount}, the limit is ${limit}; send smaller batches`);
+}
+
+function timestampOutOfRange(timestampMs: number): KafkaError {
+  return new KafkaError("INVALID_TIMESTAMP", `the timestamp ${timestampMs} is out of range; use milliseconds since 1970`);
+}

@@ -1,0 +1,61 @@
+/** The Kafka APIs and versions that the listener offers. After a change, run `bun scripts/kafka/generate-messages.ts`. */
+
+export interface Api {
+  readonly key: number;
+  readonly minVersion: number;
+  readonly maxVersion: number;
+  /** Announced in place of `minVersion`, although requests below `minVersion` are not served. */
+  readonly announcedMinVersion?: number;
+}
+
+/** Produce and Fetch stop below version 13, which names topics by id only. */
+export const APIS = {
+  // Unless version 0 is announced, librdkafka 2.0 silently sends its batches uncompressed. Kafka does the same.
+  Produce: { key: 0, minVersion: 3, maxVersion: 12, announcedMinVersion: 0 },
+  Fetch: { key: 1, minVersion: 4, maxVersion: 12 },
+  ListOffsets: { key: 2, minVersion: 1, maxVersion: 7 },
+  Metadata: { key: 3, minVersion: 0, maxVersion: 12 },
+  OffsetCommit: { key: 8, minVersion: 2, maxVersion: 8 },
+  OffsetFetch: { key: 9, minVersion: 1, maxVersion: 8 },
+  FindCoordinator: { key: 10, minVersion: 0, maxVersion: 4 },
+  JoinGroup: { key: 11, minVersion: 0, maxVersion: 9 },
+  Heartbeat: { key: 12, minVersion: 0, maxVersion: 4 },
+  LeaveGroup: { key: 13, minVersion: 0, maxVersion: 5 },
+  SyncGroup: { key: 14, minVersion: 0, maxVersion: 5 },
+  DescribeGroups: { key: 15, minVersion: 0, maxVersion: 5 },
+  ListGroups: { key: 16, minVersion: 0, maxVersion: 5 },
+  SaslHandshake: { key: 17, minVersion: 0, maxVersion: 1 },
+  ApiVersions: { key: 18, minVersion: 0, maxVersion: 4 },
+  CreateTopics: { key: 19, minVersion: 2, maxVersion: 7 },
+  DeleteTopics: { key: 20, minVersion: 1, maxVersion: 6 },
+  DeleteRecords: { key: 21, minVersion: 0, maxVersion: 2 },
+  InitProducerId: { key: 22, minVersion: 0, maxVersion: 4 },
+  OffsetForLeaderEpoch: { key: 23, minVersion: 2, maxVersion: 4 },
+  DescribeConfigs: { key: 32, minVersion: 1, maxVersion: 4 },
+  SaslAuthenticate: { key: 36, minVersion: 0, maxVersion: 2 },
+  CreatePartitions: { key: 37, minVersion: 0, maxVersion: 3 },
+  DeleteGroups: { key: 42, minVersion: 0, maxVersion: 2 },
+  IncrementalAlterConfigs: { key: 44, minVersion: 0, maxVersion: 1 },
+  OffsetDelete: { key: 47, minVersion: 0, maxVersion: 0 },
+  DescribeCluster: { key: 60, minVersion: 0, maxVersion: 2 },
+} as const satisfies Record<string, Api>;
+
+export type ApiName = keyof typeof APIS;
+
+export const API_NAMES = Object.keys(APIS) as readonly ApiName[];
+
+const NAMES_BY_KEY = new Map<number, ApiName>(API_NAMES.map((name) => [APIS[name].key, name]));
+
+/** Returns null unless this version of the API is served. */
+export function servedApi(key: number, version: number): ApiName | null {
+  const name = NAMES_BY_KEY.get(key);
+  return name !== undefined && version >= APIS[name].minVersion && version <= APIS[name].maxVersion ? name : null;
+}
+
+/** The `apiKeys` of an ApiVersions response. */
+export function announcedVersions(names: readonly ApiName[] = API_NAMES): { apiKey: number; minVersion: number; maxVersion: number }[] {
+  return names.map((name) => {
+    const api: Api = APIS[name];
+    return { apiKey: api.key, minVersion: api.announcedMinVersion ?? api.minVersion, maxVersion: api.maxVersion };
+  });
+}
