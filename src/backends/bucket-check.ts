@@ -2,8 +2,8 @@
  * The startup check of a bucket, run before any data is written to it. It probes the features that the WAL and uploads need, and
  * warns about bucket settings that cost money or lose data.
  *
- * An unreachable store is retried, because it may be starting at the same time as the node. A permanent failure (no such bucket, no
- * permission, no credentials, a missing feature) fails the startup.
+ * An unreachable store or credential service is retried, because it may be starting at the same time as the node. A permanent
+ * failure (no such bucket, no permission, no credentials, a missing feature) fails the startup.
  */
 
 import { isPicoError } from "../lib/errors.ts";
@@ -37,12 +37,14 @@ export function undeletedProbeWarning(undeleted: readonly UndeletedProbe[]): str
 }
 
 /** Returns a warning for each bucket setting that costs money or loses data. */
-export function bucketSettingWarnings({ isVersioned, removesOldVersions, expiring, archiving }: BucketSettings): string[] {
+export function bucketSettingWarnings({ isVersioned, isLocked, removesOldVersions, expiring, archiving }: BucketSettings): string[] {
   const warnings: string[] = [];
   if (isVersioned === true) {
     const duration = removesOldVersions ? "until a lifecycle rule expires them" : "indefinitely, because no lifecycle rule expires them";
     warnings.push(
-      `the bucket is versioned: deleted objects are kept and billed as noncurrent versions ${duration}; suspend versioning, or add a rule that expires noncurrent versions`,
+      isLocked
+        ? `the bucket has Object Lock: deleted objects are kept and billed as noncurrent versions for their retention period, and then ${duration}; use a bucket without it for the WAL, and have a rule that expires noncurrent versions`
+        : `the bucket is versioned: deleted objects are kept and billed as noncurrent versions ${duration}; suspend versioning, or add a rule that expires noncurrent versions`,
     );
   }
   for (const rule of expiring ?? []) {

@@ -49,6 +49,8 @@ export interface Habits {
   readonly hasNoBatchDelete?: boolean;
   readonly wantsContentMd5?: boolean;
   readonly refusesChecksums?: boolean;
+  /** Like a bucket with Object Lock and a default retention. */
+  readonly requiresChecksums?: boolean;
   readonly ignoresRanges?: boolean;
   /** Omits the deleted keys from the DeleteObjects response. */
   readonly namesNoDeleted?: boolean;
@@ -252,6 +254,11 @@ export class FakeS3 {
     if (headers["x-amz-content-sha256"] !== sha256) return refusal(400, "XAmzContentSHA256Mismatch");
     const hasChecksum = Object.keys(headers).some((name) => /^x-amz-(checksum-|sdk-checksum|trailer)/.test(name));
     if (this.habits.refusesChecksums && hasChecksum) return refusal(400, "InvalidRequest", "a header that is not supported");
+    if (this.habits.requiresChecksums && !hasChecksum && (method === "PUT" || method === "POST")) {
+      return refusal(400, "InvalidRequest", "Content-MD5 OR x-amz-checksum- HTTP header is required with Object Lock parameters");
+    }
+    const checksum = headers["x-amz-checksum-sha256"];
+    if (checksum !== undefined && checksum !== Buffer.from(sha256, "hex").toString("base64")) return refusal(400, "BadDigest");
     return null;
   }
 

@@ -44,9 +44,9 @@ export function useTestCredentials(): () => void {
   });
 }
 
-/** Replaces all `AWS_` variables. Returns a function that restores them. */
+/** Replaces all `AWS_` variables, and any others in `variables`. Returns a function that restores them. */
 export function setAwsEnvironment(variables: Readonly<Record<string, string>>): () => void {
-  const before = Object.entries(process.env).filter(([name]) => name.startsWith("AWS_"));
+  const before = Object.entries(process.env).filter(([name]) => name.startsWith("AWS_") || name in variables);
   for (const [name] of before) delete process.env[name];
   Object.assign(process.env, variables);
   return () => {

@@ -1,8 +1,13 @@
 /**
- * Reads the bucket settings that affect our objects: versioning, which retains deleted objects, and lifecycle rules, which
+ * Reads the bucket settings that affect our objects: versioning and Object Lock, which retain deleted objects, and lifecycle rules, which
  * delete or archive objects without our knowledge.
  */
-import { GetBucketLifecycleConfigurationCommand, GetBucketVersioningCommand, type LifecycleRule } from "@aws-sdk/client-s3";
+import {
+  GetBucketLifecycleConfigurationCommand,
+  GetBucketVersioningCommand,
+  GetObjectLockConfigurationCommand,
+  type LifecycleRule,
+} from "@aws-sdk/client-s3";
 import { isPicoError, messageOf } from "../../lib/errors.ts";
 import type { S3Connection } from "./transport/connection.ts";
 import { hasS3Code } from "./transport/errors.ts";
@@ -11,6 +16,8 @@ import type { S3Retrier } from "./transport/retry.ts";
 export interface BucketSettings {
   /** Whether deleted objects are retained as old versions. Null if the store does not report it. */
   readonly isVersioned: boolean | null;
+  /** Whether the store reports that Object Lock is enabled. */
+  readonly isLocked: boolean;
   /** Whether a lifecycle rule eventually removes old versions. */
   readonly removesOldVersions: boolean;
   /** Descriptions of rules that delete our objects, such as `rule "clean" after 30 days`. Null if the store does not report its rules. */
@@ -53,7 +60,18 @@ export async function readBucketSettings(
       throw error;
     }
   });
+  const readLock = async (abortSignal: AbortSignal): Promise<boolean> => {
+    try {
+      const output = await connection.control((client) => client.send(new GetObjectLockConfigurationCommand({ Bucket }), { abortSignal }));
+      return output.ObjectLockConfiguration?.ObjectLockEnabled === "Enabled";
+    } catch (error) {
+      if (hasS3Code(error, "ObjectLockConfigurationNotFoundError")) return false;
+      throw error;
+    }
+  };
   return {
+    // Object Lock requires versioning.
+    isLocked: versioning?.Status === "Enabled" && (await tryRead("read the Object Lock configuration", readLock)) === true,
     isVersioned: versioning === null ? null : versioning.Status === "Enabled",
     ...classifyRules(rules, storePrefix),
     readErrors,

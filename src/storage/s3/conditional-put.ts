@@ -38,7 +38,9 @@ export async function createObject(
 
   try {
     const found = await calls.run({ operation: "create", key, isWrite: false, bytes: 0 }, async (signal) => {
-      const { status, headers } = await connection.request({ method: "HEAD", key: storeKey, signal }, [200, 404]);
+      const { status, headers } = await connection.request({ method: "HEAD", key: storeKey, signal }, [200, 400, 404]);
+      // A response to a HEAD has no error code. The PUT was well-formed, so this is throttling or an expired token.
+      if (status === 400) throw badResponse(status, "the store rejected a HEAD without giving a reason");
       return status === 404 ? null : { token: headers.get(TOKEN_HEADER) };
     });
     if (found === null) throw new Error("the key existed a moment ago but is now absent");

@@ -4,6 +4,7 @@ import type { Digest, PresignedUpload, Presigner, PresignOptions } from "../obje
 import { encryptionHeaders } from "./conditional-put.ts";
 import type { PresignRequest, S3Connection } from "./transport/connection.ts";
 import { S3Error, storeError } from "./transport/errors.ts";
+import { CHECKSUM_HEADER, checksumOf } from "./transport/put-checksum.ts";
 
 export class S3Presigner implements Presigner {
   constructor(private readonly connection: S3Connection) {}
@@ -12,7 +13,7 @@ export class S3Presigner implements Presigner {
     const headers = {
       "content-type": "application/octet-stream",
       "if-none-match": "*",
-      "x-amz-checksum-sha256": Uint8Array.fromHex(sha256).toBase64(),
+      [CHECKSUM_HEADER]: checksumOf(sha256),
       ...encryptionHeaders(this.connection),
     };
     // A browser sets the length itself and does not let a script do so.

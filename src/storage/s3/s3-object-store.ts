@@ -58,15 +58,15 @@ export class S3ObjectStore implements ObjectStore {
     this.#connection = connection;
     this.#calls = new S3Retrier({ ...config, endpoint: connection.origin }, clock, random);
     this.#lister = new S3Lister(this.#calls, connection, log);
-    this.#deleter = new S3Deleter(this.#calls, connection, log);
+    this.#deleter = new S3Deleter(this.#calls, connection, clock, log);
     this.description = connection.description;
   }
 
   /** Sends no request. Throws `storage_failed` if the AWS environment variables or profile are unusable. */
   static async open(options: S3ObjectStoreOptions): Promise<S3ObjectStore> {
-    const { config, clock } = options;
+    const { config, clock, log } = options;
     try {
-      return new S3ObjectStore(options, await S3Connection.open(config, clock));
+      return new S3ObjectStore(options, await S3Connection.open(config, clock, log));
     } catch (error) {
       if (!(error instanceof S3Error)) throw error;
       throw storeError({ operation: "open", config, key: null, isInDoubt: false, error });

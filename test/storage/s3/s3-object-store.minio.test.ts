@@ -1,7 +1,9 @@
 /** Runs the object store contract against a real MinIO. */
 
 import { beforeAll, describe, expect, test } from "bun:test";
+import { CreateBucketCommand, ListObjectVersionsCommand, PutObjectLockConfigurationCommand } from "@aws-sdk/client-s3";
 import type { MinioServer } from "../../../scripts/minio.ts";
+import { bucketSettingWarnings } from "../../../src/backends/bucket-check.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import type { Presigner } from "../../../src/storage/object-store.ts";
@@ -80,6 +82,28 @@ describeOnMinio("S3 on MinIO", (server) => {
       expect(await response.bytes()).toEqual(bytes);
     });
   });
+
+  test("a bucket with a default retention accepts every kind of write, and keeps deleted objects as versions", async () => {
+    const Bucket = "locked";
+    const client = server().client();
+    await client.send(new CreateBucketCommand({ Bucket, ObjectLockEnabledForBucket: true }));
+    const Rule = { DefaultRetention: { Mode: "COMPLIANCE", Days: 1 } } as const;
+    await client.send(new PutObjectLockConfigurationCommand({ Bucket, ObjectLockConfiguration: { ObjectLockEnabled: "Enabled", Rule } }));
+    const store = await openStore(configFor(server(), Bucket));
+    const bytes = sampleBytes(70_000);
+    expect(await store.createStreamed("a/1", new Blob([bytes]).stream(), digestOf(bytes))).toBe("created");
+    expect([await store.create("a/2", bytes), await store.create("a/2", bytes)]).toEqual(["created", "exists"]);
+    const { url = "", headers = {} } = (await store.presigner?.upload("a/3", digestOf(bytes), { validSeconds: 60, origin: null })) ?? {};
+    expect((await fetch(url, { method: "PUT", headers, body: bytes })).status).toBe(200);
+
+    const outcomes = [...(await store.delete(["a/1", "a/2"])), ...(await store.delete(["a/3"]))];
+    expect(outcomes.map(({ deleted }) => deleted)).toEqual([true, true, true]);
+    expect((await store.list("a/", { after: null, limit: 10 })).objects).toEqual([]);
+    expect((await client.send(new ListObjectVersionsCommand({ Bucket }))).Versions).toHaveLength(3);
+    expect(bucketSettingWarnings(await store.bucketSettings(""))).toEqual([expect.stringContaining("the bucket has Object Lock")]);
+    client.destroy();
+    await store.close();
+  }, 60_000);
 
   test("stores with different prefixes in one bucket are isolated", async () => {
     const bucket = await newBucket();

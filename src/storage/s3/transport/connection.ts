@@ -1,6 +1,6 @@
 /**
  * Sends single request attempts to one bucket. Control calls use the AWS SDK. Object requests are signed here and sent with
- * `fetch`, which takes a quarter of the SDK's CPU time. Both use the same credentials.
+ * `fetch`, which takes a quarter of the SDK's CPU time. Both use the same credentials and the same proxy.
  *
  * - Every failure is thrown as an `S3Error`. Retries and timeouts are up to the caller.
  * - `fetch` silently resends a request, even a conditional create, if a keep-alive connection turns out to be closed. A 412
@@ -9,25 +9,32 @@
  * - The signature covers the body, so the store never accepts bytes that differ from those sent.
  */
 
-import { type S3Client, S3ServiceException } from "@aws-sdk/client-s3";
+import { CreateSessionCommand, type S3Client } from "@aws-sdk/client-s3";
 import type { Clock } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/limits.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { PresignOptions } from "../../object-store.ts";
 import { formatS3Location, type S3Config } from "./config.ts";
-import { type CredentialProvider, type Credentials, standardCredentials } from "./credentials.ts";
-import { type ObjectEndpoint, openClient } from "./endpoint.ts";
+import { loadCredentials } from "./credential-chain.ts";
+import { CredentialCache, type Credentials } from "./credentials.ts";
+import { type BucketEndpoint, type ObjectEndpoint, openClient, resolveEndpoint } from "./endpoint.ts";
 import { readErrorDocument } from "./error-xml.ts";
-import { badResponse, connectionFailure, credentialFailure, errorResponse, S3Error } from "./errors.ts";
+import { badResponse, connectionFailure, errorResponse, S3Error } from "./errors.ts";
 import { S3_OBJECT_BYTES_MAX } from "./limits.ts";
+import { CHECKSUM_HEADER, checksumOf, PutChecksum } from "./put-checksum.ts";
 import type { DownloadProgress } from "./retry.ts";
-import { EMPTY_SHA256, hashBody } from "./sha256.ts";
+import { EMPTY_SHA256 } from "./sha256.ts";
 import { S3Signer } from "./sigv4.ts";
 
 /** The progress of responses larger than this is checked while they arrive. */
 const S3_TRACKED_BYTES_MIN = 64 * KIB;
 /** How much of the body is read for an error response or a response to a write. */
 const S3_ERROR_BYTES_MAX = 64 * KIB;
+
+/** How long before their expiry credentials are renewed. A directory bucket's session lasts only five minutes. */
+const CREDENTIALS_RENEW_AHEAD_MS = 5 * 60_000;
+const SESSION_RENEW_AHEAD_MS = 60_000;
 
 /** Errors that refreshed credentials may fix, because ours were rotated or have expired. */
 const STALE_CREDENTIALS_CODES: ReadonlySet<string> = new Set([
@@ -46,7 +53,7 @@ export interface ObjectRequest {
   readonly headers?: Readonly<Record<string, string>>;
   /** A stream needs `bodySha256` and a `content-length` header. */
   readonly body?: Uint8Array | ReadableStream<Uint8Array>;
-  /** The result of `hashBody(body)`. */
+  /** The result of `hashBody(body)`. Required with a body. */
   readonly bodySha256?: string;
   readonly signal: AbortSignal;
   /** Receives progress reports for a large response. */
@@ -75,18 +82,28 @@ export class S3Connection {
   readonly origin: string;
   readonly #clock: Clock;
   readonly #client: S3Client;
-  readonly #credentials: CredentialProvider;
+  readonly #credentials: CredentialCache;
+  /** Used only for a directory bucket. */
+  readonly #session: CredentialCache;
+  readonly #checksum = new PutChecksum();
   readonly #objects: ObjectEndpoint;
   readonly #signer: S3Signer;
   /** How far the store's clock is ahead of ours. */
   #skewMs = 0;
-  #isRefreshing = false;
 
-  private constructor(config: S3Config, clock: Clock, client: S3Client, credentials: CredentialProvider, objects: ObjectEndpoint) {
+  private constructor(config: S3Config, clock: Clock, log: Logger, endpoint: BucketEndpoint) {
+    const { region, objects } = endpoint;
     this.config = config;
     this.#clock = clock;
-    this.#client = client;
-    this.#credentials = credentials;
+    const load = (signal: AbortSignal) => loadCredentials(region, signal);
+    this.#credentials = new CredentialCache({ load, renewAheadMs: CREDENTIALS_RENEW_AHEAD_MS, clock, log });
+    this.#session = new CredentialCache({
+      load: (signal) => this.#createSession(signal),
+      renewAheadMs: SESSION_RENEW_AHEAD_MS,
+      clock,
+      log,
+    });
+    this.#client = openClient(config, endpoint, { credentials: () => this.#credentials.get(), session: () => this.#session.get() });
     this.#objects = objects;
     this.#signer = new S3Signer(objects.region, objects.service);
     this.origin = objects.url.origin;
@@ -94,13 +111,10 @@ export class S3Connection {
   }
 
   /** Resolves the endpoint from the config, environment and profile without sending a request. Throws `S3Error` on failure. */
-  static async open(config: S3Config, clock: Clock): Promise<S3Connection> {
-    const credentials = standardCredentials();
+  static async open(config: S3Config, clock: Clock, log: Logger): Promise<S3Connection> {
     try {
-      const { client, objects } = await openClient(config, credentials);
-      return new S3Connection(config, clock, client, credentials, objects);
+      return new S3Connection(config, clock, log, await resolveEndpoint(config));
     } catch (error) {
-      if (isCredentialsError(error)) throw credentialFailure(error);
       const failure = { status: null, code: "BadSettings", message: messageOf(error), isRetryable: false, isInDoubt: false, region: null };
       throw new S3Error(failure, error);
     }
@@ -113,7 +127,8 @@ export class S3Connection {
 
   /** Sends one object request. Throws `S3Error` if the status is not in `expected`. */
   async request(call: ObjectRequest, expected: readonly number[]): Promise<ObjectResponse> {
-    const { url, headers } = await this.#sign(call);
+    const hasChecksum = call.method === "PUT" && this.#checksum.isWanted(call.body instanceof ReadableStream);
+    const { url, headers } = await this.#sign(call, hasChecksum);
     let response: Response;
     let body: Uint8Array;
     try {
@@ -129,8 +144,10 @@ export class S3Connection {
     } catch (error) {
       throw error instanceof S3Error ? error : connectionFailure(error);
     }
+    if (call.method === "PUT" && response.ok) this.#checksum.noteCreated(hasChecksum);
     if (isExpected) return { status: response.status, headers: response.headers, body: response.status < 300 ? body : new Uint8Array(0) };
-    throw this.#adjustForRetry(parseRejection(response, body));
+    const error = this.#adjustForRetry(parseRejection(response, body));
+    throw call.method === "PUT" ? this.#checksum.noteRejected(hasChecksum, error) : error;
   }
 
   /** Returns a URL with which anyone can send this request. Throws `S3Error` if there are no credentials. */
@@ -168,10 +185,15 @@ export class S3Connection {
   }
 
   close(): void {
+    this.#credentials.close();
+    this.#session.close();
     this.#client.destroy();
   }
 
-  async #sign({ method, key, headers = {}, body, bodySha256 }: ObjectRequest): Promise<{ url: string; headers: Record<string, string> }> {
+  async #sign(
+    { method, key, headers = {}, bodySha256 = EMPTY_SHA256 }: ObjectRequest,
+    hasChecksum: boolean,
+  ): Promise<{ url: string; headers: Record<string, string> }> {
     const { url } = this.#objects;
     const identity = await this.#identity();
     // Of the characters in a key, only the `=` of an exported file needs escaping.
@@ -181,8 +203,8 @@ export class S3Connection {
         method,
         host: url.host,
         path,
-        headers: { ...headers, ...identity.headers },
-        bodySha256: bodySha256 ?? (body instanceof Uint8Array ? await hashBody(body) : EMPTY_SHA256),
+        headers: { ...headers, ...identity.headers, ...(hasChecksum ? { [CHECKSUM_HEADER]: checksumOf(bodySha256) } : {}) },
+        bodySha256,
       },
       identity.credentials,
       this.#clock.nowMs() + this.#skewMs,
@@ -191,18 +213,23 @@ export class S3Connection {
   }
 
   async #identity(): Promise<{ credentials: Credentials; headers: Record<string, string> }> {
-    try {
-      const credentials = await this.#credentials();
-      if (!this.config.isExpress) return { credentials, headers: {} };
-      const session = await this.#client.config.s3ExpressIdentityProvider.getS3ExpressIdentity(credentials, { Bucket: this.config.bucket });
-      const { accessKeyId, secretAccessKey, sessionToken } = session;
-      return {
-        credentials: { accessKeyId, secretAccessKey },
-        headers: sessionToken === undefined ? {} : { "x-amz-s3session-token": sessionToken },
-      };
-    } catch (error) {
-      throw error instanceof S3ServiceException ? classifySdkError(error).error : credentialFailure(error);
-    }
+    if (!this.config.isExpress) return { credentials: await this.#credentials.get(), headers: {} };
+    const { accessKeyId, secretAccessKey, sessionToken = "" } = await this.#session.get();
+    return { credentials: { accessKeyId, secretAccessKey }, headers: { "x-amz-s3session-token": sessionToken } };
+  }
+
+  /** The SDK's own session cache has no timeout, and keeps a failure. */
+  async #createSession(abortSignal: AbortSignal): Promise<Credentials> {
+    const command = new CreateSessionCommand({ Bucket: this.config.bucket });
+    const { Credentials: session } = await this.control((client) => client.send(command, { abortSignal }));
+    const {
+      AccessKeyId: accessKeyId,
+      SecretAccessKey: secretAccessKey,
+      SessionToken: sessionToken,
+      Expiration: expiration,
+    } = session ?? {};
+    if (!accessKeyId || !secretAccessKey || !sessionToken || !expiration) throw badResponse(200, "the session has no credentials");
+    return { accessKeyId, secretAccessKey, sessionToken, expiration };
   }
 
   /** Uses an error response to correct the clock offset or refresh the credentials for the next attempt. */
@@ -213,17 +240,9 @@ export class S3Connection {
       // The SDK reads the machine's clock.
       this.#client.config.systemClockOffset = serverTimeMs - Date.now();
     }
-    if (STALE_CREDENTIALS_CODES.has(code) && !this.#isRefreshing) {
-      this.#isRefreshing = true;
-      void this.#credentials({ forceRefresh: true }).then(
-        () => {
-          this.#isRefreshing = false;
-        },
-        () => {
-          // The next attempt reports the problem.
-          this.#isRefreshing = false;
-        },
-      );
+    if (STALE_CREDENTIALS_CODES.has(code)) {
+      this.#credentials.renew();
+      if (this.config.isExpress) this.#session.renew();
     }
     return error;
   }
@@ -305,11 +324,6 @@ function codeWithoutDocument(status: number): string {
   return status === 403 ? "Forbidden" : status === 404 ? "NotS3" : `Status${status}`;
 }
 
-/** Whether the credential chain found no credentials. */
-function isCredentialsError(error: unknown): boolean {
-  return error instanceof Error && error.name === "CredentialsProviderError";
-}
-
 /** Classifies an SDK error as an error response, a connection failure or an unparseable response. */
 function classifySdkError(error: unknown): Rejection {
   if (error instanceof S3Error) return { error, serverTimeMs: null };
@@ -320,9 +334,7 @@ function classifySdkError(error: unknown): Rejection {
     readonly Region?: string;
   };
   const status = $metadata?.httpStatusCode ?? $response?.statusCode;
-  if (status === undefined) {
-    return { error: isCredentialsError(error) ? credentialFailure(error) : connectionFailure(error), serverTimeMs: null };
-  }
+  if (status === undefined) return { error: connectionFailure(error), serverTimeMs: null };
   const headers = $response?.headers ?? {};
   const serverTimeMs = Date.parse(headers.date ?? "");
   const code = ["UnknownError", "Error", "NotFound"].includes(error.name) ? codeWithoutDocument(status) : error.name;

@@ -2,10 +2,10 @@
  * Uses the SDK to resolve the endpoint and signing scope from the config, the environment (`AWS_REGION`,
  * `AWS_ENDPOINT_URL_S3`, ...) and the profile. Sends no request.
  */
-import { HeadObjectCommand, S3Client } from "@aws-sdk/client-s3";
+import { HeadObjectCommand, S3Client, type S3ClientConfig } from "@aws-sdk/client-s3";
 import { type S3Config, supportsSubdomains } from "./config.ts";
-import type { CredentialProvider } from "./credentials.ts";
-import { S3_CONTROL_SOCKETS_MAX } from "./limits.ts";
+import type { Credentials } from "./credentials.ts";
+import { FetchHandler } from "./fetch-handler.ts";
 
 /** The fallback for self-hosted stores, which have no regions. */
 const REGION_DEFAULT = "us-east-1";
@@ -18,35 +18,52 @@ export interface ObjectEndpoint {
   readonly service: string;
 }
 
+/** How to reach a bucket. */
+export interface BucketEndpoint {
+  readonly region: string;
+  readonly isPathStyle: boolean;
+  readonly objects: ObjectEndpoint;
+}
+
 /** Throws if the environment variables or profile are unusable. */
-export async function openClient(
-  config: S3Config,
-  credentials: CredentialProvider,
-): Promise<{ readonly client: S3Client; readonly objects: ObjectEndpoint }> {
-  const region = await regionOf(config);
-  const client = makeClient(config, region, config.isPathStyle === true, credentials);
-  const objects = await findObjectEndpoint(client, config);
+export async function resolveEndpoint(config: S3Config): Promise<BucketEndpoint> {
+  const style = { region: await regionOf(config), isPathStyle: config.isPathStyle === true };
+  // The SDK asks for credentials even for a request that is never signed.
+  const client = new S3Client({ ...clientConfigOf(config, style), credentials: { accessKeyId: "unused", secretAccessKey: "unused" } });
+  const objects = await findObjectEndpoint(client, config).finally(() => client.destroy());
   const { hostname } = objects.url;
   const isVirtualHosted = hostname.startsWith(`${config.bucket}.`);
   if (config.isPathStyle !== null || !isVirtualHosted || supportsSubdomains(hostname.slice(config.bucket.length + 1)))
-    return { client, objects };
-  client.destroy();
-  return openClient({ ...config, isPathStyle: true }, credentials);
+    return { ...style, objects };
+  return resolveEndpoint({ ...config, isPathStyle: true });
 }
 
-function makeClient(config: S3Config, region: string, forcePathStyle: boolean, credentials: CredentialProvider): S3Client {
+/** `session` provides the credentials of a directory bucket. Every command must be sent with an abort signal. */
+export function openClient(
+  config: S3Config,
+  endpoint: BucketEndpoint,
+  { credentials, session }: Readonly<Record<"credentials" | "session", () => Promise<Credentials>>>,
+): S3Client {
   return new S3Client({
+    ...clientConfigOf(config, endpoint),
+    // `memoized` stops the SDK from caching credentials itself.
+    credentials: Object.assign(credentials, { memoized: true }),
+    s3ExpressIdentityProvider: { getS3ExpressIdentity: session },
+  });
+}
+
+function clientConfigOf(config: S3Config, { region, isPathStyle }: Omit<BucketEndpoint, "objects">): S3ClientConfig {
+  return {
     region,
-    credentials,
-    forcePathStyle,
+    forcePathStyle: isPathStyle,
     ...(config.endpoint === null ? {} : { endpoint: config.endpoint }),
     ...(config.isExpress ? {} : { disableS3ExpressSessionAuth: true }),
     // `retry.ts` handles all retries and timeouts. Optional checksums are off because some vendors reject ones that they do not know.
     maxAttempts: 1,
     requestChecksumCalculation: "WHEN_REQUIRED",
     responseChecksumValidation: "WHEN_REQUIRED",
-    requestHandler: { httpAgent: { maxSockets: S3_CONTROL_SOCKETS_MAX }, httpsAgent: { maxSockets: S3_CONTROL_SOCKETS_MAX } },
-  });
+    requestHandler: new FetchHandler(),
+  };
 }
 
 /** Returns the region from the config, else from the environment or profile, else the default. */
@@ -78,7 +95,7 @@ async function findObjectEndpoint(client: S3Client, { bucket }: S3Config): Promi
       };
       return { response: {}, output: { $metadata: {} } };
     },
-    { step: "build", priority: "low", name: "keepObjectEndpoint" },
+    { step: "build", priority: "high", name: "keepObjectEndpoint" },
   );
   await client.send(command);
   if (found === null) throw new Error("the SDK did not resolve an endpoint");

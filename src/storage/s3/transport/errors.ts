@@ -36,6 +36,9 @@ const BUSY_STATUSES: ReadonlySet<number> = new Set([408, 425, 429]);
 const BUSY_CODES: ReadonlySet<string> = new Set([
   "ConditionalRequestConflict",
   "OperationAborted",
+  "PriorRequestNotComplete",
+  "KMS.KMSInternalException",
+  "KMS.DependencyTimeoutException",
   "RequestTimeout",
   "RequestTimeTooSkewed",
   "ExpiredToken",
@@ -44,6 +47,8 @@ const BUSY_CODES: ReadonlySet<string> = new Set([
   "BadDigest",
   "XAmzContentSHA256Mismatch",
 ]);
+/** Rate limits. KMS, STS and some vendors report them with status 400 or 403, under many names. */
+const THROTTLING_CODES = /Throttl|SlowDown|TooManyRequests|(Request|Rate|Bandwidth)LimitExceeded|ThroughputExceeded/;
 /** Errors that mean no connection was established, so nothing was sent. */
 const UNREACHED_CODES: ReadonlySet<string> = new Set([
   "ConnectionRefused",
@@ -52,6 +57,7 @@ const UNREACHED_CODES: ReadonlySet<string> = new Set([
   "EHOSTUNREACH",
   "ENETUNREACH",
   "ENOTFOUND",
+  "ERR_PROXY_TUNNEL",
 ]);
 /** Vendor codes for an exceeded quota. Their statuses vary. */
 const FULL_CODES: ReadonlySet<string> = new Set(["QuotaExceeded", "XMinioAdminBucketQuotaExceeded"]);
@@ -66,7 +72,7 @@ export function errorResponse(status: number, code: string, message: string, reg
     code,
     message,
     region,
-    isRetryable: isServerFault || BUSY_STATUSES.has(status) || BUSY_CODES.has(code),
+    isRetryable: isServerFault || BUSY_STATUSES.has(status) || BUSY_CODES.has(code) || THROTTLING_CODES.test(code),
     isInDoubt: isServerFault,
   });
 }
@@ -99,12 +105,10 @@ export function connectionFailure(error: unknown): S3Error {
   );
 }
 
-/** Builds the error for a credential chain that found nothing. The credential service may be only temporarily unreachable. */
-export function credentialFailure(error: unknown): S3Error {
-  return new S3Error(
-    { status: null, code: "NoCredentials", message: messageOf(error), region: null, isRetryable: false, isInDoubt: false },
-    error,
-  );
+/** Builds the error for a request that was not sent for lack of credentials. `isOutage` means that they may yet arrive. */
+export function credentialFailure(message: string, isOutage: boolean): S3Error {
+  const code = isOutage ? "CredentialsUnavailable" : "NoCredentials";
+  return new S3Error({ status: null, code, message, region: null, isRetryable: isOutage, isInDoubt: false });
 }
 
 export function hasS3Code(error: unknown, ...codes: readonly string[]): error is S3Error {
@@ -135,7 +139,7 @@ export function storeError(call: {
 
 /** Returns advice for the operator, or null if the only remedy is to wait. */
 export function remedyOf(
-  { status, code, region }: S3Failure,
+  { status, code, region, isRetryable }: S3Failure,
   config: Pick<S3Config, "bucket" | "endpoint" | "isPathStyle">,
 ): string | null {
   const { endpoint, isPathStyle } = config;
@@ -174,10 +178,19 @@ export function remedyOf(
     case "EAI_AGAIN":
     case "ConnectionRefused":
     case "ECONNREFUSED":
-      return `cannot connect to the endpoint${config.endpoint === null ? "" : ` ${config.endpoint}`}: check endpoint= or AWS_ENDPOINT_URL, and that the store is running${orPathStyle}`;
+      return `cannot connect to the endpoint${config.endpoint === null ? "" : ` ${config.endpoint}`}: check endpoint= or AWS_ENDPOINT_URL, and that the store is running${orPathStyle}${proxyAdvice()}`;
+    case "ERR_PROXY_TUNNEL":
+      return "check HTTPS_PROXY, including its user and password, or add the endpoint to NO_PROXY";
     case "NotS3":
       return "check that the endpoint is an S3 store";
   }
   if (CERTIFICATE_CODES.test(code)) return "its certificate is not trusted: set NODE_EXTRA_CA_CERTS to a file with the CA certificate";
-  return status === 403 ? "the credentials lack permission or are unknown to the store" : null;
+  if (status === 407) return "the proxy requires authentication: put the user and password in the URL of HTTPS_PROXY or HTTP_PROXY";
+  return status === 403 && !isRetryable ? `the credentials lack permission or are unknown to the store${proxyAdvice()}` : null;
+}
+
+/** Names the variable but not its value, which may contain a password. */
+function proxyAdvice(): string {
+  const name = ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY"].find((name) => process.env[name] || process.env[name.toLowerCase()]);
+  return name === undefined ? "" : `; ${name} is set, so also check the proxy and NO_PROXY`;
 }

@@ -7,6 +7,9 @@ import { SEGMENT_BYTES_MAX } from "../../../lib/limits.ts";
  */
 export const S3_ATTEMPT_TIMEOUT_MS = 6_000;
 export const S3_CALL_TIMEOUT_MS = 30_000;
+/** How long a request waits for credentials, which is less than an attempt's timeout, and the longest timeout of loading them. */
+export const CREDENTIALS_WAIT_MS = 5_000;
+export const CREDENTIALS_LOAD_MS_MAX = 60_000;
 /** Time limit of a long read whose bytes keep arriving, however slowly. */
 export const S3_READ_TIMEOUT_MS_MAX = 4 * 60_000;
 /** Concurrent reads and writes per store, limited separately. The runtime allows 256 requests in total. */

@@ -102,7 +102,7 @@ function sortedEntries(values: Readonly<Record<string, string>>): [string, strin
 }
 
 /** SigV4 escapes five characters that `encodeURIComponent` leaves. */
-function escapeParameter(value: string): string {
+export function escapeParameter(value: string): string {
   return encodeURIComponent(value).replace(/[!'()*]/g, (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`);
 }
 

@@ -1,9 +1,7 @@
 import { expect, test } from "bun:test";
 import type { S3Config } from "../../../../src/storage/s3/transport/config.ts";
-import { openClient } from "../../../../src/storage/s3/transport/endpoint.ts";
+import { resolveEndpoint } from "../../../../src/storage/s3/transport/endpoint.ts";
 import { remedyOf } from "../../../../src/storage/s3/transport/errors.ts";
-
-const CREDENTIALS = async () => ({ accessKeyId: "id", secretAccessKey: "secret" });
 
 function configFor(endpoint: string | null, changes: Partial<S3Config> = {}): S3Config {
   return { bucket: "picomq", prefix: "", region: "eu-west-1", endpoint, isPathStyle: null, isExpress: false, encryption: null, ...changes };
@@ -16,8 +14,7 @@ test.each([
   ["http://minio.storage.svc.cluster.local:9000", "http://minio.storage.svc.cluster.local:9000/picomq"],
   ["https://s3.example.com", "https://picomq.s3.example.com/"],
 ])("requests to %s go to %s", async (endpoint, url) => {
-  const { client, objects } = await openClient(configFor(endpoint), CREDENTIALS);
-  client.destroy();
+  const { objects } = await resolveEndpoint(configFor(endpoint));
   expect(objects.url.href).toBe(url);
 });
 

@@ -1,0 +1,13 @@
+import type { Timer } from "../../src/lib/clock.ts";
+import { S3_RETRY_MS_MAX } from "../../src/storage/s3/transport/retry.ts";
+import { HastyClock } from "./hasty-clock.ts";
+import { ManualClock } from "./manual-clock.ts";
+
+/** For stores on a real socket: timeouts expire only when the test advances the clock, and retry delays pass by themselves. */
+export class SteppedClock extends ManualClock {
+  readonly #hasty = new HastyClock();
+
+  override schedule(delayMs: number, run: () => void): Timer {
+    return delayMs <= S3_RETRY_MS_MAX ? this.#hasty.schedule(delayMs, run) : super.schedule(delayMs, run);
+  }
+}
