@@ -28,6 +28,14 @@ export interface StreamListenerSettings {
   readonly advertisedUrl: string | null;
 }
 
+export interface KafkaListenerSettings {
+  readonly listen: ListenAddress;
+  /** Where clients are told to connect. If null, the bound address. @default null */
+  readonly advertised: ListenAddress | null;
+  /** A missing topic is created if a client asks for that. @default true */
+  readonly createsTopics: boolean;
+}
+
 export type MetadataSettings =
   | { readonly kind: "sqlite-memory" }
   /** `path` is absolute. */
@@ -120,6 +128,8 @@ export interface Settings {
   readonly pico: StreamListenerSettings | null;
   /** The Durable Streams listener, or null if disabled. @default 127.0.0.1:4438 */
   readonly durableStreams: StreamListenerSettings | null;
+  /** The Kafka listener. Null or absent if disabled. */
+  readonly kafka?: KafkaListenerSettings | null;
   /** The admin listener, or null if disabled. @default 127.0.0.1:9090 */
   readonly admin: { readonly listen: ListenAddress } | null;
   /** @default not required, and no bootstrap token */

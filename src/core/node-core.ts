@@ -30,7 +30,7 @@ import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
 import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import type { Addresses, Outcome } from "../metadata/commands/command.ts";
 import { isLostHistory } from "../metadata/log/tailer.ts";
-import type { NodeLoad } from "../metadata/membership/heartbeat-payload.ts";
+import type { KafkaAddress, NodeLoad } from "../metadata/membership/heartbeat-payload.ts";
 import type { TrafficReport } from "../metadata/membership/heartbeat-traffic.ts";
 import { MetadataLog } from "../metadata/metadata-log.ts";
 import type { Mirror } from "../mirror/mirror.ts";
@@ -96,6 +96,8 @@ export class NodeCore {
   readonly maintenance: StoreMaintenance;
   /** Resolves with the error after a fatal failure. If the database lost commands, the node first tries to write a marker. */
   readonly failed: Promise<unknown>;
+  /** Reported in heartbeats. Null unless a Kafka listener is bound. */
+  kafkaAddress: KafkaAddress | null = null;
   readonly #context: NodeContext;
   readonly #start: NodeStartup;
   readonly #transfers: Transfers;
@@ -267,7 +269,14 @@ export class NodeCore {
       backlogBytes,
       durableNumber,
       traffic: this.traffic,
+      kafka: this.kafkaAddress ?? undefined,
     };
+  }
+
+  /** Null if the node has no Kafka listener, or has not reported it yet. */
+  kafkaAddressOf(name: RegistrationName): KafkaAddress | null {
+    const { registration, heartbeatMonitor } = this.metadata;
+    return sameRegistration(name, registration) ? this.kafkaAddress : (heartbeatMonitor?.node(name)?.reported.kafka ?? null);
   }
 
   /** This node's recent append rates. */

@@ -55,14 +55,17 @@ import { WebhookPolicy } from "../protocol/webhooks/policy.ts";
 import { findEmbeddedAssets } from "../storage/file/embedded-assets.ts";
 import { openTlsSources, type TlsSettings, type TlsSources } from "../tls/sources.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
+import { startKafka } from "./kafka.ts";
 
 const UPLOAD_SEGMENTS_DEFAULT = 1000;
 /** The id that the admin API reports until an automatic node has registered. */
 const UNKNOWN_NODE_ID = 0;
 
+type ListenerName = "pico" | "durableStreams" | "admin" | "kafka";
+
 export interface RunningNode {
   /** The bound `host:port` of each listener (IPv6 in brackets), or null if the listener is disabled. */
-  readonly addresses: { readonly pico: string | null; readonly durableStreams: string | null; readonly admin: string | null };
+  readonly addresses: Readonly<Record<ListenerName, string | null>>;
   /** Stops gracefully, within `stopTimeoutSeconds`; `reason` is for the log. */
   stop(reason: string): Promise<void>;
   /** Reads the TLS files now, without waiting for the next poll. */
@@ -102,11 +105,11 @@ class Node implements RunningNode {
   readonly #builders = new BuilderThread(systemClock);
   readonly #stopping = new AbortController();
   readonly #resolveStopped: (end: { readonly error: unknown }) => void;
-  #bound: { pico: string | null; durableStreams: string | null; admin: string | null } = { pico: null, durableStreams: null, admin: null };
+  readonly #bound: Record<ListenerName, string | null> = { pico: null, durableStreams: null, admin: null, kafka: null };
   #admin: HttpListener | null = null;
   /** The stream API on the admin listener, or null if that listener is disabled. */
   #picoMount: PicoMount | null = null;
-  readonly #listeners: HttpListener[] = [];
+  readonly #listeners: Pick<HttpListener, "stop">[] = [];
   #tls: TlsSources | null = null;
   #backends: OpenedBackends | null = null;
   #core: NodeCore | null = null;
@@ -137,6 +140,7 @@ class Node implements RunningNode {
       pico: withoutScheme(this.#bound.pico),
       durableStreams: withoutScheme(this.#bound.durableStreams),
       admin: withoutScheme(this.#bound.admin),
+      kafka: this.#bound.kafka,
     };
   }
 
@@ -306,6 +310,12 @@ class Node implements RunningNode {
     };
     bound.pico = bind(pico, () => createPicoListener(context));
     bound.durableStreams = bind(durableStreams, () => createDurableStreamsListener(context));
+    if (this.#settings.kafka) {
+      const deps = { settings: this.#settings, core, log: this.#log, work: this.#work, stopping: this.#stopping.signal };
+      const { listener, address } = startKafka(this.#settings.kafka, deps);
+      this.#listeners.push(listener);
+      bound.kafka = address;
+    }
     return { pico: this.#advertised("pico"), durableStreams: this.#advertised("durableStreams"), admin: bound.admin };
   }
 

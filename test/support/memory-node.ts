@@ -13,11 +13,14 @@ export class MemoryNode {
   readonly pico: string;
   readonly durableStreams: string;
   readonly admin: string;
+  /** `host:port`, or null unless the settings ask for a Kafka listener. */
+  readonly kafka: string | null;
 
   private constructor(private readonly node: RunningNode) {
     this.pico = `http://${node.addresses.pico}`;
     this.durableStreams = `http://${node.addresses.durableStreams}`;
     this.admin = `http://${node.addresses.admin}`;
+    this.kafka = node.addresses.kafka;
   }
 
   static async start(settings: Partial<Settings> = {}, log: Logger = silentLog): Promise<MemoryNode> {

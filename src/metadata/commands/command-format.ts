@@ -53,7 +53,10 @@ import { readTokenFields, writeTokenFields } from "./token-commands.ts";
 import { readTopicFields, writeTopicFields } from "./topic-command-format.ts";
 
 /** The highest command version that this build reads and writes. */
-export const COMMAND_VERSION = 6;
+export const COMMAND_VERSION = 7;
+
+/** The version from which a node reads what the Kafka listener stores: in commands, records, tail states and groups. */
+export const KAFKA_COMMAND_VERSION = 7;
 
 /** A create with retention is stored as a type of its own, so that every node can still read a create without. */
 export type StoredType = Command["type"] | "create_stream_with_retention";

@@ -1,12 +1,31 @@
 /** Holds back a feature that a live node of an older version would not run. */
 import { unavailable } from "../../lib/errors.ts";
-import { commandVersionOf, type StoredType } from "../commands/command-format.ts";
+import { commandVersionOf, KAFKA_COMMAND_VERSION, type StoredType } from "../commands/command-format.ts";
 import type { View } from "../state/view.ts";
 
 /** Throws `unavailable` if such a node is live. `since` is a command of the version that brought the feature. */
 export function requireUpgradedNodes(view: View, feature: string, since: StoredType = "create_topic"): void {
+  requireVersion(view, feature, commandVersionOf(since));
+}
+
+/** Like `requireUpgradedNodes`, for what the Kafka listener stores. */
+export function requireKafkaVersion(view: View, feature: string): void {
+  requireVersion(view, feature, KAFKA_COMMAND_VERSION);
+}
+
+/** Whether every live node reads what the Kafka listener stores. */
+export function hasKafkaVersion(view: View): boolean {
+  return olderNodeId(view, KAFKA_COMMAND_VERSION) === null;
+}
+
+function requireVersion(view: View, feature: string, version: number): void {
+  const nodeId = olderNodeId(view, version);
+  if (nodeId !== null) throw unavailable(`${feature} cannot be used yet: node ${nodeId} runs an older version; upgrade it first`);
+}
+
+function olderNodeId(view: View, version: number): number | null {
   for (const { name, state, commandVersion } of view.unendedRegistrations()) {
-    if (state !== "live" || commandVersion >= commandVersionOf(since)) continue;
-    throw unavailable(`${feature} cannot be used yet: node ${name.nodeId} runs an older version; upgrade it first`);
+    if (state === "live" && commandVersion < version) return name.nodeId;
   }
+  return null;
 }

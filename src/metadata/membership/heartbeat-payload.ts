@@ -7,6 +7,12 @@ import type { SqlStore } from "../../sql/sql-store.ts";
 import type { StateMark } from "./divergence-check.ts";
 import { decodeTraffic, encodeTraffic, type TrafficReport } from "./heartbeat-traffic.ts";
 
+/** Where Kafka clients reach a node. An IPv6 host has no brackets. */
+export interface KafkaAddress {
+  readonly host: string;
+  readonly port: number;
+}
+
 export interface NodeLoad {
   /** The node has finished starting and is not shutting down. */
   readonly isServing: boolean;
@@ -20,6 +26,8 @@ export interface NodeLoad {
   readonly durableNumber: number;
   /** Absent during startup. */
   readonly traffic?: TrafficReport;
+  /** Absent during startup, and without a Kafka listener. Not in the registration, because older versions could not read that. */
+  readonly kafka?: KafkaAddress | undefined;
 }
 
 export interface ReportedLoad {
@@ -30,11 +38,12 @@ export interface ReportedLoad {
   readonly durableNumber: number | null;
   /** Null means unknown, not idle. */
   readonly traffic: TrafficReport | null;
+  readonly kafka: KafkaAddress | null;
   readonly state: StateMark | null;
 }
 
 export function encodeLoad(
-  { isServing, takesStreams, openStreams, backlogBytes, durableNumber, traffic }: NodeLoad,
+  { isServing, takesStreams, openStreams, backlogBytes, durableNumber, traffic, kafka }: NodeLoad,
   state: StateMark | null,
 ): string {
   return JSON.stringify({
@@ -43,6 +52,7 @@ export function encodeLoad(
     openStreams,
     backlogBytes,
     durableNumber,
+    kafka,
     ...(state === null ? {} : { stateIndex: state.index, stateHash: state.hash }),
     ...(traffic === undefined ? {} : { traffic: encodeTraffic(traffic) }),
   });
@@ -60,6 +70,7 @@ export function decodeLoad(text: string): ReportedLoad {
     backlogBytes: toCount(fields.backlogBytes),
     durableNumber: toCount(fields.durableNumber),
     traffic: decodeTraffic(fields.traffic),
+    kafka: toKafkaAddress(fields.kafka),
     state: index === null || typeof hash !== "string" ? null : { index, hash },
   };
 }
@@ -81,6 +92,12 @@ function parseObject(text: string): Record<string, unknown> {
   } catch {
     return {};
   }
+}
+
+function toKafkaAddress(value: unknown): KafkaAddress | null {
+  if (typeof value !== "object" || value === null || !("host" in value) || !("port" in value)) return null;
+  const port = toCount(value.port);
+  return typeof value.host === "string" && port !== null && port <= 65_535 ? { host: value.host, port } : null;
 }
 
 function toFlag(value: unknown): boolean | null {

@@ -82,6 +82,7 @@ test("the heartbeat payload round-trips, and missing or malformed fields decode 
     backlogBytes: 7,
     durableNumber: 9,
     traffic: null,
+    kafka: null,
     state,
   });
   const nothing = {
@@ -91,6 +92,7 @@ test("the heartbeat payload round-trips, and missing or malformed fields decode 
     backlogBytes: null,
     durableNumber: null,
     traffic: null,
+    kafka: null,
     state: null,
   };
   for (const text of ["", "{}", "null", "7", '{"isServing":1}', '{"openStreams":-1,"stateIndex":3}', '{"stateHash":"a"}']) {

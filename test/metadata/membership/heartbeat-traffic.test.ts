@@ -9,11 +9,11 @@ test("the report is one more member of the payload, beside those that earlier ve
   const traffic = { recordsPerSec: 12.5, bytesPerSec: 800, streams: [{ streamId: 4, recordsPerSec: 10, bytesPerSec: 640 }] };
   const text = `{${EARLIER_MEMBERS},"traffic":{"total":[12.5,800],"streams":[[4,10,640]]}}`;
   expect(encodeLoad({ ...LOAD, traffic }, null)).toBe(text);
-  expect(decodeLoad(text)).toEqual({ ...LOAD, traffic, state: null });
+  expect(decodeLoad(text)).toEqual({ ...LOAD, traffic, kafka: null, state: null });
 });
 
 test("a payload without a report means unknown traffic", () => {
-  expect(decodeLoad(`{${EARLIER_MEMBERS}}`)).toEqual({ ...LOAD, traffic: null, state: null });
+  expect(decodeLoad(`{${EARLIER_MEMBERS}}`)).toEqual({ ...LOAD, traffic: null, kafka: null, state: null });
 });
 
 test.each([
@@ -26,7 +26,7 @@ test.each([
   '{"total":[1,1],"streams":[[0.5,1,1]]}',
   '{"total":[1,1],"streams":[null]}',
 ])("the malformed report %s means unknown traffic, and the rest is still read", (report) => {
-  expect(decodeLoad(`{${EARLIER_MEMBERS},"traffic":${report}}`)).toEqual({ ...LOAD, traffic: null, state: null });
+  expect(decodeLoad(`{${EARLIER_MEMBERS},"traffic":${report}}`)).toEqual({ ...LOAD, traffic: null, kafka: null, state: null });
 });
 
 test("members and columns that a later version adds are ignored", () => {

@@ -1,0 +1,92 @@
+/**
+ * The cluster as Kafka clients see it. A broker is a live node with a Kafka listener, and a stream's leader is its owner. Nodes
+ * learn each other's Kafka address from heartbeats, which older versions can read too.
+ *
+ * Leader epochs are always `NO_LEADER_EPOCH`. They let a client detect a truncated log, and ours never loses a visible record.
+ */
+import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
+import { isTransferPending } from "../metadata/apply/ownership.ts";
+import type { Metadata } from "../metadata/log/metadata.ts";
+import type { KafkaAddress } from "../metadata/membership/heartbeat-payload.ts";
+import type { StreamEntry } from "../metadata/state/entries.ts";
+import type { OwnerLiveness } from "../ownership/owner-liveness.ts";
+import type { Router } from "../ownership/router.ts";
+
+export const NO_LEADER_EPOCH = -1;
+export const NO_BROKER = -1;
+
+/** Node -1 is broker 1,000,000,001. */
+const NEGATIVE_IDS_BASE = 1_000_000_000;
+
+export interface Broker extends KafkaAddress {
+  /** The id that Kafka clients see. */
+  readonly nodeId: number;
+  readonly registration: RegistrationName;
+}
+
+export interface BrokersDeps {
+  readonly metadata: Pick<Metadata, "view" | "registration" | "databaseNowMs">;
+  readonly router: Pick<Router, "isLost">;
+  readonly liveness: Pick<OwnerLiveness, "takesStreams">;
+  /** Null if the node has no Kafka listener, or has not reported it yet. */
+  readonly addressOf: (node: RegistrationName) => KafkaAddress | null;
+}
+
+/** Kafka reserves negative ids. */
+export function brokerIdOf(nodeId: number): number {
+  return nodeId >= 0 ? nodeId : (NEGATIVE_IDS_BASE - nodeId) & 0x7fffffff;
+}
+
+export class Brokers {
+  constructor(private readonly deps: BrokersDeps) {}
+
+  /** The responsive brokers, by ascending id. */
+  list(): Broker[] {
+    const { metadata, router, addressOf } = this.deps;
+    const brokers: Broker[] = [];
+    for (const { name } of metadata.view.unendedRegistrations()) {
+      const address = router.isLost(name) ? null : addressOf(name);
+      if (address !== null) brokers.push({ nodeId: brokerIdOf(name.nodeId), host: address.host, port: address.port, registration: name });
+    }
+    return brokers.sort((left, right) => left.nodeId - right.nodeId);
+  }
+
+  /** This node, or null unless it is registered. */
+  self(brokers: readonly Broker[] = this.list()): Broker | null {
+    return brokers.find(({ registration }) => sameRegistration(registration, this.deps.metadata.registration)) ?? null;
+  }
+
+  /** The broker that serves the stream, or null if none does now. A stream in transfer is served by the target. */
+  leaderOf(entry: StreamEntry, brokers: readonly Broker[] = this.list()): Broker | null {
+    const { metadata, liveness } = this.deps;
+    const { view } = metadata;
+    const brokerOf = (node: RegistrationName | undefined) =>
+      brokers.find(({ registration }) => sameRegistration(registration, node ?? null));
+    const owner = view.ownerOf(entry)?.owner.name;
+    if (entry.transfer !== null && isTransferPending(view, entry, metadata.databaseNowMs())) {
+      const target = brokerOf(view.currentRegistration(entry.transfer.toNodeId)?.name);
+      if (target !== undefined && liveness.takesStreams(target.registration)) return target;
+    }
+    return owner === undefined ? this.placeOf(entry.name, brokers) : (brokerOf(owner) ?? null);
+  }
+
+  /**
+   * Where a stream goes that is unowned or does not exist yet. Rendezvous hashing gives every node the same answer. If their lists
+   * differ for a moment, the first broker to get a request acquires the stream, and the other sends its clients there.
+   */
+  placeOf(name: string, brokers: readonly Broker[] = this.list()): Broker | null {
+    if (brokers.length <= 1) return brokers[0] ?? null;
+    const { metadata, liveness } = this.deps;
+    let best: Broker | null = null;
+    let bestScore = -1;
+    for (const broker of brokers) {
+      const hasSlots = (metadata.view.node(broker.registration.nodeId)?.slots ?? 0) > 0;
+      const rank = (liveness.takesStreams(broker.registration) ? 2 : 0) + (hasSlots ? 1 : 0);
+      const score = rank * 2 ** 32 + Bun.hash.xxHash32(name, broker.nodeId);
+      if (score <= bestScore) continue;
+      best = broker;
+      bestScore = score;
+    }
+    return best;
+  }
+}

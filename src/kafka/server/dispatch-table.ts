@@ -1,0 +1,12 @@
+/** The handlers of all APIs. The listener announces exactly these, and those of the handshake. */
+import { clusterHandlers } from "../cluster/handlers.ts";
+import type { Handlers, KafkaContext } from "../handler.ts";
+
+const TABLES: readonly ((context: KafkaContext) => Handlers)[] = [
+  // Metadata, and the administration of topics.
+  clusterHandlers,
+];
+
+export function createHandlers(context: KafkaContext): Handlers {
+  return Object.assign({}, ...TABLES.map((table) => table(context)));
+}
