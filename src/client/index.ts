@@ -7,7 +7,7 @@
 
 export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit, Upload, UploadInit } from "./core/environment.ts";
 export type { FileFormat, FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus } from "./core/files.ts";
-export type { CallOptions, ClientOptions } from "./core/options.ts";
+export type { CallOptions, ClientOptions, TokenProvider } from "./core/options.ts";
 export type { RetryOptions, RetryPause } from "./core/retry.ts";
 export { isStreamError, StreamError, type StreamErrorCode, type StreamErrorFacts, type StreamErrorOptions } from "./core/stream-error.ts";
 export type {
@@ -44,6 +44,7 @@ export type { GroupBatch } from "./group/consumer.ts";
 export type { GroupDescription, GroupMember, GroupOffset, GroupUnit } from "./group/documents.ts";
 export type { GroupStart } from "./group/options.ts";
 export type { GroupListOptions } from "./group/routes.ts";
+export type { SignedToken, SignedUrl, SignedUrlOptions, SignOptions, StreamOperation } from "./http/sign.ts";
 export { PayloadDownload, type PayloadReference } from "./payload/download.ts";
 export type { PayloadProgress, PayloadSource, PayloadTransferOptions, PayloadUploadOptions } from "./payload/source.ts";
 export { PicoClient, type PicoListOptions } from "./pico/client.ts";

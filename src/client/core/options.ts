@@ -2,14 +2,20 @@
 import type { ClientSeams } from "./environment.ts";
 import type { RetryOptions } from "./retry.ts";
 
+/** Returns a bearer token, usually a short-lived one from your backend. */
+export type TokenProvider = () => string | Promise<string>;
+
 export interface ClientOptions {
   /** The `http` or `https` URL of a stream listener. Include the path prefix if a proxy adds one. */
   readonly url: string;
   /**
    * Bearer token sent with every request, including to the target of a `307` or `308` redirect. Use it only with servers whose
-   * redirects you trust. It is never sent on a redirect from https to http.
+   * redirects you trust. It is never sent on a redirect from https to http, nor to the object store.
+   *
+   * A function is called for the first request, and its token is kept until a request gets a 401. It is then called again, and the
+   * request is resent once with the new token.
    */
-  readonly token?: string;
+  readonly token?: string | TokenProvider | undefined;
   /**
    * Timeout for one attempt, in milliseconds. It restarts after each MiB of the response and also applies to long polls, which the
    * server ends after 25 s. A lower value detects a stalled node sooner but leaves less time to upload a batch.

@@ -1,7 +1,10 @@
 /** The Durable Streams client: opens streams by name. The protocol has no list or trim operation. */
 import type { ClientOptions } from "../core/options.ts";
+import type { From } from "../core/stream-handle.ts";
 import { normalizeName } from "../core/stream-path.ts";
+import { type SignedToken, type SignedUrl, type SignedUrlOptions, type SignOptions, sign, signEventStreamUrl } from "../http/sign.ts";
 import { Transport } from "../http/transport.ts";
+import { toSearchParameters } from "../live/start-search.ts";
 import { durableStreamsError } from "./errors.ts";
 import { DurableStream, type DurableStreamOptions } from "./stream.ts";
 
@@ -35,5 +38,20 @@ export class DurableStreamsClient {
    */
   stream(name: string, options: DurableStreamOptions = {}): DurableStream {
     return new DurableStream(this.#transport, normalizeName(name), options);
+  }
+
+  /**
+   * Returns a short-lived token for some streams and operations, all of which the client's own token must allow. Revoking that
+   * token also ends this one.
+   */
+  sign(options: SignOptions): Promise<SignedToken> {
+    return sign(this.#transport, options);
+  }
+
+  /** Signs a token that can read one stream, and returns the URL of its event stream. */
+  async signedUrl(name: string, options: SignedUrlOptions<From<string>> = {}): Promise<SignedUrl> {
+    const { from = "start" } = options;
+    const offset = from === "tail" ? "now" : from === "start" || typeof from === "object" ? "-1" : from;
+    return signEventStreamUrl(this.#transport, name, { offset, ...(typeof from === "object" ? toSearchParameters(from) : {}) }, options);
   }
 }

@@ -3,6 +3,7 @@
  *
  * - A cluster redirects to the stream's owner. This file follows `307` and `308` itself, up to `CLIENT_HOPS_MAX` times, because
  *   `fetch` drops the token on a cross-origin redirect.
+ * - After a 401, a request is sent once more if the token function has a new token. The rejected request had no effect.
  * - Only idempotent requests are retried. For any other request, a lost response is an `unknown_outcome`.
  */
 import { KIB } from "../../lib/limits.ts";
@@ -14,6 +15,9 @@ import type { ClientOptions } from "../core/options.ts";
 import { RetryBudget, type RetryOptions } from "../core/retry.ts";
 import { StreamError } from "../core/stream-error.ts";
 import { discard, readBody, readBodyPrefix } from "./response-body.ts";
+import { codeOf, TLS_FAILURE_TEXTS, tlsFailureOf } from "./tls-failure.ts";
+import { TokenSource } from "./token-source.ts";
+import { hideUrlSecrets, removeAccessToken, withoutUrlSecrets } from "./url-secrets.ts";
 
 /** Maximum number of `307` and `308` redirects per request. */
 const CLIENT_HOPS_MAX = 5;
@@ -69,7 +73,7 @@ const REDIRECT_ADVICE = "after a redirect; a web page can follow it only to a se
 
 export class Transport {
   /** The base URL, without a trailing slash. */
-  readonly #base: string;
+  readonly base: string;
   /** The path of the base URL, which precedes every stream name. */
   readonly prefix: string;
   readonly seams: ClientSeams;
@@ -77,18 +81,19 @@ export class Transport {
   /** The timeout for one attempt. */
   readonly timeoutMs: number;
   readonly #fetch: Fetch;
-  readonly #token: string | null;
+  readonly #tokens: TokenSource | null;
   readonly #silenceMs: number;
   readonly #toError: (response: ErrorResponse) => StreamError;
 
   constructor(options: ClientOptions, toError: (response: ErrorResponse) => StreamError) {
     const url = parseAddress(options.url);
     this.prefix = url.pathname.replace(/\/+$/, "");
-    this.#base = url.origin + this.prefix;
+    this.base = url.origin + this.prefix;
     this.seams = { ...globalSeams, ...options.seams };
     this.retry = options.retry ?? {};
     this.#fetch = this.seams.fetch;
-    this.#token = options.token ?? null;
+    const token = options.token ?? null;
+    this.#tokens = token === null ? null : new TokenSource(token);
     this.timeoutMs = options.timeoutMs ?? CLIENT_TIMEOUT_MS;
     this.#silenceMs = options.silenceMs ?? CLIENT_SILENCE_MS;
     this.#toError = toError;
@@ -118,12 +123,19 @@ export class Transport {
   /** Returns true if requests may go to this node's URL. The rules are those for the target of a redirect. */
   isUsableAddress(address: string): boolean {
     const url = URL.canParse(address) ? new URL(address) : null;
-    return url !== null && isServerUrl(url) && !this.#exposesToken(this.#base, url);
+    return url !== null && isServerUrl(url) && !this.#exposesToken(this.base, url);
   }
 
-  /** Returns the URL and the headers, with the token, of a request that the caller sends itself. */
-  prepare(request: HttpRequest): { readonly url: string; readonly headers: Headers } {
-    return { url: this.#base + request.path, headers: this.#headers(request) };
+  /**
+   * Gives `send` the URL and the headers, with the token, of a request whose body the caller streams itself. If the request is
+   * repeatable, a 401 leads to a second call with a new token.
+   */
+  async sendWith(request: HttpRequest, signal: AbortSignal, send: (url: string, headers: Headers) => Promise<Response>): Promise<Response> {
+    for (let mayRenew = request.isRepeatable; ; mayRenew = false) {
+      const token = (await this.#tokens?.current(signal)) ?? null;
+      const response = await send(this.base + request.path, headersOf(request, token));
+      if (!mayRenew || !(await this.#renews(response, token, signal))) return response;
+    }
   }
 
   /** Makes one attempt. Throws `StreamError`, or the reason of the request's signal. */
@@ -176,22 +188,41 @@ export class Transport {
   /** Follows redirects and returns the final response, or throws if it is an error. Adds each requested URL to `trail`. */
   async #send(request: HttpRequest, signal: AbortSignal, trail: string[]): Promise<Response> {
     const hops: string[] = [];
-    let url = (request.address ?? this.#base) + request.path;
+    let url = (request.address ?? this.base) + request.path;
+    let mayRenew = true;
+    trail.push(url);
     for (;;) {
-      trail.push(url);
-      const response = await this.#sendTo(url, request, signal, hops.length > 0 && request.mayLeaveCluster === true);
+      const isOutside = hops.length > 0 && request.mayLeaveCluster === true;
+      const token = this.#tokens === null || isOutside ? null : await this.#tokens.current(signal);
+      const response = await this.#sendTo(url, request, signal, token);
       const next = this.#nextHop(response, url, hops, request.mayLeaveCluster === true);
-      if (next === null) return this.#checked(response, request);
+      if (next === null) {
+        if (response.ok) return response;
+        if (!mayRenew || !(await this.#renews(response, token, signal))) throw await this.errorOf(response, request);
+        mayRenew = false;
+        continue;
+      }
       discard(response);
       hops.push(url);
       if (hops.length > CLIENT_HOPS_MAX) throw redirectError(`more than ${CLIENT_HOPS_MAX} redirects`, [...hops, next]);
       url = next;
+      trail.push(url);
     }
   }
 
-  async #sendTo(url: string, request: HttpRequest, signal: AbortSignal, isOutside: boolean): Promise<Response> {
-    const headers = this.#headers(request);
-    if (isOutside) headers.delete("authorization");
+  /** Returns true if the response is a 401 and there is a new token. The response is then discarded. */
+  async #renews(response: Response, token: string | null, signal: AbortSignal): Promise<boolean> {
+    if (response.status !== 401 || token === null || this.#tokens === null) return false;
+    const isRenewed = await this.#tokens.renew(token, signal).catch((error: unknown) => {
+      discard(response);
+      throw error;
+    });
+    if (isRenewed) discard(response);
+    return isRenewed;
+  }
+
+  async #sendTo(url: string, request: HttpRequest, signal: AbortSignal, token: string | null): Promise<Response> {
+    const headers = headersOf(request, token);
     const { method, body } = request;
     const init = { method, headers, signal, ...(body === undefined ? {} : { body }) };
     const response = await this.#fetch(url, { ...init, redirect: "manual" });
@@ -202,21 +233,10 @@ export class Transport {
     });
   }
 
-  #headers(request: HttpRequest): Headers {
-    const headers = new Headers();
-    try {
-      for (const [name, value] of Object.entries(request.headers ?? {})) if (value !== undefined) headers.set(name, value);
-      if (this.#token !== null) headers.set("authorization", `Bearer ${this.#token}`);
-    } catch (error) {
-      throw new StreamError("bad_request", `a header of ${request.method} ${request.path} cannot be sent`, { cause: error });
-    }
-    return headers;
-  }
-
   /** Returns the URL to request next, or null if the response is final. */
   #nextHop(response: Response, url: string, hops: readonly string[], mayLeaveCluster: boolean): string | null {
     // The browser followed a cross-origin redirect and dropped the token, so resend the request there with it.
-    if (!mayLeaveCluster && response.redirected && response.status === 401 && this.#token !== null && response.url !== url) {
+    if (!mayLeaveCluster && response.redirected && response.status === 401 && this.#tokens !== null && response.url !== url) {
       return this.#checkHop(response.url, url, hops);
     }
     if (!REDIRECTS.includes(response.status)) return null;
@@ -233,16 +253,13 @@ export class Transport {
     if (this.#exposesToken(url, next)) {
       throw redirectError(`a redirect of ${url} to ${next.href} would send the token in clear text`, hops);
     }
+    // A node adds a token of its own for clients that drop the header. This one sends the header, which takes precedence.
+    if (this.#tokens !== null) removeAccessToken(next);
     return next.href;
   }
 
   #exposesToken(from: string, to: URL): boolean {
-    return this.#token !== null && from.startsWith("https:") && to.protocol === "http:";
-  }
-
-  async #checked(response: Response, request: HttpRequest): Promise<Response> {
-    if (response.ok) return response;
-    throw await this.errorOf(response, request);
+    return this.#tokens !== null && from.startsWith("https:") && to.protocol === "http:";
   }
 
   /** Reads an error response. */
@@ -257,9 +274,10 @@ export class Transport {
     if (request.signal?.aborted) return request.signal.reason;
     if (error instanceof StreamError) return error;
     const hops = trail.slice(0, -1);
-    const target = `${request.method} ${trail.at(-1)}${hops.length === 0 ? "" : ` (via ${hops.join(", ")})`}`;
-    const cause = deadline.isExpired ? new TimedOut("timed out waiting for a response", { cause: error }) : error;
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const target = hideUrlSecrets(`${request.method} ${trail.at(-1)}${describeHops(hops)}`);
+    const failure = withoutUrlSecrets(error, trail.at(-1) ?? "");
+    const cause = deadline.isExpired ? new TimedOut("timed out waiting for a response", { cause: failure }) : failure;
+    const reason = describeFailure(cause);
     const isSent = !isNeverSent(error, request);
     if (request.isRepeatable || !isSent) {
       const isOutcomeUnknown = !isRead(request) && isSent;
@@ -274,7 +292,32 @@ export function isRead(request: HttpRequest): boolean {
   return request.method === "GET" || request.method === "HEAD";
 }
 
-function parseAddress(text: string): URL {
+/** Returns the reason why `fetch` threw `error`. */
+export function describeFailure(error: unknown): string {
+  const tlsFailure = tlsFailureOf(error);
+  if (tlsFailure !== null) return TLS_FAILURE_TEXTS[tlsFailure];
+  // Bun appends advice for the author of the call.
+  return hideUrlSecrets(error instanceof Error ? error.message : String(error)).replace(/\. For more information, pass `verbose.*$/s, "");
+}
+
+function headersOf(request: HttpRequest, token: string | null): Headers {
+  const headers = new Headers();
+  try {
+    for (const [name, value] of Object.entries(request.headers ?? {})) if (value !== undefined) headers.set(name, value);
+  } catch (error) {
+    throw new StreamError("bad_request", `a header of ${request.method} ${request.path} cannot be sent`, { cause: error });
+  }
+  try {
+    if (token !== null) headers.set("authorization", `Bearer ${token}`);
+  } catch {
+    // The runtime's error quotes the value.
+    throw new StreamError("bad_request", "the token has a character that a header cannot carry; pass only the token");
+  }
+  return headers;
+}
+
+/** Throws `bad_request`. */
+export function parseAddress(text: string): URL {
   const url = URL.canParse(text) ? new URL(text) : null;
   if (url !== null && isServerUrl(url) && url.search === "") return url;
   throw new StreamError(
@@ -288,21 +331,22 @@ function isServerUrl({ protocol, username, password }: URL): boolean {
 }
 
 function redirectError(message: string, hops: readonly string[]): StreamError {
-  return new StreamError("redirect", hops.length === 0 ? message : `${message} (via ${hops.join(", ")})`, { facts: { hops } });
+  return new StreamError("redirect", hideUrlSecrets(message + describeHops(hops)), { facts: { hops: hops.map(hideUrlSecrets) } });
+}
+
+function describeHops(hops: readonly string[]): string {
+  return hops.length === 0 ? "" : ` (via ${hops.join(", ")})`;
 }
 
 /**
- * Returns true if the connection was refused, so nothing was sent. Node reports this in `cause` and Bun in the error itself;
- * browsers do not report it. Bun's report is trusted only for POST: when a keep-alive connection breaks, Bun resends idempotent
- * requests by itself and reports only the second attempt.
+ * Returns true if the connection was refused or the certificate rejected, so nothing was sent. Node reports this in `cause` and Bun in
+ * the error itself; browsers do not report it. Bun's report is trusted only for POST: when a keep-alive connection breaks, Bun resends
+ * idempotent requests by itself and reports only the second attempt.
  */
 function isNeverSent(error: unknown, { method }: HttpRequest): boolean {
   if (!(error instanceof Error)) return false;
-  return codeOf(error.cause) === "ECONNREFUSED" || (method === "POST" && codeOf(error) === "ECONNREFUSED");
-}
-
-function codeOf(error: unknown): unknown {
-  return typeof error === "object" && error !== null && "code" in error ? error.code : null;
+  const isUnconnected = (one: unknown) => codeOf(one) === "ECONNREFUSED" || tlsFailureOf(one) !== null;
+  return isUnconnected(error.cause) || (method === "POST" && isUnconnected(error));
 }
 
 /** Parses seconds or a date (RFC 9110, section 10.2.3). Returns undefined if the header is absent or invalid. */

@@ -71,7 +71,8 @@ export function readOnePage<Position extends string | number, SomePage extends P
 
 /**
  * Long-polls for a page. The server may wait longer than the client's timeout; in that case a plain read returns what arrived,
- * usually nothing.
+ * usually nothing. The same goes for a 401: a renewed token may expire during the wait too, and only a plain read shows whether the
+ * client can get a valid one.
  */
 async function waitForPage<Position extends string | number, SomePage extends Page<Position>>(
   source: LiveSource<Position, SomePage>,
@@ -81,7 +82,7 @@ async function waitForPage<Position extends string | number, SomePage extends Pa
   try {
     return await source.longPoll(from, signal);
   } catch (error) {
-    if (!(isStreamError(error) && error.cause instanceof TimedOut)) throw error;
+    if (!(isStreamError(error) && (error.cause instanceof TimedOut || error.status === 401))) throw error;
     return source.readPage(from, signal);
   }
 }

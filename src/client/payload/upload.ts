@@ -6,7 +6,8 @@ import { globalUpload, IS_BROWSER } from "../core/environment.ts";
 import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
 import { isObject, parseJson, toBytes } from "../core/values.ts";
 import { discard, readBodyPrefix } from "../http/response-body.ts";
-import type { HttpRequest, Transport } from "../http/transport.ts";
+import { describeFailure, type HttpRequest, type Transport } from "../http/transport.ts";
+import { withoutUrlSecrets } from "../http/url-secrets.ts";
 import { chunksOf, type MeasuredSource, measure, type PayloadSource, type PayloadUploadOptions, streamOf } from "./source.ts";
 
 const STORE_ERROR_BYTES_MAX = 4096;
@@ -16,12 +17,8 @@ const MISMATCH_CODES: readonly string[] = ["BadDigest", "XAmzContentChecksumMism
 const TRANSIENT_STATUSES: readonly number[] = [408, 409, 429, 500, 502, 503, 504];
 const CORS_ADVICE = "; a web page needs a CORS rule on the bucket that allows it";
 
-interface Destination {
-  readonly url: string;
-  readonly headers: Headers;
-  /** Null if the upload goes to the object store. */
-  readonly toNode: HttpRequest | null;
-}
+/** A request to the node, or a presigned URL of the object store. */
+type Destination = { readonly toNode: HttpRequest } | { readonly url: string; readonly headers: Headers };
 
 /** Resolves with the ticket once the bytes are stored. */
 export async function uploadPayload(
@@ -38,7 +35,7 @@ export async function uploadPayload(
   const response = await transport.request({ ...request, isRepeatable: true }).catch((error: unknown) => {
     throw explainReservation(error);
   });
-  const { ticket, destination } = readReservation(transport, response.body);
+  const { ticket, destination } = readReservation(response.body, measured);
   const attempt = (): Promise<void> => put(transport, destination, measured, options);
   await transport.repeat(attempt, signal, measured.body instanceof Blob ? {} : { attemptsMax: 1 }).catch((error: unknown) => {
     throw isStreamError(error) ? error.with({}, { isOutcomeUnknown: false }) : error;
@@ -53,21 +50,23 @@ function explainReservation(error: unknown): unknown {
   return new StreamError("unsupported", "the server does not support payloads; upgrade it", { cause: error });
 }
 
-function readReservation(transport: Transport, body: Uint8Array): { readonly ticket: string; readonly destination: Destination } {
+function readReservation(body: Uint8Array, source: MeasuredSource): { readonly ticket: string; readonly destination: Destination } {
   const reservation = parseJson(new TextDecoder().decode(body));
   const { ticket, upload } = isObject(reservation) ? reservation : {};
   const { url, headers: given } = isObject(upload) ? upload : {};
   if (typeof ticket !== "string" || typeof url !== "string" || !isObject(given)) throw malformed("the response is not a reservation");
   const headers = Object.fromEntries(Object.entries(given).map(([name, value]) => [name, String(value)]));
-  if (!(PICO_HEADERS.payload in headers)) return { ticket, destination: { url, headers: new Headers(headers), toNode: null } };
-  // The node does not know the path prefix that a proxy adds.
-  const toNode: HttpRequest = { method: "PUT", path: url.slice(url.lastIndexOf(PAYLOADS_PATH)), headers, isRepeatable: true };
-  return { ticket, destination: { ...transport.prepare(toNode), toNode } };
+  if (!(PICO_HEADERS.payload in headers)) return { ticket, destination: { url, headers: new Headers(headers) } };
+  // Only the path is used: the token must go to the client's own URL, and the node does not know the prefix that a proxy adds.
+  const at = url.lastIndexOf(PAYLOADS_PATH);
+  if (at === -1) throw malformed("the reservation has no upload path");
+  return { ticket, destination: { toNode: { method: "PUT", path: url.slice(at), headers, isRepeatable: source.body instanceof Blob } } };
 }
 
 /** Makes one attempt. It times out if no chunk is taken for the client's timeout, which a browser cannot tell. */
 async function put(transport: Transport, destination: Destination, source: MeasuredSource, options: PayloadUploadOptions): Promise<void> {
-  const { url, toNode } = destination;
+  const toNode = "toNode" in destination ? destination.toNode : null;
+  const url = "toNode" in destination ? transport.base + destination.toNode.path : destination.url;
   const { signal, onProgress } = options;
   const { size: totalBytes } = source;
   const deadline = new Deadline(transport.seams.clock, signal);
@@ -89,16 +88,24 @@ async function put(transport: Transport, destination: Destination, source: Measu
       deadline.end(true);
     }
   }
-  const headers = new Headers(destination.headers);
-  let { body } = source;
-  if (!IS_BROWSER) deadline.set(transport.timeoutMs);
-  if (!IS_BROWSER && totalBytes > 0) {
-    headers.set("content-length", String(totalBytes));
-    body = streamOf(watched(body instanceof Blob ? body.stream() : body));
-  } else if (totalBytes === 0) body = new Blob([]);
-  try {
+  function send(target: string, given: Headers): Promise<Response> {
+    const headers = new Headers(given);
+    let { body } = source;
+    if (IS_BROWSER) deadline.clear();
+    else deadline.set(transport.timeoutMs);
+    if (!IS_BROWSER && totalBytes > 0) {
+      headers.set("content-length", String(totalBytes));
+      body = streamOf(watched(body instanceof Blob ? body.stream() : body));
+    } else if (totalBytes === 0) body = new Blob([]);
     onProgress?.({ phase: "upload", doneBytes: 0, totalBytes });
-    const response = await (transport.seams.upload ?? globalUpload)(url, { method: "PUT", headers, body, signal: deadline.signal });
+    return (transport.seams.upload ?? globalUpload)(target, { method: "PUT", headers, body, signal: deadline.signal });
+  }
+  // This limits the wait for a token.
+  deadline.set(transport.timeoutMs);
+  try {
+    const response = await ("toNode" in destination
+      ? transport.sendWith(destination.toNode, deadline.signal, send)
+      : send(url, destination.headers));
     // Only this call knows the key, so an object that exists is from an earlier attempt. The append checks it.
     if (!response.ok && response.status !== 412) throw await (toNode === null ? storeError(response) : transport.errorOf(response, toNode));
     discard(response);
@@ -106,10 +113,13 @@ async function put(transport: Transport, destination: Destination, source: Measu
     if (signal?.aborted) throw signal.reason;
     if (failures.length > 0) throw failures[0];
     if (isStreamError(error)) throw error;
-    const reason = deadline.isExpired ? "timed out" : error instanceof Error ? error.message : String(error);
+    const reason = deadline.isExpired ? "timed out" : describeFailure(error);
     const advice = IS_BROWSER && toNode === null ? CORS_ADVICE : "";
     // The query has the signature.
-    throw new StreamError("transport", `PUT ${url.split("?")[0]}: ${reason}${advice}`, { isRetryable: true, cause: error });
+    throw new StreamError("transport", `PUT ${url.split("?")[0]}: ${reason}${advice}`, {
+      isRetryable: true,
+      cause: withoutUrlSecrets(error, url),
+    });
   } finally {
     deadline.end(true);
   }

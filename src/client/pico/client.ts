@@ -1,9 +1,12 @@
 /** The Pico protocol client: opens streams, topics and consumer groups by name, and lists them. */
 
 import type { CallOptions, ClientOptions } from "../core/options.ts";
+import type { From } from "../core/stream-handle.ts";
 import { normalizeName, queryOf } from "../core/stream-path.ts";
 import { type GroupListOptions, listGroups } from "../group/routes.ts";
+import { type SignedToken, type SignedUrl, type SignedUrlOptions, type SignOptions, sign, signEventStreamUrl } from "../http/sign.ts";
 import { Transport } from "../http/transport.ts";
+import { toSearchParameters } from "../live/start-search.ts";
 import { PayloadDownload, type PayloadReference } from "../payload/download.ts";
 import type { PayloadTransferOptions } from "../payload/source.ts";
 import { picoError } from "./errors.ts";
@@ -62,6 +65,19 @@ export class PicoClient {
     return new PayloadDownload(this.#transport, reference, options);
   }
 
+  /**
+   * Returns a short-lived token for some streams and operations, all of which the client's own token must allow. Revoking that
+   * token also ends this one.
+   */
+  sign(options: SignOptions): Promise<SignedToken> {
+    return sign(this.#transport, options);
+  }
+
+  /** Signs a token that can read one stream or topic, and returns the URL of its event stream. A string in `from` is a topic's position. */
+  async signedUrl(name: string, options: SignedUrlOptions<From<number | string>> = {}): Promise<SignedUrl> {
+    return signEventStreamUrl(this.#transport, name, startParameters(options.from ?? "start"), options);
+  }
+
   /** Returns the handle of a consumer group without sending a request. Throws `bad_request` if the name is invalid. */
   group(name: string): PicoGroup {
     return new PicoGroup(this.#transport, name);
@@ -89,4 +105,11 @@ export class PicoClient {
     const response = await this.#transport.request({ method: "GET", path: `/${query}`, isRepeatable: true, signal });
     return readListPage(response.body);
   }
+}
+
+function startParameters(from: From<number | string>): Readonly<Record<string, string | number>> {
+  if (typeof from === "object") return toSearchParameters(from);
+  if (from === "start") return {};
+  if (from === "tail") return { seq: "now" };
+  return typeof from === "number" ? { seq: from } : { position: from };
 }

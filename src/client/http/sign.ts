@@ -1,0 +1,69 @@
+/** `POST /_sys/sign`, the same in both protocols: short-lived tokens for web pages. */
+import type { CallOptions } from "../core/options.ts";
+import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
+import { normalizeName, pathOf, withQuery } from "../core/stream-path.ts";
+import { isObject, parseJson, readInteger, toBytes } from "../core/values.ts";
+import { parseAddress, type Transport } from "./transport.ts";
+
+export type StreamOperation = "read" | "head" | "list" | "create" | "append" | "trim" | "close" | "delete";
+
+export interface SignOptions extends CallOptions {
+  /** Names of streams or topics, and prefixes of names. A missing leading slash is added. */
+  readonly streams: readonly (string | { readonly prefix: string })[];
+  /** @default ["read", "head"] */
+  readonly ops?: readonly StreamOperation[];
+  /** At most 86,400. @default 600 */
+  readonly ttlSeconds?: number;
+}
+
+export interface SignedToken {
+  /** Valid as the `access_token` query parameter, and as a client's `token`. */
+  readonly token: string;
+  readonly expiresAtMs: number;
+}
+
+export interface SignedUrlOptions<Start> extends CallOptions {
+  /** Where the event stream starts. @default "start" */
+  readonly from?: Start;
+  /** At most 86,400. @default 600 */
+  readonly ttlSeconds?: number;
+  /** The server's URL as the page reaches it. @default the client's `url` */
+  readonly publicUrl?: string;
+}
+
+export interface SignedUrl extends SignedToken {
+  /** For `new EventSource(url)`. */
+  readonly url: string;
+}
+
+export async function sign(transport: Transport, { streams, ops, ttlSeconds, signal }: SignOptions): Promise<SignedToken> {
+  const matchers = streams.map((item) => (typeof item === "string" ? normalizeName(item) : { prefix: normalizePrefix(item.prefix) }));
+  const body = toBytes(JSON.stringify({ streams: matchers, ops, ttlSeconds }));
+  const request = { method: "POST", path: "/_sys/sign", headers: { "content-type": "application/json" }, body, signal } as const;
+  const response = await transport.request({ ...request, isRepeatable: true }).catch((error: unknown) => {
+    // A server without the route takes the path for a reserved stream name.
+    const isMissing = isStreamError(error, "bad_request") && error.message.includes("/_sys/sign");
+    throw isMissing ? new StreamError("unsupported", "the server cannot sign tokens; upgrade it", { cause: error }) : error;
+  });
+  const document = parseJson(new TextDecoder().decode(response.body));
+  if (!isObject(document) || typeof document.token !== "string") throw malformed("the response has no token");
+  return { token: document.token, expiresAtMs: readInteger(document, "expiresAtMs") };
+}
+
+/** `start` holds the protocol's parameters for `options.from`. */
+export async function signEventStreamUrl(
+  transport: Transport,
+  name: string,
+  start: Readonly<Record<string, string | number>>,
+  { from: _, publicUrl, ...options }: SignedUrlOptions<unknown>,
+): Promise<SignedUrl> {
+  const base = publicUrl === undefined ? transport.base : parseAddress(publicUrl).href.replace(/\/+$/, "");
+  const signed = await sign(transport, { ...options, streams: [name], ops: ["read"] });
+  return { ...signed, url: base + withQuery(pathOf(normalizeName(name)), { ...start, live: "sse", access_token: signed.token }) };
+}
+
+/** An empty prefix is more often an unset variable than a wish to share every stream. */
+function normalizePrefix(prefix: string): string {
+  if (typeof prefix !== "string" || prefix === "") throw new StreamError("bad_request", 'a prefix is empty; use "/" for all streams');
+  return prefix.startsWith("/") ? prefix : `/${prefix}`;
+}

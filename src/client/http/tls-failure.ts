@@ -1,0 +1,33 @@
+/** Recognizes a failed TLS handshake by the codes of Bun and Node. Browsers give no reason. */
+
+export type TlsFailure = "untrusted" | "wrong_host" | "expired" | "not_tls";
+
+const FAILURES: ReadonlyMap<unknown, TlsFailure> = new Map([
+  ["DEPTH_ZERO_SELF_SIGNED_CERT", "untrusted"],
+  ["SELF_SIGNED_CERT_IN_CHAIN", "untrusted"],
+  ["UNABLE_TO_VERIFY_LEAF_SIGNATURE", "untrusted"],
+  ["UNABLE_TO_GET_ISSUER_CERT", "untrusted"],
+  ["UNABLE_TO_GET_ISSUER_CERT_LOCALLY", "untrusted"],
+  ["CERT_SIGNATURE_FAILURE", "untrusted"],
+  ["ERR_TLS_CERT_ALTNAME_INVALID", "wrong_host"],
+  ["CERT_HAS_EXPIRED", "expired"],
+  ["CERT_NOT_YET_VALID", "expired"],
+  ["EPROTO", "not_tls"],
+  ["ERR_SSL_WRONG_VERSION_NUMBER", "not_tls"],
+]);
+
+export const TLS_FAILURE_TEXTS: Readonly<Record<TlsFailure, string>> = {
+  untrusted: "the server's certificate is not trusted",
+  wrong_host: "the server's certificate is for another host",
+  expired: "the server's certificate has expired or is not valid yet",
+  not_tls: "the TLS handshake failed",
+};
+
+/** `error` is what `fetch` threw. Bun has the code in the error itself, and Node in its cause. */
+export function tlsFailureOf(error: unknown): TlsFailure | null {
+  return error instanceof Error ? (FAILURES.get(codeOf(error)) ?? FAILURES.get(codeOf(error.cause)) ?? null) : null;
+}
+
+export function codeOf(error: unknown): unknown {
+  return typeof error === "object" && error !== null && "code" in error ? error.code : null;
+}

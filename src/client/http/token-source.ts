@@ -1,0 +1,60 @@
+/** Holds the client's bearer token. A token function is called for the first request, and again only after a 401. */
+import type { TokenProvider } from "../core/options.ts";
+import { isStreamError, StreamError } from "../core/stream-error.ts";
+
+export class TokenSource {
+  /** Null for a fixed token. */
+  readonly #provide: TokenProvider | null;
+  #token: string | null;
+  /** The call in progress, which concurrent requests share. */
+  #pending: Promise<string> | null = null;
+
+  constructor(token: string | TokenProvider) {
+    this.#provide = typeof token === "function" ? token : null;
+    this.#token = typeof token === "function" ? null : token;
+  }
+
+  /** Throws `unauthenticated` if the function fails, or `signal` aborts first. */
+  async current(signal: AbortSignal): Promise<string> {
+    if (this.#token !== null) return this.#token;
+    this.#pending ??= this.#call();
+    const pending = this.#pending;
+    try {
+      const token = await unlessAborted(pending, signal);
+      if (this.#pending === pending) this.#token = token;
+      return token;
+    } finally {
+      // After a failure or a timeout, the next request makes a new call.
+      if (this.#pending === pending) this.#pending = null;
+    }
+  }
+
+  /** Discards a token that got a 401. Returns true if there is now a different one to try. */
+  async renew(rejected: string, signal: AbortSignal): Promise<boolean> {
+    if (this.#provide === null) return false;
+    if (this.#token === rejected) this.#token = null;
+    return (await this.current(signal)) !== rejected;
+  }
+
+  async #call(): Promise<string> {
+    let token: unknown;
+    try {
+      token = await this.#provide?.();
+    } catch (error) {
+      // The function usually calls a backend, whose short outage must not end a live read.
+      const isRetryable = !isStreamError(error) || error.isRetryable;
+      throw new StreamError("unauthenticated", "the token function failed; see this error's cause", { isRetryable, cause: error });
+    }
+    if (typeof token === "string" && token.trim() !== "") return token.trim();
+    throw new StreamError("unauthenticated", "the token function did not return a token; return a non-empty string");
+  }
+}
+
+function unlessAborted(token: Promise<string>, signal: AbortSignal): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(new StreamError("unauthenticated", "timed out waiting for the token function", { isRetryable: true }));
+    signal.addEventListener("abort", abort, { once: true });
+    token.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+    if (signal.aborted) abort();
+  });
+}
