@@ -12,9 +12,10 @@ const COMMANDS =
   );
 const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
 const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
-const AUTH_COMMANDS = ["login", "logout", "status", "generate"];
+const AUTH_COMMANDS = ["login", "logout", "status", "generate", "sign"];
 const CONFIG_COMMANDS = ["set", "get", "ls", "use", "rm", "path"];
-const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc".split(" ");
+const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc tokens".split(" ");
+const TOKENS_COMMANDS = ["ls", "issue", "revoke"];
 
 async function run(words: string, options: FakeProcessOptions = {}) {
   const self = new FakeProcess(options);
@@ -36,7 +37,8 @@ const LEAVES = [
   ...GROUP_COMMANDS.map((name) => `group ${name}`),
   ...AUTH_COMMANDS.map((name) => `auth ${name}`),
   ...CONFIG_COMMANDS.map((name) => `config ${name}`),
-  ...ADMIN_COMMANDS.map((name) => `admin ${name}`),
+  ...ADMIN_COMMANDS.filter((name) => name !== "tokens").map((name) => `admin ${name}`),
+  ...TOKENS_COMMANDS.map((name) => `admin tokens ${name}`),
 ];
 
 test("the help of a group lists its commands and flags", async () => {
@@ -144,6 +146,8 @@ const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico auth log", ["login", "logout"]],
   ["pico ls --tls", ["--tls-ca"]],
   ["pico admin ", [...ADMIN_COMMANDS, "help"]],
+  ["pico admin tokens ", [...TOKENS_COMMANDS, "help"]],
+  ["pico admin tokens issue x --exp", ["--expires-in"]],
   ["pico admin --json st", ["stream"]],
   ["pico admin nodes --admin", ["--admin-endpoint"]],
 ];

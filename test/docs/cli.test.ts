@@ -2,7 +2,9 @@
 import { expect, test } from "bun:test";
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { runCommand, serveNode } from "../support/command.ts";
+import { runProgram } from "../../src/cli/program.ts";
+import { FakeProcess } from "../cli/fake-process.ts";
+import { serveNode } from "../support/command.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
@@ -33,20 +35,26 @@ test("the walkthrough prints what the page shows", async () => {
   expect(output).toBe(expected.map((line) => `${line.replace(OUTPUT_MARK, "")}\n`).join(""));
 }, 60_000);
 
+async function helpOf(words: readonly string[]): Promise<string> {
+  const self = new FakeProcess();
+  await runProgram([...words, "--help"], self);
+  return self.outputText;
+}
+
 test("the page names every command, and every flag of the stream commands", async () => {
   const listed = async (words: readonly string[]) => {
-    const { output } = await runCommand([...words, "--help"]);
+    const output = await helpOf(words);
     const names = [...output.matchAll(/^ {2}([a-z][a-z-]*) .*$/gm)].map(([, name = ""]) => name).filter((name) => name !== "help");
     return names.map((name) => [...words, name].join(" "));
   };
-  const commands = (await Promise.all([[], ["topic"], ["group"], ["auth"], ["config"], ["admin"]].map(listed))).flat();
+  const commands = (await Promise.all([[], ["topic"], ["group"], ["auth"], ["config"], ["admin"], ["admin", "tokens"]].map(listed))).flat();
   expect(commands.length).toBeGreaterThan(15);
   const rows = page.split("\n").filter((line) => line.startsWith("| `"));
   for (const command of commands) {
     const row = rows.find((line) => new RegExp(`^\\| [^|]*\`${command}[ \`]`).test(line));
     expect([command, row]).toEqual([command, expect.any(String)]);
     if (["serve", "backup", "restore", "doctor"].includes(command)) continue;
-    const help = (await runCommand([...command.split(" "), "--help"])).output.split("Global Options:")[0] ?? "";
+    const help = (await helpOf(command.split(" "))).split("Global Options:")[0] ?? "";
     for (const [, flag = ""] of help.matchAll(/^ {2}(?:-\w, )?(--[a-z-]+)/gm)) {
       // The flags of a command group have their own rows.
       const isThere = row?.includes(`\`${flag}`) || (command === "admin" && rows.some((one) => one.startsWith(`| \`${flag}`)));

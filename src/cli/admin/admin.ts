@@ -9,6 +9,7 @@ import { ADMIN_REMOVE_NODE_COMMAND } from "./remove-node.ts";
 import { ADMIN_SCRUB_COMMAND } from "./scrub.ts";
 import { ADMIN_SET_SLOTS_COMMAND } from "./set-slots.ts";
 import { ADMIN_STREAM_COMMAND } from "./stream.ts";
+import { ADMIN_TOKENS_GROUP } from "./tokens.ts";
 import { ADMIN_TRANSFER_COMMAND } from "./transfer.ts";
 
 export const ADMIN_GROUP: CommandGroup = {
@@ -27,5 +28,6 @@ export const ADMIN_GROUP: CommandGroup = {
     ADMIN_REMOVE_NODE_COMMAND,
     ADMIN_SCRUB_COMMAND,
     ADMIN_GC_COMMAND,
+    ADMIN_TOKENS_GROUP,
   ],
 };

@@ -8,16 +8,19 @@ import { TypeCompiler } from "@sinclair/typebox/compiler";
 import { ClusterResponse, NodeResponse, NodesResponse, StreamResponse } from "../../admin/schemas/cluster.ts";
 import { type GcRequest, GcResponse } from "../../admin/schemas/gc.ts";
 import { ScrubResponse, type StartScrubRequest } from "../../admin/schemas/scrub.ts";
+import { IssuedTokenResponse, TokensResponse } from "../../admin/schemas/tokens.ts";
 import { RemovedNodeResponse, type TransferRequest, TransferResponse } from "../../admin/schemas/transfer.ts";
 import { isStreamError, StreamError } from "../../client/core/stream-error.ts";
 import { normalizeName, pathOf } from "../../client/core/stream-path.ts";
 import { codeByStatus } from "../../client/http/error-response.ts";
-import { type ErrorResponse, type HttpRequest, Transport } from "../../client/http/transport.ts";
+import { tlsFailureOf } from "../../client/http/tls-failure.ts";
+import { type ErrorResponse, type HttpRequest, type HttpResponse, Transport } from "../../client/http/transport.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { quoteInput } from "../../protocol/wire/quote-input.ts";
 import { toClientOptions } from "../connection/client-flags.ts";
 import { rejectStreamUrl } from "../connection/stream-url.ts";
+import { accessRemedyOf, withoutHeaderAdvice } from "../framework/access-remedy.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
 import { describeError, isRefusedConnection } from "../framework/format-error.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
@@ -110,33 +113,59 @@ export class AdminClient {
     return this.#call(RemovedNodeResponse, { method: "DELETE", path: `/admin/nodes/${nodeId}` }, "nodes");
   }
 
-  /** For a request that changes something, `check` is the admin command that shows whether it took effect. */
-  async #call<Schema extends TSchema>(
+  tokens(): Promise<AdminReply<Static<typeof TokensResponse>>> {
+    return this.#call(TokensResponse, { method: "GET", path: "/admin/tokens" });
+  }
+
+  issueToken(id: string, scope: object): Promise<AdminReply<Static<typeof IssuedTokenResponse>>> {
+    return this.#call(IssuedTokenResponse, { method: "POST", path: "/admin/tokens", ...jsonBody({ id, scope }) }, "tokens ls");
+  }
+
+  /** The response has no body, so the reply is made here. */
+  async revokeToken(id: string): Promise<AdminReply<unknown>> {
+    await this.#send({ method: "DELETE", path: `/admin/tokens/${encodeURIComponent(id)}` }, "tokens ls", checkNoContent);
+    const body = { id, revoked: true };
+    return { body, toJson: () => `${JSON.stringify(body, null, 2)}\n` };
+  }
+
+  #call<Schema extends TSchema>(
     schema: Schema,
     request: Omit<HttpRequest, "isRepeatable">,
     check: string | null = null,
   ): Promise<AdminReply<Static<Schema>>> {
+    return this.#send(request, check, ({ body }) => readReply(schema, utf8Decoder.decode(body)));
+  }
+
+  /** For a request that changes something, `check` is the admin command that shows whether it took effect. */
+  async #send<T>(request: Omit<HttpRequest, "isRepeatable">, check: string | null, read: (response: HttpResponse) => T): Promise<T> {
     try {
       // There is only one attempt. For a request that is not repeatable, the transport would add advice meant for appends.
-      const { body } = await this.#transport.request({ ...request, isRepeatable: true });
-      return readReply(schema, utf8Decoder.decode(body));
+      return read(await this.#transport.request({ ...request, isRepeatable: true }));
     } catch (error) {
       if (!isStreamError(error)) throw error;
-      if (error.status !== null) throw new AdminError(this.#describeErrorResponse(error.status, error.message), error.status, error);
-      throw new AdminError(`${describeError(error)}${this.#advise(error, check)}`, null, error);
+      const { status } = error;
+      const remedy = accessRemedyOf(error, "admin");
+      if (status !== null) throw new AdminError(this.#describeErrorResponse(status, error.message) + remedy, status, error);
+      throw new AdminError(`${describeError(error)}${remedy}${this.#advise(error, check)}`, null, error);
     }
   }
 
   #advise(error: StreamError, check: string | null): string {
     if (isRefusedConnection(error)) return "; start a node with pico serve, or select another node with --admin-endpoint";
-    if (check === null || !error.isOutcomeUnknown) return "";
+    if (check === null || !error.isOutcomeUnknown || tlsFailureOf(error.cause) !== null) return "";
     return `; it may have taken effect, check with: pico admin ${check} --admin-endpoint ${shellQuote(this.#endpoint)}`;
   }
 
   #describeErrorResponse(status: number, message: string): string {
-    const what = message === "" ? `no reason given; is there an admin listener at ${this.#endpoint}?` : message;
+    const what = message === "" ? `no reason given; is there an admin listener at ${this.#endpoint}?` : withoutHeaderAdvice(message);
     return `${status} ${STATUS_CODES[status] ?? ""}: ${what}`.replace(" :", ":");
   }
+}
+
+/** A page that answers every request with 200 must not pass for a revocation. */
+function checkNoContent({ status }: HttpResponse): void {
+  if (status === 204) return;
+  throw new StreamError("malformed_answer", `the response has status ${status}; check that --admin-endpoint is a node's admin listener`);
 }
 
 function jsonBody(value: unknown): Pick<HttpRequest, "headers" | "body"> {

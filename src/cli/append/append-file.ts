@@ -8,6 +8,7 @@ import { formatBytes } from "../../lib/format-count.ts";
 import { PAYLOAD_BYTES_MAX } from "../../lib/limits.ts";
 import { errnoOf } from "../../storage/file/errors.ts";
 import { readClientSettings, readRetryMs } from "../connection/client-flags.ts";
+import { unlessDenied } from "../connection/credential.ts";
 import { openPicoTopic } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
@@ -38,14 +39,14 @@ export async function appendFile({ operands: [name = ""], values, self }: Comman
     onProgress: (state) => progress.show(() => formatProgressBar(state)),
   };
   // Finds a wrong name or address before the file is hashed.
-  const { kind } = await topic.head();
+  const kind = (await unlessDenied(topic.head()))?.kind ?? null;
   const isRouted = part === null || !("partition" in part);
   if (!isRouted && kind === "elastic") throw unsupported(`${topic.name} has segments, which take records only by key; omit --partition`);
   const appended = isRouted
     ? topic.appendPayload(source, options).then(({ parts }) => parts[0])
     : topic.partition(part.partition).appendPayload(source, options);
   const ack = await appended.finally(() => progress.clear());
-  const segment = kind !== "stream" && ack !== undefined && "segment" in ack ? `segment=${ack.segment} ` : "";
+  const segment = kind !== "stream" && kind !== null && ack !== undefined && "segment" in ack ? `segment=${ack.segment} ` : "";
   self.errors.write(`${segment}start=${ack?.start ?? "-"} next=${ack?.next ?? "-"}\n`);
   return 0;
 }

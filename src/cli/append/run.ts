@@ -158,8 +158,8 @@ export class AppendRun {
     // Also true if the producer failed first, as it does when a second interrupt aborts a wait for queue space or the last ack.
     const isInterrupted = this.#failure?.reason instanceof Interrupted;
     if (!(reason instanceof InvalidInput || reason instanceof InputFailed || reason instanceof Interrupted)) {
-      // After an ack the endpoint is known to be right, so the only useful advice is how to resume.
-      const remedy = this.#options.acks.count === 0 ? remedyOf(reason) : "";
+      // After an ack the endpoint is known to be right, so the only useful advice is how to resume, and how to replace a token.
+      const remedy = this.#options.acks.count === 0 || isStreamError(reason, "unauthenticated") ? remedyOf(reason) : "";
       return new AppendStopped(`${describeError(reason)}${this.#describeFailedRun(reason)}${remedy}`, isInterrupted, reason);
     }
     try {

@@ -39,7 +39,7 @@ const SET_COMMAND: CommandDefinition = {
     const { operands, values, self } = call;
     const [name = ""] = operands;
     if (name === "" || /\p{C}/u.test(name)) throw invalidFlagValue({ text: name, origin: "NAME" }, "is not a name; use one such as prod");
-    const changes = await readChanges(call);
+    const changes = readChanges(call);
     if (Object.keys(changes).length === 0) {
       throw profileError("nothing to save; give --endpoint, --protocol, --http2 or --tls-ca, or store a token with pico auth login");
     }
@@ -53,14 +53,14 @@ const SET_COMMAND: CommandDefinition = {
   },
 };
 
-async function readChanges({ values, self }: CommandCall): Promise<Partial<Profile>> {
+function readChanges({ values, self }: CommandCall): Partial<Profile> {
   values.assertAtMostOne(["--http2", "--no-http2"]);
   values.assertAtMostOne(["--tls-ca", "--no-tls-ca"]);
   const endpoint = values.text("--endpoint");
   const protocol = values.choice("--protocol", PROTOCOLS);
   const isHttp2 = values.isGiven("--no-http2") ? false : values.switch("--http2");
   const caFile = values.isGiven("--no-tls-ca") ? null : values.text("--tls-ca");
-  if (caFile !== null) await readCertificates(caFile, self);
+  if (caFile !== null) readCertificates(caFile, self);
   return {
     ...(endpoint === null ? {} : { endpoint: parseEndpoint(endpoint) }),
     ...(protocol === null ? {} : { protocol }),

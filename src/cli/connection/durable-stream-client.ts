@@ -1,5 +1,6 @@
 /** `StreamClient` over Durable Streams, where reads return chunks of bytes and positions are opaque offsets. */
 
+import { isStreamError } from "../../client/core/stream-error.ts";
 import type { CreateOptions } from "../../client/core/stream-handle.ts";
 import type { PartSelector } from "../../client/core/stream-path.ts";
 import { durableStreamsError } from "../../client/durable-streams/errors.ts";
@@ -7,9 +8,10 @@ import { type DurablePage, isJsonType } from "../../client/durable-streams/page.
 import { DurableStream } from "../../client/durable-streams/stream.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { TopicHandle } from "../../client/topic/handle.ts";
-import { DURABLE_STREAMS_HEADERS } from "../../protocol/wire/header-names.ts";
+import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS } from "../../protocol/wire/header-names.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
+import { unlessDenied } from "./credential.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import type { DataChunk, LineOptions, LineTarget, ReadPage, ReadStart, StreamClient, StreamInfo } from "./stream-client.ts";
 import { requireTopic } from "./topic-detection.ts";
@@ -75,7 +77,7 @@ export class DurableStreamClient implements StreamClient {
   }
 
   async openLines(options: LineOptions): Promise<LineTarget> {
-    const contentType = await this.#readContentType(options.signal);
+    const contentType = (await this.#readContentType(options.signal)) ?? options.contentType ?? DEFAULT_CONTENT_TYPE;
     const producer = this.#retrying(options.contentType ?? contentType).messageProducer({
       id: options.producerId,
       isShared: true,
@@ -85,12 +87,16 @@ export class DurableStreamClient implements StreamClient {
     return { producer, isJson: isJsonType(contentType) };
   }
 
-  /** Uses HEAD only for a topic, which cannot be read as a whole. A cache may turn HEAD into a different request. */
-  async #readContentType(signal: AbortSignal): Promise<string> {
+  /**
+   * Uses HEAD only for a topic, which cannot be read as a whole, and if the token may not read. A cache may turn HEAD into a different
+   * request. Returns null if the token allows neither.
+   */
+  async #readContentType(signal: AbortSignal): Promise<string | null> {
     try {
       return (await this.#retrying().read({ from: "tail", signal })).contentType;
     } catch (error) {
       const topic = new TopicHandle(this.#retryingTransport(), DURABLE_STREAMS_HEADERS, this.#name);
+      if (isStreamError(error, "permission_denied")) return (await unlessDenied(topic.head({ signal })))?.contentType ?? null;
       if (this.#part !== null) throw error;
       return (await requireTopic(error, topic)).contentType;
     }

@@ -1,15 +1,12 @@
 /** How the CLI connects: the certificate authorities that it trusts, and the HTTP version. */
-import fs from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { type Fetch, STREAMED_UPLOAD, type Upload } from "../../client/core/environment.ts";
-import { messageOf } from "../../lib/errors.ts";
 import { errnoOf } from "../../storage/file/errors.ts";
-import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
+import { readNamedFile } from "../../storage/file/named-file.ts";
+import { parseCertificates } from "../../tls/pem.ts";
+import type { FlagValues, RawValue } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
-import { decodeText } from "../framework/text-file.ts";
 import { type NamedProfile, requireConfigPath } from "../profiles/config-file.ts";
-
-const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
 export interface Network {
   readonly fetch: Fetch;
@@ -20,27 +17,17 @@ export interface Network {
 export async function readNetwork(values: FlagValues, self: ProgramProcess, profile: NamedProfile): Promise<Network> {
   const isHttp2 = values.switch("--http2") ?? profile.isHttp2;
   const file = values.text("--tls-ca") ?? caFileOf(profile, self);
-  const options = file === null ? {} : { tls: { ca: await withDefaultAuthorities(await readCertificates(file, self)) } };
+  const options = file === null ? {} : { tls: { ca: await withDefaultAuthorities(readCertificates(file, self)) } };
   return {
     fetch: isHttp2 ? preferHttp2(options) : (url, init) => fetch(url, { ...init, ...options }),
     upload: (url, init) => fetch(url, { ...init, ...STREAMED_UPLOAD, ...options }),
   };
 }
 
-/** Returns the certificates of a PEM file. Throws `settings`. */
-export async function readCertificates(file: RawValue, self: ProgramProcess): Promise<readonly string[]> {
-  const bytes = await fs.readFile(resolve(self.workingDirectory, file.text)).catch((error: unknown) => {
-    throw invalidFlagValue(file, `cannot be read: ${messageOf(error)}`);
-  });
-  const certificates = decodeText(bytes)?.match(PEM_CERTIFICATE) ?? [];
-  const { X509Certificate } = await import("node:crypto");
-  try {
-    // The runtime would report an unusable certificate as a mistyped URL.
-    if (certificates.length > 0) return certificates.map((text) => new X509Certificate(text).toString());
-  } catch (error) {
-    throw invalidFlagValue(file, `has a damaged certificate: ${messageOf(error)}; copy the file again`);
-  }
-  throw invalidFlagValue(file, "has no certificate; use a PEM file, in which each starts with -----BEGIN CERTIFICATE-----");
+/** Returns the certificates of a PEM file. The runtime would report an unusable one as a mistyped URL. Throws `settings`. */
+export function readCertificates({ text, origin }: RawValue, self: ProgramProcess): readonly string[] {
+  const file = { path: resolve(self.workingDirectory, text), origin };
+  return parseCertificates({ file, bytes: readNamedFile(file) }).map(String);
 }
 
 function caFileOf({ name, tlsCa }: NamedProfile, self: ProgramProcess): RawValue | null {

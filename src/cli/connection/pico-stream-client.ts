@@ -1,5 +1,6 @@
 /** `StreamClient` over the Pico protocol. */
 
+import { isStreamError } from "../../client/core/stream-error.ts";
 import type { CreateOptions } from "../../client/core/stream-handle.ts";
 import { type PartSelector, partPathOf, withQuery } from "../../client/core/stream-path.ts";
 import { isJsonType } from "../../client/durable-streams/page.ts";
@@ -13,15 +14,20 @@ import { PICO_HEADERS } from "../../protocol/wire/header-names.ts";
 import { invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
+import { unlessDenied } from "./credential.ts";
 import type { OutageNotice } from "./outage-notice.ts";
 import type { LineOptions, LineProducer, LineTarget, ReadPage, ReadStart, StreamClient, StreamInfo } from "./stream-client.ts";
 import { isTopicError, requireTopic } from "./topic-detection.ts";
 import { openTopicLines } from "./topic-lines.ts";
+import { openWriteOnlyLines } from "./write-only-lines.ts";
 
 /** The page size of reads. */
 export const CLI_PAGE_BYTES = 1 * MIB;
 /** The size of the append queue: a few requests, so that one can fill while another is in flight. */
 export const CLI_QUEUE_BYTES = 4 * MIB;
+
+/** The token may neither read nor inspect the stream. */
+const UNKNOWN_TYPE = Symbol("unknown type");
 
 export class PicoStreamClient implements StreamClient {
   /** Does not retry. */
@@ -31,12 +37,14 @@ export class PicoStreamClient implements StreamClient {
   /** Retries as `#retrying` does. */
   readonly #transport: Transport;
   readonly #path: string;
+  readonly #isPart: boolean;
 
   constructor(settings: ClientSettings, name: string, notice: OutageNotice | null, part: PartSelector | null) {
     this.#transport = new Transport(toClientOptions(settings, notice), picoError);
     this.#stream = new PicoStream(new Transport(toClientOptions(settings), picoError), name, part);
     this.#retrying = new PicoStream(this.#transport, name, part);
     this.#path = partPathOf(name, part);
+    this.#isPart = part !== null;
   }
 
   async create(options: CreateOptions): Promise<boolean> {
@@ -84,10 +92,15 @@ export class PicoStreamClient implements StreamClient {
     const topic = new PicoTopic(this.#transport, this.#stream.name);
     const contentType = await this.#readContentType(options.signal).catch(async (error: unknown) => {
       if (isTopicError(error)) return null;
+      if (isStreamError(error, "permission_denied")) return this.#inspect(topic, options.signal);
       if ((await requireTopic(error, topic)).kind !== "elastic") throw error;
       throw unsupported(`${topic.name} has segments, which take records only by key; omit --partition`);
     });
     if (contentType === null) return openTopicLines(topic, options);
+    const isJson = isJsonType(contentType === UNKNOWN_TYPE ? (options.contentType ?? "") : contentType);
+    if (contentType === UNKNOWN_TYPE && !this.#isPart) {
+      return { producer: openWriteOnlyLines(this.#transport, topic.name, options, CLI_QUEUE_BYTES), isJson };
+    }
     const records = this.#retrying.producer({
       id: options.producerId,
       isShared: true,
@@ -101,7 +114,14 @@ export class PicoStreamClient implements StreamClient {
       flush: () => records.flush(),
       close: () => records.close(),
     };
-    return { producer, isJson: isJsonType(contentType) };
+    return { producer, isJson };
+  }
+
+  /** For a token that may not read. Returns the content type, or null for a whole topic. */
+  async #inspect(topic: PicoTopic, signal: AbortSignal): Promise<string | null | typeof UNKNOWN_TYPE> {
+    const state = await unlessDenied(topic.head({ signal }));
+    if (state === null) return UNKNOWN_TYPE;
+    return state.kind === "stream" || this.#isPart ? state.contentType : null;
   }
 
   /** Uses a raw read at the tail, which has the stream's type and no body. A cache may turn HEAD into a read of another type. */

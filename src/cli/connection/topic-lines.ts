@@ -54,7 +54,7 @@ export async function openTopicLines(topic: PicoTopic, options: LineOptions): Pr
 }
 
 /** Returns one ack for each part that was written, and one for all records that an earlier attempt had stored. */
-function toAcks({ parts }: TopicAppendResult, count: number): readonly AckedLines[] {
+export function toAcks({ parts }: TopicAppendResult, count: number): readonly AckedLines[] {
   const written = parts.flatMap(({ segment, start, next }) =>
     start === null ? [] : [{ segment, start, next: String(next), count: next - start }],
   );

@@ -2,6 +2,7 @@
 import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { errnoOf } from "../../storage/file/errors.ts";
+import { accessRemedyOf, withoutHeaderAdvice } from "./access-remedy.ts";
 import { hideTokens } from "./hide-tokens.ts";
 import { shellQuote } from "./shell-quote.ts";
 import { toPlainLine } from "./terminal-text.ts";
@@ -21,7 +22,7 @@ function describeStreamError(error: StreamError): string {
   // The runtime's message for a refused connection is unhelpful.
   const message = isRefusedConnection(error)
     ? error.message.replace(/: (ECONNREFUSED|Unable to connect|fetch failed).*$/s, ": connection refused")
-    : (missingStream(error) ?? error.message.replace(POSITION_ADVICE, ""));
+    : (missingStream(error) ?? withoutHeaderAdvice(error.message.replace(POSITION_ADVICE, "")));
   const retryAfterSeconds = Math.ceil((facts.retryAfterMs ?? 0) / 1000);
   const code = wireCode ?? (TRANSPORT_CODES.includes(error.code) ? "transport" : error.code);
   return [
@@ -55,11 +56,13 @@ export function formatError(error: unknown): string {
   return `pico: ${hideTokens(toPlainLine(describeError(error)))}${remedyOf(error)}`;
 }
 
-/** Returns the advice for a refused connection or a trimmed position of a topic, or "" for any other error. */
+/** Returns the advice for a failed connection, a rejected token or a trimmed position of a topic, or "" for any other error. */
 export function remedyOf(error: unknown): string {
   if (isStreamError(error, "offset_gone") && error.facts.position !== undefined) {
     return `; to skip the trimmed records, use --position ${toPlainLine(shellQuote(error.facts.position))}`;
   }
-  const isRefused = isStreamError(error) && isRefusedConnection(error);
-  return isRefused ? "; start a server with pico serve, or select another one with --endpoint" : "";
+  if (!isStreamError(error)) return "";
+  return isRefusedConnection(error)
+    ? "; start a server with pico serve, or select another one with --endpoint"
+    : accessRemedyOf(error, "stream");
 }

@@ -1,22 +1,15 @@
 /** Small text files that people write by hand, in whatever encoding their editor or shell chose. */
 import { concatBytes } from "../../lib/bytes.ts";
 import { KIB, MIB } from "../../lib/limits.ts";
+import { decodeSavedText } from "../../storage/file/named-file.ts";
 import type { DataInput } from "./program-process.ts";
 
 const INPUT_BYTES_MAX = 1 * MIB;
 
 /** Decodes UTF-8, or the UTF-16 that Windows PowerShell writes, without a byte order mark. Returns null for anything else. */
 export function decodeText(bytes: Uint8Array): string | null {
-  const [first, second] = bytes;
-  const isBigEndian = (first === 0xfe && second === 0xff) || first === 0;
-  const isLittleEndian = (first === 0xff && second === 0xfe) || second === 0;
-  const encoding: string = isBigEndian ? "utf-16be" : isLittleEndian ? "utf-16le" : "utf-8";
-  try {
-    const text = new TextDecoder(encoding as "utf-8", { fatal: true }).decode(bytes);
-    return text.includes("\0") ? null : text;
-  } catch {
-    return null;
-  }
+  const text = decodeSavedText(bytes);
+  return text.includes("\0") || text.includes("\ufffd") ? null : text;
 }
 
 /** Reads standard input to its end. Returns null if it is not text, or longer than 1 MiB. */

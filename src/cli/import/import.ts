@@ -8,7 +8,7 @@ import { OutageNotice } from "../connection/outage-notice.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag, flagGroup } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
-import { describeError, unsupported } from "../framework/format-error.ts";
+import { describeError, remedyOf, unsupported } from "../framework/format-error.ts";
 import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
@@ -77,7 +77,10 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
       return EXIT_CODE_INTERRUPTED;
     }
     if (!(error instanceof InvalidFile || isStreamError(error))) throw error;
-    throw new Error(`${describeError(error)}; ${describeStop(run, error)}`, { cause: error });
+    throw new Error(
+      `${describeError(error)}; ${describeStop(run, error)}${isStreamError(error) && error.status !== null ? remedyOf(error) : ""}`,
+      { cause: error },
+    );
   }
   progress.clear();
   if (run.recordCount > 0 && run.appendedCount === 0) note("these records were already imported; to append them again, add --label TEXT");

@@ -53,7 +53,7 @@ export function toStreamError(response: ErrorResponse, parsed: ParsedError): Str
   // PicoMQ sends its 503 before doing any work. After a gateway error or a 500, the outcome of a write is unknown.
   const mayHaveFailedLate = (status >= 500 || code === "unavailable") && !isOwnUnavailable(response);
   const isOutcomeUnknown = !isRead(request) && (mayHaveFailedLate || facts.isPartial === true);
-  const message = parsed.message === "" ? `${request.method} ${request.path}: failed with status ${status}` : parsed.message;
+  const message = parsed.message === "" ? describeStatus(response) : parsed.message;
   return new StreamError(code, message, {
     status,
     wireCode,
@@ -61,6 +61,13 @@ export function toStreamError(response: ErrorResponse, parsed: ParsedError): Str
     isRetryable: isTransient(request.method, code, retryAfterMs) && (request.isRepeatable || !isOutcomeUnknown),
     isOutcomeUnknown,
   });
+}
+
+/** For a response without a message, such as any response to `HEAD`. */
+function describeStatus({ request: { method, path }, status }: ErrorResponse): string {
+  if (status === 401) return `${method} ${path} needs a valid token`;
+  if (status === 403 && method === "HEAD") return `the token does not allow head on ${path}`;
+  return `${method} ${path}: failed with status ${status}`;
 }
 
 /** Recognizes a 503 sent by PicoMQ itself, on either listener. */

@@ -92,8 +92,15 @@ export class TopicLiveSource implements LiveSource<string, TopicPage> {
   }
 
   async #isTopic(signal: AbortSignal | undefined): Promise<boolean> {
-    const { headers } = await this.#transport.attempt({ method: "HEAD", path: this.#path, isRepeatable: true, signal });
-    return headers.has(NAMES.topicVersion);
+    const request = { path: this.#path, isRepeatable: true, signal };
+    try {
+      return (await this.#transport.attempt({ ...request, method: "HEAD" })).headers.has(NAMES.topicVersion);
+    } catch (error) {
+      if (!isStreamError(error, "permission_denied")) throw error;
+      // A read at the tail also tells, but only while the owners of all segments are up.
+      const { headers } = await this.#transport.attempt({ ...request, method: "GET", path: withQuery(this.#path, { seq: "now" }) });
+      return headers.has(NAMES.position);
+    }
   }
 
   async #openTopicEvents(from: string, signal: AbortSignal | undefined): Promise<PageEvents<TopicPage>> {

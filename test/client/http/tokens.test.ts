@@ -106,14 +106,14 @@ test("a redirect gets the client's token instead of its own, and a renewed one a
 });
 
 test.each([["t"], [undefined]])("errors do not show the token of a redirect (client token: %p)", async (token) => {
-  const location = "https://b.test/s?access_token=secret";
+  const location = "https://b.test/s?access_token=hop-token";
   const broken = (url: string) => {
     if (url.startsWith("https://a.test")) return redirect(location);
     throw Object.assign(new Error(`failed fetching "${url}"`), { path: url, code: "ECONNRESET" });
   };
   for (const respond of [broken, () => redirect(location), () => redirect(location.replace("https", "http"))]) {
     const error = await failureOf(scripted(token, respond).client.stream("/s").head());
-    expect(inspect(error, { depth: 9 })).toMatch(/^(?!.*secret).*b\.test/s);
+    expect(inspect(error, { depth: 9 })).toMatch(/^(?!.*hop-token).*b\.test/s);
   }
 });
 

@@ -1,0 +1,115 @@
+/** The scope of `pico admin tokens issue`: built from flags, or read as JSON. */
+import fs from "node:fs/promises";
+import { resolve } from "node:path";
+import { isObject } from "../../client/core/values.ts";
+import { AUDIENCES, type Audience, OPERATION_GROUPS, type OperationGroup, PERMISSIONS, type ScopeInput } from "../../lib/auth/scope.ts";
+import { messageOf, PicoError } from "../../lib/errors.ts";
+import { parseStreamOperand } from "../connection/open-stream.ts";
+import { parsePrefix, readStreamPrefixes, readWords } from "../connection/scope-flags.ts";
+import type { CommandCall } from "../framework/command-definition.ts";
+import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
+import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
+import type { ProgramProcess } from "../framework/program-process.ts";
+import { parseDuration } from "../framework/quantities.ts";
+import { decodeText, readInputText } from "../framework/text-file.ts";
+
+const STREAM_AUDIENCES: readonly Audience[] = ["pico", "durable_streams", "kafka"];
+const LIFETIME_MS_MAX = 36_500 * 86_400_000;
+
+function repeatable(flag: string, value: string, help: string, defaultText: string | null = null): FlagDefinition {
+  return { ...defineCallFlag(flag, value, `${help}; may be repeated`, defaultText), isRepeatable: true };
+}
+
+/** The flags that `--scope` replaces. */
+const PART_FLAGS: readonly FlagDefinition[] = [
+  repeatable("--prefix", "PREFIX", "every stream whose name starts with this, or / for all"),
+  repeatable("--stream", "STREAM", "one stream or topic"),
+  defineCallFlag("--read", null, "allow read, head and list", null),
+  defineCallFlag("--write", null, "allow create, append, trim, close and delete", null),
+  repeatable("--op", "OPERATION", "allow one operation, such as append or cluster_read"),
+  defineCallFlag("--auto-prefix", null, "make the holder's stream names relative to the only --prefix", null),
+  defineCallFlag("--admin-read", null, "allow inspecting the cluster, its nodes and its streams", null),
+  defineCallFlag("--admin-write", null, "allow changing the cluster, as in moving streams", null),
+  repeatable("--tokens-prefix", "PREFIX", "allow listing, issuing and revoking the tokens whose ids start with this"),
+  defineCallFlag("--all-tokens", null, "like --tokens-prefix, for every id", null),
+  repeatable("--audience", "NAME", `where the token is valid: ${AUDIENCES.join(", ")}`, "wherever its permissions apply"),
+];
+
+export const SCOPE_FLAGS: readonly FlagDefinition[] = [
+  ...PART_FLAGS,
+  defineCallFlag("--expires-in", "DURATION", "lifetime, such as 12h or 30d", "unlimited"),
+  defineCallFlag("--scope", "JSON", "the scope as in the admin API, or @FILE, or @- for stdin; combines only with --expires-in", null),
+];
+
+/** The node validates the result. Throws `settings`. */
+export async function readScope({ values, self }: CommandCall): Promise<object> {
+  const json = values.text("--scope");
+  for (const { flag } of PART_FLAGS) values.assertAtMostOne(["--scope", flag]);
+  const lifetime = values.text("--expires-in");
+  const expiry = lifetime === null ? {} : { expiresAtMs: self.clock.nowMs() + parseLifetime(lifetime) };
+  return { ...(json === null ? buildScope(values) : await readJsonScope(json, self)), ...expiry };
+}
+
+function parseLifetime(given: RawValue): number {
+  const lifetimeMs = parseDuration(given.text) ?? 0;
+  if (lifetimeMs > 0 && lifetimeMs <= LIFETIME_MS_MAX) return lifetimeMs;
+  throw invalidFlagValue(given, "is not a duration of up to 100 years; write it as in 15m, 12h or 30d");
+}
+
+function buildScope(values: FlagValues): ScopeInput {
+  const prefixes = readStreamPrefixes(values).map((prefix) => ({ prefix }));
+  const streams = [...prefixes, ...values.list("--stream").map(({ text }) => ({ exact: parseStreamOperand(text) }))];
+  const tokens = (values.isOn("--all-tokens") ? [""] : values.list("--tokens-prefix").map(parsePrefix)).map((prefix) => ({ prefix }));
+  const ops = readWords(values, "--op", PERMISSIONS);
+  const hasOperationOf = (group: OperationGroup) =>
+    Object.values(OPERATION_GROUPS[group]).some((list: readonly string[]) => ops.some((operation) => list.includes(operation)));
+  // Naming a token operation restricts --tokens-prefix to it.
+  const managesTokens = tokens.length > 0 && !hasOperationOf("tokens");
+  const groups = {
+    stream: { read: values.isOn("--read"), write: values.isOn("--write") },
+    tokens: { read: managesTokens, write: managesTokens },
+    admin: { read: values.isOn("--admin-read"), write: values.isOn("--admin-write") },
+  };
+  const uses = (group: OperationGroup) => groups[group].read || groups[group].write || hasOperationOf(group);
+  const isAdmin = uses("admin") || uses("tokens");
+  const autoPrefixStreams = values.isOn("--auto-prefix");
+  if (!uses("stream") && !isAdmin) throw incomplete("--read", "the token would allow nothing; add --read, --write, --op or --admin-read");
+  if (uses("stream") && streams.length === 0) throw incomplete("--prefix", "no stream is named; add --stream or --prefix (/ for all)");
+  if (uses("tokens") && tokens.length === 0) throw incomplete("--op", "no token id is named; add --tokens-prefix or --all-tokens");
+  if (autoPrefixStreams && (prefixes.length !== 1 || streams.length !== 1)) {
+    throw incomplete("--auto-prefix", "--auto-prefix needs exactly one --prefix, and no --stream");
+  }
+  const given = readWords(values, "--audience", AUDIENCES);
+  const needed: Audience[] = [...(uses("stream") ? STREAM_AUDIENCES : []), ...(isAdmin ? (["admin"] as const) : [])];
+  return { streams, tokens, groups, ops, audiences: given.length > 0 ? given : needed, autoPrefixStreams };
+}
+
+function incomplete(flag: string, message: string): PicoError {
+  return new PicoError("settings", message, { flag });
+}
+
+async function readJsonScope(given: RawValue, self: ProgramProcess): Promise<object> {
+  const isFile = given.text.startsWith("@");
+  const text = isFile ? await readScopeFile(given, self) : given.text;
+  if (text === null) throw invalidFlagValue(given, "is not UTF-8 text; save it as UTF-8");
+  let scope: unknown;
+  try {
+    scope = JSON.parse(text);
+  } catch (error) {
+    // The parser quotes the text, and a file given by mistake may hold a token.
+    const reason = messageOf(error).replace(/ "[\w-]{20,}"/, "");
+    throw invalidFlagValue(given, `is not valid JSON: ${reason}${isFile ? "" : "; to name a file, write @FILE"}`);
+  }
+  if (isObject(scope)) return scope;
+  throw invalidFlagValue(
+    given,
+    'is not a JSON object; write one such as {"streams":[{"prefix":"/a/"}],"ops":["read"],"audiences":["pico"]}',
+  );
+}
+
+async function readScopeFile(given: RawValue, self: ProgramProcess): Promise<string | null> {
+  if (given.text === "@-") return readInputText(self.input);
+  return fs.readFile(resolve(self.workingDirectory, given.text.slice(1))).then(decodeText, (error: unknown) => {
+    throw invalidFlagValue(given, `cannot be read: ${messageOf(error)}`);
+  });
+}

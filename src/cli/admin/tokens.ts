@@ -1,0 +1,110 @@
+/** `pico admin tokens`: lists, issues and revokes the cluster's tokens. */
+import { type Matcher, OPERATION_GROUPS, PERMISSIONS, type ScopeInput } from "../../lib/auth/scope.ts";
+import { parseTokenId } from "../connection/credential.ts";
+import type { CommandCall, CommandDefinition, OperandDefinition } from "../framework/command-definition.ts";
+import type { CommandGroup } from "../framework/command-group.ts";
+import { printNote } from "../framework/print-note.ts";
+import { toPlainLine } from "../framework/terminal-text.ts";
+import { AdminClient } from "./client.ts";
+import { printReply, textOrDash } from "./output.ts";
+import { readScope, SCOPE_FLAGS } from "./token-scope.ts";
+
+const ID_OPERAND: OperandDefinition = { name: "ID", help: "id of the token, such as svc/chat" };
+
+const LS_COMMAND: CommandDefinition = {
+  name: "ls",
+  summary: "list the tokens",
+  description: ["Prints the id and scope of each token that your own may see, ordered by id. A trailing * marks a prefix."],
+  operands: [],
+  flags: [],
+  isClient: false,
+  examples: [{ line: "pico admin tokens ls", description: "list the tokens" }],
+  async run(call) {
+    const reply = await (await AdminClient.of(call)).tokens();
+    await printReply(call, reply, ({ tokens }) =>
+      tokens.map(({ id, scope, issuedBy }) => toPlainLine(`id=${id} ${describeScope(scope)} issuedBy=${textOrDash(issuedBy)}`)),
+    );
+    if (reply.body.tokens.length === 0) printNote(call.self, "there are no tokens; create one with pico admin tokens issue");
+    return 0;
+  },
+};
+
+const ISSUE_COMMAND: CommandDefinition = {
+  name: "issue",
+  summary: "create a token",
+  description: [
+    "Prints the token on stdout, and its scope on stderr. The token cannot be shown again. It cannot allow more than your own.",
+    "The id anonymous is special: its scope applies to stream requests that have no token.",
+  ],
+  operands: [ID_OPERAND],
+  flags: SCOPE_FLAGS,
+  isClient: false,
+  examples: [
+    { line: "pico admin tokens issue svc/chat --prefix /chat/ --read --write --expires-in 30d", description: "for a service" },
+    { line: "pico admin tokens issue prometheus --op cluster_read", description: "for scraping /metrics" },
+    { line: "pico admin tokens issue anonymous --prefix /public/ --read", description: "let anyone read some streams" },
+  ],
+  async run(call) {
+    const id = readId(call);
+    const scope = await readScope(call);
+    const reply = await (await AdminClient.of(call)).issueToken(id, scope);
+    await printReply(call, reply, ({ token }) => [token]);
+    call.self.errors.write(`${toPlainLine(`issued id=${id} ${describeScope(reply.body.scope)}`)}\n`);
+    return 0;
+  },
+};
+
+const REVOKE_COMMAND: CommandDefinition = {
+  name: "revoke",
+  summary: "revoke a token",
+  description: ["Also ends its live reads, and the tokens that were signed with it. Tokens that it issued stay valid."],
+  operands: [ID_OPERAND],
+  flags: [],
+  isClient: false,
+  examples: [{ line: "pico admin tokens revoke svc/chat", description: "revoke the token svc/chat" }],
+  async run(call) {
+    const id = readId(call);
+    await printReply(call, await (await AdminClient.of(call)).revokeToken(id), () => []);
+    call.self.errors.write(`revoked id=${id}\n`);
+    return 0;
+  },
+};
+
+function readId({ operands: [text = ""] }: CommandCall): string {
+  return parseTokenId({ text, origin: ID_OPERAND.name });
+}
+
+function describeScope(scope: ScopeInput): string {
+  const { streams = [], tokens = [], groups = {}, ops = [], audiences = [], autoPrefixStreams = false, expiresAtMs = null } = scope;
+  const grouped = (["stream", "tokens", "admin"] as const).flatMap((group) =>
+    (["read", "write"] as const).flatMap((flag) => (groups[group]?.[flag] ? OPERATION_GROUPS[group][flag] : [])),
+  );
+  const allowed = new Set([...grouped, ...ops]);
+  const expiry = expiresAtMs === null ? "never" : new Date(expiresAtMs).toISOString();
+  return [
+    `streams=${describeMatchers(streams)}`,
+    ...(autoPrefixStreams ? ["autoPrefix=true"] : []),
+    ...(tokens.length > 0 ? [`tokens=${describeMatchers(tokens)}`] : []),
+    `ops=${PERMISSIONS.every((operation) => allowed.has(operation)) ? "all" : [...allowed].join(",")}`,
+    `audiences=${audiences.join(",")}`,
+    `expires=${expiry}`,
+  ].join(" ");
+}
+
+function describeMatchers(matchers: readonly Matcher[]): string {
+  return textOrDash(matchers.map((matcher) => ("prefix" in matcher ? `${matcher.prefix}*` : matcher.exact)).join(","));
+}
+
+export const ADMIN_TOKENS_GROUP: CommandGroup = {
+  name: "tokens",
+  summary: "list, issue or revoke tokens",
+  description: ["These commands also work while the cluster runs without --auth required, so that tokens can be handed out first."],
+  flags: [],
+  commands: [LS_COMMAND, ISSUE_COMMAND, REVOKE_COMMAND],
+  misplaced: new Map([
+    ["list", "use pico admin tokens ls"],
+    ["create", "use pico admin tokens issue"],
+    ["rm", "use pico admin tokens revoke"],
+    ["delete", "use pico admin tokens revoke"],
+  ]),
+};

@@ -1,0 +1,63 @@
+/** `pico auth sign`: asks a node for a short-lived token, or for a URL that carries one. */
+import { pathOf, withQuery } from "../../client/core/stream-path.ts";
+import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
+import { PicoClient } from "../../client/pico/client.ts";
+import { OPERATION_GROUPS } from "../../lib/auth/scope.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { SIGNED_TOKEN_SECONDS_MAX } from "../../lib/limits.ts";
+import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
+import { parseStreamOperand } from "../connection/open-stream.ts";
+import { readStreamPrefixes, readWords } from "../connection/scope-flags.ts";
+import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
+import { invalidFlagValue } from "../framework/flag-values.ts";
+import { readSeconds } from "../framework/quantities.ts";
+import { printLines } from "../output/stream-lines.ts";
+
+const OPERATIONS = [...OPERATION_GROUPS.stream.read, ...OPERATION_GROUPS.stream.write];
+
+export const AUTH_SIGN_COMMAND: CommandDefinition = {
+  name: "sign",
+  summary: "print a short-lived token, or a URL that carries one",
+  description: [
+    "The token is for the given streams and operations, which your own token must allow. It works as a bearer token and as the " +
+      "query parameter access_token. It is not stored, and ends early if your own token is revoked.",
+    "--url prints the URL of one stream with the token. If the token can read, it is the URL of the event stream, for an EventSource.",
+  ],
+  operands: [{ name: "STREAM...", help: "names of streams or topics", isOptional: true }],
+  flags: [
+    { ...defineCallFlag("--prefix", "PREFIX", "every stream whose name starts with this; may be repeated", null), isRepeatable: true },
+    { ...defineCallFlag("--ops", "LIST", `operations, with commas: ${OPERATIONS.join(", ")}`, "read,head"), isRepeatable: true },
+    defineCallFlag("--ttl", "DURATION", "how long the token is valid, at most 1d", "10m"),
+    defineCallFlag("--url", null, "print a URL instead of the token", null),
+    defineCallFlag("--json", null, "print the token, its expiry and any URL as JSON", null),
+  ],
+  isClient: true,
+  examples: [
+    { line: "pico auth sign /chat/42 --url", description: "let a page follow one stream for ten minutes" },
+    { line: "pico auth sign --prefix /room/7/ --ops read,append --ttl 1h", description: "share some streams for an hour" },
+  ],
+  run: sign,
+};
+
+async function sign({ operands, values, self }: CommandCall): Promise<number> {
+  const names = operands.map(parseStreamOperand);
+  const streams = [...names, ...readStreamPrefixes(values).map((prefix) => ({ prefix }))];
+  if (streams.length === 0) throw new PicoError("settings", "there is nothing to sign; give a STREAM or --prefix", { flag: "STREAM" });
+  const [name] = names;
+  const isUrl = values.isOn("--url");
+  if (isUrl && (name === undefined || streams.length > 1)) {
+    throw new PicoError("settings", "--url needs exactly one STREAM, and no --prefix", { flag: "--url" });
+  }
+  const ops = readWords(values, "--ops", OPERATIONS);
+  const ttlSeconds = readSeconds(values, "--ttl", SIGNED_TOKEN_SECONDS_MAX);
+  if (ttlSeconds === 0) throw invalidFlagValue({ text: "0", origin: "--ttl" }, "is too short; use 1s or more");
+  const settings = await readClientSettings(values, self);
+  const client = new (settings.protocol === "pico" ? PicoClient : DurableStreamsClient)(toClientOptions(settings));
+  const signed = await client.sign({ streams, ...(ops.length === 0 ? {} : { ops }), ...(ttlSeconds === null ? {} : { ttlSeconds }) });
+  const events = ops.length === 0 || ops.includes("read") ? { offset: settings.protocol === "ds" ? "-1" : undefined, live: "sse" } : {};
+  const base = settings.endpoint.replace(/\/+$/, "");
+  const url = isUrl && name !== undefined ? base + withQuery(pathOf(name), { ...events, access_token: signed.token }) : undefined;
+  await printLines(self, [values.isOn("--json") ? JSON.stringify({ ...signed, url }) : (url ?? signed.token)]);
+  return 0;
+}

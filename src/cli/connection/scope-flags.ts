@@ -1,0 +1,31 @@
+/** The values with which `pico auth sign` and `pico admin tokens issue` describe what a token may do. */
+import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
+import { shellQuote } from "../framework/shell-quote.ts";
+import { rejectStreamUrl } from "./stream-url.ts";
+
+/** Reads a flag that may be repeated, and whose values may be lists with commas. Throws `settings`. */
+export function readWords<Word extends string>(values: FlagValues, flag: string, known: readonly Word[]): Word[] {
+  const words = values.list(flag).flatMap(({ text: list, origin }) =>
+    list.split(",").map((text) => {
+      const word = known.find((candidate) => candidate === text.trim());
+      if (word === undefined) throw invalidFlagValue({ text, origin }, `is not valid; use ${known.join(", ")}`);
+      return word;
+    }),
+  );
+  return [...new Set(words)];
+}
+
+/** Returns the prefixes of `--prefix`, each with its leading slash. Throws `settings`. */
+export function readStreamPrefixes(values: FlagValues): string[] {
+  return values.list("--prefix").map((given) => {
+    rejectStreamUrl(given, "admin");
+    const prefix = parsePrefix(given);
+    return prefix.startsWith("/") ? prefix : `/${prefix}`;
+  });
+}
+
+/** A prefix is literal, so one that is written as a pattern would match nothing. Throws `settings`. */
+export function parsePrefix(given: RawValue): string {
+  if (!given.text.endsWith("*")) return given.text;
+  throw invalidFlagValue(given, `is a pattern, but a prefix is literal; write ${shellQuote(given.text.replace(/\*+$/, "") || "/")}`);
+}

@@ -1,0 +1,46 @@
+/**
+ * Appends lines with a token that may neither read nor inspect the stream. It may be a topic, whose layout is then unknown, so the
+ * server routes each batch by key, and one request is in flight at a time.
+ */
+import { readOutcome } from "../../client/core/stream-error.ts";
+import { pathOf } from "../../client/core/stream-path.ts";
+import type { Transport } from "../../client/http/transport.ts";
+import { type PicoRecordInput, toNewRecord } from "../../client/pico/records.ts";
+import { generateEpoch } from "../../client/producer/epochs.ts";
+import { Producer, type ProducerLink } from "../../client/producer/producer.ts";
+import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../../client/topic/append.ts";
+import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
+import type { LineOptions, LineProducer } from "./stream-client.ts";
+import { toAcks } from "./topic-lines.ts";
+
+type Result = TopicAppendResult & { readonly producerSeq: null };
+
+export function openWriteOnlyLines(transport: Transport, name: string, options: LineOptions, queueBytesMax: number): LineProducer {
+  const link: ProducerLink<PicoRecordInput, Result, null> = {
+    encode: (input) => encodePicoNewRecord(toNewRecord(input)),
+    async send(bodies, stamp, _, signal) {
+      const content = { headers: appendHeaders(stamp, null), body: joinPicoBinaryAppend(bodies) };
+      const response = await transport.attempt({ method: "POST", path: pathOf(name), ...content, isRepeatable: true, signal });
+      return { ...readOutcome(() => readTopicAppend(response)), producerSeq: null };
+    },
+    ack: () => null,
+  };
+  const records = new Producer(transport, link, {
+    id: `${options.producerId}-keyed`,
+    isShared: true,
+    // A batch that only some segments fence cannot be resent. Without the jitter of a shared id, a later run has the higher epoch.
+    epoch: generateEpoch(transport.seams, false),
+    batchRecordsMax: options.batchRecordsMax,
+    queueBytesMax,
+    signal: options.signal,
+    onBatch: (result, count) => {
+      for (const { segment = null, ...acked } of toAcks(result, count))
+        options.onAck(result.version === null ? acked : { segment, ...acked });
+    },
+  });
+  return {
+    write: (body, key) => records.write({ key, headers: options.headers, body }),
+    flush: () => records.flush(),
+    close: () => records.close(),
+  };
+}

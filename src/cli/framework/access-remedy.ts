@@ -1,0 +1,27 @@
+/** Advice for a request that failed because of its token, or because of TLS. */
+import type { StreamError } from "../../client/core/stream-error.ts";
+import { codeOf, type TlsFailure, tlsFailureOf } from "../../client/http/tls-failure.ts";
+
+const TLS_REMEDIES: Readonly<Record<TlsFailure, string>> = {
+  untrusted: "; if a private authority signed it, pass that authority's certificate with --tls-ca FILE",
+  wrong_host: "; use a host name or address that the certificate lists",
+  expired: "; renew it, or correct this machine's clock",
+  not_tls: "; if the server does not use TLS, write http:// instead of https://",
+};
+
+/** Returns "" for any other error. */
+export function accessRemedyOf(error: StreamError, listener: "stream" | "admin"): string {
+  const variable = listener === "admin" ? "PICO_ADMIN_TOKEN" : "PICO_TOKEN";
+  if (error.code === "unauthenticated") return `; log in with pico auth login, or set ${variable}`;
+  if (error.code === "permission_denied") return "; use a token that allows it, from pico admin tokens issue";
+  const failure = tlsFailureOf(error.cause);
+  if (failure !== null) return TLS_REMEDIES[failure];
+  // A TLS listener closes a connection that starts with plain HTTP. After a retry, the server is known to have responded before.
+  const isReset = codeOf(error.cause) === "ECONNRESET" && /^[A-Z]+ http:/.test(error.message) && error.facts.attempts === undefined;
+  return isReset ? "; if the server uses TLS, write https:// instead of http://" : "";
+}
+
+/** Removes the server's advice for a missing token, which is meant for HTTP clients. */
+export function withoutHeaderAdvice(message: string): string {
+  return message.replace(/; send the header Authorization: .*$/, "");
+}

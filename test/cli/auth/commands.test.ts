@@ -1,0 +1,178 @@
+/** Runs the commands against two nodes that require tokens. Streams are created on one, and used through the other, which redirects. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { ok, ROOT, type SecureCluster, startSecureCluster } from "../../auth/secure-cluster.ts";
+import { MemoryNode } from "../../support/memory-node.ts";
+import { User } from "../config/user.ts";
+
+const CASE_MS_MAX = 60_000;
+let cluster: SecureCluster;
+let user: User;
+
+beforeAll(async () => {
+  cluster = await startSecureCluster();
+  user = new User({ PICO_ADMIN_ENDPOINT: cluster.redirecting.admin });
+  await user.ok(`config set test --endpoint ${cluster.redirecting.pico}`);
+  await user.ok("auth login", { input: ROOT });
+}, CASE_MS_MAX);
+
+afterAll(async () => {
+  user[Symbol.dispose]();
+  await cluster[Symbol.asyncDispose]();
+}, CASE_MS_MAX);
+
+const create = (line: string) => user.ok(`create ${line} --endpoint ${cluster.forwarding.pico} --token ${ROOT}`);
+const overDurableStreams = () => `--protocol ds --endpoint ${cluster.redirecting.durableStreams}`;
+const failure = (text: string, exitCode = 1) => ({ exitCode, errors: expect.stringContaining(text) });
+
+test(
+  "every kind of command sends the stored token, also after a redirect",
+  async () => {
+    await create("/all/s --content-type text/plain");
+    await create("/all/t --segments 1..4");
+    const headers = { authorization: `Bearer ${ROOT}` };
+    await user.ok("append /all/s", { input: "a\n" });
+    expect((await fetch(`${cluster.redirecting.pico}/all/s`, { headers, redirect: "manual" })).status).toBe(307);
+    await user.ok(`append /all/s --file ${user.write("payload", "bytes")}`);
+    await user.ok(`read /all/s --save ${user.home}/saved`);
+    expect(readFileSync(join(user.home, "saved/1.bin"), "utf8")).toBe("bytes");
+    await user.ok("append /all/t --key k", { input: "b\n" });
+    await user.ok("topic split /all/t 0");
+    await user.ok(`import /all/t ${await user.ok(`export /all/t --output ${user.home}/out`)}`);
+    expect(await user.ok("read /all/t --group g --raw")).toBe("b\nb");
+    expect(await user.ok("group describe g")).toContain("lag=0");
+    for (const line of ["head /all/s", "ls", "topic describe /all/t", "group delete g", "trim /all/s --seq 1", "close /all/s"])
+      await user.ok(line);
+    for (const line of ["tail /all/s", "admin stream /all/s", "admin nodes", "delete /all/s"]) await user.ok(line);
+  },
+  CASE_MS_MAX,
+);
+
+test(
+  "a denial says how to log in, or which operation is missing",
+  async () => {
+    using stranger = new User({ PICO_ENDPOINT: cluster.redirecting.pico, PICO_ADMIN_ENDPOINT: cluster.redirecting.admin });
+    for (const line of ["ls", "head /s", "append /s", "group ls", "topic describe /s", "auth sign /s", "admin tokens ls"]) {
+      expect(await stranger.run(line, { input: "a\n" })).toMatchObject(failure("; log in with pico auth login, or set PICO_"));
+    }
+    await create("/denied/s");
+    const token = await user.ok("admin tokens issue denied --prefix /denied/ --op read");
+    expect(await user.run(`append /denied/s --token ${token}`, { input: "a\n" })).toMatchObject(failure("the operation append"));
+    expect(await user.run(`head /denied/s --token ${token}`)).toMatchObject(failure("does not allow head on /denied/s"));
+  },
+  CASE_MS_MAX,
+);
+
+test.each(["append", "append,head"])(
+  "a token with only %s appends to streams and topics",
+  async (ops) => {
+    const at = `/w/${ops.length}`;
+    await create(`${at}/s --content-type text/plain`);
+    await create(`${at}/t --partitions 4`);
+    await create(`${at}/reference --partitions 4`);
+    const token = await user.ok(`admin tokens issue w${ops.length} --prefix ${at}/ --op ${ops}`);
+    expect(await user.run(`append ${at}/s --token ${token}`, { input: "a\n" })).toMatchObject({ exitCode: 0, errors: "start=0 next=1\n" });
+    await user.ok(`append ${at}/s --token ${token} ${overDurableStreams()} --content-type text/plain`, { input: "b\n" });
+    await user.ok(`append ${at}/s --token ${token} --file ${user.write("payload", "bytes")}`);
+    expect(await user.ok(`read ${at}/s --raw`)).toStartWith('a\nb\n{"payload"');
+    const input = Array.from({ length: 12 }, (_, id) => `{"id":"k${id}"}\n`).join("");
+    await user.ok(`append ${at}/t --token ${token} --key-field id --batch 5`, { input });
+    await user.ok(`append ${at}/reference --key-field id`, { input });
+    const placed = async (name: string) => (await user.ok(`read ${at}/${name}`)).split("\n").sort();
+    expect(await placed("t")).toEqual(await placed("reference"));
+  },
+  CASE_MS_MAX,
+);
+
+test(
+  "tokens are issued, listed, checked and revoked",
+  async () => {
+    const token = await user.ok("admin tokens issue svc/a%?#é --prefix chat/ --stream /one --read --op append --expires-in 30d");
+    const line = /^id=svc\/a%\?#é streams=\/chat\/\*,\/one ops=read,head,list,append audiences=pico,durable_streams,kafka expires=(\S+) /m;
+    const days = (Date.parse(line.exec(await user.ok("admin tokens ls"))?.[1] ?? "") - Date.now()) / 86_400_000;
+    expect(days).toBeCloseTo(30, 1);
+    const statuses = async (given: string) => {
+      const results = [
+        await user.run(`auth status --token ${given}`),
+        await user.run(`auth status --token ${given} ${overDurableStreams()}`),
+      ];
+      return results.map(({ exitCode, output }) => `${exitCode} ${output.split("status=")[1]?.trim()}`);
+    };
+    expect(await statuses(token)).toEqual(["0 authenticated (out of scope for listing)", "0 authenticated"]);
+    const picoOnly = await user.ok("admin tokens issue pico-only --prefix / --read --audience pico");
+    expect(await statuses(picoOnly)).toEqual(["0 authenticated", "1 rejected"]);
+    expect(await user.run("admin tokens revoke svc/a%?#é")).toEqual({ exitCode: 0, output: "", errors: "revoked id=svc/a%?#é\n" });
+    expect(await statuses(token)).toEqual(["1 rejected", "1 rejected"]);
+    expect(await user.run("admin tokens revoke svc/a%?#é")).toMatchObject(failure("404 Not Found"));
+  },
+  CASE_MS_MAX,
+);
+
+test(
+  "status says if the server does not check tokens",
+  async () => {
+    await using open = await MemoryNode.start();
+    for (const flags of [`--endpoint ${open.pico}`, `--endpoint ${open.durableStreams} --protocol ds`]) {
+      expect(await user.run(`auth status --token ${ROOT} ${flags}`)).toMatchObject(failure("runs without --auth required", 0));
+    }
+    expect(await user.run("auth status")).toMatchObject({ exitCode: 0, errors: "" });
+    expect(await user.run(`auth sign /s --endpoint ${open.pico}`)).toMatchObject(failure("runs without --auth required"));
+  },
+  CASE_MS_MAX,
+);
+
+test(
+  "the flags of issue build a scope, and --scope passes one on",
+  async () => {
+    const scopeOf = async (flags: string) => JSON.parse(await user.ok(`admin tokens issue ${flags} --json`)).scope;
+    expect(await scopeOf("a1 --admin-read --tokens-prefix svc/")).toMatchObject({
+      tokens: [{ prefix: "svc/" }],
+      groups: { tokens: { read: true, write: true }, admin: { read: true, write: false }, stream: { read: false, write: false } },
+      audiences: ["admin"],
+    });
+    expect(await scopeOf("a2 --all-tokens --op list_tokens")).toMatchObject({ groups: { tokens: { write: false } }, ops: ["list_tokens"] });
+    const scope = await scopeOf("a3 --prefix /tenant/ --write --auto-prefix");
+    expect(scope).toMatchObject({ autoPrefixStreams: true, expiresAtMs: null });
+    expect(await scopeOf(`a4 --scope ${JSON.stringify(scope)}`)).toEqual(scope);
+    expect(await scopeOf(`a5 --scope @${user.write("scope.json", Buffer.from(`\ufeff${JSON.stringify(scope)}`, "utf16le"))}`)).toEqual(
+      scope,
+    );
+  },
+  CASE_MS_MAX,
+);
+
+test.each([
+  ["admin tokens issue x --prefix /a/", "would allow nothing"],
+  ["admin tokens issue x --read", "add --stream or --prefix"],
+  ["admin tokens issue x --read --prefix /a/*", "write /a/"],
+  ["admin tokens issue x --read --prefix=", "is empty"],
+  ["admin tokens issue x --op apend", '--op "apend" is not valid'],
+  ["admin tokens issue x --op issue_token", "add --tokens-prefix"],
+  ["admin tokens issue x --read --stream /a --auto-prefix", "exactly one --prefix"],
+  ["admin tokens issue x --admin-read --expires-in 30", "is not a duration"],
+  ["admin tokens issue x --scope {} --read", "cannot be combined"],
+  ["admin tokens issue x --scope scope.json", "write @FILE"],
+  ["admin tokens revoke ..", "is not a token id"],
+  ["auth sign", "nothing to sign"],
+  ["auth sign /a /b --url", "exactly one STREAM"],
+  ["auth sign /a --ttl 2d", "is not a duration"],
+])("%s is a usage error", async (line, message) => {
+  expect(await user.run(line)).toMatchObject(failure(message, 2));
+});
+
+test(
+  "sign prints a narrower token, or a URL that works without a header",
+  async () => {
+    await create("/signed/s --content-type text/plain");
+    const token = await user.ok("auth sign --prefix /signed/ --ops append --ttl 1h");
+    await user.ok(`append /signed/s --token ${token}`, { input: "hello\n" });
+    expect(await user.run(`read /signed/s --token ${token}`)).toMatchObject(failure("permission_denied"));
+    await ok(null, await user.ok("auth sign /signed/s --ops append --url"), { method: "POST", body: "again" });
+    await user.ok("close /signed/s");
+    for (const flags of [`--token ${ROOT}`, `--token ${ROOT} ${overDurableStreams()}`]) {
+      expect(await ok(null, await user.ok(`auth sign /signed/s --url ${flags}`))).toMatch(/^event: data$.*hello.*again/ms);
+    }
+  },
+  CASE_MS_MAX,
+);
