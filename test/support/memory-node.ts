@@ -1,7 +1,7 @@
 /** A complete in-process node with in-memory stores and real listeners on free loopback ports. */
 
 import { CATCH_UP_BYTES } from "../../src/cli/server/serve-settings.ts";
-import type { Settings } from "../../src/config/settings.ts";
+import { type Settings, schemeOf } from "../../src/config/settings.ts";
 import { BACKLOG_BYTES_DEFAULT, MIB, PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
 import { type RunningNode, startNode } from "../../src/node/node.ts";
@@ -16,15 +16,18 @@ export class MemoryNode {
   /** `host:port`, or null unless the settings ask for a Kafka listener. */
   readonly kafka: string | null;
 
-  private constructor(private readonly node: RunningNode) {
-    this.pico = `http://${node.addresses.pico}`;
-    this.durableStreams = `http://${node.addresses.durableStreams}`;
-    this.admin = `http://${node.addresses.admin}`;
+  private constructor(
+    private readonly node: RunningNode,
+    scheme: string,
+  ) {
+    this.pico = `${scheme}://${node.addresses.pico}`;
+    this.durableStreams = `${scheme}://${node.addresses.durableStreams}`;
+    this.admin = `${scheme}://${node.addresses.admin}`;
     this.kafka = node.addresses.kafka;
   }
 
   static async start(settings: Partial<Settings> = {}, log: Logger = silentLog): Promise<MemoryNode> {
-    return new MemoryNode(await startNode({ ...memorySettings(), ...settings }, log, new AbortController().signal));
+    return new MemoryNode(await startNode({ ...memorySettings(), ...settings }, log, new AbortController().signal), schemeOf(settings));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -5,7 +5,8 @@
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
-import type { IncomingMessage } from "node:http";
+import http, { type IncomingMessage } from "node:http";
+import https from "node:https";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { systemClock } from "../../src/lib/clock.ts";
@@ -14,12 +15,13 @@ import { type Exchange, targetOf } from "../../src/protocol/http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../../src/protocol/http/listener.ts";
 import type { BodyChunks } from "../../src/protocol/http/request-body.ts";
 import { budgetOf } from "../../src/protocol/http/response-budget.ts";
-import { ConnectionPool } from "../../src/protocol/proxy/connection-pool.ts";
 import { responseHeaders } from "../../src/protocol/proxy/headers.ts";
 import { OwnerRequest } from "../../src/protocol/proxy/owner-request.ts";
 import { RelayedBody } from "../../src/protocol/proxy/relayed-body.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../src/protocol/wire/header-names.ts";
 import { type ServerProcess, startServer } from "../e2e/pico/server-process.ts";
+import { pairOf } from "./certificates.ts";
+import { fetchWith, type Security } from "./security.ts";
 
 export interface SplitCluster {
   /** The URLs of the proxies. */
@@ -49,13 +51,14 @@ export async function startSplitCluster(
   routing: RoutingMode,
   flags: readonly string[],
   environment: Readonly<Record<string, string>> = {},
+  security: Security | null = null,
 ): Promise<SplitCluster> {
   const directory = mkdtempSync(join(tmpdir(), "pico-split-"));
   const locations = ["--meta-url", `sqlite:${join(directory, "meta.db")}`, "--storage", `-2@file://${join(directory, "objects")}`];
   // The balancer moves no streams to a node without slots.
   const start = (nodeId: number, slots: number) => {
     const own = ["--wal", `-3@file://${join(directory, `wal-${nodeId}`)}`, "--node-id", String(nodeId), "--slots", String(slots)];
-    return startServer([...locations, ...own, "--routing", routing, ...flags], environment);
+    return startServer([...locations, ...own, "--routing", routing, ...flags, ...(security?.flags ?? [])], environment);
   };
   const nodes: ServerProcess[] = [];
   const proxies: FrontProxy[] = [];
@@ -71,10 +74,10 @@ export async function startSplitCluster(
     nodes.push(owner);
     const other = await start(2, 0);
     nodes.push(other);
-    const pico = new FrontProxy(owner.picoUrl, other.picoUrl);
-    const durableStreams = new FrontProxy(owner.durableStreamsUrl, other.durableStreamsUrl);
+    const pico = new FrontProxy(owner.picoUrl, other.picoUrl, security);
+    const durableStreams = new FrontProxy(owner.durableStreamsUrl, other.durableStreamsUrl, security);
     proxies.push(pico, durableStreams);
-    const strayCount = () => countStreams(other.adminUrl, 2);
+    const strayCount = () => countStreams(other.adminUrl, 2, security);
     return { picoUrl: pico.address, durableStreamsUrl: durableStreams.address, owner, other, strayCount, stop };
   } catch (error) {
     await stop();
@@ -82,8 +85,8 @@ export async function startSplitCluster(
   }
 }
 
-async function countStreams(adminUrl: string, nodeId: number): Promise<number> {
-  const response = await fetch(`${adminUrl}/admin/nodes`);
+async function countStreams(adminUrl: string, nodeId: number, security: Security | null): Promise<number> {
+  const response = await fetchWith(security, `${adminUrl}/admin/nodes`);
   const { nodes } = (await response.json()) as { nodes: readonly { nodeId: number; openingCount: number; placedCount: number }[] };
   const node = nodes.find((one) => one.nodeId === nodeId);
   if (node === undefined) throw new Error(`node ${nodeId} is not registered`);
@@ -94,17 +97,28 @@ async function countStreams(adminUrl: string, nodeId: number): Promise<number> {
 class FrontProxy {
   readonly address: string;
   readonly #listener: HttpListener;
+  readonly #agent: http.Agent;
 
   constructor(
     private readonly owner: string,
     private readonly other: string,
+    security: Security | null,
   ) {
+    // Without a fixed server name, the certificate would be checked against the client's Host header.
+    this.#agent =
+      security === null
+        ? new http.Agent({ keepAlive: true })
+        : new https.Agent({ keepAlive: true, ca: security.ca, servername: "localhost" });
+    // No connections are kept, so none can be stale.
+    this.#agent.maxFreeSockets = 0;
+    const certificates = security === null ? null : { current: pairOf(security.certificate), subscribe: () => () => {} };
+    const tls = certificates === null ? null : { certificates, onLost: () => {} };
     this.#listener = createHttpListener(
       { clock: systemClock },
       (exchange) => this.#handle(exchange),
       (error) => new Response(`the proxy failed: ${String(error)}`, { status: 502 }),
     );
-    this.address = this.#listener.listen({ hostname: "127.0.0.1", port: 0 }).address;
+    this.address = this.#listener.listen({ hostname: "127.0.0.1", port: 0, tls }).address;
   }
 
   async stop(): Promise<void> {
@@ -133,10 +147,8 @@ class FrontProxy {
     const headers = Object.fromEntries(Object.entries(exchange.headers).filter(([name]) => !HOP_BY_HOP_HEADERS.has(name)));
     if (body?.length === null) headers["transfer-encoding"] = "chunked";
     else if (body !== null) headers["content-length"] = String(body.length);
-    // A closed pool keeps no connections, so none can be stale.
-    const pool = new ConnectionPool();
-    pool.close();
-    const request = new OwnerRequest(pool.request(new URL(to), { method, path: targetOf(exchange), headers }), body, systemClock, () => {});
+    const options = { method, path: targetOf(exchange), headers, agent: this.#agent };
+    const request = new OwnerRequest((to.startsWith("https:") ? https : http).request(to, options), body, systemClock, () => {});
     exchange.request.signal.addEventListener("abort", () => request.abort("the client disconnected"), { once: true });
     return request.response;
   }

@@ -10,6 +10,7 @@
  *   bun test/e2e/conformance/run.ts --through redirect|proxy     against a node that owns none of the streams
  *
  * `--minio` puts the server's storage and WAL in a MinIO bucket; `--postgres` puts its metadata and WAL in Postgres.
+ * `--secure`, which combines with all of these, turns on TLS and auth.
  */
 
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -20,6 +21,7 @@ import { isPostgresThere, type PostgresServer, startPostgres } from "../../../sc
 import { closeWithoutMinio } from "../../support/minio-suite.ts";
 import { canIsolateNetwork, ISOLATE_NETWORK, isNetworkIsolated } from "../../support/network-namespace.ts";
 import { closeWithoutPostgres } from "../../support/postgres-suite.ts";
+import { securityToTest } from "../../support/security.ts";
 import { routingToTest, startSplitCluster } from "../../support/split-cluster.ts";
 import { closeSuite } from "../../support/test-report.ts";
 import { type ServerProcess, startServer } from "../pico/server-process.ts";
@@ -45,7 +47,9 @@ interface VitestReport {
 /** The suite often waits for a long poll to time out, so a short timeout speeds it up. */
 const FLAGS = ["--long-poll-timeout-sec", "2"];
 
-process.exit(await main());
+const security = securityToTest(process.argv);
+
+process.exit(await main().finally(() => security?.[Symbol.dispose]()));
 
 async function main(): Promise<number> {
   if (!isIsolated && process.env.CONFORMANCE_URL === undefined && canIsolateNetwork()) {
@@ -69,7 +73,8 @@ async function main(): Promise<number> {
     }
     const storage = minio === null ? [] : ["--storage", minio.uri()];
     const tables = database === null ? [] : ["--meta-url", database.url(), "--wal", database.url()];
-    server = givenUrl === undefined ? await startServer([...FLAGS, ...storage, ...tables], minio?.environment) : null;
+    server =
+      givenUrl === undefined ? await startServer([...FLAGS, ...storage, ...tables, ...(security?.flags ?? [])], minio?.environment) : null;
     const url = givenUrl ?? server?.durableStreamsUrl;
     if (url === undefined) throw new Error("there is no Durable Streams listener to test");
     const report = await runSuite(url, join(directory, "report.json"));
@@ -84,7 +89,7 @@ async function main(): Promise<number> {
 
 async function runThrough(routing: "redirect" | "proxy"): Promise<number> {
   const directory = mkdtempSync(join(tmpdir(), "pico-conformance-"));
-  const cluster = await startSplitCluster(routing, FLAGS);
+  const cluster = await startSplitCluster(routing, FLAGS, {}, security);
   try {
     const report = await runSuite(cluster.durableStreamsUrl, join(directory, "report.json"), routing === "redirect");
     const strayCount = await cluster.strayCount();
@@ -100,6 +105,9 @@ async function runThrough(routing: "redirect" | "proxy"): Promise<number> {
 async function runSuite(url: string, reportPath: string, isRedirecting = false): Promise<VitestReport> {
   const suite = import.meta.dir;
   const configPath = `${reportPath}.vitest.mjs`;
+  // Each file wraps `fetch`. In this order, the token is sent on every hop.
+  const setupFiles = [...(security === null ? [] : ["send-token.ts"]), ...(isRedirecting ? ["follow-redirects.ts"] : [])];
+  const credentials = security === null ? {} : { NODE_EXTRA_CA_CERTS: security.caPath, CONFORMANCE_AUTHORIZATION: security.authorization };
   writeFileSync(
     configPath,
     `export default ${JSON.stringify({
@@ -111,7 +119,8 @@ async function runSuite(url: string, reportPath: string, isRedirecting = false):
         exclude: [],
         testTimeout: 30_000,
         coverage: { enabled: false },
-        setupFiles: isRedirecting ? [join(import.meta.dir, "follow-redirects.ts")] : [],
+        setupFiles: setupFiles.map((file) => join(suite, file)),
+        sequence: { setupFiles: "list" },
       },
     })};\n`,
   );
@@ -128,7 +137,7 @@ async function runSuite(url: string, reportPath: string, isRedirecting = false):
       "--reporter=json",
       `--outputFile.json=${reportPath}`,
     ],
-    { cwd: suite, env: { ...process.env, CONFORMANCE_TEST_URL: url, CI: "1" }, stdio: ["ignore", "inherit", "inherit"] },
+    { cwd: suite, env: { ...process.env, ...credentials, CONFORMANCE_TEST_URL: url, CI: "1" }, stdio: ["ignore", "inherit", "inherit"] },
   );
   await child.exited;
   if (!existsSync(reportPath)) throw new Error("the suite wrote no report");

@@ -1,4 +1,5 @@
 /** The suite's HTTP client. It uses `fetch`, or a raw socket for requests that `fetch` would normalize or reject. */
+import { type Credentials, fetchWith } from "../../support/security.ts";
 
 export interface HttpResponse {
   readonly status: number;
@@ -21,7 +22,9 @@ type HeaderList = Readonly<Record<string, string>>;
 type RequestBody = string | Uint8Array<ArrayBuffer>;
 
 /** Matches the headers of a redirect to another node. */
-const REDIRECT = /^HTTP\/1\.1 307 .*?\r\nlocation: (http:\/\/[^/]+).*?\r\n\r\n/is;
+const REDIRECT = /^HTTP\/1\.1 307 .*?\r\nlocation: (https?:\/\/[^/]+).*?\r\n\r\n/is;
+
+const REQUEST_LINE_END = / HTTP\/1\.[01]\r\n/g;
 
 /** Redirects to follow for one request. */
 const HOPS_MAX = 5;
@@ -31,13 +34,14 @@ export class PicoClient {
   constructor(
     readonly url: string,
     readonly followsRedirects = false,
+    readonly credentials: Credentials | null = null,
   ) {}
 
   async request(method: string, target: string, headers: HeaderList = {}, body?: RequestBody): Promise<HttpResponse> {
-    const init: RequestInit = { method, headers, redirect: "manual", ...(body === undefined ? {} : { body }) };
-    let response = await fetch(this.url + target, init);
+    const init = { method, headers, redirect: "manual" as const, ...(body === undefined ? {} : { body }) };
+    let response = await fetchWith(this.credentials, this.url + target, init);
     for (let hop = 1; this.followsRedirects && response.status === 307 && hop <= HOPS_MAX; hop++) {
-      response = await fetch(response.headers.get("location") ?? "", init);
+      response = await fetchWith(this.credentials, response.headers.get("location") ?? "", init);
     }
     const bytes = await response.bytes();
     const text = new TextDecoder().decode(bytes);
@@ -75,7 +79,10 @@ export class PicoClient {
     return (await this.get(target)).json() as readonly JsonRecord[];
   }
 
-  /** Sends `text` verbatim. Returns what was received once it matches `until`, the connection closes or the timeout passes. */
+  /**
+   * Sends `text` verbatim, apart from the token after each request line. Returns what was received once it matches `until`, the
+   * connection closes or the timeout passes.
+   */
   async raw(text: string, until: RegExp | null = null, timeoutMs = 5000): Promise<string> {
     const received = await this.#rawAt(this.url, text, until, timeoutMs);
     const redirectUrl = this.followsRedirects ? REDIRECT.exec(received)?.[1] : undefined;
@@ -84,6 +91,8 @@ export class PicoClient {
 
   #rawAt(url: string, text: string, until: RegExp | null, timeoutMs: number): Promise<string> {
     const { hostname, port } = new URL(url);
+    const { credentials } = this;
+    const sent = credentials === null ? text : text.replace(REQUEST_LINE_END, `$&authorization: ${credentials.authorization}\r\n`);
     const isEnough = (received: string) => until?.test(received) === true || (this.followsRedirects && REDIRECT.test(received));
     return new Promise((resolve, reject) => {
       let received = "";
@@ -95,9 +104,11 @@ export class PicoClient {
       Bun.connect({
         hostname,
         port: Number(port),
+        ...(credentials === null ? {} : { tls: { ca: credentials.ca } }),
         socket: {
+          // With TLS, this is called after the handshake.
           open(socket) {
-            socket.write(text);
+            socket.write(sent);
           },
           data(socket, data) {
             received += data.toString("latin1");
@@ -112,7 +123,7 @@ export class PicoClient {
 
   /** Returns the URL of the node that serves the stream, for clients that do not follow redirects. */
   async homeOf(target: string): Promise<string> {
-    const { status, headers } = await fetch(this.url + target, { method: "HEAD", redirect: "manual" });
+    const { status, headers } = await fetchWith(this.credentials, this.url + target, { method: "HEAD", redirect: "manual" });
     return status === 307 ? new URL(headers.get("location") ?? "").origin : this.url;
   }
 
@@ -134,7 +145,7 @@ export class PicoClient {
   /** Reads an SSE response until it ends or `isEnough` returns true. */
   async events(target: string, isEnough: (events: readonly SseEvent[]) => boolean, headers: HeaderList = {}): Promise<SseResponse> {
     const abort = new AbortController();
-    const response = await fetch(this.url + target, { headers, signal: abort.signal });
+    const response = await fetchWith(this.credentials, this.url + target, { headers, signal: abort.signal });
     const reader = response.body?.getReader();
     let text = "";
     let isEnded = false;

@@ -7,12 +7,14 @@
  *   bun test/e2e/pico/run.ts --through redirect|proxy     against a node that owns none of the streams
  *
  * `--minio` puts the server's storage and WAL in a MinIO bucket; `--postgres` puts its metadata and WAL in Postgres.
+ * `--secure`, which combines with all of these, turns on TLS and auth.
  */
 
 import { isMinioThere, startMinio } from "../../../scripts/minio.ts";
 import { isPostgresThere, startPostgres } from "../../../scripts/postgres.ts";
 import { closeWithoutMinio } from "../../support/minio-suite.ts";
 import { closeWithoutPostgres } from "../../support/postgres-suite.ts";
+import { securityToTest } from "../../support/security.ts";
 import { routingToTest, startSplitCluster } from "../../support/split-cluster.ts";
 import { closeSuite } from "../../support/test-report.ts";
 import { appendCases } from "./cases/append-cases.ts";
@@ -53,7 +55,9 @@ const FLAGS = [
   ...["--max-request-size", String(REQUEST_BYTES)],
 ];
 
-process.exit(await main());
+const security = securityToTest(process.argv);
+
+process.exit(await main().finally(() => security?.[Symbol.dispose]()));
 
 async function main(): Promise<number> {
   if (process.env.PICO_URL !== undefined) return close(await runSuite(externalTarget(process.env.PICO_URL), CASES));
@@ -90,12 +94,12 @@ function close({ passed, failed, skipped }: SuiteResult): number {
 
 /** `storageFlags` say where the node keeps its state. */
 async function runOwnServer(storageFlags: readonly string[], environment: Readonly<Record<string, string>> = {}): Promise<SuiteResult> {
-  const server = await startServer([...FLAGS, ...storageFlags], environment);
+  const server = await startServer([...FLAGS, ...storageFlags, ...(security?.flags ?? [])], environment);
   return withExitCode(await runSuite(ownTarget(server), CASES), await server.stop());
 }
 
 async function runThrough(routing: "redirect" | "proxy"): Promise<SuiteResult> {
-  const cluster = await startSplitCluster(routing, FLAGS);
+  const cluster = await startSplitCluster(routing, FLAGS, {}, security);
   const result = await runSuite({ ...ownTarget(cluster), isNonOwner: true, isRedirecting: routing === "redirect" }, CASES);
   const strayCount = await cluster.strayCount();
   const ended = withExitCode(result, await cluster.stop());
@@ -108,6 +112,7 @@ function ownTarget({ picoUrl, durableStreamsUrl }: { readonly picoUrl: string; r
   return {
     picoUrl,
     durableStreamsUrl,
+    credentials: security,
     longPollSeconds: LONG_POLL_SECONDS,
     sseSeconds: SSE_SECONDS,
     requestBytesMax: REQUEST_BYTES,

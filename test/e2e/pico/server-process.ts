@@ -53,9 +53,9 @@ async function readAddresses(output: ReadableStream<Uint8Array>): Promise<Omit<S
     const { done, value } = await reader.read();
     if (done) return null;
     text += Buffer.from(value).toString("utf8");
-    const picoUrl = /^serving on (http:\/\/\S+)/m.exec(text)?.[1];
-    const durableStreamsUrl = /^durable streams on (http:\/\/\S+)/m.exec(text)?.[1];
-    const adminUrl = /^admin on (http:\/\/\S+)/m.exec(text)?.[1];
+    const picoUrl = /^serving on (https?:\/\/\S+)/m.exec(text)?.[1];
+    const durableStreamsUrl = /^durable streams on (https?:\/\/\S+)/m.exec(text)?.[1];
+    const adminUrl = /^admin on (https?:\/\/\S+)/m.exec(text)?.[1];
     if (picoUrl === undefined || durableStreamsUrl === undefined || adminUrl === undefined) continue;
     void drain(reader);
     return { picoUrl, durableStreamsUrl, adminUrl };

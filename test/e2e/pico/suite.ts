@@ -2,6 +2,7 @@
  * A black-box test suite for the Pico protocol: its cases know only the server's URL and settings.
  * Each case names the topics that it covers, and a topic without a case fails the run.
  */
+import type { Credentials } from "../../support/security.ts";
 import { PicoClient } from "./pico-client.ts";
 
 const TOPICS = [
@@ -41,6 +42,8 @@ export interface Target {
   readonly isRedirecting?: boolean;
   /** The node under test owns none of the streams. @default false */
   readonly isNonOwner?: boolean;
+  /** Set if the node uses TLS and requires a token. @default null */
+  readonly credentials?: Credentials | null;
 }
 
 export interface CaseContext {
@@ -100,11 +103,11 @@ async function runCase(target: Target, testCase: PicoCase, prefix: string): Prom
   let names = 0;
   const context: CaseContext = {
     target,
-    pico: new PicoClient(target.picoUrl, target.isRedirecting),
+    pico: new PicoClient(target.picoUrl, target.isRedirecting, target.credentials),
     get durableStreams() {
       if (target.durableStreamsUrl === null)
         throw new Error("the case uses the Durable Streams listener but does not set needsDurableStreams");
-      return new PicoClient(target.durableStreamsUrl, target.isRedirecting);
+      return new PicoClient(target.durableStreamsUrl, target.isRedirecting, target.credentials);
     },
     newName: () => `${prefix}/${names++}`,
   };

@@ -40,14 +40,14 @@ export const commonCases: CaseList = [
   },
   {
     topics: ["routes"],
-    name: "HTTP/2 with prior knowledge is served on the same port",
+    name: "HTTP/2 is served on the same port, with prior knowledge or by ALPN",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["over h2"]);
-      const session = connect(await pico.homeOf(name));
+      const session = connect(await pico.homeOf(name), { ca: pico.credentials?.ca });
       try {
         const body = await new Promise<string>((resolve, reject) => {
-          const stream = session.request({ ":path": `${name}?format=raw` });
+          const stream = session.request({ ":path": `${name}?format=raw`, authorization: pico.credentials?.authorization });
           let text = "";
           let code = 0;
           stream.on("response", (headers) => {
@@ -336,7 +336,8 @@ export const commonCases: CaseList = [
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a", "b", "c"]);
-      matches((await pico.get(`${name}?seq=0&count=2`)).headers.get("cache-control"), /^public, max-age=\d+/, "full page");
+      const cacheable = pico.credentials === null ? /^public, max-age=\d+/ : /^private, max-age=\d+/;
+      matches((await pico.get(`${name}?seq=0&count=2`)).headers.get("cache-control"), cacheable, "full page");
       for (const query of ["?seq=0", "?seq=0&count=3", "?seq=3", "?seq=now", "?seq=0&live=long-poll"]) {
         equal((await pico.get(name + query)).headers.get("cache-control"), "no-store", query);
       }
