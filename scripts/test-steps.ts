@@ -135,8 +135,14 @@ const processes: Stage = [
   program("20 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20"], 22, 4),
   // Two cases do not apply on a node that does not own the stream.
   program("Pico protocol through redirects", "test/e2e/pico/run.ts", ["--through", "redirect"], 133, 5),
-  program("Pico protocol through a proxying node", "test/e2e/pico/run.ts", ["--through", "proxy"], 133, 5),
-  program("Durable Streams conformance through redirects", "test/e2e/conformance/run.ts", ["--through", "redirect"], 337, 5),
+  program("Pico protocol through a proxying node, secure", "test/e2e/pico/run.ts", ["--through", "proxy", "--secure"], 133, 5),
+  program(
+    "Durable Streams conformance through redirects, secure",
+    "test/e2e/conformance/run.ts",
+    ["--through", "redirect", "--secure"],
+    337,
+    5,
+  ),
   program("Durable Streams conformance through a proxying node", "test/e2e/conformance/run.ts", ["--through", "proxy"], 337, 5),
   program("client in Chromium", "test/client/run-browser.ts", [], 74, 5),
   program("Pico protocol on MinIO", "test/e2e/pico/run.ts", ["--minio"], 135, 4),
@@ -176,6 +182,16 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         900,
       ),
     ],
+    ["redirect", "proxy"].flatMap((routing) => [
+      program(`Pico protocol, secure, routing by ${routing}`, "test/e2e/pico/run.ts", ["--through", routing, "--secure"], 133, 5),
+      program(
+        `Durable Streams conformance, secure, routing by ${routing}`,
+        "test/e2e/conformance/run.ts",
+        ["--through", routing, "--secure"],
+        337,
+        5,
+      ),
+    ]),
     [program("300 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300"], 316, 60)],
     [program("300 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300", "--minio"], 316, 60)],
     [program("100 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "100", "--postgres"], 106, 60)],

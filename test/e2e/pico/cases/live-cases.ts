@@ -139,7 +139,7 @@ export const liveCases: CaseList = [
       equal(response.status, 200, "status");
       equal(
         [response.headers.get("content-type"), response.headers.get("cache-control")],
-        ["text/event-stream", "no-cache, no-transform"],
+        ["text/event-stream", `${pico.credentials === null ? "" : "private, "}no-cache, no-transform`],
         "headers",
       );
       equal(response.headers.get("x-accel-buffering"), "no", "X-Accel-Buffering");
