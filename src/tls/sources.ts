@@ -8,8 +8,19 @@ import { type FileContent, parseCertificates } from "./pem.ts";
 import { type Renewable, WatchedFiles } from "./watched-files.ts";
 
 export type CertificateSource = Renewable<CertificatePair>;
-/** The context for verifying other nodes. */
-export type TrustSource = Renewable<SecureContext>;
+
+/** How other nodes are verified. Without a context, the default roots apply. */
+export interface Trust {
+  readonly secureContext?: SecureContext;
+}
+
+export interface TrustSource {
+  /**
+   * Replaced whenever the connections to other nodes should be replaced too: when the roots change, and when this node's certificate
+   * does. Nodes tend to renew together, and a node that renews closes its idle connections.
+   */
+  readonly current: Trust;
+}
 
 export interface CertificateFiles {
   readonly cert: NamedFile;
@@ -25,8 +36,7 @@ export interface TlsSettings {
 
 export interface TlsSources {
   readonly certificate: CertificateSource | null;
-  /** If null, the default roots apply. */
-  readonly trust: TrustSource | null;
+  readonly trust: TrustSource;
   /** Reads the files now, without waiting for the next poll. */
   reload(): Promise<void>;
 }
@@ -43,12 +53,19 @@ export interface TlsSourcesDeps {
 /** Rejects with `settings` if a file is unusable. */
 export async function openTlsSources(settings: TlsSettings, deps: TlsSourcesDeps): Promise<TlsSources> {
   const certificate = settings.certificate === null ? null : await watchCertificate(settings.certificate, deps);
-  const trust = settings.ca === null ? null : await watchTrust(settings.ca, deps);
+  const roots = settings.ca === null ? null : await watchRoots(settings.ca, deps);
+  const newTrust = (): Trust => (roots === null ? {} : { secureContext: roots.current });
+  const trust = { current: newTrust() };
+  for (const source of [certificate, roots]) {
+    source?.subscribe(() => {
+      trust.current = newTrust();
+    });
+  }
   return {
     certificate,
     trust,
     async reload() {
-      await trust?.reload();
+      await roots?.reload();
       await certificate?.reload();
     },
   };
@@ -73,7 +90,7 @@ async function watchCertificate(files: CertificateFiles, deps: TlsSourcesDeps): 
   return watched;
 }
 
-async function watchTrust(file: NamedFile, deps: TlsSourcesDeps): Promise<WatchedFiles<"ca", SecureContext>> {
+async function watchRoots(file: NamedFile, deps: TlsSourcesDeps): Promise<WatchedFiles<"ca", SecureContext>> {
   // `ca` replaces the default roots, which include those of NODE_EXTRA_CA_CERTS. One shared context saves parsing them per connection.
   const parse = ({ ca }: { readonly ca: FileContent }): SecureContext =>
     createSecureContext({ ca: [...parseCertificates(ca).map(toPem), ...getCACertificates("default")] });

@@ -92,12 +92,20 @@ test("a certificate that is not valid yet is taken once it is", async () => {
   expect(changes).toEqual([second.cert]);
 });
 
+test("a new certificate also replaces the trust, so that connections to other nodes are opened anew", async () => {
+  const { sources, write } = await open();
+  const before = sources.trust.current;
+  write(second);
+  await sources.reload();
+  expect([sources.trust.current === before, sources.trust.current.secureContext === before.secureContext]).toEqual([false, true]);
+});
+
 test("the trusted roots follow their file, and a stop ends all polling", async () => {
   const { files, poll, sources, stopping, clock } = await open();
-  const before = sources.trust?.current;
+  const before = sources.trust.current.secureContext;
   files.ca = authority.root + second.cert;
   await poll(2);
-  expect(sources.trust?.current === before).toBeFalse();
+  expect(sources.trust.current.secureContext === before).toBeFalse();
   stopping.abort();
   await poll(0);
   expect(clock.timerCount).toBe(0);

@@ -6,9 +6,8 @@
  */
 import http from "node:http";
 import https from "node:https";
-import type { SecureContext } from "node:tls";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import type { TrustSource } from "../../tls/sources.ts";
+import type { Trust, TrustSource } from "../../tls/sources.ts";
 import { describeHandshakeError } from "./handshake-errors.ts";
 
 /** Idle connections are closed sooner than their owner would close them. */
@@ -23,8 +22,9 @@ export interface PeerTls {
 
 export class ConnectionPool {
   readonly #http = new http.Agent(AGENT_OPTIONS);
-  // NODE_TLS_REJECT_UNAUTHORIZED=0, set for the sake of an object store, must not expose the cluster secret.
-  readonly #https = new https.Agent({ ...AGENT_OPTIONS, rejectUnauthorized: true });
+  #https = httpsAgentFor(undefined);
+  /** What `#https` was created for. */
+  #trust: Trust | undefined;
   /** The handshake problem that was last logged for each origin, until a request there succeeds. */
   readonly #loggedProblems = new Map<string, string>();
 
@@ -32,12 +32,22 @@ export class ConnectionPool {
 
   request(address: URL, options: Pick<http.RequestOptions, "method" | "path" | "headers">): http.ClientRequest {
     if (address.protocol !== "https:") return http.request(address, { ...options, agent: this.#http });
-    const secureContext = this.tls?.trust?.current;
-    const verification: { secureContext?: SecureContext } = secureContext === undefined ? {} : { secureContext };
-    const request = https.request(address, { ...options, ...verification, agent: this.#https });
+    this.#followTrust();
+    const request = https.request(address, { ...options, agent: this.#https });
     request.once("error", (error) => this.#logHandshakeError(address.origin, error));
     if (this.#loggedProblems.size > 0) request.once("response", () => this.#loggedProblems.delete(address.origin));
     return request;
+  }
+
+  #followTrust(): void {
+    const trust = this.tls?.trust?.current;
+    if (trust === this.#trust) return;
+    const previous = this.#https;
+    this.#trust = trust;
+    this.#https = httpsAgentFor(trust);
+    this.#https.maxFreeSockets = previous.maxFreeSockets;
+    previous.maxFreeSockets = 0;
+    closeIdle(previous);
   }
 
   #logHandshakeError(address: string, error: unknown): void {
@@ -49,9 +59,8 @@ export class ConnectionPool {
 
   /** Closes the idle connections, so that the next request opens a new one. */
   closeIdle(): void {
-    for (const agent of [this.#http, this.#https]) {
-      for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
-    }
+    closeIdle(this.#http);
+    closeIdle(this.#https);
   }
 
   /** Closes the idle connections, and the others when their requests end. */
@@ -60,4 +69,13 @@ export class ConnectionPool {
     this.#https.maxFreeSockets = 0;
     this.closeIdle();
   }
+}
+
+function httpsAgentFor(trust: Trust | undefined): https.Agent {
+  // NODE_TLS_REJECT_UNAUTHORIZED=0, set for the sake of an object store, must not expose the cluster secret.
+  return new https.Agent({ ...AGENT_OPTIONS, ...trust, rejectUnauthorized: true });
+}
+
+function closeIdle(agent: http.Agent): void {
+  for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
 }

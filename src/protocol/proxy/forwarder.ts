@@ -9,7 +9,7 @@
  * - A request to an owner that is fenced or silent is aborted, because that owner may never respond or close the connection.
  */
 import type { IncomingMessage } from "node:http";
-import type { Clock, Timer } from "../../lib/clock.ts";
+import { type Clock, sleep, type Timer } from "../../lib/clock.ts";
 import { messageOf, PicoError, unavailable } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { PAGE_BYTES_DEFAULT } from "../../lib/limits.ts";
@@ -33,6 +33,9 @@ const FORWARDED_REQUESTS_MAX = 10_000;
 
 /** How often the owners of requests in flight are checked. */
 export const FORWARD_CHECK_MS = 500;
+
+/** An owner that renews its certificate closes its port for an instant, so a TLS connection is tried again after this pause. */
+const RECONNECT_MS = 100;
 
 export interface RequestForwarderDeps {
   readonly marks: ForwardHeaders;
@@ -116,6 +119,10 @@ export class RequestForwarder {
     try {
       return await this.#attempt(forward, address, body);
     } catch (error) {
+      if (address.protocol === "https:" && wasTurnedAway(error)) {
+        await sleep(this.#deps.clock, RECONNECT_MS);
+        return this.#attempt(forward, address, body);
+      }
       const mayBeStaleConnection = error instanceof ConnectionLost && forward.request?.isOnReusedConnection === true;
       if (!mayBeStaleConnection || !isRead(forward.exchange) || this.#deps.router.isLost(forward.node)) throw error;
       this.#pool.closeIdle();
@@ -235,6 +242,13 @@ function isLive({ method, rawQuery }: Exchange): boolean {
 
 function isRead({ method }: Exchange): boolean {
   return method === "GET" || method === "HEAD";
+}
+
+/** Whether the connection was refused or reset before anything was sent, which leaves the client's body unread. */
+function wasTurnedAway(error: unknown): boolean {
+  if (!(error instanceof ConnectionLost) || error.stage !== "connecting") return false;
+  const { cause } = error;
+  return cause instanceof Error && "code" in cause && (cause.code === "ECONNREFUSED" || cause.code === "ECONNRESET");
 }
 
 function isParseError(error: unknown): boolean {

@@ -1,7 +1,13 @@
 /** Tests how a node verifies the certificates of other nodes. */
 import { afterAll, expect, test } from "bun:test";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer } from "node:net";
 import { createSecureContext } from "node:tls";
 import { systemClock } from "../../../src/lib/clock.ts";
+import { openExchange } from "../../../src/protocol/http/exchange.ts";
+import { ForwardHeaders } from "../../../src/protocol/http/forward-headers.ts";
+import { RequestBodies } from "../../../src/protocol/http/request-body.ts";
+import { RequestForwarder } from "../../../src/protocol/proxy/forwarder.ts";
 import { PeerClient } from "../../../src/protocol/proxy/peer-client.ts";
 import { type IssuedCertificate, TestAuthority } from "../../support/certificates.ts";
 import { noted } from "../../support/noted-log.ts";
@@ -23,11 +29,11 @@ function connectTo(certificate: IssuedCertificate | null) {
     },
   });
   const { log, lines } = noted();
-  const trust = { current: createSecureContext({ ca: authority.root }), subscribe: () => () => {} };
+  const trust = { current: { secureContext: createSecureContext({ ca: authority.root }) } };
   const client = new PeerClient(systemClock, () => "secret", { trust, log });
   const route = { kind: "elsewhere", address: `https://127.0.0.1:${server.port}`, node: { nodeId: 2, nodeEpoch: 1 } } as const;
   return {
-    ...{ received, lines, trust },
+    ...{ received, lines, trust, route },
     send: async () => Buffer.from(await client.send(route, Buffer.from("ping"), new AbortController().signal)).toString(),
     async [Symbol.asyncDispose]() {
       client.close();
@@ -47,9 +53,44 @@ test.each<[string, () => IssuedCertificate | null, RegExp]>([
   expect(peer.lines.map(({ text }) => text)).toEqual(["warn: TLS handshake with peer failed"]);
 });
 
-test("a peer is reached as soon as its root is trusted", async () => {
+test("a peer is reached as soon as its root is trusted, and no longer once it is not", async () => {
   await using peer = connectTo(stranger.issue());
   await expect(peer.send()).rejects.toMatchObject({ code: "unavailable" });
-  peer.trust.current = createSecureContext({ ca: stranger.root });
+  peer.trust.current = { secureContext: createSecureContext({ ca: stranger.root }) };
   expect([await peer.send(), await peer.send()]).toEqual(["pong", "pong"]);
+  peer.trust.current = { secureContext: createSecureContext({ ca: authority.root }) };
+  await expect(peer.send()).rejects.toThrow("is not trusted");
+});
+
+test("an append whose connection is reset during the handshake is forwarded on a second one", async () => {
+  await using peer = connectTo(authority.issue());
+  let connectionCount = 0;
+  const gate = createServer((socket) => {
+    socket.on("error", () => {});
+    if (++connectionCount === 1) socket.resetAndDestroy();
+    else socket.pipe(connect(Number(new URL(peer.route.address).port), "127.0.0.1").on("error", () => {})).pipe(socket);
+  });
+  await once(gate.listen(0, "127.0.0.1"), "listening");
+  const stopping = new AbortController();
+  const forwarder = new RequestForwarder({
+    marks: new ForwardHeaders(() => "secret"),
+    router: { isLost: () => false },
+    bodies: new RequestBodies(1024),
+    clock: systemClock,
+    log: noted().log,
+    longPollSeconds: 25,
+    stopping: stopping.signal,
+    trust: peer.trust,
+  });
+  try {
+    const exchange = openExchange(new Request("https://edge/s", { method: "POST", body: "record" }), null);
+    const response = await forwarder.forward(exchange, {
+      ...peer.route,
+      address: `https://127.0.0.1:${(gate.address() as AddressInfo).port}`,
+    });
+    expect([await response.text(), peer.received, connectionCount]).toEqual(["pong", ["record"], 2]);
+  } finally {
+    stopping.abort();
+    gate.close();
+  }
 });
