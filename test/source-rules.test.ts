@@ -74,6 +74,7 @@ const FOLDER_ORDER: readonly string[] = [
   "kafka/records",
   "kafka",
   "kafka/cluster",
+  "kafka/data",
   "kafka/server",
   "config",
   "backends",

@@ -39,13 +39,15 @@ import type { PageBuilder } from "./read/page-builder.ts";
 import { PageCache } from "./read/page-cache.ts";
 import { findStreamObjects, type StreamObjects } from "./read/stream-objects.ts";
 import { type PageBounds, StreamReader } from "./read/stream-reader.ts";
+import type { RecordCursor } from "./records/record-batch-view.ts";
 import type { TailFold } from "./records/tail-fold.ts";
 import type { TailState } from "./records/tail-state.ts";
+import { type CreateTimePosition, type CreateTimeQuery, searchByCreateTime } from "./search/create-time-search.ts";
 import { type SizePosition, SizeSearch } from "./search/size-search.ts";
 import { searchByTime, type TimePosition } from "./search/time-search.ts";
 import { UploadLoop } from "./upload/loop.ts";
 import type { Uploader, UploadStats } from "./upload/uploader.ts";
-import { type EncodedEntry, encodeAppend, type StreamAppend } from "./wal/append-entries.ts";
+import { type EncodedEntry, encodeAppend, type StreamAppend, segmentVersionOf } from "./wal/append-entries.ts";
 import { WAL_STALL_MS } from "./wal/limits.ts";
 import type { WalSegment } from "./wal/segment.ts";
 import { ALL_NUMBERS, type WalStore } from "./wal/wal-store.ts";
@@ -339,8 +341,7 @@ export class Engine {
    */
   append(log: StreamLog, tail: TailFold, append: StreamAppend, completion: EntryCompletion): void {
     const writer = this.#openWriter();
-    if (append.hasReferences === true) writer.formatVersion = 3;
-    else if (append.producer?.partitionCount !== undefined) writer.formatVersion = Math.max(writer.formatVersion, 2);
+    writer.formatVersion = Math.max(writer.formatVersion, segmentVersionOf(append, tail));
     const needsBase = log.lastNumber <= (this.#uploads?.cutNumber ?? 0);
     let encoded: readonly EncodedEntry[] = [];
     // `at` may differ from where the entries were encoded: an append that overfills a segment moves into the next.
@@ -397,8 +398,17 @@ export class Engine {
 
   /** Returns the timestamp, in Unix ms, of the record at `offset`, which must be readable. */
   async timestampAt(entry: StreamEntry, offset: number): Promise<number> {
+    return (await this.timesAt(entry, offset)).timestampMs;
+  }
+
+  async timesAt(entry: StreamEntry, offset: number): Promise<Pick<RecordCursor, "timestampMs" | "maxCreateTimeMs">> {
     const { batch } = await this.#reader.locate(entry, offset);
-    return batch.cursorAt(offset).timestampMs;
+    return batch.cursorAt(offset);
+  }
+
+  /** Searches from the trim point to the durable offset `end`. Returns null if no record matches. */
+  findByCreateTime(entry: StreamEntry, end: number, query: CreateTimeQuery): Promise<CreateTimePosition | null> {
+    return searchByCreateTime(this.#reader, entry, end, query);
   }
 
   /** Finds the first record from the trim point to the durable offset `end` whose timestamp is at least `timestampMs`. */

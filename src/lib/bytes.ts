@@ -115,6 +115,11 @@ export class ByteWriter {
     this.buffer[this.length++] = rest;
   }
 
+  /** Writes an integer within ±2^52 as a varint: 2n for n >= 0, otherwise -2n - 1. */
+  signedVarint(value: number): void {
+    this.varint(value < 0 ? -2 * value - 1 : 2 * value);
+  }
+
   bytes(value: Uint8Array): void {
     this.reserve(value.length);
     this.buffer.set(value, this.length);

@@ -11,8 +11,10 @@
  */
 
 import type { PageSlice } from "../engine/read/page-builder.ts";
+import type { KafkaStamp } from "../engine/records/kafka-producers.ts";
 import type { NewRecords } from "../engine/records/packed-records.ts";
 import type { ProducerStamp } from "../engine/records/tail-state.ts";
+import type { CreateTimePosition, CreateTimeQuery } from "../engine/search/create-time-search.ts";
 import type { ClaimCheck } from "../lib/claim-check.ts";
 import type { PicoError } from "../lib/errors.ts";
 import type { ForkOrigin, StreamSettings } from "../metadata/commands/command.ts";
@@ -87,6 +89,22 @@ export interface AppendRequest {
   readonly routed?: RoutedRecords;
   /** Must be set if any record is a payload reference. Checked last, so not for a producer's duplicate. */
   readonly payloads?: PayloadTerms | undefined;
+  /** Set instead of `producer` for an idempotent Kafka producer. Checked first. */
+  readonly kafka?: KafkaTerms;
+}
+
+export interface KafkaTerms {
+  readonly stamp: KafkaStamp;
+  /**
+   * What to do if the stream does not know the producer and the sequence is not 0. `retry` throws `unavailable`, and `reject` throws
+   * `sequence_gap`, as does `accept` on a stream that was never written.
+   */
+  readonly ifUnknown: "accept" | "retry" | "reject";
+}
+
+/** An append that has its place in the stream's order. */
+export interface SubmittedAppend {
+  readonly result: Promise<AppendResult>;
 }
 
 /** What the owner needs to know about the payloads of a request. The parts of an append to a topic all get the same. */
@@ -123,7 +141,7 @@ export interface RoutedRecords {
 export interface AppendResult {
   /** `duplicate` is a producer's append that was already accepted, and `closed_before` a repeated close. Neither writes anything. */
   readonly kind: "appended" | "duplicate" | "closed_before";
-  /** The offset of the first record written, or null if none was written. */
+  /** The offset of the first record written, or null if none was written. For a Kafka duplicate, that of the original. */
   readonly startOffset: number | null;
   /** The tail after this request. For a duplicate, the current tail. */
   readonly nextOffset: number;
@@ -209,6 +227,11 @@ export interface CommittedService {
 export interface StreamService {
   create(request: CreateRequest): Promise<CreateResult>;
   append(request: AppendRequest): Promise<AppendResult>;
+  /**
+   * Like `append`, but returns once the append is decided, so that a caller can keep several in order without waiting for the WAL. It
+   * throws if a later append could be accepted in this one's place. A rejection that depends on the stream's state is in `result`.
+   */
+  submit(request: AppendRequest): MaybePromise<SubmittedAppend>;
   /** Moves the trim point to `offset`, clamped to [trim point, durable tail], and returns the new trim point. */
   trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }>;
   /** Returns the new settings. Does not renew a TTL. Records outside the new limits are trimmed later. */
@@ -217,6 +240,8 @@ export interface StreamService {
   delete(name: string, precondition?: Precondition): Promise<void>;
   /** Does not renew a TTL. */
   head(name: string): MaybePromise<StreamInfo>;
+  /** Returns null if no record matches. Does not renew a TTL. */
+  findByCreateTime(name: string, query: CreateTimeQuery): Promise<CreateTimePosition | null>;
   /** Renews a TTL. */
   read(request: ReadRequest): MaybePromise<ReadPage>;
   /**

@@ -5,16 +5,26 @@
 import { describe, expect, test } from "bun:test";
 import type { NewRecord } from "../../src/engine/records/record.ts";
 import { RECORDS_AT, TIMESTAMP_MS_MAX } from "../../src/kafka/records/batch-format.ts";
-import { COMPRESSIONS, decompress } from "../../src/kafka/records/compression.ts";
+import { COMPRESSIONS } from "../../src/kafka/records/compression.ts";
 import { encodeFetchBatch } from "../../src/kafka/records/fetch-batch.ts";
-import { decodeProduceBatch } from "../../src/kafka/records/produce-batch.ts";
 import { decodeConsumerMessage } from "../../src/kafka/wire/consumer-protocol.ts";
 import { FrameSplitter } from "../../src/kafka/wire/frame-splitter.ts";
 import { decodeRequest, encodeRequest } from "../../src/kafka/wire/frames.ts";
 import { concatBytes } from "../../src/lib/bytes.ts";
 import { KIB } from "../../src/lib/limits.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
-import { buildBatch, compress, editBatch, readFetchedRecords, storeRecords, unpackRecords, withPayload } from "./support/batches.ts";
+import {
+  buildBatch,
+  compress,
+  createTimesOf,
+  decodeNow,
+  decompressNow,
+  editBatch,
+  readFetchedRecords,
+  storeRecords,
+  unpackRecords,
+  withPayload,
+} from "./support/batches.ts";
 import { golden, goldenBytes } from "./support/golden.ts";
 import { rejectionOf } from "./support/rejection.ts";
 
@@ -120,13 +130,13 @@ describe.each(SEEDS)("seed %d", (seed) => {
     for (let round = 0; round < 100; round++) {
       const records = randomRecords(random);
       const timestampsMs = records.map(() => random.pick([-1, random.below(2 ** 41), TIMESTAMP_MS_MAX, -TIMESTAMP_MS_MAX]));
-      const batch = decodeProduceBatch(buildBatch(records, { compression: random.pick(COMPRESSIONS), timestampsMs }), 12);
+      const batch = decodeNow(buildBatch(records, { compression: random.pick(COMPRESSIONS), timestampsMs }), 12);
       const from = random.below(records.length);
       const to = from + 1 + random.below(records.length - from);
       const slices = storeRecords(batch.records)
         .map((slice) => ({ ...slice, from: Math.max(from, slice.from), to: Math.min(to, slice.to) }))
         .filter((slice) => slice.from < slice.to);
-      const fetched = readFetchedRecords(encodeFetchBatch(slices, { timestampsMs: batch.timestampsMs.subarray(from, to) }));
+      const fetched = readFetchedRecords(encodeFetchBatch(slices));
       expect(fetched).toEqual(
         records.map((record, offset) => ({ ...record, offset, timestampMs: timestampsMs[offset] ?? 0 })).slice(from, to),
       );
@@ -143,8 +153,9 @@ describe.each(SEEDS)("seed %d", (seed) => {
         random.below(4) === 0
           ? mutate(random, valid)
           : withPayload(valid, compression, compress(compression, mutate(random, valid.subarray(RECORDS_AT))));
-      const { records, timestampsMs } = decodeProduceBatch(damaged.length < RECORDS_AT ? damaged : editBatch(damaged, () => {}), 12);
-      const fetched = readFetchedRecords(encodeFetchBatch(storeRecords(records), { timestampsMs }));
+      const { records } = decodeNow(damaged.length < RECORDS_AT ? damaged : editBatch(damaged, () => {}), 12);
+      const timestampsMs = createTimesOf(records);
+      const fetched = readFetchedRecords(encodeFetchBatch(storeRecords(records)));
       expect(fetched).toEqual(
         unpackRecords(records).map((record, offset) => ({ ...record, offset, timestampMs: timestampsMs[offset] ?? 0 })),
       );
@@ -158,13 +169,13 @@ describe.each(SEEDS)("seed %d", (seed) => {
       const inputs = [valid, goldenBytes(`plain ${codec}`).subarray(RECORDS_AT), ...others.map(goldenBytes)];
       expectBothOutcomes(500, () => {
         const damaged = mutate(random, random.pick(inputs));
-        const output = decompress(codec, damaged, OUTPUT_BYTES_MAX);
+        const output = decompressNow(codec, damaged, OUTPUT_BYTES_MAX);
         expect(output.length).toBeLessThanOrEqual(OUTPUT_BYTES_MAX);
         // Output that depended on the previous call would hold bytes of another client's batch.
-        decompress(codec, valid, OUTPUT_BYTES_MAX);
-        expect(Buffer.compare(decompress(codec, damaged, OUTPUT_BYTES_MAX), output)).toBe(0);
+        decompressNow(codec, valid, OUTPUT_BYTES_MAX);
+        expect(Buffer.compare(decompressNow(codec, damaged, OUTPUT_BYTES_MAX), output)).toBe(0);
       });
-      expect(decompress(codec, valid, OUTPUT_BYTES_MAX)).toEqual(goldenBytes("mixed none").subarray(RECORDS_AT));
+      expect(decompressNow(codec, valid, OUTPUT_BYTES_MAX)).toEqual(goldenBytes("mixed none").subarray(RECORDS_AT));
     });
   }
 });

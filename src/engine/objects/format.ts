@@ -43,7 +43,7 @@ import type { RecordPosition } from "../../metadata/commands/command.ts";
 import { readU32, readU64 } from "../records/record-batch-view.ts";
 
 export const DATA_OBJECT_MAGIC = "PICODATA";
-const DATA_OBJECT_VERSION_MAX = 2;
+const DATA_OBJECT_VERSION_MAX = 3;
 const FOOTER_MAGIC = 0x5049434f;
 
 export const DIRECTORY_ENTRY_BYTES = 12;
@@ -75,7 +75,8 @@ export interface DataObjectFooter {
   /** Checksum of the filter and top index together. */
   readonly headChecksum: bigint;
   readonly clusterId: string;
-  readonly mayHaveReferences: boolean;
+  /** 1; 2 if a batch may have payload references; 3 if one has time flags. */
+  readonly version: number;
 }
 
 export function encodeFooter(out: ByteWriter, footer: DataObjectFooter): void {
@@ -96,7 +97,7 @@ export function encodeFooter(out: ByteWriter, footer: DataObjectFooter): void {
   out.bigU64(footer.headChecksum);
   out.text(footer.clusterId);
   out.u16(out.length - start + FOOTER_END_BYTES);
-  out.u16(footer.mayHaveReferences ? 2 : 1);
+  out.u16(footer.version);
   out.u32(FOOTER_MAGIC);
   out.bigU64(checksum64(out.buffer.subarray(start, out.length)));
 }
@@ -120,7 +121,7 @@ export function decodeFooter(bytes: Uint8Array, what: string): { readonly footer
   }
   const fields = new ByteReader(bytes, start, bytes.length - FOOTER_END_BYTES, what);
   const footer: DataObjectFooter = {
-    mayHaveReferences: version >= 2,
+    version,
     objectId: fields.u64(),
     level: fields.u8(),
     streamCount: fields.u32(),

@@ -92,8 +92,10 @@ export class DataObjectDraft {
   }
 }
 
-/** How much a merge can lengthen a batch, by rewriting its first timestamp as a delta. */
+/** How much a merge can lengthen a batch, by rewriting its first timestamp, or its first create time, as a delta. */
 const TIMESTAMP_GROWTH_BYTES = 7;
+/** The running maximum and the first create time, at the start of a meta section. */
+const TIME_PREFIX_BYTES = 16;
 /** Upper bound for the footer (without the cluster id), the filter's fixed part and other overhead. */
 const OBJECT_FIXED_BYTES = 256;
 const FILTER_BYTES_PER_STREAM = 2;
@@ -108,6 +110,10 @@ export function workBytesOf(batch: RecordBatchView): number {
   return batch.byteLength + batch.count * (isSmall ? WHOLE_RECORD_WORK_BYTES : SPLIT_RECORD_WORK_BYTES);
 }
 
+function objectVersionOf({ timeFlags, mayHaveReferences }: RecordBatchView): number {
+  return timeFlags !== 0 ? 3 : mayHaveReferences ? 2 : 1;
+}
+
 /** The object being built. */
 class ObjectInProgress {
   readonly records: BlockSectionWriter;
@@ -115,7 +121,7 @@ class ObjectInProgress {
   readonly states = new BlockSectionWriter(new ByteWriter(4096));
   readonly streamIds: number[] = [];
   recordCount = 0;
-  mayHaveReferences = false;
+  version = 1;
   first: RecordPosition | null = null;
   last: RecordPosition | null = null;
 
@@ -224,14 +230,14 @@ export class DataObjectWriter {
     assert(batch.baseOffset >= stream.offset, "the batches of a stream come in order");
     assert(!stream.isWhole || batch.endOffset <= (stream.tail?.nextOffset ?? 0), "the tail state covers the records");
     stream.offset = batch.endOffset;
-    const wholeBytes = batch.byteLength - BATCH_HEADER_BYTES + TIMESTAMP_GROWTH_BYTES + (batch.isPlain ? 2 * batch.count : 0);
+    let growthBytes = batch.timeFlags === 0 ? TIMESTAMP_GROWTH_BYTES : 2 * TIMESTAMP_GROWTH_BYTES;
+    const wholeBytes = batch.byteLength - BATCH_HEADER_BYTES + growthBytes + (batch.isPlain ? 2 * batch.count : 0);
     const isRetainedWhole = batch.baseOffset >= retained.start && batch.endOffset <= retained.end;
     if (isRetainedWhole && BATCH_HEADER_BYTES + wholeBytes <= this.#blockBytesTarget / 2) {
       this.#take(stream, batch, batch.baseOffset, batch.endOffset, wholeBytes);
       return;
     }
     const cursor = new RecordCursor(batch);
-    let growthBytes = TIMESTAMP_GROWTH_BYTES;
     while (cursor.next() && cursor.offset < retained.end) {
       if (cursor.offset < retained.start) continue;
       const recordBytes = cursor.storedBytes + growthBytes + (batch.isPlain ? 2 : 0);
@@ -275,9 +281,9 @@ export class DataObjectWriter {
 
   /** Appends records to the pending ones, starting a new block or object if they do not fit. */
   #take(stream: OpenStream, batch: RecordBatchView, from: number, to: number, bytes: number): void {
-    if (this.#pending.length > 0 && from !== this.#pendingTo) this.#writePending(stream);
+    if (from !== this.#pendingTo || batch.timeFlags !== this.#pending[0]?.timeFlags) this.#writePending(stream);
     let object = this.#openObject();
-    const partBytes = BATCH_HEADER_BYTES + DIRECTORY_ENTRY_BYTES + PART_COUNT_BYTES;
+    const partBytes = BATCH_HEADER_BYTES + DIRECTORY_ENTRY_BYTES + PART_COUNT_BYTES + (batch.timeFlags === 0 ? 0 : TIME_PREFIX_BYTES);
     const blockBytes = object.records.blockBytes + this.#pendingBytes;
     if (blockBytes > 0 && blockBytes + bytes + (this.#pending.length === 0 ? partBytes : 0) > this.#blockBytesTarget) {
       this.#writePending(stream);
@@ -305,7 +311,7 @@ export class DataObjectWriter {
     const object = this.#openObject();
     object.records.startPart(stream.streamId, this.#pendingFrom);
     mergeRecordBatches(object.out, this.#pending, this.#pendingFrom, this.#pendingTo);
-    object.mayHaveReferences ||= this.#pending.some((batch) => batch.mayHaveReferences);
+    for (const batch of this.#pending) object.version = Math.max(object.version, objectVersionOf(batch));
     object.recordCount += this.#pendingTo - this.#pendingFrom;
     object.extendRange(stream.streamId, this.#pendingFrom, this.#pendingTo - 1);
     this.#pending = [];
@@ -345,7 +351,7 @@ export class DataObjectWriter {
         topLength,
         headChecksum: checksum64(out.buffer.subarray(filterPosition, out.length)),
         clusterId: this.#clusterId,
-        mayHaveReferences: object.mayHaveReferences,
+        version: object.version,
       }),
     );
     this.#bytesExpected = Math.max(0, this.#bytesExpected - out.length);

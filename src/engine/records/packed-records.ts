@@ -1,6 +1,6 @@
 /**
  * The records of an append, packed as a record batch stores them, with no object per record: one request may hold millions.
- * Packed records have a body, but no key and no headers.
+ * Those from HTTP have a body, but no key and no headers. Those from Kafka have create times, and are never routed by key.
  */
 import { ByteWriter } from "../../lib/bytes.ts";
 import { KIB } from "../../lib/limits.ts";
@@ -10,20 +10,28 @@ import type { NewRecord } from "./record.ts";
  * A batch ends at this size. Finding a record means walking its batch from the start, and an upload copies a batch whole only
  * if it takes less than half a block.
  */
-const BATCH_BYTES_TARGET = 16 * KIB;
+export const BATCH_BYTES_TARGET = 16 * KIB;
 /** Bytes that an upload reserves per record in addition to its body. */
-const RECORD_FRAMING_BYTES = 4;
+export const RECORD_FRAMING_BYTES = 4;
 
 /** The records of one append. `length` is their number in both forms. */
 export type NewRecords = readonly NewRecord[] | PackedRecords;
 
-/** The two sections of one plain record batch. */
+export interface CreateTimes {
+  readonly firstMs: number;
+  readonly maxMs: number;
+}
+
+/** The records' meta items and bodies of one record batch. */
 export class PackedBatch {
   constructor(
     /** Number of records, at least 1. */
     readonly length: number,
     readonly meta: Uint8Array,
     readonly bodies: Uint8Array,
+    readonly isPlain = true,
+    /** Null unless the meta items have create time deltas. */
+    readonly createTimes: CreateTimes | null = null,
   ) {}
 }
 
@@ -33,7 +41,11 @@ export class PackedRecords {
   readonly bodyBytes: number;
   readonly metaBytes: number;
 
-  constructor(readonly batches: readonly PackedBatch[]) {
+  constructor(
+    readonly batches: readonly PackedBatch[],
+    /** Bytes of keys, header names and header values. */
+    readonly extraBytes = 0,
+  ) {
     this.length = batches.reduce((sum, batch) => sum + batch.length, 0);
     this.bodyBytes = batches.reduce((sum, batch) => sum + batch.bodies.length, 0);
     this.metaBytes = batches.reduce((sum, batch) => sum + batch.meta.length, 0);

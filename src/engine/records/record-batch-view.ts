@@ -3,19 +3,27 @@
  * in the same layout. `record-batch.ts` writes it.
  *
  *     at  0  u32  byte length of the whole batch, this field included
- *     at  4  u8   flags: bit 0 = plain (no keys, no headers, no null bodies), bit 1 = may have payload references
+ *     at  4  u8   flags: bit 0 = plain (no keys, no headers, no null bodies), bit 1 = may have payload references,
+ *                 bit 2 = has a running maximum, bit 3 = has create times (only with bit 2)
  *     at  5  u64  base offset: of the first record
  *     at 13  u32  count of records, at least 1
  *     at 17  u64  timestamp of the first record, ms since 1970
  *     at 25  u32  byte length of the meta section
- *     at 29       meta section, one item per record:
+ *     at 29       meta section. It starts with:
+ *                   varint  if bit 2: the highest create time of the stream's earlier records, at least 0
+ *                   signed  if bit 3: the create time of the first record (signed: zigzag varint)
+ *                 and has one item per record:
  *                   varint  timestamp delta from the previous record (0 for the first)
  *                   varint  body length + 1; 0 = null
+ *                   signed  if bit 3: create time delta from the previous record (0 for the first)
  *                   and, unless the batch is plain:
  *                   varint  key length + 1; 0 = null; then the key
  *                   varint  count of headers, plus 512 if the record is a payload reference (only with bit 1)
  *                           each header: varint name length, name (UTF-8), varint value length + 1 (0 = null), value
  *     then        the bodies, concatenated, to the end of the batch
+ *
+ * A record's create time is the timestamp that a Kafka producer gave it, and otherwise its append time. Without bit 2, no earlier
+ * record has a create time above the batch's first timestamp. So the running maximum of create times is known at every record.
  *
  * Invariants: whatever the bytes are, a view never reads outside its batch, and iteration ends because each record takes
  * at least two bytes of the meta section. Malformed bytes throw `corrupt`; the enclosing checksum detects other corruption.
@@ -23,7 +31,7 @@
  * Returned values share memory with the source bytes and keep them alive. Copy anything that you retain.
  */
 import { assert } from "../../lib/assert.ts";
-import { type ByteWriter, decodeUtf8 } from "../../lib/bytes.ts";
+import { decodeUtf8 } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { RecordHeader, StoredRecord } from "./record.ts";
@@ -33,6 +41,10 @@ export const BATCH_META_LENGTH_AT = 25;
 export const BATCH_FLAG_PLAIN = 1;
 /** Never set together with `BATCH_FLAG_PLAIN`. */
 export const BATCH_FLAG_REFERENCES = 2;
+export const BATCH_FLAG_RUNNING_MAX = 4;
+/** Only set together with `BATCH_FLAG_RUNNING_MAX`. */
+export const BATCH_FLAG_CREATE_TIMES = 8;
+export const BATCH_TIME_FLAGS = BATCH_FLAG_RUNNING_MAX | BATCH_FLAG_CREATE_TIMES;
 /** Added to the header count of a payload reference. No version has ever stored a record with this many headers. */
 export const REFERENCE_MARK = 512;
 /** Minimum size of one record in the meta section. */
@@ -61,6 +73,8 @@ export class RecordBatchView {
   readonly isPlain: boolean;
   /** False only if no record is a payload reference. */
   readonly mayHaveReferences: boolean;
+  /** Those of `BATCH_TIME_FLAGS` that are set. Only batches that agree in them can be merged. */
+  readonly timeFlags: number;
   /** Position of the meta section in `bytes`. */
   readonly metaStart: number;
   /** Position of the first body in `bytes`; the bodies reach to the end of the batch. */
@@ -80,10 +94,13 @@ export class RecordBatchView {
     this.count = readU32(bytes, start + 13);
     this.baseTimestampMs = readU64(bytes, start + 17);
     this.isPlain = (flags & BATCH_FLAG_PLAIN) !== 0;
-    this.mayHaveReferences = flags === BATCH_FLAG_REFERENCES;
+    this.mayHaveReferences = (flags & BATCH_FLAG_REFERENCES) !== 0;
+    this.timeFlags = flags & BATCH_TIME_FLAGS;
     this.metaStart = start + BATCH_HEADER_BYTES;
     this.bodiesStart = this.metaStart + metaBytes;
-    if (flags > BATCH_FLAG_REFERENCES) throw corrupt(start, `its flags are ${flags}`);
+    if (flags - this.timeFlags > BATCH_FLAG_REFERENCES || this.timeFlags === BATCH_FLAG_CREATE_TIMES) {
+      throw corrupt(start, `its flags are ${flags}`);
+    }
     if (this.byteLength > bytes.length - start) throw corrupt(start, "it extends past the end of the buffer");
     if (this.byteLength < BATCH_HEADER_BYTES + metaBytes) throw corrupt(start, "its meta section is longer than the batch");
     if (this.count < 1 || metaBytes < this.count * META_BYTES_MIN) throw corrupt(start, "its count does not fit its meta section");
@@ -165,6 +182,8 @@ export class RecordCursor {
   /** Offset of the current record; one below the base offset before the first `next`. */
   offset: number;
   timestampMs: number;
+  /** The highest create time of the stream's records before this one. May be too low if this record's is higher. */
+  earlierMaxCreateTimeMs = 0;
   /** Key, body and header bytes: what counts against a page's limit. */
   sizeBytes = 0;
   /** Position of the body in the batch's bytes. */
@@ -178,6 +197,8 @@ export class RecordCursor {
   /** Next byte of the meta section. */
   #at: number;
   #bodyEnd: number;
+  readonly #hasCreateTimes: boolean;
+  #createTimeMs = 0;
 
   constructor(readonly batch: RecordBatchView) {
     this.offset = batch.baseOffset - 1;
@@ -187,6 +208,24 @@ export class RecordCursor {
     this.extrasStart = batch.metaStart;
     this.#at = batch.metaStart;
     this.#bodyEnd = batch.bodiesStart;
+    this.#hasCreateTimes = batch.timeFlags === BATCH_TIME_FLAGS;
+    if (batch.timeFlags !== 0) this.earlierMaxCreateTimeMs = this.#varint();
+    if (this.#hasCreateTimes) this.#createTimeMs = this.#signedVarint();
+  }
+
+  /** The timestamp that a Kafka producer gave the record, or else its append time. */
+  get createTimeMs(): number {
+    return this.#hasCreateTimes ? this.#createTimeMs : this.timestampMs;
+  }
+
+  /** The highest create time of the stream's records up to this one, and at least 0. */
+  get maxCreateTimeMs(): number {
+    return Math.max(this.earlierMaxCreateTimeMs, this.createTimeMs);
+  }
+
+  /** Position after the record's meta. */
+  get metaEnd(): number {
+    return this.#at;
   }
 
   /** Bytes that the record takes in the batch. */
@@ -204,6 +243,7 @@ export class RecordCursor {
     if (this.timestampMs > Number.MAX_SAFE_INTEGER) throw corrupt(batch.start, "a timestamp is beyond 2^53");
     this.bodyLength = this.#varint() - 1;
     if (batch.isPlain && this.bodyLength < 0) throw corrupt(batch.start, "a body of a plain batch is null");
+    if (this.#hasCreateTimes) this.#nextCreateTime();
     this.bodyStart = this.#bodyEnd;
     this.sizeBytes = Math.max(0, this.bodyLength);
     this.#bodyEnd = this.bodyStart + this.sizeBytes;
@@ -234,10 +274,16 @@ export class RecordCursor {
     return this.isReference ? { ...record, isReference: true } : record;
   }
 
-  /** Copies the key and headers in their stored form. For a plain batch, writes a null key and no headers. */
-  copyExtras(out: ByteWriter): void {
-    if (this.batch.isPlain) out.u16(0);
-    else out.bytes(this.batch.bytes.subarray(this.extrasStart, this.#at));
+  #nextCreateTime(): void {
+    const previousMs = this.#createTimeMs;
+    if (previousMs > this.earlierMaxCreateTimeMs && this.offset > this.batch.baseOffset) this.earlierMaxCreateTimeMs = previousMs;
+    this.#createTimeMs = previousMs + this.#signedVarint();
+  }
+
+  #signedVarint(): number {
+    const zigzag = this.#varint();
+    if (zigzag <= 0x7fffffff) return (zigzag >>> 1) ^ -(zigzag & 1);
+    return zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2;
   }
 
   #skipExtras(): void {

@@ -9,18 +9,37 @@ import type { NewRecord } from "./record.ts";
 import {
   BATCH_FLAG_PLAIN,
   BATCH_FLAG_REFERENCES,
+  BATCH_FLAG_RUNNING_MAX,
   BATCH_HEADER_BYTES,
   BATCH_META_LENGTH_AT,
+  BATCH_TIME_FLAGS,
   REFERENCE_MARK,
   type RecordBatchView,
 } from "./record-batch-view.ts";
 
 const BATCH_BYTES_MAX = 2 ** 32 - 1;
 
-/** Writes the records of one append: they have consecutive offsets from `baseOffset` and one timestamp. */
-export function encodeRecordBatch(out: ByteWriter, baseOffset: number, timestampMs: number, records: readonly NewRecord[]): void {
+/**
+ * Writes the records of one append: they have consecutive offsets from `baseOffset` and one timestamp. `earlierMaxMs` is the
+ * highest create time of the stream's earlier records.
+ */
+export function encodeRecordBatch(
+  out: ByteWriter,
+  baseOffset: number,
+  timestampMs: number,
+  records: readonly NewRecord[],
+  earlierMaxMs = 0,
+): void {
   const isPlain = records.every(isPlainRecord);
-  const start = startBatch(out, flagsOf(isPlain, !isPlain && records.some(isReference)), baseOffset, records.length, timestampMs);
+  const timeFlags = earlierMaxMs > timestampMs ? BATCH_FLAG_RUNNING_MAX : 0;
+  const start = startBatch(
+    out,
+    flagsOf(isPlain, !isPlain && records.some(isReference)) | timeFlags,
+    baseOffset,
+    records.length,
+    timestampMs,
+  );
+  if (timeFlags !== 0) out.varint(earlierMaxMs);
   for (const record of records) {
     out.u8(0);
     out.varint(record.body === null ? 0 : record.body.length + 1);
@@ -43,8 +62,12 @@ export function encodeSingleBody(out: ByteWriter, offset: number, timestampMs: n
 }
 
 /** Writes a batch of records that are already packed. */
-export function encodePackedBatch(out: ByteWriter, baseOffset: number, timestampMs: number, batch: PackedBatch): void {
-  const start = startBatch(out, BATCH_FLAG_PLAIN, baseOffset, batch.length, timestampMs);
+export function encodePackedBatch(out: ByteWriter, baseOffset: number, timestampMs: number, batch: PackedBatch, earlierMaxMs = 0): void {
+  const { createTimes } = batch;
+  const timeFlags = createTimes !== null ? BATCH_TIME_FLAGS : earlierMaxMs > timestampMs ? BATCH_FLAG_RUNNING_MAX : 0;
+  const start = startBatch(out, flagsOf(batch.isPlain, false) | timeFlags, baseOffset, batch.length, timestampMs);
+  if (timeFlags !== 0) out.varint(earlierMaxMs);
+  if (createTimes !== null) out.signedVarint(createTimes.firstMs);
   out.bytes(batch.meta);
   endMeta(out, start);
   out.bytes(batch.bodies);
@@ -53,7 +76,7 @@ export function encodePackedBatch(out: ByteWriter, baseOffset: number, timestamp
 
 /**
  * Writes the records `[fromOffset, toOffset)` of consecutive batches as one batch. The batches must
- * follow each other without a gap, and the range must lie in them and not be empty.
+ * follow each other without a gap and agree in their time flags, and the range must lie in them and not be empty.
  */
 export function mergeRecordBatches(
   out: ByteWriter,
@@ -65,32 +88,35 @@ export function mergeRecordBatches(
   const [first] = parts;
   assert(first !== undefined && first.baseOffset <= fromOffset, "the batches hold the first offset");
   const isPlain = parts.every((batch) => batch.isPlain);
-  let timestampMs = first.cursorAt(fromOffset).timestampMs;
+  const { timeFlags } = first;
+  const hasCreateTimes = timeFlags === BATCH_TIME_FLAGS;
+  let { timestampMs, createTimeMs, earlierMaxCreateTimeMs } = first.cursorAt(fromOffset);
   const flags = flagsOf(isPlain, !isPlain && parts.some((batch) => batch.mayHaveReferences));
-  const start = startBatch(out, flags, fromOffset, toOffset - fromOffset, timestampMs);
+  const start = startBatch(out, flags | timeFlags, fromOffset, toOffset - fromOffset, timestampMs);
+  if (timeFlags !== 0) out.varint(earlierMaxCreateTimeMs);
+  if (hasCreateTimes) out.signedVarint(createTimeMs);
   let offset = fromOffset;
   for (const batch of parts) {
     assert(offset === fromOffset || batch.baseOffset === offset, "the batches follow each other");
+    assert(batch.timeFlags === timeFlags, "the batches agree in their time flags");
     const cursor = batch.cursorAt(offset);
-    if (isPlain) {
-      assert(cursor.timestampMs >= timestampMs, "timestamps never decrease within a stream");
-      out.varint(cursor.timestampMs - timestampMs);
-      out.varint(cursor.bodyLength + 1);
-      // Only the first record's timestamp delta changes, so the rest of the meta section is copied.
-      const restStart = cursor.extrasStart;
-      while (cursor.offset + 1 < toOffset && cursor.next());
-      if (cursor.extrasStart > restStart) out.bytes(batch.bytes.subarray(restStart, cursor.extrasStart));
-      timestampMs = cursor.timestampMs;
-      offset = cursor.offset + 1;
-      continue;
-    }
     do {
       assert(cursor.timestampMs >= timestampMs, "timestamps never decrease within a stream");
       out.varint(cursor.timestampMs - timestampMs);
       out.varint(cursor.bodyLength + 1);
-      cursor.copyExtras(out);
+      if (hasCreateTimes) out.signedVarint(cursor.createTimeMs - createTimeMs);
+      if (batch.isPlain === isPlain) {
+        // Only the first record's deltas change, so the rest of the meta section is copied.
+        const restStart = cursor.extrasStart;
+        while (cursor.offset + 1 < toOffset && cursor.next());
+        if (cursor.metaEnd > restStart) out.bytes(batch.bytes.subarray(restStart, cursor.metaEnd));
+      } else {
+        // A null key and no headers.
+        out.u16(0);
+      }
       timestampMs = cursor.timestampMs;
-      offset += 1;
+      createTimeMs = cursor.createTimeMs;
+      offset = cursor.offset + 1;
     } while (offset < toOffset && cursor.next());
   }
   assert(offset === toOffset, "the batches hold the last offset");

@@ -5,11 +5,13 @@
  * Invariants:
  * - Entries are consecutive: change numbers increase by one and records start at the tail. Otherwise `apply` throws
  *   `corrupt`.
- * - States passed in or returned are never mutated. The producer map is copied at most once between two `state` calls.
+ * - States passed in or returned are never mutated. Each producer map is copied at most once between two `state` calls.
  */
 import { PicoError } from "../../lib/errors.ts";
 import { PRODUCER_IDLE_MS, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../lib/limits.ts";
+import { type KafkaProducer, type KafkaProducers, type KafkaStamp, NO_KAFKA_PRODUCERS, noteKafkaBatch } from "./kafka-producers.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
+import { withKafkaState } from "./tail-state-format.ts";
 
 /** The fields of an entry that change a tail state. A decoded `WalEntry` satisfies it. */
 export interface TailChange {
@@ -21,6 +23,9 @@ export interface TailChange {
   readonly producer: ProducerStamp | null;
   readonly streamSeq: string | null;
   readonly closes: boolean;
+  /** The highest create time of the entry's records, if they have their own. */
+  readonly maxCreateTimeMs?: number | undefined;
+  readonly kafkaStamp?: KafkaStamp | undefined;
 }
 
 export class TailFold {
@@ -34,6 +39,10 @@ export class TailFold {
   /** Copy-on-write: the same map as `#producers` while it is private, null while it may be shared. */
   #ownProducers: Map<string, ProducerState> | null = null;
   #producerSlots: number;
+  #maxCreateTimeMs: number;
+  #kafkaProducers: KafkaProducers;
+  /** Copy-on-write, like `#ownProducers`. */
+  #ownKafkaProducers: Map<bigint, KafkaProducer> | null = null;
 
   constructor(base: TailState) {
     this.#changeNumber = base.changeNumber;
@@ -44,6 +53,8 @@ export class TailFold {
     this.#closedBy = base.closedBy;
     this.#producers = base.producers;
     this.#producerSlots = producerSlots(base.producers.keys());
+    this.#maxCreateTimeMs = base.maxCreateTimeMs ?? base.lastTimestampMs;
+    this.#kafkaProducers = base.kafkaProducers ?? NO_KAFKA_PRODUCERS;
   }
 
   get changeNumber(): number {
@@ -56,6 +67,14 @@ export class TailFold {
 
   get lastTimestampMs(): number {
     return this.#lastTimestampMs;
+  }
+
+  get maxCreateTimeMs(): number {
+    return this.#maxCreateTimeMs;
+  }
+
+  get kafkaProducers(): KafkaProducers {
+    return this.#kafkaProducers;
   }
 
   get streamSeq(): string | null {
@@ -78,9 +97,9 @@ export class TailFold {
     return this.#producers;
   }
 
-  /** Producer slots in use, out of `PRODUCERS_MAX`. */
+  /** A measure of memory: the slots in use out of `PRODUCERS_MAX`, and one for each Kafka producer. */
   get producerSlots(): number {
-    return this.#producerSlots;
+    return this.#producerSlots + this.#kafkaProducers.size;
   }
 
   /**
@@ -103,6 +122,7 @@ export class TailFold {
     if (change.nextOffset > change.baseOffset) {
       this.#nextOffset = change.nextOffset;
       this.#lastTimestampMs = change.timestampMs;
+      this.#maxCreateTimeMs = Math.max(this.#maxCreateTimeMs, change.maxCreateTimeMs ?? change.timestampMs);
     }
     if (change.streamSeq !== null) this.#streamSeq = change.streamSeq;
     if (change.closes) {
@@ -110,11 +130,16 @@ export class TailFold {
       this.#closedBy = change.producer;
     }
     if (change.producer !== null) this.#applyProducer(change.producer, change.timestampMs);
+    if (change.kafkaStamp === undefined) return;
+    this.#ownKafkaProducers ??= new Map(this.#kafkaProducers);
+    this.#kafkaProducers = this.#ownKafkaProducers;
+    noteKafkaBatch(this.#ownKafkaProducers, change.kafkaStamp, change.nextOffset, change.timestampMs);
   }
 
   state(): TailState {
     this.#ownProducers = null;
-    return {
+    this.#ownKafkaProducers = null;
+    const state = {
       changeNumber: this.#changeNumber,
       nextOffset: this.#nextOffset,
       lastTimestampMs: this.#lastTimestampMs,
@@ -123,6 +148,7 @@ export class TailFold {
       closedBy: this.#closedBy,
       producers: this.#producers,
     };
+    return withKafkaState(state, this.#maxCreateTimeMs, this.#kafkaProducers);
   }
 
   #applyProducer(stamp: ProducerStamp, timestampMs: number): void {

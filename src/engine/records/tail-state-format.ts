@@ -1,7 +1,7 @@
 /**
  * The stored form of a tail state, in WAL entries and in data objects:
  *
- *     u8      version: 2 if a producer needs it, which happens only in a topic, otherwise 1
+ *     u8      version: 3 if Kafka producers need it, else 2 if a producer in a topic needs it, else 1
  *     varint  change number
  *     varint  next offset
  *     varint  timestamp of the last record, ms since 1970
@@ -10,17 +10,19 @@
  *     text    producer id, u64 epoch, u64 sequence of the closing append, if flag 4
  *     varint  count of producers; each:
  *             text producer id, u64 epoch, u64 last sequence, varint last used, ms since 1970
- *             and in version 2: varint partition count, or 0;
+ *             and from version 2: varint partition count, or 0;
  *             varint count of written ranges + 1, or 0 for the whole range; each: varint lo, varint hi
+ *     in version 3: varint highest create time; the Kafka producers (`kafka-producers.ts`)
  *
  * An unknown version throws `incompatible`; any other invalid content throws `corrupt`.
  */
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { HashRange } from "../../lib/key-hash.ts";
+import { decodeKafkaProducers, encodeKafkaProducers, NO_KAFKA_PRODUCERS } from "./kafka-producers.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
 
-const TAIL_STATE_VERSION_MAX = 2;
+const TAIL_STATE_VERSION_MAX = 3;
 
 const FLAG_CLOSED = 1;
 const FLAG_STREAM_SEQ = 2;
@@ -60,9 +62,13 @@ export function encodeTailState(out: ByteWriter, state: TailState): void {
     out.varint(producer.lastUsedMs);
     if (version >= 2) encodeRouting(out, producer);
   }
+  if (version < 3) return;
+  out.varint(state.maxCreateTimeMs ?? state.lastTimestampMs);
+  encodeKafkaProducers(out, state.kafkaProducers ?? NO_KAFKA_PRODUCERS);
 }
 
-function lowestVersionOf({ producers }: TailState): number {
+function lowestVersionOf({ producers, maxCreateTimeMs, kafkaProducers }: TailState): number {
+  if (maxCreateTimeMs !== undefined || kafkaProducers !== undefined) return 3;
   for (const { partitionCount, writtenRanges } of producers.values()) {
     if (partitionCount !== undefined || writtenRanges !== undefined) return 2;
   }
@@ -101,7 +107,14 @@ export function decodeTailState(reader: ByteReader): TailState {
   const streamSeq = (flags & FLAG_STREAM_SEQ) !== 0 ? reader.text() : null;
   const closedBy = (flags & FLAG_CLOSED_BY) !== 0 ? decodeProducerStamp(reader) : null;
   const isClosed = (flags & FLAG_CLOSED) !== 0;
-  return { changeNumber, nextOffset, lastTimestampMs, streamSeq, isClosed, closedBy, producers: decodeProducers(reader, version) };
+  const state = { changeNumber, nextOffset, lastTimestampMs, streamSeq, isClosed, closedBy, producers: decodeProducers(reader, version) };
+  return version < 3 ? state : withKafkaState(state, reader.varint(), decodeKafkaProducers(reader));
+}
+
+/** Adds the members that differ from their defaults, so that a stream without Kafka records keeps an older version. */
+export function withKafkaState(state: TailState, maxCreateTimeMs: number, kafkaProducers = NO_KAFKA_PRODUCERS): TailState {
+  const timed = maxCreateTimeMs === state.lastTimestampMs ? state : { ...state, maxCreateTimeMs };
+  return kafkaProducers.size === 0 ? timed : { ...timed, kafkaProducers };
 }
 
 export function encodeProducerStamp(out: ByteWriter, stamp: ProducerStamp): void {

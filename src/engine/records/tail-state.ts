@@ -4,6 +4,7 @@
  * the higher change number is newer.
  */
 import type { HashRange } from "../../lib/key-hash.ts";
+import type { KafkaProducers } from "./kafka-producers.ts";
 
 /** The last accepted append of a producer. Numbers are u64 on the wire, hence bigint. */
 export interface ProducerState {
@@ -40,4 +41,8 @@ export interface TailState {
   readonly closedBy: ProducerStamp | null;
   /** Keyed by producer id. The map is replaced, never mutated. */
   readonly producers: ReadonlyMap<string, ProducerState>;
+  /** The highest create time of all records so far, and at least 0. Absent if it equals `lastTimestampMs`. */
+  readonly maxCreateTimeMs?: number;
+  /** Absent if there are none. The map is replaced, never mutated. */
+  readonly kafkaProducers?: KafkaProducers;
 }

@@ -5,6 +5,7 @@
 import { isPicoError } from "../../lib/errors.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { LocatedBatch, StreamReader } from "../read/stream-reader.ts";
+import type { RecordCursor } from "../records/record-batch-view.ts";
 
 export interface TimePosition {
   /** The first record at or after the time, or the end of the range if there is none. */
@@ -15,18 +16,29 @@ export interface TimePosition {
 
 type Reader = Pick<StreamReader, "locate" | "firstCachedOffset">;
 
+/** A time that never decreases within a stream. */
+type TimeOf = (cursor: RecordCursor) => number;
+
+const appendTimeOf: TimeOf = (cursor) => cursor.timestampMs;
+
 /** Searches the offsets from the trim point to `end`, which must be durable. Throws what a read throws, except for `offset_gone`. */
-export async function searchByTime(reader: Reader, entry: StreamEntry, end: number, timestampMs: number): Promise<TimePosition> {
+export async function searchByTime(
+  reader: Reader,
+  entry: StreamEntry,
+  end: number,
+  timestampMs: number,
+  timeOf = appendTimeOf,
+): Promise<TimePosition> {
   try {
-    return await bisect(reader, entry, end, timestampMs);
+    return await bisect(reader, entry, end, timestampMs, timeOf);
   } catch (error) {
     const startOffset = isPicoError(error, "offset_gone") ? error.details.start : undefined;
     if (typeof startOffset !== "number") throw error;
-    return searchByTime(reader, { ...entry, startOffset }, end, timestampMs);
+    return searchByTime(reader, { ...entry, startOffset }, end, timestampMs, timeOf);
   }
 }
 
-async function bisect(reader: Reader, entry: StreamEntry, end: number, timestampMs: number): Promise<TimePosition> {
+async function bisect(reader: Reader, entry: StreamEntry, end: number, timestampMs: number, timeOf: TimeOf): Promise<TimePosition> {
   // Records below `low` are too old. `found` is the lowest record known not to be.
   let low = entry.startOffset;
   let found: TimePosition = { offset: Math.max(low, end), timestampMs: null };
@@ -38,7 +50,7 @@ async function bisect(reader: Reader, entry: StreamEntry, end: number, timestamp
     const located = await reader.locate(entry, offset);
     const from = Math.max(low, located.batch.baseOffset);
     const to = Math.min(found.offset, located.end);
-    const match = firstAtOrAfter(located, from, to, timestampMs);
+    const match = firstAtOrAfter(located, from, to, timestampMs, timeOf);
     if (match === null) low = to;
     else if (match.offset > from) return match;
     else found = match;
@@ -46,10 +58,10 @@ async function bisect(reader: Reader, entry: StreamEntry, end: number, timestamp
   return found;
 }
 
-function firstAtOrAfter({ batch }: LocatedBatch, from: number, to: number, timestampMs: number): TimePosition | null {
+function firstAtOrAfter({ batch }: LocatedBatch, from: number, to: number, timestampMs: number, timeOf: TimeOf): TimePosition | null {
   const cursor = batch.cursorAt(from);
   do {
-    if (cursor.timestampMs >= timestampMs) return { offset: cursor.offset, timestampMs: cursor.timestampMs };
+    if (timeOf(cursor) >= timestampMs) return { offset: cursor.offset, timestampMs: timeOf(cursor) };
   } while (cursor.next() && cursor.offset < to);
   return null;
 }

@@ -5,6 +5,7 @@
  */
 
 import type { ByteWriter } from "../../lib/bytes.ts";
+import type { KafkaStamp } from "../records/kafka-producers.ts";
 import { type NewRecords, PackedBatch, PackedRecords } from "../records/packed-records.ts";
 import type { NewRecord } from "../records/record.ts";
 import { isPlainRecord } from "../records/record-batch.ts";
@@ -13,7 +14,7 @@ import type { ProducerStamp } from "../records/tail-state.ts";
 import { type EntryRecords, encodeWalEntry, type WalEntryHead } from "./entry.ts";
 
 /** The headers of an entry and its batch, without base, producer and `Stream-Seq`, rounded up. */
-const ENTRY_HEADER_BYTES = 80;
+const ENTRY_HEADER_BYTES = 104;
 
 /** One append that the stream's session has accepted. */
 export interface StreamAppend {
@@ -25,6 +26,16 @@ export interface StreamAppend {
   readonly closes: boolean;
   /** Must be true if any record is a payload reference. @default false */
   readonly hasReferences?: boolean;
+  readonly kafkaStamp?: KafkaStamp | undefined;
+}
+
+/** The lowest version of a WAL segment that can hold the append. */
+export function segmentVersionOf(append: StreamAppend, tail: TailFold): number {
+  const { records } = append;
+  const hasCreateTimes = records instanceof PackedRecords && records.batches.some((batch) => batch.createTimes !== null);
+  if (hasCreateTimes || append.kafkaStamp !== undefined || tail.maxCreateTimeMs > append.timestampMs) return 4;
+  if (append.hasReferences === true) return 3;
+  return append.producer?.partitionCount === undefined ? 1 : 2;
 }
 
 /** Positions count from the start of the append's first entry. */
@@ -43,10 +54,12 @@ export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, 
   const batches = batchesOf(records);
   if (records instanceof PackedRecords) out.reserve(records.metaBytes + records.bodyBytes + batches.length * ENTRY_HEADER_BYTES);
   let nextOffset = tail.nextOffset;
+  let earlierMaxMs = tail.maxCreateTimeMs;
   return batches.map((batch, index) => {
     const isLast = index === batches.length - 1;
     const baseOffset = nextOffset;
     nextOffset += batch.length;
+    const createTimes = batch instanceof PackedBatch ? batch.createTimes : null;
     const head = {
       streamId,
       changeNumber: tail.changeNumber + index + 1,
@@ -57,9 +70,12 @@ export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, 
       producer: isLast ? append.producer : null,
       streamSeq: isLast ? append.streamSeq : null,
       closes: isLast && append.closes,
+      maxCreateTimeMs: createTimes === null ? undefined : Math.max(0, createTimes.maxMs),
+      kafkaStamp: isLast ? append.kafkaStamp : undefined,
     };
     const start = out.length - origin;
-    const batchAt = encodeWalEntry(out, head, storedForm(batch));
+    const batchAt = encodeWalEntry(out, head, storedForm(batch, earlierMaxMs > timestampMs), earlierMaxMs);
+    earlierMaxMs = Math.max(earlierMaxMs, head.maxCreateTimeMs ?? timestampMs);
     return { head, start, end: out.length - origin, batchStart: batchAt < 0 ? null : batchAt - origin };
   });
 }
@@ -70,10 +86,10 @@ function batchesOf(records: NewRecords): readonly (readonly NewRecord[] | Packed
   return records.length === 0 ? [[]] : records.batches;
 }
 
-function storedForm(records: readonly NewRecord[] | PackedBatch): EntryRecords {
+function storedForm(records: readonly NewRecord[] | PackedBatch, needsRunningMax: boolean): EntryRecords {
   if (records instanceof PackedBatch) return records;
   const [first] = records;
   if (first === undefined) return null;
-  if (records.length === 1 && isPlainRecord(first)) return first.body;
+  if (records.length === 1 && isPlainRecord(first) && !needsRunningMax) return first.body;
   return records;
 }

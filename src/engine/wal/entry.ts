@@ -5,7 +5,8 @@
  *
  *     u32     byte length of the whole entry, this field included
  *     u8      flags: 1 = base, 2 = producer, 4 = Stream-Seq, 8 = closes the stream, 16 = records,
- *             32 = partition count (only in a WAL segment of version 2 or later)
+ *             32 = partition count (only in a WAL segment of version 2 or later),
+ *             64 = create times, 128 = Kafka producer (both only from version 4)
  *     varint  stream id
  *     varint  change number: the stream's entries count up by one
  *     varint  next offset, after this entry's records
@@ -13,6 +14,8 @@
  *             base, if flag 1: the stream's whole tail state before this entry (`tail-state-format.ts`)
  *             producer, if flag 2: text id, u64 epoch, u64 sequence; then varint partition count, if flag 32
  *             text Stream-Seq, if flag 4
+ *             varint highest create time of the entry's records, or 0 if that is negative, if flag 64
+ *             Kafka producer's stamp, if flag 128 (`kafka-producers.ts`)
  *             a record batch to the end of the entry, if flag 16 (`record-batch-view.ts`)
  *
  * A stream's first entry after each upload cut has a base, so that a replay needs no lookup.
@@ -21,6 +24,7 @@
 import { assert } from "../../lib/assert.ts";
 import { ByteReader, type ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { decodeKafkaStamp, encodeKafkaStamp, type KafkaStamp } from "../records/kafka-producers.ts";
 import { PackedBatch } from "../records/packed-records.ts";
 import type { NewRecord } from "../records/record.ts";
 import { encodePackedBatch, encodeRecordBatch, encodeSingleBody } from "../records/record-batch.ts";
@@ -34,7 +38,8 @@ const FLAG_STREAM_SEQ = 4;
 const FLAG_CLOSES = 8;
 const FLAG_RECORDS = 16;
 const FLAG_PARTITION_COUNT = 32;
-const FLAGS_ALL = FLAG_BASE | FLAG_PRODUCER | FLAG_STREAM_SEQ | FLAG_CLOSES | FLAG_RECORDS | FLAG_PARTITION_COUNT;
+const FLAG_CREATE_TIMES = 64;
+const FLAG_KAFKA_STAMP = 128;
 
 const LENGTH_BYTES = 4;
 /** Length and flags. */
@@ -54,6 +59,9 @@ export interface WalEntryHead {
   readonly producer: ProducerStamp | null;
   readonly streamSeq: string | null;
   readonly closes: boolean;
+  /** The highest create time of the entry's records and at least 0, if they have their own. */
+  readonly maxCreateTimeMs?: number | undefined;
+  readonly kafkaStamp?: KafkaStamp | undefined;
 }
 
 /** A decoded entry. Its batch shares memory with the segment's body. */
@@ -67,12 +75,15 @@ export interface WalEntry extends WalEntryHead {
   readonly batch: RecordBatchView | null;
 }
 
-/** At least one record, or the body of the only record if that has neither key nor headers, or null. */
+/** At least one record, or the body of the only record if that needs no flag but "plain", or null. */
 export type EntryRecords = readonly NewRecord[] | PackedBatch | Uint8Array | null;
 
-/** Writes one entry. Returns where the record batch begins in `out`, or -1 without records. */
-export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: EntryRecords): number {
-  const { base, producer, streamSeq } = head;
+/**
+ * Writes one entry. `earlierMaxMs` is the highest create time of the stream's earlier records. Returns where the record batch
+ * begins in `out`, or -1 without records.
+ */
+export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: EntryRecords, earlierMaxMs = 0): number {
+  const { base, producer, streamSeq, maxCreateTimeMs, kafkaStamp, nextOffset, timestampMs } = head;
   const start = out.length;
   out.u32(0);
   out.u8(
@@ -81,12 +92,14 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
       (streamSeq !== null ? FLAG_STREAM_SEQ : 0) |
       (head.closes ? FLAG_CLOSES : 0) |
       (records !== null ? FLAG_RECORDS : 0) |
-      (producer?.partitionCount !== undefined ? FLAG_PARTITION_COUNT : 0),
+      (producer?.partitionCount !== undefined ? FLAG_PARTITION_COUNT : 0) |
+      (maxCreateTimeMs !== undefined ? FLAG_CREATE_TIMES : 0) |
+      (kafkaStamp !== undefined ? FLAG_KAFKA_STAMP : 0),
   );
   out.varint(head.streamId);
   out.varint(head.changeNumber);
-  out.varint(head.nextOffset);
-  out.varint(head.timestampMs);
+  out.varint(nextOffset);
+  out.varint(timestampMs);
   if (base !== null) {
     assert(base.changeNumber + 1 === head.changeNumber, "the base is the state right before the entry");
     encodeTailState(out, base);
@@ -94,10 +107,12 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
   if (producer !== null) encodeProducerStamp(out, producer);
   if (producer?.partitionCount !== undefined) out.varint(producer.partitionCount);
   if (streamSeq !== null) out.text(streamSeq);
+  if (maxCreateTimeMs !== undefined) out.varint(maxCreateTimeMs);
+  if (kafkaStamp !== undefined) encodeKafkaStamp(out, kafkaStamp);
   const batchStart = records === null ? -1 : out.length;
-  if (records instanceof Uint8Array) encodeSingleBody(out, head.nextOffset - 1, head.timestampMs, records);
-  else if (records instanceof PackedBatch) encodePackedBatch(out, head.nextOffset - records.length, head.timestampMs, records);
-  else if (records !== null) encodeRecordBatch(out, head.nextOffset - records.length, head.timestampMs, records);
+  if (records instanceof Uint8Array) encodeSingleBody(out, nextOffset - 1, timestampMs, records);
+  else if (records instanceof PackedBatch) encodePackedBatch(out, nextOffset - records.length, timestampMs, records, earlierMaxMs);
+  else if (records !== null) encodeRecordBatch(out, nextOffset - records.length, timestampMs, records, earlierMaxMs);
   out.patchU32(start, out.length - start);
   return batchStart;
 }
@@ -140,7 +155,6 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
   const end = start + byteLength;
   const reader = new ByteReader(body, start + LENGTH_BYTES, end, what);
   const flags = reader.u8();
-  if ((flags & ~FLAGS_ALL) !== 0) throw corrupt(what, start, `its flags are ${flags}`);
   const streamId = reader.varint();
   const changeNumber = reader.varint();
   const nextOffset = reader.varint();
@@ -151,6 +165,8 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
   if (isRouted && stamp === null) throw corrupt(what, start, `its flags are ${flags}`);
   const producer = isRouted && stamp !== null ? { ...stamp, partitionCount: reader.varint() } : stamp;
   const streamSeq = (flags & FLAG_STREAM_SEQ) !== 0 ? reader.text() : null;
+  const maxCreateTimeMs = (flags & FLAG_CREATE_TIMES) !== 0 ? reader.varint() : undefined;
+  const kafkaStamp = (flags & FLAG_KAFKA_STAMP) !== 0 ? decodeKafkaStamp(reader) : undefined;
   const batch = (flags & FLAG_RECORDS) !== 0 ? new RecordBatchView(body, reader.at) : null;
   if ((batch?.end ?? reader.at) !== end) throw corrupt(what, start, "its fields do not add up to its length");
   if (batch !== null && batch.endOffset !== nextOffset) throw corrupt(what, start, "its records do not end at its next offset");
@@ -163,6 +179,8 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
     producer,
     streamSeq,
     closes: (flags & FLAG_CLOSES) !== 0,
+    maxCreateTimeMs,
+    kafkaStamp,
     start,
     end,
     baseOffset: batch?.baseOffset ?? nextOffset,

@@ -3,7 +3,7 @@
  * that the second writes them into a buffer of the exact size.
  */
 import type { PageSlice } from "../../engine/read/page-builder.ts";
-import { REFERENCE_MARK, type RecordCursor } from "../../engine/records/record-batch-view.ts";
+import { REFERENCE_MARK, type RecordCursor, readU32 } from "../../engine/records/record-batch-view.ts";
 import { assert } from "../../lib/assert.ts";
 import { ByteReader, EMPTY_BYTES } from "../../lib/bytes.ts";
 import {
@@ -25,24 +25,40 @@ import { crc32c } from "./crc32c.ts";
 export interface FetchBatchOptions {
   /** @default -1, which means unknown */
   readonly leaderEpoch?: number;
-  /** One timestamp per record, within ±`TIMESTAMP_MS_MAX`. @default the append times */
-  readonly timestampsMs?: ArrayLike<number> | undefined;
+  /** Records that would exceed it are left out, except for the first. @default no limit */
+  readonly bytesMax?: number;
 }
 
 /** Up to this length, a loop is faster than creating a view to copy from. */
 const SHORT_COPY_BYTES = 48;
 
 /** The slices must be consecutive, like those of a page. Returns no bytes if there are none. The batch names no producer. */
-export function encodeFetchBatch(slices: readonly PageSlice[], { leaderEpoch = -1, timestampsMs }: FetchBatchOptions = {}): Uint8Array {
+export function encodeFetchBatch(
+  slices: readonly PageSlice[],
+  { leaderEpoch = -1, bytesMax = Infinity }: FetchBatchOptions = {},
+): Uint8Array {
   const [first] = slices;
   if (first === undefined) return EMPTY_BYTES;
   const count = (slices.at(-1) ?? first).to - first.from;
-  assert(timestampsMs === undefined || timestampsMs.length === count, "there is one timestamp per record");
-  const encoder = new BatchEncoder(count, timestampsMs);
-  const bodyBytes = slices.map((slice) => encoder.measure(slice));
+  const encoder = new BatchEncoder(count);
+  const parts: MeasuredSlice[] = [];
+  for (const slice of slices) {
+    const part = encoder.measure(slice, bytesMax);
+    if (part.to > part.from) parts.push(part);
+    if (part.to < slice.to) break;
+  }
   encoder.startWriting();
-  for (const [index, slice] of slices.entries()) encoder.write(slice, bodyBytes[index] ?? 0);
+  for (const part of parts) encoder.write(part);
   return encoder.finish(first.from, leaderEpoch);
+}
+
+/** The number of records in an encoded batch. */
+export function countOf(batch: Uint8Array): number {
+  return readU32(batch, COUNT_AT);
+}
+
+interface MeasuredSlice extends PageSlice {
+  readonly bodyBytes: number;
 }
 
 class BatchEncoder {
@@ -55,33 +71,31 @@ class BatchEncoder {
   #out: Uint8Array = EMPTY_BYTES;
   #at = RECORDS_AT;
 
-  constructor(
-    count: number,
-    private readonly timestampsMs: ArrayLike<number> | undefined,
-  ) {
+  constructor(count: number) {
     this.#lengths = new Int32Array(count);
   }
 
-  /** Returns the total size of the slice's bodies. */
-  measure({ batch, from, to }: PageSlice): number {
+  /** Returns the part of the slice that fits. */
+  measure({ batch, from, to }: PageSlice, bytesMax: number): MeasuredSlice {
     const cursor = batch.cursorAt(from);
     const extras = batch.isPlain ? null : new ByteReader(batch.bytes);
     const { bodyStart } = cursor;
-    if (this.#index === 0) this.#baseTimestampMs = this.#timestampMs(cursor);
+    if (this.#index === 0) this.#baseTimestampMs = cursor.createTimeMs;
     do {
-      const timestampMs = this.#timestampMs(cursor);
-      if (timestampMs > this.#maxTimestampMs) this.#maxTimestampMs = timestampMs;
+      const timestampMs = cursor.createTimeMs;
       const deltaBytes = varintBytes(timestampMs - this.#baseTimestampMs) + varintBytes(this.#index);
       // A null key and a count of zero headers take one byte each.
       const length = 1 + deltaBytes + fieldBytes(cursor.bodyLength) + (extras === null ? 2 : measureExtras(extras, cursor));
+      const size = this.#size + fieldBytes(length);
+      if (size > bytesMax && this.#index > 0) return { batch, from, to: cursor.offset, bodyBytes: cursor.bodyStart - bodyStart };
+      if (timestampMs > this.#maxTimestampMs) this.#maxTimestampMs = timestampMs;
       this.#lengths[this.#index++] = length;
-      this.#size += fieldBytes(length);
+      this.#size = size;
     } while (cursor.offset + 1 < to && cursor.next());
-    return cursor.bodyStart + Math.max(0, cursor.bodyLength) - bodyStart;
+    return { batch, from, to, bodyBytes: cursor.bodyStart + Math.max(0, cursor.bodyLength) - bodyStart };
   }
 
   startWriting(): void {
-    assert(this.#index === this.#lengths.length, "the slices are consecutive");
     this.#index = 0;
     this.#out = Bun.allocUnsafe(this.#size);
   }
@@ -90,7 +104,7 @@ class BatchEncoder {
    * The slice's bodies are first copied to the end of the output, and then moved into place one by one, which needs no view per
    * record. Writing never overtakes a body that is still to be moved, because the remaining output includes that body.
    */
-  write({ batch, from, to }: PageSlice, bodyBytes: number): void {
+  write({ batch, from, to, bodyBytes }: MeasuredSlice): void {
     const out = this.#out;
     const cursor = batch.cursorAt(from);
     const extras = batch.isPlain ? null : new ByteReader(batch.bytes);
@@ -99,7 +113,7 @@ class BatchEncoder {
     do {
       this.#varint(this.#lengths[this.#index] ?? 0);
       out[this.#at++] = 0;
-      this.#varint(this.#timestampMs(cursor) - this.#baseTimestampMs);
+      this.#varint(cursor.createTimeMs - this.#baseTimestampMs);
       this.#varint(this.#index++);
       if (extras === null) {
         this.#varint(-1);
@@ -137,10 +151,6 @@ class BatchEncoder {
     header.setInt32(COUNT_AT, this.#index);
     header.setUint32(CRC_AT, crc32c(out.subarray(ATTRIBUTES_AT)));
     return out;
-  }
-
-  #timestampMs(cursor: RecordCursor): number {
-    return this.timestampsMs === undefined ? cursor.timestampMs : (this.timestampsMs[this.#index] ?? 0);
   }
 
   #copyHeaders(extras: ByteReader, count: number): void {

@@ -5,6 +5,7 @@
  * were already written.
  */
 import { ByteWriter } from "../../lib/bytes.ts";
+import type { Steps } from "../../protocol/codec/work-queue.ts";
 import { expandsTooFar, undecodable } from "./decompression-errors.ts";
 
 const FRAME_MAGIC = 0x184d2204;
@@ -23,7 +24,8 @@ const EXPANSION_MAX = 255;
 /** Up to this length, a loop is faster than a call that copies. */
 const SHORT_COPY_BYTES = 32;
 
-export function decompressLz4(input: Uint8Array, bytesMax: number): Uint8Array {
+/** Yields after each block. */
+export function* decompressLz4(input: Uint8Array, bytesMax: number): Steps<Uint8Array> {
   const view = new DataView(input.buffer, input.byteOffset, input.length);
   let at = 0;
   const take = (count: number): number => {
@@ -57,6 +59,7 @@ export function decompressLz4(input: Uint8Array, bytesMax: number): Uint8Array {
       out.length = decodeBlock(block, out.buffer, out.length, out.length + room, flags & INDEPENDENT_BLOCKS_FLAG ? out.length : 0);
     }
     if (out.length > bytesMax) throw expandsTooFar(bytesMax);
+    yield;
   }
   const content = out.written();
   if (flags & CONTENT_CHECKSUM_FLAG && u32() !== Bun.hash.xxHash32(content)) throw undecodable("lz4", "the checksum does not match");

@@ -1,7 +1,7 @@
 /** Validates the record batch of one partition in a Produce request, and converts it to the records of an append. */
-import { type NewRecords, type PackedRecords, RecordPacker } from "../../engine/records/packed-records.ts";
-import type { NewRecord } from "../../engine/records/record.ts";
-import { BATCH_HEADERS_MAX, MIB } from "../../lib/limits.ts";
+import type { PackedRecords } from "../../engine/records/packed-records.ts";
+import { MIB } from "../../lib/limits.ts";
+import type { Job } from "../../protocol/codec/work-queue.ts";
 import { KafkaError } from "../wire/errors.ts";
 import {
   ATTRIBUTES_AT,
@@ -19,12 +19,11 @@ import {
   PRODUCER_EPOCH_AT,
   PRODUCER_ID_AT,
   RECORDS_AT,
-  TIMESTAMP_MS_MAX,
   TRANSACTIONAL_FLAG,
 } from "./batch-format.ts";
-import { COMPRESSIONS, type Compression, decompress } from "./compression.ts";
+import { type BackgroundDecompressor, COMPRESSIONS, type Compression, decompress } from "./compression.ts";
 import { crc32c } from "./crc32c.ts";
-import { RecordScanner } from "./record-scanner.ts";
+import { packRecords, tooLarge } from "./record-packing.ts";
 
 export interface BatchLimits {
   /** The batch as it was sent. */
@@ -36,7 +35,7 @@ export interface BatchLimits {
 /** The batch size is Kafka's default for `message.max.bytes`. */
 export const BATCH_LIMITS_DEFAULT: BatchLimits = { batchBytesMax: MIB + 12, decompressedBytesMax: 16 * MIB };
 
-/** More than fit in an uncompressed batch of the default size. It bounds the objects that a compressed batch can turn into. */
+/** More than fit in an uncompressed batch of the default size. */
 export const PRODUCE_RECORDS_MAX = 150_000;
 
 const RECORD_BYTES_MIN = 7;
@@ -50,12 +49,8 @@ export interface BatchProducer {
 }
 
 export interface ProduceBatch {
-  /** At least one. Packed if no record has a key, a header or a null value. Otherwise they may share memory with the input. */
-  readonly records: NewRecords;
-  /** The producer's timestamp of each record, in Unix ms, or `NO_TIMESTAMP`. They need not be in order. */
-  readonly timestampsMs: Float64Array;
-  /** The highest of `timestampsMs`, whatever the batch's header claims. */
-  readonly maxTimestampMs: number;
+  /** At least one, each with its create time. They share no memory with the input. */
+  readonly records: PackedRecords;
   /** Null unless the producer is idempotent. */
   readonly producer: BatchProducer | null;
   readonly compression: Compression;
@@ -63,23 +58,43 @@ export interface ProduceBatch {
   readonly decompressedBytes: number;
 }
 
-/** Throws `KafkaError` with the error for the partition's response. The input is not changed. */
-export function decodeProduceBatch(batch: Uint8Array | null, produceVersion: number, limits = BATCH_LIMITS_DEFAULT): ProduceBatch {
+/** Throws `KafkaError` with the error for the partition's response. The input is not changed. The job waits only for `background`. */
+export function* decodeProduceBatch(
+  batch: Uint8Array | null,
+  produceVersion: number,
+  limits = BATCH_LIMITS_DEFAULT,
+  background?: BackgroundDecompressor,
+): Job<ProduceBatch> {
   if (batch === null || batch.length <= MAGIC_AT) throw invalid("the partition has no record batch");
   const header = new DataView(batch.buffer, batch.byteOffset, batch.length);
   checkEnvelope(batch, header, limits);
   const compression = checkAttributes(header.getInt16(ATTRIBUTES_AT), produceVersion);
   const count = checkOffsets(header);
   const producer = readProducer(header);
+  if (producer !== null) checkProducer(producer);
 
   const sent = batch.subarray(RECORDS_AT);
-  const bytes = compression === "none" ? sent : decompress(compression, sent, limits.decompressedBytesMax);
+  const bytes =
+    compression === "none" ? new Uint8Array(sent) : yield* decompress(compression, sent, limits.decompressedBytesMax, background);
   if (count * RECORD_BYTES_MIN > bytes.length) throw invalid(`the batch counts ${count} records, but they have only ${bytes.length} bytes`);
   if (count > PRODUCE_RECORDS_MAX) throw tooLarge(`${count} records`, PRODUCE_RECORDS_MAX);
-  const timestampsMs = new Float64Array(count);
-  const { isPlain, maxTimestampMs } = checkRecords(bytes, Number(header.getBigInt64(BASE_TIMESTAMP_AT)), timestampsMs);
-  const records = isPlain ? packValues(bytes === sent ? new Uint8Array(sent) : bytes, count) : listRecords(bytes, count);
-  return { records, timestampsMs, maxTimestampMs, producer, compression, decompressedBytes: bytes.length };
+  const records = yield* packRecords(bytes, count, Number(header.getBigInt64(BASE_TIMESTAMP_AT)));
+  return { records, producer, compression, decompressedBytes: bytes.length };
+}
+
+/** What the header of a batch that is not checked yet says about its producer. */
+export function peekProducer(batch: Uint8Array | null): BatchProducer | null {
+  return batch === null || batch.length < RECORDS_AT ? null : readProducer(new DataView(batch.buffer, batch.byteOffset, RECORDS_AT));
+}
+
+/** What the header of a batch that is not checked yet says. */
+export function isCompressed(batch: Uint8Array | null): boolean {
+  return ((batch?.[ATTRIBUTES_AT + 1] ?? 0) & COMPRESSION_MASK) !== 0;
+}
+
+/** Every client treats this error as fatal. */
+export function transactionsNotSupported(): KafkaError {
+  return new KafkaError("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "transactions are not supported; remove transactional.id");
 }
 
 function checkEnvelope(batch: Uint8Array, header: DataView, { batchBytesMax }: BatchLimits): void {
@@ -105,9 +120,7 @@ function checkAttributes(attributes: number, produceVersion: number): Compressio
   if (compression === "zstd" && produceVersion < ZSTD_PRODUCE_VERSION_MIN) {
     throw new KafkaError("UNSUPPORTED_COMPRESSION_TYPE", `zstd needs Produce version ${ZSTD_PRODUCE_VERSION_MIN} or later`);
   }
-  if (attributes & TRANSACTIONAL_FLAG) {
-    throw new KafkaError("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "transactions are not supported; remove transactional.id");
-  }
+  if (attributes & TRANSACTIONAL_FLAG) throw transactionsNotSupported();
   if (attributes & CONTROL_FLAG) throw invalid("clients may not write control batches");
   return compression;
 }
@@ -125,67 +138,14 @@ function checkOffsets(header: DataView): number {
 function readProducer(header: DataView): BatchProducer | null {
   const producerId = header.getBigInt64(PRODUCER_ID_AT);
   if (producerId < 0n) return null;
-  const producerEpoch = header.getInt16(PRODUCER_EPOCH_AT);
-  const baseSequence = header.getInt32(BASE_SEQUENCE_AT);
-  if (producerEpoch < 0 || baseSequence < 0) {
-    throw invalid(`producer ${producerId} sent epoch ${producerEpoch} and sequence ${baseSequence}, but neither may be negative`);
-  }
-  return { producerId, producerEpoch, baseSequence };
+  return { producerId, producerEpoch: header.getInt16(PRODUCER_EPOCH_AT), baseSequence: header.getInt32(BASE_SEQUENCE_AT) };
 }
 
-/** Checks that the bytes are exactly one record per element of `timestampsMs`, and fills that in. */
-function checkRecords(bytes: Uint8Array, baseMs: number, timestampsMs: Float64Array): { isPlain: boolean; maxTimestampMs: number } {
-  const scanner = new RecordScanner(bytes);
-  let isPlain = true;
-  let headerCount = 0;
-  let maxTimestampMs = -Infinity;
-  if (Math.abs(baseMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(baseMs);
-  for (let i = 0; i < timestampsMs.length; i++) {
-    scanner.next();
-    const timestampMs = baseMs + scanner.timestampDelta;
-    if (Math.abs(timestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(timestampMs);
-    timestampsMs[i] = timestampMs;
-    if (timestampMs > maxTimestampMs) maxTimestampMs = timestampMs;
-    if (scanner.keyLength >= 0 || scanner.valueLength < 0) isPlain = false;
-    headerCount += scanner.headerCount;
-  }
-  if (scanner.at < bytes.length) throw invalid(`the record batch holds more than the ${timestampsMs.length} records that it counts`);
-  if (headerCount > BATCH_HEADERS_MAX) throw tooLarge(`${headerCount} headers`, BATCH_HEADERS_MAX);
-  return { isPlain: isPlain && headerCount === 0, maxTimestampMs };
-}
-
-/** Moves the values together within `bytes`, which needs no view per record. The writes stay behind the scanner. */
-function packValues(bytes: Uint8Array, count: number): PackedRecords {
-  const scanner = new RecordScanner(bytes);
-  const packer = new RecordPacker(bytes);
-  let end = 0;
-  for (let i = 0; i < count; i++) {
-    scanner.next();
-    bytes.copyWithin(end, scanner.valueStart, scanner.valueStart + scanner.valueLength);
-    end += scanner.valueLength;
-    packer.add(end);
-  }
-  return packer.finish();
-}
-
-function listRecords(bytes: Uint8Array, count: number): NewRecord[] {
-  const scanner = new RecordScanner(bytes);
-  const records: NewRecord[] = [];
-  for (let i = 0; i < count; i++) {
-    scanner.next();
-    records.push({ key: scanner.key(), headers: scanner.headers(), body: scanner.value() });
-  }
-  return records;
+function checkProducer({ producerId, producerEpoch, baseSequence }: BatchProducer): void {
+  if (producerEpoch >= 0 && baseSequence >= 0) return;
+  throw invalid(`producer ${producerId} sent epoch ${producerEpoch} and sequence ${baseSequence}, but neither may be negative`);
 }
 
 function invalid(message: string): KafkaError {
   return new KafkaError("INVALID_RECORD", message);
-}
-
-function tooLarge(amount: string, limit: number): KafkaError {
-  return new KafkaError("MESSAGE_TOO_LARGE", `the record batch has ${amount}, the limit is ${limit}; send smaller batches`);
-}
-
-function timestampOutOfRange(timestampMs: number): KafkaError {
-  return new KafkaError("INVALID_TIMESTAMP", `the timestamp ${timestampMs} is out of range; use milliseconds since 1970`);
 }

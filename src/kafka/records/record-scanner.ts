@@ -3,12 +3,13 @@
  *
  * Invariant: after `next` returns, the key, the value and the headers lie within the record, and the record within the bytes.
  */
-import type { RecordHeader } from "../../engine/records/record.ts";
-import { decodeUtf8 } from "../../lib/bytes.ts";
+import { isUtf8 } from "node:buffer";
+import type { ByteWriter } from "../../lib/bytes.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { KafkaError } from "../wire/errors.ts";
 
-const NO_HEADERS: readonly RecordHeader[] = [];
+/** Up to this length, a loop is faster than creating a view to copy from. */
+const SHORT_COPY_BYTES = 48;
 const VARINT_BYTES_MAX = 10;
 
 export class RecordScanner {
@@ -24,14 +25,14 @@ export class RecordScanner {
   headerCount = 0;
   #headersStart = 0;
   #index = -1;
-  /** The header names of the last record that had them. Records of a batch usually repeat these, and decoding is slow. */
-  readonly #names: { readonly text: string; readonly start: number; readonly length: number }[] = [];
+  #start = 0;
 
   constructor(private readonly bytes: Uint8Array) {}
 
   /** Throws `INVALID_RECORD` unless a well-formed record follows. */
   next(): void {
     this.#index += 1;
+    this.#start = this.at;
     if (this.at >= this.bytes.length) throw this.#invalid("it is missing, although the batch counts it");
     const length = this.#varint();
     const end = this.at + length;
@@ -50,41 +51,48 @@ export class RecordScanner {
     if (this.at !== end) throw this.#invalid(`its fields do not fill its length of ${length} bytes`);
   }
 
-  key(): Uint8Array | null {
-    return this.#view(this.keyStart, this.keyLength);
+  /** Makes `next` read the current record again. */
+  back(): void {
+    this.at = this.#start;
+    this.#index -= 1;
   }
 
-  value(): Uint8Array | null {
-    return this.#view(this.valueStart, this.valueLength);
-  }
-
-  /** Throws `INVALID_RECORD` if a name is not UTF-8. */
-  headers(): readonly RecordHeader[] {
-    if (this.headerCount === 0) return NO_HEADERS;
+  /** Writes the key and the headers as a stored batch has them. Returns their size without framing. Throws if a name is not UTF-8. */
+  writeExtras(out: ByteWriter): number {
     const end = this.at;
+    out.varint(this.keyLength + 1);
+    let sizeBytes = this.#copy(out, this.keyStart, this.keyLength);
+    out.varint(this.headerCount);
     this.at = this.#headersStart;
-    const headers: RecordHeader[] = [];
     for (let index = 0; index < this.headerCount; index++) {
-      const name = this.#name(index, this.#length(end));
+      const nameLength = this.#length(end);
+      const nameStart = this.#skip(nameLength);
+      this.#checkName(nameStart, nameStart + nameLength);
+      out.varint(nameLength);
+      sizeBytes += this.#copy(out, nameStart, nameLength);
       const valueLength = this.#length(end);
-      headers.push({ name, value: this.#view(this.#skip(valueLength), valueLength) });
+      out.varint(valueLength + 1);
+      sizeBytes += this.#copy(out, this.#skip(valueLength), valueLength);
     }
-    return headers;
+    return sizeBytes;
   }
 
-  #name(index: number, length: number): string {
+  #checkName(start: number, end: number): void {
+    let at = start;
+    while (at < end && (this.bytes[at] ?? 0) < 0x80) at++;
+    if (at < end && !isUtf8(this.bytes.subarray(start, end))) throw this.#invalid("a header name is not UTF-8");
+  }
+
+  /** Returns how many bytes it copied. */
+  #copy(out: ByteWriter, start: number, length: number): number {
+    if (length <= 0) return 0;
     const { bytes } = this;
-    const start = this.#skip(length);
-    const previous = this.#names[index];
-    if (previous?.length === length) {
-      let equal = 0;
-      while (equal < length && bytes[previous.start + equal] === bytes[start + equal]) equal++;
-      if (equal === length) return previous.text;
-    }
-    const text = decodeUtf8(bytes.subarray(start, start + length));
-    if (text === null) throw this.#invalid("a header name is not UTF-8");
-    this.#names[index] = { text, start, length };
-    return text;
+    out.reserve(length);
+    const { buffer, length: to } = out;
+    if (length > SHORT_COPY_BYTES) buffer.set(bytes.subarray(start, start + length), to);
+    else for (let i = 0; i < length; i++) buffer[to + i] = bytes[start + i] ?? 0;
+    out.length += length;
+    return length;
   }
 
   #skipHeaders(end: number): void {
@@ -97,10 +105,6 @@ export class RecordScanner {
       this.#skip(nameLength);
       this.#skip(this.#length(end));
     }
-  }
-
-  #view(start: number, length: number): Uint8Array | null {
-    return length < 0 ? null : this.bytes.subarray(start, start + length);
   }
 
   /** Returns where the skipped bytes begin. */

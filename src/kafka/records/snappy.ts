@@ -2,6 +2,7 @@
 import { snappyUncompressor } from "hysnappy";
 import { readU32 } from "../../engine/records/record-batch-view.ts";
 import { concatBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
+import type { Steps } from "../../protocol/codec/work-queue.ts";
 import { expandsTooFar, undecodable } from "./decompression-errors.ts";
 
 /** Two int32 versions follow the magic. Then come the blocks, each preceded by its length as an int32. */
@@ -14,10 +15,15 @@ const EXPANSION_MAX = 22;
 
 let uncompress: ReturnType<typeof snappyUncompressor> | null = null;
 
-export function decompressSnappy(input: Uint8Array, bytesMax: number): Uint8Array {
+/** Yields after each block. */
+export function* decompressSnappy(input: Uint8Array, bytesMax: number): Steps<Uint8Array> {
   const blocks = hasXerialHeader(input, 0) ? xerialBlocks(input) : [input];
   if (blocks.reduce((sum, block) => sum + declaredLength(block), 0) > bytesMax) throw expandsTooFar(bytesMax);
-  const parts = blocks.map(decompressBlock);
+  const parts: Uint8Array[] = [];
+  for (const block of blocks) {
+    parts.push(decompressBlock(block));
+    yield;
+  }
   return parts.length > 1 ? concatBytes(parts) : (parts[0] ?? EMPTY_BYTES);
 }
 

@@ -2,6 +2,7 @@
 
 import type { Engine } from "../../engine/engine.ts";
 import type { ProducerState } from "../../engine/records/tail-state.ts";
+import type { CreateTimePosition, CreateTimeQuery } from "../../engine/search/create-time-search.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
@@ -33,6 +34,7 @@ import type {
   ReadRequest,
   StreamInfo,
   StreamService,
+  SubmittedAppend,
   Waiter,
   WaitOutcome,
 } from "../stream-service.ts";
@@ -270,28 +272,36 @@ export class Streams implements StreamService {
   }
 
   append(request: AppendRequest): Promise<AppendResult> {
-    const startedMs = this.#clock.monotonicMs();
-    const { name } = request;
     const size = measureRecords(request.records);
-    // The callback must not share a scope with one that uses `request`, or the records would stay in memory.
-    return this.#append(request, size).then((result) => {
-      if (result.kind === "appended") this.stats.countAppend(name, size, this.#clock.monotonicMs() - startedMs);
-      return result;
-    });
+    const count = this.#appendCounter(request.name, size);
+    return this.#use(request.name, (session) => this.#append(session, request, size)).then(count);
   }
 
-  #append(request: AppendRequest, size: RecordsSize): Promise<AppendResult> {
-    return this.#use(request.name, (session) => {
-      if (request.routed !== undefined && request.routed.streamId !== session.streamId) throw notFound(request.name);
-      // A rejected append renews the TTL too.
-      this.#deadlines.touch(session);
-      // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
-      if (!this.#engine.isStarted) throw unavailable("this node cannot accept appends yet");
-      const scope = request.payloads === undefined ? null : this.#metadata.view.payloadScope(scopeIdOf(session.entry));
-      const ack = session.append(request, scope?.closedBelow ?? 0);
-      if (session.entry.settings.retention !== undefined) this.#retention.noteAppend(session.entry, size, ack);
-      return this.#deadlines.touchUntilAcked(session, ack);
-    });
+  submit(request: AppendRequest): MaybePromise<SubmittedAppend> {
+    const size = measureRecords(request.records);
+    const count = this.#appendCounter(request.name, size);
+    return this.#use(request.name, (session) => ({ result: this.#append(session, request, size).then(count) }));
+  }
+
+  /** The callback must not share a scope with one that uses the request, or the records would stay in memory. */
+  #appendCounter(name: string, size: RecordsSize): (result: AppendResult) => AppendResult {
+    const startedMs = this.#clock.monotonicMs();
+    return (result) => {
+      if (result.kind === "appended") this.stats.countAppend(name, size, this.#clock.monotonicMs() - startedMs);
+      return result;
+    };
+  }
+
+  #append(session: StreamSession, request: AppendRequest, size: RecordsSize): Promise<AppendResult> {
+    if (request.routed !== undefined && request.routed.streamId !== session.streamId) throw notFound(request.name);
+    // A rejected append renews the TTL too.
+    this.#deadlines.touch(session);
+    // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
+    if (!this.#engine.isStarted) throw unavailable("this node cannot accept appends yet");
+    const scope = request.payloads === undefined ? null : this.#metadata.view.payloadScope(scopeIdOf(session.entry));
+    const ack = session.append(request, scope?.closedBelow ?? 0);
+    if (session.entry.settings.retention !== undefined) this.#retention.noteAppend(session.entry, size, ack);
+    return this.#deadlines.touchUntilAcked(session, ack);
   }
 
   async trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }> {
@@ -350,6 +360,10 @@ export class Streams implements StreamService {
 
   head(name: string): MaybePromise<StreamInfo> {
     return this.#gated(() => this.#use(name, (session) => session.info()));
+  }
+
+  async findByCreateTime(name: string, query: CreateTimeQuery): Promise<CreateTimePosition | null> {
+    return this.#gated(() => this.#use(name, ({ entry, log }) => this.#engine.findByCreateTime(entry, log.durableOffset, query)));
   }
 
   read(request: ReadRequest): MaybePromise<ReadPage> {

@@ -14,7 +14,7 @@
 import type { Engine } from "../../engine/engine.ts";
 import { TailFold } from "../../engine/records/tail-fold.ts";
 import type { TailState } from "../../engine/records/tail-state.ts";
-import { emptyTailState } from "../../engine/records/tail-state-format.ts";
+import { emptyTailState, withKafkaState } from "../../engine/records/tail-state-format.ts";
 import { type Clock, settlesWithin, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
@@ -350,7 +350,8 @@ export async function forkTailState(engine: Engine, entry: StreamEntry, offset: 
   const tail = emptyTailState(offset);
   if (offset <= entry.startOffset) return tail;
   try {
-    return { ...tail, lastTimestampMs: await engine.timestampAt(entry, offset - 1) };
+    const { timestampMs, maxCreateTimeMs } = await engine.timesAt(entry, offset - 1);
+    return withKafkaState({ ...tail, lastTimestampMs: timestampMs }, maxCreateTimeMs);
   } catch (error) {
     if (isPicoError(error, "corrupt") || isPicoError(error, "offset_gone")) return tail;
     throw error;

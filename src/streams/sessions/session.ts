@@ -19,9 +19,19 @@ import { mimeOf } from "../../lib/mime.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import { isSincePosition } from "../read-position.ts";
-import type { AppendRequest, AppendResult, MaybePromise, ReadPage, ReadRequest, StreamInfo, WaitOutcome } from "../stream-service.ts";
+import type {
+  AppendRequest,
+  AppendResult,
+  KafkaTerms,
+  MaybePromise,
+  ReadPage,
+  ReadRequest,
+  StreamInfo,
+  WaitOutcome,
+} from "../stream-service.ts";
 import { type AppendState, decideAppend } from "./append-decision.ts";
 import { deadlineAfter } from "./expiry.ts";
+import { decideKafkaAppend, outOfOrder } from "./kafka-append.ts";
 import { decideKeyedAppend } from "./keyed-append.ts";
 import { checkPayloads } from "./payload-rule.ts";
 import { resolvePosition } from "./read-position.ts";
@@ -183,9 +193,11 @@ export class StreamSession implements AppendState {
     };
   }
 
-  /** `closedBelow` is the lowest period whose payloads the stream still accepts. */
+  /** `closedBelow` is the lowest period whose payloads the stream still accepts. Throws at once if the WAL refuses the append. */
   append(request: AppendRequest, closedBelow = 0): Promise<AppendResult> {
-    const { routed, payloads } = request;
+    const { routed, payloads, kafka } = request;
+    const unwritten = kafka === undefined ? null : this.#checkKafkaProducer(kafka);
+    if (unwritten !== null) return unwritten;
     // Checked before the producer: the children, not this segment, know whether a retry is a duplicate.
     if (routed !== undefined && this.isSealed)
       throw unavailable(`${request.name} is sealed`, { details: { ownedElsewhere: request.name } });
@@ -205,6 +217,23 @@ export class StreamSession implements AppendState {
         return this.#whenSafeToRespond().then(() => this.#resultWithoutWrite("closed_before", request.producer?.seq ?? null));
       case "reject":
         return this.reject(decision.error);
+    }
+  }
+
+  /** Returns null if the batch is the producer's next. */
+  #checkKafkaProducer({ stamp, ifUnknown }: KafkaTerms): Promise<AppendResult> | null {
+    const decision = decideKafkaAppend(this.tail.kafkaProducers.get(stamp.producerId), stamp);
+    switch (decision.kind) {
+      case "write":
+        return null;
+      case "duplicate":
+        return this.#whenSafeToRespond().then(() => ({ ...this.#resultWithoutWrite("duplicate", null), startOffset: decision.baseOffset }));
+      case "reject":
+        return this.reject(decision.error);
+      case "unknown":
+        if (ifUnknown === "reject" || this.nextOffset === 0) throw outOfOrder(stamp.baseSequence, 0);
+        if (ifUnknown === "retry") throw unavailable(`producer ${stamp.producerId} is unknown here, and may have earlier batches to send`);
+        return null;
     }
   }
 
@@ -238,10 +267,10 @@ export class StreamSession implements AppendState {
       isClosed: closes,
       producerSeq: producer?.seq ?? null,
     };
-    return new Promise((resolve, reject) => {
-      const completion = this.#completionOf(result, resolve, reject);
-      this.engine.append(this.log, this.tail, { records, timestampMs, producer, streamSeq, closes, hasReferences }, completion);
-    });
+    const { promise, resolve, reject } = Promise.withResolvers<AppendResult>();
+    const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp: request.kafka?.stamp };
+    this.engine.append(this.log, this.tail, append, this.#completionOf(result, resolve, reject));
+    return promise;
   }
 
   /** Separate from `#write`, where a closure would keep the records in memory until the entry is durable. */

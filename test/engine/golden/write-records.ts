@@ -99,7 +99,7 @@ function flipped(bytes: Uint8Array, at: number): Uint8Array {
 function newerObject(bytes: Uint8Array): Uint8Array {
   const copy = bytes.slice();
   const view = new DataView(copy.buffer);
-  view.setUint16(copy.length - 14, 3);
+  view.setUint16(copy.length - 14, 4);
   const { length } = copy;
   view.setBigUint64(length - 8, checksum64(copy.subarray(length - view.getUint16(length - 16), length - 8)));
   return copy;
@@ -124,11 +124,11 @@ export function goldenFiles(): Record<string, Uint8Array> {
     "record-batch-with-keys-headers-and-nulls": batchOf(300, GOLDEN_TIMESTAMP_MS, GOLDEN_FULL).bytes,
     "record-batch-cut-in-header": plain.slice(0, 28),
     "record-batch-cut-in-body": plain.slice(0, plain.length - 1),
-    "record-batch-unknown-flag": flipped(plain, 4),
+    "record-batch-unknown-flag": plain.with(4, 0x11),
     "tail-state-whole": tail,
     "tail-state-each-part-alone": tailParts,
     "tail-state-cut": tail.slice(0, tail.length - 1),
-    "tail-state-newer-version": Uint8Array.from([3, ...tail.slice(1)]),
+    "tail-state-newer-version": Uint8Array.from([4, ...tail.slice(1)]),
     "wal-entries-whole": entries,
     "wal-entries-each-part-alone": entryParts,
     "wal-entries-cut": entries.slice(0, entries.length - 1),

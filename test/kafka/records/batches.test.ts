@@ -1,12 +1,11 @@
 import { describe, expect, test } from "bun:test";
-import { PackedRecords } from "../../../src/engine/records/packed-records.ts";
 import { COMPRESSIONS } from "../../../src/kafka/records/compression.ts";
 import { crc32c } from "../../../src/kafka/records/crc32c.ts";
 import { encodeFetchBatch } from "../../../src/kafka/records/fetch-batch.ts";
-import { decodeProduceBatch, PRODUCE_RECORDS_MAX } from "../../../src/kafka/records/produce-batch.ts";
+import { PRODUCE_RECORDS_MAX } from "../../../src/kafka/records/produce-batch.ts";
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
 import { BATCH_HEADERS_MAX, RECORD_HEADERS_MAX } from "../../../src/lib/limits.ts";
-import { buildBatch, readFetchedRecords, storeRecords, textRecord, unpackRecords } from "../support/batches.ts";
+import { buildBatch, createTimesOf, decodeNow, readFetchedRecords, storeRecords, textRecord, unpackRecords } from "../support/batches.ts";
 import { GOLDEN_RECORDS, goldenBytes } from "../support/golden.ts";
 import { invalidBatches } from "../support/invalid-batches.ts";
 import { rejectionOf } from "../support/rejection.ts";
@@ -22,19 +21,19 @@ describe.each(["mixed", "plain"] as const)("the Java client's %s batch", (kind) 
 
   test.each([...COMPRESSIONS])("is decoded with compression %s, and encoded again to the same bytes", (compression) => {
     const input = Buffer.from(goldenBytes(`${kind} ${compression}`));
-    const batch = decodeProduceBatch(input, 12);
-    expect(batch).toMatchObject({ compression, producer: null, maxTimestampMs: Math.max(...timestampsMs) });
-    expect(batch.records instanceof PackedRecords).toBe(kind === "plain");
+    const batch = decodeNow(input, 12);
+    expect(batch).toMatchObject({ compression, producer: null });
+    expect(batch.records.batches.every(({ isPlain }) => isPlain)).toBe(kind === "plain");
     expect(unpackRecords(batch.records)).toEqual(records);
-    expect([...batch.timestampsMs]).toEqual(timestampsMs);
+    expect(createTimesOf(batch.records)).toEqual(timestampsMs);
     expect(input.equals(goldenBytes(`${kind} ${compression}`))).toBe(true);
-    expect(encodeFetchBatch(storeRecords(batch.records), { timestampsMs: batch.timestampsMs })).toEqual(goldenBytes(`${kind} none`));
+    expect(encodeFetchBatch(storeRecords(batch.records))).toEqual(goldenBytes(`${kind} none`));
   });
 });
 
 describe("produce", () => {
   test("an idempotent batch names its producer", () => {
-    expect(decodeProduceBatch(goldenBytes("idempotent"), 12).producer).toEqual({
+    expect(decodeNow(goldenBytes("idempotent"), 12).producer).toEqual({
       producerId: 2n ** 63n - 1n,
       producerEpoch: 3,
       baseSequence: 9,
@@ -42,11 +41,11 @@ describe("produce", () => {
   });
 
   test.each(["magic 0", "magic 1"])("a message with %s is rejected", (name) => {
-    expect(rejectionOf(() => decodeProduceBatch(goldenBytes(name), 12))).toBe("INVALID_RECORD");
+    expect(rejectionOf(() => decodeNow(goldenBytes(name), 12))).toBe("INVALID_RECORD");
   });
 
   test.each(invalidBatches())("$name is rejected with $error", ({ batch, produceVersion, error }) => {
-    expect(rejectionOf(() => decodeProduceBatch(batch, produceVersion))).toBe(error);
+    expect(rejectionOf(() => decodeNow(batch, produceVersion))).toBe(error);
   });
 
   test("a compressed batch cannot hold unlimited records or headers", () => {
@@ -56,7 +55,7 @@ describe("produce", () => {
       Array(BATCH_HEADERS_MAX / RECORD_HEADERS_MAX + 1).fill(withHeaders),
     ]) {
       const batch = buildBatch(records, { compression: "zstd" });
-      expect(() => decodeProduceBatch(batch, 12)).toThrow(/has \d+ (records|headers), the limit is/);
+      expect(() => decodeNow(batch, 12)).toThrow(/has \d+ (records|headers), the limit is/);
     }
   });
 });

@@ -2,16 +2,17 @@
 import { gzipSync, zstdCompressSync } from "node:zlib";
 import { snappyCompressor } from "hysnappy";
 import type { PageSlice } from "../../../src/engine/read/page-builder.ts";
-import { type NewRecords, PackedRecords } from "../../../src/engine/records/packed-records.ts";
+import { type NewRecords, PackedBatch, PackedRecords } from "../../../src/engine/records/packed-records.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { encodePackedBatch, encodeRecordBatch } from "../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import * as format from "../../../src/kafka/records/batch-format.ts";
-import { COMPRESSIONS, type Compression } from "../../../src/kafka/records/compression.ts";
+import { COMPRESSIONS, type Compression, decompress } from "../../../src/kafka/records/compression.ts";
 import { crc32c } from "../../../src/kafka/records/crc32c.ts";
 import { encodeFetchBatch } from "../../../src/kafka/records/fetch-batch.ts";
-import { type BatchProducer, decodeProduceBatch } from "../../../src/kafka/records/produce-batch.ts";
+import { type BatchLimits, type BatchProducer, decodeProduceBatch, type ProduceBatch } from "../../../src/kafka/records/produce-batch.ts";
 import { ByteWriter, concatBytes, utf8Encoder } from "../../../src/lib/bytes.ts";
+import { runInline, type Steps } from "../../../src/protocol/codec/work-queue.ts";
 
 export const TIMESTAMP_MS = 1_700_000_000_000;
 
@@ -33,6 +34,40 @@ export function textRecord(value: string, key: string | null = null): NewRecord 
   return { key: key === null ? null : utf8Encoder.encode(key), headers: [], body: utf8Encoder.encode(value) };
 }
 
+/** Without a background decompressor, the jobs never wait. */
+export function decodeNow(batch: Uint8Array | null, produceVersion = 12, limits?: BatchLimits): ProduceBatch {
+  return runInline(decodeProduceBatch(batch, produceVersion, limits) as Steps<ProduceBatch>);
+}
+
+export function decompressNow(codec: Exclude<Compression, "none">, input: Uint8Array, bytesMax: number): Uint8Array {
+  return runInline(decompress(codec, input, bytesMax) as Steps<Uint8Array>);
+}
+
+export function createTimesOf(records: NewRecords): number[] {
+  return storeRecords(records).flatMap(({ batch }) => {
+    const cursor = batch.cursorAt(batch.baseOffset);
+    const times = [cursor.createTimeMs];
+    while (cursor.next()) times.push(cursor.createTimeMs);
+    return times;
+  });
+}
+
+/** Each record in a stored batch of its own, with its create time. */
+function storeWithTimes(records: readonly NewRecord[], timestampsMs: readonly number[]): PageSlice[] {
+  return records.flatMap((record, offset) => {
+    const [slice] = storeRecords([record], offset);
+    if (slice === undefined) return [];
+    const { batch } = slice;
+    const extras = batch.bytes.subarray(batch.cursorAt(offset).extrasStart, batch.bodiesStart);
+    const meta = new ByteWriter(16 + extras.length);
+    for (const value of [0, record.body === null ? 0 : record.body.length + 1, 0]) meta.varint(value);
+    meta.bytes(extras);
+    const timeMs = timestampsMs[offset] ?? TIMESTAMP_MS;
+    const packed = new PackedBatch(1, meta.written(), batch.bodies(), batch.isPlain, { firstMs: timeMs, maxMs: timeMs });
+    return storeRecords(new PackedRecords([packed]), offset);
+  });
+}
+
 /** Stores records the way an append does. */
 export function storeRecords(records: NewRecords, baseOffset = 0, timestampMs = TIMESTAMP_MS): PageSlice[] {
   let offset = baseOffset;
@@ -51,7 +86,7 @@ export function unpackRecords(records: NewRecords): NewRecord[] {
 
 /** A batch as a producer sends it. */
 export function buildBatch(records: readonly NewRecord[], { compression = "none", producer, timestampsMs }: BatchOptions = {}): Uint8Array {
-  const plain = encodeFetchBatch(storeRecords(records), { timestampsMs });
+  const plain = encodeFetchBatch(timestampsMs === undefined ? storeRecords(records) : storeWithTimes(records, timestampsMs));
   return editBatch(withPayload(plain, compression, compress(compression, plain.subarray(format.RECORDS_AT))), (header) => {
     if (producer === undefined) return;
     header.setBigInt64(format.PRODUCER_ID_AT, producer.producerId);
@@ -86,7 +121,8 @@ export function readFetchedRecords(bytes: Uint8Array | null): FetchedRecord[] {
     const baseOffset = Number(rest.readBigInt64BE(0));
     // The checksum does not cover the base offset.
     const batch = rest.subarray(0, size).fill(0, 0, format.LENGTH_AT);
-    const { records, timestampsMs } = decodeProduceBatch(batch, 12, { batchBytesMax: size, decompressedBytesMax: 2 ** 28 });
+    const { records } = decodeNow(batch, 12, { batchBytesMax: size, decompressedBytesMax: 2 ** 28 });
+    const timestampsMs = createTimesOf(records);
     fetched.push(unpackRecords(records).map((record, i) => ({ ...record, offset: baseOffset + i, timestampMs: timestampsMs[i] ?? -1 })));
     rest = rest.subarray(size);
   }

@@ -1,0 +1,61 @@
+/**
+ * Finds records by create time, which need not be in order. Its running maximum never decreases, and first reaches a time at the
+ * first record with that time, so a binary search finds the record.
+ *
+ * Known limit: the maximum also covers trimmed records. If one of those has reached the time, the search reads on from the trim
+ * point until it finds a match.
+ */
+import { isPicoError } from "../../lib/errors.ts";
+import { WORK_SLICE_BYTES } from "../../lib/limits.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import type { StreamReader } from "../read/stream-reader.ts";
+import { searchByTime } from "./time-search.ts";
+
+export interface CreateTimePosition {
+  readonly offset: number;
+  readonly createTimeMs: number;
+}
+
+export interface CreateTimeQuery {
+  /** Finds the first record at or after this time, or the first with the highest time. */
+  readonly time: number | "highest";
+  /** Awaited between the pages of a scan. A rejection ends the search. */
+  readonly pause: () => Promise<void>;
+}
+
+type Reader = Pick<StreamReader, "locate" | "firstCachedOffset" | "read">;
+
+/** Searches from the trim point to `end`, which must be durable. Throws what a read throws, except for `offset_gone`. */
+export async function searchByCreateTime(
+  reader: Reader,
+  entry: StreamEntry,
+  end: number,
+  query: CreateTimeQuery,
+): Promise<CreateTimePosition | null> {
+  if (entry.startOffset >= end) return null;
+  try {
+    const { time, pause } = query;
+    const timeMs = time === "highest" ? (await reader.locate(entry, end - 1)).batch.cursorAt(end - 1).maxCreateTimeMs : time;
+    let { offset: from } = await searchByTime(reader, entry, end, timeMs, (cursor) => cursor.maxCreateTimeMs);
+    let highest: CreateTimePosition | null = null;
+    // The first record nearly always matches, so the first page has no other.
+    for (let bytesMax = 1; from < end; bytesMax = WORK_SLICE_BYTES) {
+      const page = await reader.read(entry, { from, end, recordsMax: 0, bytesMax });
+      for (const slice of page.slices) {
+        const cursor = slice.batch.cursorAt(slice.from);
+        do {
+          const { offset, createTimeMs } = cursor;
+          if (createTimeMs >= timeMs) return { offset, createTimeMs };
+          if (highest === null || createTimeMs > highest.createTimeMs) highest = { offset, createTimeMs };
+        } while (cursor.offset + 1 < slice.to && cursor.next());
+      }
+      from = page.next;
+      await pause();
+    }
+    return time === "highest" ? highest : null;
+  } catch (error) {
+    const startOffset = isPicoError(error, "offset_gone") ? error.details.start : undefined;
+    if (typeof startOffset !== "number") throw error;
+    return searchByCreateTime(reader, { ...entry, startOffset }, end, query);
+  }
+}
