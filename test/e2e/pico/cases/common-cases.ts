@@ -44,10 +44,12 @@ export const commonCases: CaseList = [
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["over h2"]);
-      const session = connect(await pico.homeOf(name), { ca: pico.credentials?.ca });
+      const { credentials } = pico;
+      const session = connect(await pico.homeOf(name), credentials === null ? {} : { ca: credentials.ca });
+      const token = credentials === null ? {} : { authorization: credentials.authorization };
       try {
         const body = await new Promise<string>((resolve, reject) => {
-          const stream = session.request({ ":path": `${name}?format=raw`, authorization: pico.credentials?.authorization });
+          const stream = session.request({ ":path": `${name}?format=raw`, ...token });
           let text = "";
           let code = 0;
           stream.on("response", (headers) => {
