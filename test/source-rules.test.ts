@@ -49,6 +49,7 @@ const FOLDER_ORDER: readonly string[] = [
   "streams/service",
   "ownership",
   "ownership/balance",
+  "ownership/step-down",
   "topics",
   "topics/segments",
   "topics/read",

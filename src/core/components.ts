@@ -10,6 +10,7 @@ import { ObjectReader } from "../engine/read/object-reader.ts";
 import { Uploader } from "../engine/upload/uploader.ts";
 import type { MetadataLog } from "../metadata/metadata-log.ts";
 import { Mirror } from "../mirror/mirror.ts";
+import { CountedStore } from "../ownership/step-down/counted-store.ts";
 import { StreamIdAllocator } from "../streams/service/id-allocator.ts";
 import { lowestFreeNodeId } from "./automatic-id.ts";
 import type { NodeCoreSettings, NodeDeps } from "./options.ts";
@@ -22,6 +23,8 @@ export interface NodeComponents {
   readonly mirror: Mirror | null;
   /** Every delete in the object store must pass this guard first. */
   readonly deleteGuard: DeleteGuard;
+  /** The object store as uploads and reads of streams use it. */
+  readonly countedStore: CountedStore;
   readonly uploader: Uploader;
   readonly blockCache: BlockCache;
   readonly engine: Engine;
@@ -50,11 +53,12 @@ export function createComponents(
     clusterIdentity: metadata.clusterIdentity,
     ...(mirror === null ? {} : { cover: (index: number) => mirror.cover(index) }),
   });
-  const uploader = new Uploader(common);
+  const countedStore = new CountedStore(store);
+  const uploader = new Uploader({ ...common, store: countedStore });
   const blockCache = new BlockCache(settings.blockCacheBytes);
-  const readers = new ObjectReader(store, blockCache, clusterId, clock);
+  const readers = new ObjectReader(countedStore, blockCache, clusterId, clock);
   const isCleaner = () => metadata.isLeaseHeld;
   const engine = new Engine({ ...common, wal, readers, uploader, deleteGuard, isCleaner, settings });
   const ids = new StreamIdAllocator(metadata);
-  return { settings, metadata, mirror, deleteGuard, uploader, blockCache, engine, ids, stopping, onFatal };
+  return { settings, metadata, mirror, deleteGuard, countedStore, uploader, blockCache, engine, ids, stopping, onFatal };
 }

@@ -9,7 +9,8 @@
  *
  * `open` loads the metadata and writes nothing. `start` registers the node and recovers its previous incarnations (`startup.ts`),
  * then starts the background loops and serves. `stop` uploads everything and ends the registration. `abandon` stops as a crash
- * would, and leaves recovery to the next incarnation.
+ * would, and leaves recovery to the next incarnation. A node that alone loses the store steps down: it abandons its streams and
+ * fences itself.
  */
 
 import { Tokens } from "../auth/tokens.ts";
@@ -39,6 +40,7 @@ import { ClusterHistory } from "../ownership/cluster-history.ts";
 import type { Failover } from "../ownership/failover.ts";
 import type { OwnerLiveness } from "../ownership/owner-liveness.ts";
 import type { Router } from "../ownership/router.ts";
+import { isStepDown, type StoreWatch } from "../ownership/step-down/store-watch.ts";
 import { Transfers } from "../ownership/transfers.ts";
 import { ViewRouter } from "../ownership/view-router.ts";
 import { Payloads } from "../payloads/payloads.ts";
@@ -53,13 +55,15 @@ import { createComponents, type NodeContext } from "./components.ts";
 import { createFenceNoticeWatch } from "./fence-notice.ts";
 import type { NodeDeps } from "./options.ts";
 import { NodeStartup, type StartPhase } from "./startup.ts";
+import { createStoreWatch, fenceSelf } from "./step-down.ts";
 import { StoreMaintenance } from "./store-maintenance.ts";
 import { createFailover, createOwnershipCheckLoop, createOwnershipGate } from "./takeover.ts";
 
 /** How long a node whose database lost commands tries to write a marker before it stops. */
 export const LOST_HISTORY_MARK_MS = 5000;
 
-export type NodePhase = StartPhase | "serving" | "stopping" | "stopped";
+/** `cut_off` means serving, but not ready, because this node cannot write to the store while a peer can. */
+export type NodePhase = StartPhase | "serving" | "cut_off" | "stopping" | "stopped";
 
 async function whenMirrored(mirror: Mirror, index: number): Promise<void> {
   const isCovered = await mirror.cover(index).catch((error: unknown) => {
@@ -102,6 +106,7 @@ export class NodeCore {
   readonly #start: NodeStartup;
   readonly #transfers: Transfers;
   readonly #fenceNoticeWatch: BackgroundLoop;
+  readonly #storeWatch: StoreWatch;
   /** The background loops that run while the node is serving. */
   readonly #loops: readonly Pick<BackgroundLoop, "start" | "stop" | "loopStats">[];
   /** The registrations whose streams this node serves, keyed by `formatRegistration`. */
@@ -109,7 +114,7 @@ export class NodeCore {
   /** The abort reason is the fatal error, or null for a requested stop. */
   readonly #stopping: AbortController;
   /** Null until startup has finished. */
-  #phase: Exclude<NodePhase, StartPhase> | null = null;
+  #phase: Exclude<NodePhase, StartPhase | "cut_off"> | null = null;
 
   /** Loads the metadata. Rejects with `corrupt` or `incompatible` if it cannot be trusted. Database errors are rethrown. */
   static async open(deps: NodeDeps): Promise<NodeCore> {
@@ -130,7 +135,7 @@ export class NodeCore {
     const isResponsive = (name: RegistrationName) => silentForMs(name) < OWNER_SILENCE_MS;
     this.liveness = {
       silentForMs,
-      isServing: (name) => (isSelf(name) ? this.isReady : isResponsive(name) && metadata.heartbeatMonitor?.isServing(name) === true),
+      isServing: (name) => (isSelf(name) ? this.#isServing : isResponsive(name) && metadata.heartbeatMonitor?.isServing(name) === true),
       takesStreams: (name) =>
         isSelf(name) ? this.#takesStreams : isResponsive(name) && metadata.heartbeatMonitor?.takesStreams(name) === true,
     };
@@ -139,6 +144,10 @@ export class NodeCore {
     // Stop acknowledging as soon as a fatal error is reported.
     this.failed = failed.then(async (error) => {
       stopping.abort(error);
+      if (isStepDown(error)) {
+        this.#stopServing();
+        await fenceSelf(context);
+      }
       this.abandon();
       if (isLostHistory(error)) await this.#markLostHistory();
       return error;
@@ -149,7 +158,8 @@ export class NodeCore {
     this.blockCache = blockCache;
     this.maintenance = new StoreMaintenance(context, isAllowed, (request) => this.topics.scanPayloads(request));
     this.gate = createOwnershipGate(context);
-    this.failover = createFailover(context);
+    this.#storeWatch = createStoreWatch(context);
+    this.failover = createFailover(context, () => this.#storeWatch.isFailing);
     this.history = new ClusterHistory(metadata);
     this.streams = new Streams({
       clock,
@@ -223,6 +233,7 @@ export class NodeCore {
       this.failover,
       createOwnershipCheckLoop(context, this.gate, this.streams),
       this.#fenceNoticeWatch,
+      this.#storeWatch.loop,
       ...this.maintenance.loops,
       ...this.#transfers.loops,
       this.balancer.loop,
@@ -236,15 +247,19 @@ export class NodeCore {
   }
 
   get phase(): NodePhase {
-    return this.#phase ?? this.#start.phase;
+    return this.#isServing && this.#storeWatch.isCutOff ? "cut_off" : (this.#phase ?? this.#start.phase);
   }
 
   get isReady(): boolean {
+    return this.phase === "serving";
+  }
+
+  get #isServing(): boolean {
     return this.#phase === "serving";
   }
 
   get #takesStreams(): boolean {
-    return this.isReady && this.engine.isHealthy;
+    return this.#isServing && this.engine.isHealthy && !this.#storeWatch.isFailing;
   }
 
   /** Progress of the recovery of previous incarnations during startup, or null if there was none. */
@@ -263,11 +278,13 @@ export class NodeCore {
   get load(): NodeLoad {
     const { backlogBytes, durableNumber } = this.engine;
     return {
-      isServing: this.isReady,
+      isServing: this.#isServing,
       takesStreams: this.#takesStreams,
       openStreams: this.streams.sessionCount,
       backlogBytes,
       durableNumber,
+      isStoreFailing: this.#storeWatch.isFailing,
+      storeWriteCount: this.#storeWatch.writeCount,
       traffic: this.traffic,
       kafka: this.kafkaAddress ?? undefined,
     };
@@ -333,7 +350,7 @@ export class NodeCore {
   async stop(): Promise<void> {
     const { reason } = this.#stopping.signal;
     if (reason != null) throw reason;
-    const wasServing = this.isReady;
+    const wasServing = this.#isServing;
     this.#phase = "stopping";
     // Transfers keep running during the final upload, because their clients are waiting at the target node. The fence notice watch
     // does too, because the WAL is still being written.
@@ -405,6 +422,12 @@ export class NodeCore {
 
   /** Stops immediately: nothing is acknowledged or uploaded from here on. */
   abandon(): void {
+    this.#stopServing();
+    this.metadata.stop().catch((error) => this.#context.log.warn("the metadata log did not stop cleanly", { error }));
+  }
+
+  /** Stops everything but the metadata log. */
+  #stopServing(): void {
     this.#phase = "stopped";
     this.#stopping.abort(null);
     this.#stopLoops();
@@ -412,7 +435,6 @@ export class NodeCore {
     this.streams.abandon();
     this.engine.abandon();
     void this.mirror?.stop();
-    this.metadata.stop().catch((error) => this.#context.log.warn("the metadata log did not stop cleanly", { error }));
   }
 
   /**

@@ -18,6 +18,7 @@ import { Failover } from "../ownership/failover.ts";
 import { canTakeOver } from "../ownership/failover-plan.ts";
 import { OwnershipCheck } from "../ownership/ownership-check.ts";
 import { withProgressTimeout } from "../ownership/recovery-attempt.ts";
+import { isStepDown } from "../ownership/step-down/store-watch.ts";
 import { OPEN_GATE, type OwnershipGate } from "../streams/ownership-gate.ts";
 import type { Streams } from "../streams/service/streams.ts";
 import type { NodeContext } from "./components.ts";
@@ -57,13 +58,16 @@ export async function lastReportedSegment(
 }
 
 /** Creates the ownership check that a response must pass if it relies on this node being the owner. */
-export function createOwnershipGate(deps: Pick<NodeContext, "clock" | "wal" | "settings" | "metadata" | "engine">): OwnershipGate {
+export function createOwnershipGate(
+  deps: Pick<NodeContext, "clock" | "wal" | "settings" | "metadata" | "engine" | "stopping">,
+): OwnershipGate {
   if (!canBeTakenOver(deps)) return OPEN_GATE;
-  const { clock, metadata, engine, settings } = deps;
+  const { clock, metadata, engine, settings, stopping } = deps;
   return new OwnershipCheck({
     clock,
     failoverTimeoutMs: settings.failoverTimeoutMs,
-    lastHeartbeat: () => metadata.lastHeartbeat,
+    // A node that steps down is fenced before its failover timeout has passed.
+    lastHeartbeat: () => (isStepDown(stopping.reason) ? null : metadata.lastHeartbeat),
     notFencedAt: () => engine.notFencedAt,
     verifyNotFenced: () => engine.verifyNotFenced(),
   });
@@ -174,8 +178,8 @@ function unrecovered(registration: string, error: unknown): PicoError {
   );
 }
 
-/** Creates the loop that detects failed peers and takes over from them. */
-export function createFailover(deps: TakeoverDeps): Failover {
+/** Creates the loop that detects failed peers and takes over from them. `isStoreFailing` returns true while this node cannot write. */
+export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean): Failover {
   const { clock, random, wal, log, metadata, settings, onFatal } = deps;
   const { isWalPrivate = false } = settings;
   const readAhead = new WalPrefetcher({ store: wal, clock, random }, onFatal);
@@ -186,6 +190,7 @@ export function createFailover(deps: TakeoverDeps): Failover {
     // A node with a private WAL cannot read the WAL of any peer.
     self: () => (isWalPrivate ? null : metadata.registration),
     monitor: () => metadata.heartbeatMonitor,
+    isStoreFailing,
     catchUp: () => metadata.catchUp(),
     fence: (victim, counter) => metadata.propose({ type: "fence", victim }, [{ victim, counter }]).outcome,
     prepareFor: (suspect) => readAhead.setTarget(suspect),

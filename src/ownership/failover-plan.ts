@@ -22,6 +22,8 @@ export const RECOVERIES_MAX = 2;
 export interface FailoverKnowledge {
   /** Returns null if the registration has not been polled. */
   observation(name: RegistrationName): HeartbeatObservation | null;
+  /** Whether the node, which may be this one, currently fails to write to the store. */
+  isStoreFailing(name: RegistrationName): boolean;
   /** When this node first saw the fence, or last saw more of the victim's WAL committed. */
   progressMs(victim: RegistrationName): number;
   /** The latest heartbeat report that another node is recovering the victim, or null if there is none. */
@@ -65,7 +67,7 @@ export interface FailoverPlan {
   readonly leave: readonly RegistrationName[];
   /** Silent nodes whose WAL this node cannot reach. Their streams are unavailable until they return. */
   readonly stranded: readonly RegistrationEntry[];
-  /** A live node that will soon be fenced if it stays silent, and that this node would be first to recover. */
+  /** A live node that will soon be fenced if it stays silent or cut off from the store, and that this node would be first to recover. */
   readonly suspect: RegistrationEntry | null;
 }
 
@@ -101,7 +103,9 @@ function firstSuspect(input: FailoverInput): RegistrationEntry | null {
   const { self, registrations, knowledge } = input;
   const suspects = registrations.filter(({ name, state }) => {
     const observation = state === "live" && !sameRegistration(name, self.name) ? knowledge.observation(name) : null;
-    return observation !== null && observation.stalledMs >= Math.max(OWNER_SILENCE_MS, observation.thresholdMs - RECOVERY_LEAD_MS);
+    if (observation === null) return false;
+    if (knowledge.isStoreFailing(name) && !knowledge.isStoreFailing(self.name)) return true;
+    return observation.stalledMs >= Math.max(OWNER_SILENCE_MS, observation.thresholdMs - RECOVERY_LEAD_MS);
   });
   return suspects.sort(byName).find((suspect) => rankOf(self.name, candidatesFor(suspect, input)) === 0) ?? null;
 }
@@ -149,11 +153,12 @@ function rankOf(name: RegistrationName, candidates: readonly RegistrationEntry[]
 
 /**
  * Ranks the live, responsive nodes that can reach the victim's WAL. First comes a later incarnation of the victim's node, which
- * recovers it anyway; then nodes that have slots and serve all of the victim's protocols; then the rest. Ties go to the lowest
- * node id.
+ * recovers it anyway; then nodes that have slots and serve all of the victim's protocols; then the rest; and last those that
+ * cannot write to the store. Ties go to the lowest node id.
  */
 function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf, knowledge }: FailoverInput): RegistrationEntry[] {
   const priority = (entry: RegistrationEntry) => {
+    if (knowledge.isStoreFailing(entry.name)) return -1;
     if (entry.name.nodeId === victim.name.nodeId) return 2;
     return slotsOf(entry.name.nodeId) > 0 && servesClientsOf(victim, entry) ? 1 : 0;
   };

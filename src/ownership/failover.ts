@@ -11,7 +11,7 @@ import { InvariantError } from "../lib/assert.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
 import { isPicoError } from "../lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../lib/identity/registration.ts";
+import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { HEARTBEAT_POLL_MS } from "../lib/limits.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
@@ -29,6 +29,8 @@ export interface FailoverOptions {
   /** Null before this node is registered. */
   readonly self: () => RegistrationName | null;
   readonly monitor: () => Pick<HeartbeatMonitor, "node" | "recovery"> | null;
+  /** Whether this node currently fails to write to the store. */
+  readonly isStoreFailing: () => boolean;
   /** Applies other nodes' latest commands to the view. */
   readonly catchUp: () => Promise<void>;
   readonly fence: (victim: RegistrationName, counter: number) => Promise<Outcome>;
@@ -124,6 +126,8 @@ export class Failover {
       slotsOf: (nodeId) => view.node(nodeId)?.slots ?? 0,
       knowledge: {
         observation: (name) => monitor?.node(name) ?? null,
+        isStoreFailing: (name) =>
+          sameRegistration(name, self.name) ? this.#options.isStoreFailing() : monitor?.node(name)?.reported.isStoreFailing === true,
         recovery: (victim) => monitor?.recovery(victim) ?? null,
         progressMs: (victim) => this.#progress.get(formatRegistration(victim))?.seenMs ?? clock.monotonicMs(),
         failedMs: (victim) => this.#failedMs.get(formatRegistration(victim)) ?? null,

@@ -35,6 +35,8 @@ interface Situation {
   readonly isReplacement?: boolean;
   /** Nodes with 0 slots. */
   readonly drained?: readonly number[];
+  /** Nodes that cannot write to the store. */
+  readonly failing?: readonly number[];
 }
 
 function planOf(selfId: number, registrations: readonly RegistrationEntry[], situation: Situation): FailoverPlan {
@@ -48,6 +50,7 @@ function planOf(selfId: number, registrations: readonly RegistrationEntry[], sit
     runningFor = {},
     isReplacement = true,
     drained = [],
+    failing = [],
   } = situation;
   const self = registrations.find(({ name, state }) => name.nodeId === selfId && state === "live");
   if (self === undefined) throw new Error("the planning node must be live");
@@ -68,6 +71,7 @@ function planOf(selfId: number, registrations: readonly RegistrationEntry[], sit
         stalledMs: stalledMs[nodeId] ?? 0,
         thresholdMs,
       }),
+      isStoreFailing: ({ nodeId }) => failing.includes(nodeId),
       progressMs: (victim) => at(fencedAgo, victim) ?? NOW_MS,
       recovery: (victim) => {
         const seenMs = at(reportedAgo, victim);
@@ -144,10 +148,11 @@ describe("recovery", () => {
     expect(turns({ fencedAgo: { 4: 2 * RECOVERY_UNCLAIMED_MS } })).toEqual([1, 2, 3]);
   });
 
-  test("ranks last the nodes that have 0 slots or lack one of the victim's listeners", () => {
+  test("ranks last the nodes that have 0 slots, lack one of the victim's listeners or cannot write to the store", () => {
     const withoutPico = { ...entry(1), addresses: { pico: null, durableStreams: "http://127.0.0.1:2", admin: null } };
     for (const [situation, registrations] of [
       [{ drained: [1] }, nodes],
+      [{ failing: [1], drained: [2, 3] }, nodes],
       [{}, [withoutPico, entry(2), entry(3), entry(4, "fenced")]],
     ] as const) {
       expect(turns({ ...situation, fencedAgo: { 4: 0 } }, registrations)).toEqual([2]);
@@ -230,6 +235,12 @@ describe("WAL prefetch", () => {
     expect(suspectOf(1, nodes, { stalledMs: { 3: SOON_MS - 1 } })).toBeNull();
     expect(suspectOf(1, nodes, { stalledMs: { 3: SOON_MS } })).toBe(3);
     expect(suspectOf(2, nodes, { stalledMs: { 3: SOON_MS } })).toBeNull();
+  });
+
+  test("starts as soon as a node cannot write to the store, unless its successor cannot either", () => {
+    const nodes = [entry(1), entry(2), entry(3)];
+    expect([2, 3].map((selfId) => suspectOf(selfId, nodes, { failing: [1] }))).toEqual([1, null]);
+    expect(suspectOf(1, nodes, { failing: [1, 2, 3] })).toBeNull();
   });
 
   test("does not count an equally silent node as a successor", () => {

@@ -43,6 +43,7 @@ function setUp(self = SELF) {
     log: noted.log,
     view: fixture.state,
     self: () => self,
+    isStoreFailing: () => false,
     monitor: () => ({
       node: (name) => {
         const stillMs = silent.some((other) => sameRegistration(other, name)) ? 5000 : 0;

@@ -25,6 +25,8 @@ export class NodeGroup {
   readonly database = new MemoryDatabase(this.clock);
   readonly store: ObjectStore;
   readonly nodes: NodeCore[] = [];
+  /** Applies to nodes opened from now on. */
+  log = silentLog;
 
   constructor(store?: (clock: ManualClock) => ObjectStore) {
     this.store = store?.(this.clock) ?? new MemoryObjectStore(this.clock);
@@ -57,7 +59,7 @@ export class NodeGroup {
       NodeCore.open({
         clock: this.clock,
         random: new SeededRandom(nodeId * 1000 + this.nodes.length),
-        log: silentLog,
+        log: this.log,
         sql: new MemorySqlStore(this.database),
         store,
         wal,

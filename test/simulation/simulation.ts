@@ -26,6 +26,7 @@ import { FileScenario } from "./scenario/file-scenario.ts";
 import { GroupScenario } from "./scenario/group-scenario.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
 import { PAYLOAD_PHASE_MS_MIN, PayloadScenario } from "./scenario/payload-scenario.ts";
+import { StoreLoss } from "./scenario/store-loss.ts";
 import { SubscriptionScenario } from "./scenario/subscription-scenario.ts";
 import { TopicScenario } from "./scenario/topic-scenario.ts";
 import { forbidRealWorld } from "./world/forbidden.ts";
@@ -103,6 +104,8 @@ const EXPIRY_WAIT_MS = 150_000;
 const EXPIRY_WAITS_MAX = 3;
 /** Much longer than any age limit plus all the steps of the database's clock. */
 const RETENTION_WAIT_MS = 30 * 60_000;
+/** The share of cluster runs that end with a loss of the store. */
+const STORE_LOSS_CHANCE = 0.25;
 
 class Run {
   readonly #world: World;
@@ -221,6 +224,7 @@ class Run {
     this.#readBack("through the running nodes");
     this.#drain(this.#groups, "the groups");
     this.#drain(this.#subscriptions, "the subscriptions");
+    this.#loseStore();
     for (const node of this.#cluster.nodes) node.crash("kill", "end of the run");
     this.#untilUp("a crash at the end");
     this.#readBack("after a crash");
@@ -284,6 +288,14 @@ class Run {
     };
     world.spawn(read());
     world.runUntil(() => isDone, STEP_LIMIT_MS, `reading back ${how}`);
+  }
+
+  #loseStore(): void {
+    const world = this.#world;
+    if (world.failure !== null || this.#options.cluster === null || !world.prng.branch("store loss").chance(STORE_LOSS_CHANCE)) return;
+    const loss = new StoreLoss({ stage: this.#stage, cluster: this.#cluster, checker: this.#checker, options: this.#options });
+    this.#drain({ drain: () => loss.run() }, "the loss of the store");
+    this.#untilUp("the loss of the store");
   }
 
   #drainFiles(): void {

@@ -57,7 +57,8 @@ export function healthRoutes(source: AdminService) {
           summary: "Check that the node is ready for requests",
           description:
             "For readiness probes and load balancers. The node is not ready during startup and recovery, or once a graceful shutdown has begun. " +
-            "An outage of the WAL or the object store changes `stalled`, not the status: other nodes would have the same outage, and reads continue as long as the database responds.",
+            "It is not ready either while it cannot write to the object store and another node can (the phase `cut_off`). " +
+            "An outage that all nodes share changes `stalled`, not the status, because reads continue as long as the database responds.",
         },
       },
     );

@@ -22,7 +22,8 @@ export const ReadyResponse = t.Object(
     appliedIndex: Count("Last applied row of the command log"),
     nodeId: RespondingNodeId,
     phase: t.String({
-      description: "opening, starting, degraded (read-only until startup is able to write), recovering, serving, stopping or stopped",
+      description:
+        "opening, starting, degraded (read-only until startup is able to write), recovering, serving, cut_off (unable to write to the store, while another node can), stopping or stopped",
     }),
     stalled: t.Boolean({
       description:

@@ -6,7 +6,7 @@
  * those bytes.
  *
  * Known limit: prefetched segments that the recovery does not need, up to 64 MiB, stay in memory until it ends.
- * If the store loses durable segments in the 2 s before a fence, two recovering nodes may disagree on where the WAL ends.
+ * If the store loses durable segments between the prefetch and the fence, two recovering nodes may disagree on where the WAL ends.
  */
 import { InvariantError } from "../../lib/assert.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";

@@ -1,6 +1,6 @@
 /**
- * The JSON payload in a heartbeat's `load` column. It is used for operator stats, stream placement, the divergence check and
- * recovery. Other builds may send more or fewer fields, so a missing or malformed field decodes as null.
+ * The JSON payload in a heartbeat's `load` column. It is used for operator stats, stream placement, the divergence check,
+ * recovery and stepping down. Other builds may send more or fewer fields, so a missing or malformed field decodes as null.
  */
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { SqlStore } from "../../sql/sql-store.ts";
@@ -24,6 +24,10 @@ export interface NodeLoad {
   readonly backlogBytes: number;
   /** Every WAL segment up to this number is durable. 0 if there is none yet. */
   readonly durableNumber: number;
+  /** The node's probes of the store fail, which prompts its peers to probe too. @default false */
+  readonly isStoreFailing?: boolean;
+  /** How many of the node's probes of the store have succeeded promptly. Absent during startup. */
+  readonly storeWriteCount?: number;
   /** Absent during startup. */
   readonly traffic?: TrafficReport;
   /** Absent during startup, and without a Kafka listener. Not in the registration, because older versions could not read that. */
@@ -36,6 +40,8 @@ export interface ReportedLoad {
   readonly openStreams: number | null;
   readonly backlogBytes: number | null;
   readonly durableNumber: number | null;
+  readonly isStoreFailing: boolean | null;
+  readonly storeWriteCount: number | null;
   /** Null means unknown, not idle. */
   readonly traffic: TrafficReport | null;
   readonly kafka: KafkaAddress | null;
@@ -43,7 +49,7 @@ export interface ReportedLoad {
 }
 
 export function encodeLoad(
-  { isServing, takesStreams, openStreams, backlogBytes, durableNumber, traffic, kafka }: NodeLoad,
+  { isServing, takesStreams, openStreams, backlogBytes, durableNumber, isStoreFailing, storeWriteCount, traffic, kafka }: NodeLoad,
   state: StateMark | null,
 ): string {
   return JSON.stringify({
@@ -52,6 +58,8 @@ export function encodeLoad(
     openStreams,
     backlogBytes,
     durableNumber,
+    isStoreFailing,
+    storeWriteCount,
     kafka,
     ...(state === null ? {} : { stateIndex: state.index, stateHash: state.hash }),
     ...(traffic === undefined ? {} : { traffic: encodeTraffic(traffic) }),
@@ -69,6 +77,8 @@ export function decodeLoad(text: string): ReportedLoad {
     openStreams: toCount(fields.openStreams),
     backlogBytes: toCount(fields.backlogBytes),
     durableNumber: toCount(fields.durableNumber),
+    isStoreFailing: toFlag(fields.isStoreFailing),
+    storeWriteCount: toCount(fields.storeWriteCount),
     traffic: decodeTraffic(fields.traffic),
     kafka: toKafkaAddress(fields.kafka),
     state: index === null || typeof hash !== "string" ? null : { index, hash },

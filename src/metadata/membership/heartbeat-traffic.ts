@@ -8,7 +8,7 @@ export const TRAFFIC_WINDOW_MS = 10_000;
 /** Maximum number of streams in a report. */
 export const TRAFFIC_STREAMS_MAX = 100;
 /** Maximum size of the encoded streams. A heartbeat's whole payload must fit in 4 KiB. */
-const TRAFFIC_STREAMS_BYTES_MAX = 3500;
+const TRAFFIC_STREAMS_BYTES_MAX = 3300;
 /** This many appended bytes count as much as one record. */
 export const BYTES_PER_RECORD = 1024;
 

@@ -85,6 +85,7 @@ test("each background loop reports its last success", async () => {
     "scrub",
     "session_sweep",
     "snapshot",
+    "store_watch",
     "subscriptions",
     "token_expiry",
     "topic_scaling",

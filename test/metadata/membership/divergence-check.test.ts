@@ -73,24 +73,17 @@ test("marks at different indexes are not compared, and half of the nodes is not 
 
 test("the heartbeat payload round-trips, and missing or malformed fields decode as null", () => {
   const state = { index: 64, hash: "ff-3" };
-  expect(
-    decodeLoad(encodeLoad({ isServing: false, takesStreams: false, openStreams: 3, backlogBytes: 7, durableNumber: 9 }, state)),
-  ).toEqual({
-    isServing: false,
-    takesStreams: false,
-    openStreams: 3,
-    backlogBytes: 7,
-    durableNumber: 9,
-    traffic: null,
-    kafka: null,
-    state,
-  });
+  const load = { isServing: false, takesStreams: false, openStreams: 3, backlogBytes: 7, durableNumber: 9 };
+  const probes = { isStoreFailing: true, storeWriteCount: 4 };
+  expect(decodeLoad(encodeLoad({ ...load, ...probes }, state))).toEqual({ ...load, ...probes, traffic: null, kafka: null, state });
   const nothing = {
     isServing: null,
     takesStreams: null,
     openStreams: null,
     backlogBytes: null,
     durableNumber: null,
+    isStoreFailing: null,
+    storeWriteCount: null,
     traffic: null,
     kafka: null,
     state: null,

@@ -3,17 +3,18 @@ import { decodeLoad, encodeLoad } from "../../../src/metadata/membership/heartbe
 import { HEARTBEAT_LOAD_BYTES_MAX } from "../../../src/sql/sqlite/limits.ts";
 
 const LOAD = { isServing: true, takesStreams: true, openStreams: 3, backlogBytes: 7, durableNumber: 9 };
+const DECODED = { ...LOAD, isStoreFailing: null, storeWriteCount: null, kafka: null };
 const EARLIER_MEMBERS = '"isServing":true,"takesStreams":true,"openStreams":3,"backlogBytes":7,"durableNumber":9';
 
 test("the report is one more member of the payload, beside those that earlier versions read", () => {
   const traffic = { recordsPerSec: 12.5, bytesPerSec: 800, streams: [{ streamId: 4, recordsPerSec: 10, bytesPerSec: 640 }] };
   const text = `{${EARLIER_MEMBERS},"traffic":{"total":[12.5,800],"streams":[[4,10,640]]}}`;
   expect(encodeLoad({ ...LOAD, traffic }, null)).toBe(text);
-  expect(decodeLoad(text)).toEqual({ ...LOAD, traffic, kafka: null, state: null });
+  expect(decodeLoad(text)).toEqual({ ...DECODED, traffic, state: null });
 });
 
 test("a payload without a report means unknown traffic", () => {
-  expect(decodeLoad(`{${EARLIER_MEMBERS}}`)).toEqual({ ...LOAD, traffic: null, kafka: null, state: null });
+  expect(decodeLoad(`{${EARLIER_MEMBERS}}`)).toEqual({ ...DECODED, traffic: null, state: null });
 });
 
 test.each([
@@ -26,7 +27,7 @@ test.each([
   '{"total":[1,1],"streams":[[0.5,1,1]]}',
   '{"total":[1,1],"streams":[null]}',
 ])("the malformed report %s means unknown traffic, and the rest is still read", (report) => {
-  expect(decodeLoad(`{${EARLIER_MEMBERS},"traffic":${report}}`)).toEqual({ ...LOAD, traffic: null, kafka: null, state: null });
+  expect(decodeLoad(`{${EARLIER_MEMBERS},"traffic":${report}}`)).toEqual({ ...DECODED, traffic: null, state: null });
 });
 
 test("members and columns that a later version adds are ignored", () => {
@@ -39,7 +40,9 @@ test("the largest payload fits in a heartbeat, and keeps the busiest streams", (
   const rates = { recordsPerSec: 123_456_789_012.3, bytesPerSec: most };
   const streams = Array.from({ length: 1000 }, (_, at) => ({ streamId: most - at, ...rates }));
   const load = { isServing: false, takesStreams: false, openStreams: most, backlogBytes: most, durableNumber: most };
-  const text = encodeLoad({ ...load, traffic: { ...rates, streams } }, { index: most, hash: "f".repeat(128) });
+  const kafka = { host: "h".repeat(253), port: 65_535 };
+  const probes = { isStoreFailing: false, storeWriteCount: most };
+  const text = encodeLoad({ ...load, ...probes, kafka, traffic: { ...rates, streams } }, { index: most, hash: "f".repeat(128) });
   expect(text.length).toBeLessThanOrEqual(HEARTBEAT_LOAD_BYTES_MAX);
   expect(decodeLoad(text).traffic?.streams.slice(0, 64)).toEqual(streams.slice(0, 64));
 });
