@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { decodeFooter } from "../../src/engine/objects/format.ts";
 import type { ReadableObject } from "../../src/engine/read/object-reader.ts";
 import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
 import { decodeTailState } from "../../src/engine/records/tail-state-format.ts";
@@ -11,6 +12,7 @@ import {
   GOLDEN_ENTRIES,
   GOLDEN_ENTRY_PARTS,
   GOLDEN_FULL,
+  GOLDEN_KAFKA_ENTRIES,
   GOLDEN_PLAIN,
   GOLDEN_STREAMS,
   GOLDEN_TAIL,
@@ -78,6 +80,16 @@ test("golden WAL entries decode to what was written, and malformed ones are corr
     }
   }
   for (const defect of ["cut", "unknown-flag"]) expect(await codeOf(() => read(`wal-entries-${defect}`))).toBe("corrupt");
+});
+
+test("golden entries from Kafka decode to what was written, and only their object needs version 3", () => {
+  const entries = [...decodeWalEntries(golden("wal-entries-kafka"), "entries")];
+  expect(entries).toMatchObject(GOLDEN_KAFKA_ENTRIES.map(([head]) => head));
+  const cursors = [entries[0]?.batch?.cursorAt(300), entries[0]?.batch?.cursorAt(301), entries[1]?.batch?.cursorAt(304)];
+  expect(cursors.map((cursor) => cursor?.createTimeMs)).toEqual([-1, 1, GOLDEN_TIMESTAMP_MS]);
+  expect(cursors.map((cursor) => cursor?.maxCreateTimeMs)).toEqual(Array(3).fill(GOLDEN_TIMESTAMP_MS + 5));
+  expect(cursors[1]?.record()).toMatchObject({ key: Uint8Array.of(0x6b), body: Uint8Array.of(0x62) });
+  expect(["kafka", "level-0"].map((name) => decodeFooter(golden(`data-object-${name}`), name).footer.version)).toEqual([3, 1]);
 });
 
 describe("golden data objects", () => {

@@ -6,10 +6,11 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { decodeFooter } from "../../../src/engine/objects/format.ts";
+import { PackedBatch } from "../../../src/engine/records/packed-records.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { emptyTailState, encodeTailState } from "../../../src/engine/records/tail-state-format.ts";
-import { encodeWalEntry, type WalEntryHead } from "../../../src/engine/wal/entry.ts";
+import { decodeWalEntries, encodeWalEntry, type WalEntryHead } from "../../../src/engine/wal/entry.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
 import { checksum64 } from "../../../src/lib/checksum.ts";
 import { buildObjects, namedStream, type StreamInput } from "../objects/data-object-fixtures.ts";
@@ -77,6 +78,32 @@ export const GOLDEN_STREAMS: readonly StreamInput[] = [
   { streamId: 2 ** 40, tail: GOLDEN_TAIL, batches: [batchOf(297, GOLDEN_TIMESTAMP_MS, GOLDEN_FULL)] },
 ];
 
+/** One keyless record with the create time -1, and one with a key, 2 ms later. */
+const CREATE_TIMED = new PackedBatch(2, Uint8Array.of(0, 2, 0, 0, 0, 0, 2, 4, 2, 0x6b, 0), Uint8Array.of(0x61, 0x62), false, { firstMs: -1, maxMs: 1 });
+export const GOLDEN_KAFKA_TAIL: TailState = {
+  ...OPEN_TAIL,
+  maxCreateTimeMs: GOLDEN_TIMESTAMP_MS + 5,
+  kafkaProducers: new Map([
+    [2n ** 63n - 1n, { producerEpoch: 3, lastUsedMs: 7, batches: [{ baseSequence: 2 ** 31 - 1, recordCount: 2, baseOffset: 290 }, { baseSequence: 1, recordCount: 8, baseOffset: 292 }] }],
+  ]),
+};
+const KAFKA_HEAD = { ...BARE_HEAD, timestampMs: GOLDEN_TIMESTAMP_MS };
+/** A Kafka batch, and an HTTP append that is older than an earlier create time. */
+export const GOLDEN_KAFKA_ENTRIES: readonly (readonly [WalEntryHead, PackedBatch | readonly NewRecord[]])[] = [
+  [{ ...KAFKA_HEAD, changeNumber: 42, nextOffset: 302, base: GOLDEN_KAFKA_TAIL, maxCreateTimeMs: 1, kafkaStamp: { producerId: 9n, producerEpoch: 1, baseSequence: 5, recordCount: 2 } }, CREATE_TIMED],
+  [{ ...KAFKA_HEAD, changeNumber: 43, nextOffset: 305 }, GOLDEN_PLAIN],
+];
+
+function kafkaFiles(): Record<string, Uint8Array> {
+  const entries = written((out) => {
+    for (const [head, records] of GOLDEN_KAFKA_ENTRIES) encodeWalEntry(out, head, records, GOLDEN_KAFKA_TAIL.maxCreateTimeMs);
+  });
+  const batches = [...decodeWalEntries(entries, "golden entries")].flatMap(({ batch }) => batch ?? []);
+  const [object] = buildObjects([{ streamId: 1, tail: { ...GOLDEN_KAFKA_TAIL, nextOffset: 305 }, batches }], { level: 0, clusterId: "cluster0" });
+  if (object === undefined) throw new Error("no object");
+  return { "wal-entries-kafka": entries, "data-object-kafka": object.bytes };
+}
+
 function written(write: (out: ByteWriter) => void): Uint8Array {
   const out = new ByteWriter();
   write(out);
@@ -120,6 +147,7 @@ export function goldenFiles(): Record<string, Uint8Array> {
   const object = goldenObject(0);
   const { footer } = decodeFooter(object, "golden object");
   return {
+    ...kafkaFiles(),
     "record-batch-plain": plain,
     "record-batch-with-keys-headers-and-nulls": batchOf(300, GOLDEN_TIMESTAMP_MS, GOLDEN_FULL).bytes,
     "record-batch-cut-in-header": plain.slice(0, 28),
