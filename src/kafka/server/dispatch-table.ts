@@ -1,10 +1,13 @@
 /** The handlers of all APIs. The listener announces exactly these, and those of the handshake. */
 import { clusterHandlers } from "../cluster/handlers.ts";
+import { dataHandlers } from "../data/handlers.ts";
 import type { Handlers, KafkaContext } from "../handler.ts";
 
 const TABLES: readonly ((context: KafkaContext) => Handlers)[] = [
   // Metadata, and the administration of topics.
   clusterHandlers,
+  // Records and their offsets.
+  dataHandlers,
 ];
 
 export function createHandlers(context: KafkaContext): Handlers {

@@ -1,0 +1,17 @@
+/** The APIs that write and read records. */
+import type { Handlers, KafkaContext } from "../handler.ts";
+import { fetch } from "./fetch.ts";
+import { deleteRecords, listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
+import { initProducerId, Producing } from "./produce.ts";
+
+export function dataHandlers(context: KafkaContext): Handlers {
+  const producing = new Producing(context);
+  return {
+    Produce: (request, call) => producing.produce(request, call),
+    InitProducerId: ({ body }, call) => initProducerId(context, body, call),
+    Fetch: ({ body }, call) => fetch(context, body, call),
+    ListOffsets: ({ body }, call) => listOffsets(context, body, call),
+    OffsetForLeaderEpoch: ({ body }, call) => offsetForLeaderEpoch(context, body, call),
+    DeleteRecords: ({ body }, call) => deleteRecords(context, body, call),
+  };
+}
