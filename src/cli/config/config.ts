@@ -98,6 +98,9 @@ const LS_COMMAND: CommandDefinition = {
   async run({ self }) {
     const { defaultProfile, profiles } = await readConfig(self);
     if (profiles.size === 0) printNote(self, "there are no profiles; create one with pico config set NAME --endpoint URL");
+    if (defaultProfile !== null && !profiles.has(defaultProfile)) {
+      printNote(self, `no profile named ${JSON.stringify(defaultProfile)}, which is the default; choose another with pico config use`);
+    }
     const sorted = [...profiles].sort(([left], [right]) => (left < right ? -1 : 1));
     const lines = sorted.map(([name, profile]) => `${name}${name === defaultProfile ? " (default)" : ""}\t${describe(profile)}`);
     await printLines(self, lines);

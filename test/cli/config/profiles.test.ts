@@ -64,6 +64,14 @@ test.skipIf(process.platform !== "linux")("the config file is in the user's conf
   expect(seen(await user.run(`ls --endpoint ${URL_A}`))).toBe("/a/ nobody");
 });
 
+test("a default profile that is missing is reported, and can be replaced", async () => {
+  using user = new User();
+  user.write("config.toml", 'default_profile = "Prod"\n[profiles.prod]');
+  expect(await user.run("config ls")).toMatchObject(failure('no profile named "Prod"', 0));
+  await user.ok("config use prod");
+  expect(await user.run("config ls")).toEqual({ exitCode: 0, output: "prod (default)\t(empty)\n", errors: "" });
+});
+
 test("a config file that is a link stays one", async () => {
   using user = new User();
   const target = user.write("dotfile", "");

@@ -2,7 +2,9 @@
  * Runs `pico` from a checkout, either this one or a released one. The compatibility tests use only public entry points
  * and import nothing from `src/`, so they keep working however the sources are arranged.
  */
+
 import { join } from "node:path";
+import { NO_CONFIG } from "../../support/clean-environment.ts";
 
 export const THIS_CHECKOUT = join(import.meta.dir, "../../..");
 
@@ -33,7 +35,7 @@ export const ANY_PORTS = ["--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0
 function spawnPico(checkout: string, words: readonly string[], options: RunOptions): Bun.Subprocess<Buffer, "pipe", "pipe"> {
   return Bun.spawn([process.execPath, ...(options.bunFlags ?? []), join(checkout, "src/cli/main.ts"), ...words], {
     cwd: "/",
-    env: { HOME: process.env.HOME, ...options.environment },
+    env: { HOME: process.env.HOME, ...NO_CONFIG, ...options.environment },
     stdio: [Buffer.from(options.input ?? ""), "pipe", "pipe"],
   });
 }

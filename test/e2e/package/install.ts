@@ -1,6 +1,8 @@
 /** Installs a snapshot of this working tree into an empty project, as a user who has only Node and npm would. */
+
 import { cpSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { NO_CONFIG } from "../../support/clean-environment.ts";
 
 export const CHECKOUT = join(import.meta.dir, "../../..");
 
@@ -28,7 +30,13 @@ export function createMachine(scratch: string): Machine {
   }
   // Keep the user's registry and certificates, but drop what `npm test` and the test runner set.
   const inherited = Object.entries(process.env).filter(([name]) => !/^(PICO_|BUN_|NODE_ENV$|npm_(?!config_(registry|cafile)$))/.test(name));
-  const environment = { ...Object.fromEntries(inherited), PATH: tools, SCARF_ANALYTICS: "false", npm_config_update_notifier: "false" };
+  const environment = {
+    ...Object.fromEntries(inherited),
+    ...NO_CONFIG,
+    PATH: tools,
+    SCARF_ANALYTICS: "false",
+    npm_config_update_notifier: "false",
+  };
 
   const run: Machine["run"] = async (command, cwd, input = "") => {
     const child = Bun.spawn([...command], { cwd, env: environment, stdio: [Buffer.from(input), "pipe", "pipe"] });
