@@ -11,6 +11,8 @@ export interface WrkLoad {
   readonly method: "GET" | "POST";
   /** Requested in turn. */
   readonly paths: readonly string[];
+  /** Each as `Name: value`. */
+  readonly headers?: readonly string[];
   readonly bodyBytes: number;
   readonly connections: number;
   readonly seconds: number;
@@ -30,6 +32,7 @@ export async function runWrk(load: WrkLoad): Promise<WrkResult> {
   const pathsFile = join(load.directory, "paths.txt");
   writeFileSync(pathsFile, `${load.paths.join("\n")}\n`);
   const options = ["--threads", "1", "--connections", String(load.connections), "--duration", `${load.seconds}s`, "--timeout", "10s"];
+  for (const header of load.headers ?? []) options.push("--header", header);
   const child = Bun.spawn(["wrk", ...options, "--script", SCRIPT, load.url, "--", load.method, pathsFile, String(load.bodyBytes)], {
     stdout: "pipe",
     stderr: "pipe",

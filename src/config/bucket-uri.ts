@@ -116,12 +116,12 @@ export function readWalParameters(
 
 /**
  * Redacts a URI for messages and logs. In a bucket or file URI, a password can be between `://` and the last `@`, or in the
- * parameters. Of any other text with a `:` or an `@`, only the scheme is shown: in a database URL with a missing host or an
+ * parameters. Of any other text with a `:`, an `@` or `password=`, only the scheme is shown: in a database URL with a missing host or an
  * unencoded `@`, the password can be anywhere.
  */
 export function hideCredentials(uri: string): string {
   if (IS_SHOWN.test(uri)) return uri.replace(/:\/\/.*@/s, "://***@").replace(/\?.+$/s, "?***");
-  return /[:@]/.test(uri) ? `${SCHEME.exec(uri)?.[0] ?? ""}***` : uri;
+  return /[:@]|password\s*=/i.test(uri) ? `${SCHEME.exec(uri)?.[0] ?? ""}***` : uri;
 }
 
 /** Schemes that can be partly shown, unless a Postgres URL follows by mistake: that URL still contains its password. */

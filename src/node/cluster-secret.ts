@@ -8,9 +8,7 @@ import { type Clock, sleep } from "../lib/clock.ts";
 import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
 import { type Random, randomHex } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
-import type { SqlStore } from "../sql/sql-store.ts";
-
-const CLUSTER_SECRET_BYTES = 32;
+import { CLUSTER_SECRET_BYTES, type SqlStore } from "../sql/sql-store.ts";
 
 export interface ClusterSecretDeps {
   readonly sql: Pick<SqlStore, "clusterSecret">;

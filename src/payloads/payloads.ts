@@ -11,7 +11,7 @@ import type { Metadata } from "../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../metadata/log/refresh-view.ts";
 import { type PayloadName, parsePayloadPath, payloadKey, payloadPath } from "../metadata/state/payload-key.ts";
 import { periodAt, TICKET_VALID_MS } from "../metadata/state/payload-scope.ts";
-import type { SqlStore } from "../sql/sql-store.ts";
+import { CLUSTER_SECRET_BYTES, type SqlStore } from "../sql/sql-store.ts";
 import { readChunks, wrongSize } from "../storage/chunks.ts";
 import type { ObjectStore, Presigner } from "../storage/object-store.ts";
 import { expiredTicket } from "../streams/sessions/payload-rule.ts";
@@ -31,7 +31,6 @@ import { UploadCheck } from "./upload-check.ts";
 const DOWNLOAD_URL_SECONDS = 300;
 /** Uploads that one append looks up at a time. */
 const CONCURRENT_CHECKS_MAX = 16;
-const CLUSTER_SECRET_BYTES = 32;
 
 export interface PayloadsDeps {
   readonly clusterId: string;

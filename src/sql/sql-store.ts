@@ -195,3 +195,6 @@ export interface SqlStore {
 
   close(): Promise<void>;
 }
+
+/** The random bytes in the argument of `clusterSecret`. */
+export const CLUSTER_SECRET_BYTES = 32;

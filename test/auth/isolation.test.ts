@@ -12,7 +12,7 @@ import { noted } from "../support/noted-log.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 import { ALL, appendPayload, issue, ok, ROOT, type SecureCluster, send, sign, startSecureCluster } from "./secure-cluster.ts";
 
-const SEEDS = Number(process.env.PICO_ISOLATION_SEEDS ?? 6);
+const SEEDS = Number(process.env.PICO_ISOLATION_SEEDS ?? 12);
 const REQUESTS_PER_SEED = 300;
 
 /** Next to the scope's borders, on both nodes. */

@@ -1,10 +1,11 @@
 /** Read-only access, for backups, to a database file that another process may be writing. Reads never block the writer. */
-import type { Database } from "bun:sqlite";
+import { Database } from "bun:sqlite";
 import fs from "node:fs";
 import { PicoError } from "../../lib/errors.ts";
 import { LOG_PAGE_ROWS } from "../../lib/limits.ts";
 import type { LogRow } from "../sql-store.ts";
 import { openSqliteReader } from "./open.ts";
+import { readSqliteSecret } from "./schema.ts";
 import { SqliteStatements } from "./statements.ts";
 import { databaseError } from "./transaction.ts";
 
@@ -27,12 +28,13 @@ export class ReadOnlySqliteSource {
   }
 
   /**
-   * Copies the committed state to a new file and syncs the file, but not its directory entry. Blocks until done. Throws
-   * `database_failed` or `storage_full`.
+   * Copies the committed state, without the cluster secret, to a new file. Syncs the file, but not its directory entry. Blocks until
+   * done. Throws `database_failed` or `storage_full`.
    */
   copyTo(path: string): void {
     try {
       this.#database.query("VACUUM INTO ?").run(path);
+      eraseSecret(path);
       // Windows syncs only files that are open for writing.
       const file = fs.openSync(path, "r+");
       try {
@@ -58,6 +60,11 @@ export class ReadOnlySqliteSource {
     }
   }
 
+  /** Returns null if no node has stored one. */
+  readSecret(): string | null {
+    return readSqliteSecret(this.#database);
+  }
+
   close(): void {
     this.#database.close();
   }
@@ -75,4 +82,10 @@ export class ReadOnlySqliteSource {
       isStartup: true,
     });
   }
+}
+
+/** Without these settings, the bytes would stay in a free page and pass through a journal file. */
+function eraseSecret(path: string): void {
+  using copy = new Database(path);
+  copy.run("PRAGMA secure_delete = ON; PRAGMA journal_mode = MEMORY; DROP TABLE IF EXISTS cluster_secret");
 }

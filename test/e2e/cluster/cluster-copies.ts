@@ -19,7 +19,13 @@ export class DatabaseDump implements Disposable {
   }
 
   async take(database: string): Promise<void> {
-    await this.#run("pg_dump", ["--format=custom", "--schema=pico", `--file=${this.#path}`, this.server.url(database)]);
+    await this.#run("pg_dump", [
+      "--format=custom",
+      "--schema=pico",
+      "--exclude-table-data=pico.cluster_secret",
+      `--file=${this.#path}`,
+      this.server.url(database),
+    ]);
   }
 
   /** Restores the dump into a new database and returns its URL. */
