@@ -116,9 +116,9 @@ const FOLDER_ORDER: readonly string[] = [
   "cli/import/parquet",
   "cli/import",
   "cli/server",
-  "cli/auth",
   "cli/config",
   "cli/admin",
+  "cli/auth",
   "cli/completion",
   "cli",
 ];

@@ -64,7 +64,7 @@ export class Tokens {
     const { clock, random, log, metadata } = this.deps;
     checkTokenId(id);
     const scope = completeScope(id, input, clock.nowMs());
-    if (caller !== null) {
+    if (caller !== null && caller.kind !== "database") {
       checkManages(caller, id);
       const widening = findWidening(caller.scope, scope);
       if (widening !== null) throw caller.refusal(`cannot issue a scope that is wider than its own: ${widening}`);

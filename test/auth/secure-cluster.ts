@@ -73,7 +73,7 @@ export async function appendPayload(node: MemoryNode, token: string, stream: str
   return new URL(upload.url).pathname;
 }
 
-export function settingsIn(directory: string, nodeId = 1): Partial<Settings> {
+export function settingsIn(directory: string, nodeId = 1, walName = `wal-${nodeId}`): Partial<Settings> {
   const parameters = { lingerMs: 0, batchBytesMax: SEGMENT_BYTES_DEFAULT, inFlightMax: 16, backlogBytesMax: BACKLOG_BYTES_DEFAULT };
   return {
     nodeId,
@@ -81,7 +81,7 @@ export function settingsIn(directory: string, nodeId = 1): Partial<Settings> {
     dataDirectory: directory,
     metadata: { kind: "sqlite-file", path: join(directory, "meta.db") },
     storage: { kind: "file", id: -2, directory: join(directory, "objects") },
-    wal: { kind: "local", id: -3, directory: join(directory, `wal-${nodeId}`), parameters },
+    wal: { kind: "local", id: -3, directory: join(directory, walName), parameters },
   };
 }
 

@@ -12,7 +12,7 @@ const COMMANDS =
   );
 const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
 const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
-const AUTH_COMMANDS = ["login", "logout", "status", "generate", "sign"];
+const AUTH_COMMANDS = ["init", "login", "logout", "status", "generate", "sign"];
 const CONFIG_COMMANDS = ["set", "get", "ls", "use", "rm", "path"];
 const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc tokens".split(" ");
 const TOKENS_COMMANDS = ["ls", "issue", "revoke"];

@@ -86,6 +86,7 @@ test("error messages never contain a password", () => {
     "1@ftp://bucket?secretKey=secret",
     "s4://bucket?secretKey=secret",
     "99999@s3://bucket?a=secret",
+    "host=db password=secret",
     "1@file://?a=secret",
   ]) {
     expect(String(thrownBy(() => parse(text)))).not.toContain("secret");

@@ -15,8 +15,9 @@ export interface CommandEnd {
 }
 
 /** Runs a command to completion, with `input` on stdin. */
-export async function runCommand(args: readonly string[], input = ""): Promise<CommandEnd> {
-  const child = Bun.spawn([...program, ...args], { cwd: "/", env: cleanEnvironment(), stdio: [Buffer.from(input), "pipe", "pipe"] });
+export async function runCommand(args: readonly string[], input = "", environment: Record<string, string> = {}): Promise<CommandEnd> {
+  const env = { ...cleanEnvironment(), ...environment };
+  const child = Bun.spawn([...program, ...args], { cwd: "/", env, stdio: [Buffer.from(input), "pipe", "pipe"] });
   const [output, errors, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
   return { exitCode, output, errors };
 }

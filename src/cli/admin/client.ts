@@ -58,7 +58,7 @@ export class AdminClient {
   readonly #transport: Transport;
   readonly #endpoint: string;
 
-  private constructor(settings: AdminSettings) {
+  constructor(settings: AdminSettings) {
     this.#endpoint = settings.endpoint;
     this.#transport = new Transport(toClientOptions(settings), toStreamError);
   }

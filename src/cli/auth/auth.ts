@@ -1,6 +1,7 @@
 /** `pico auth`: the tokens of the user. `pico admin tokens` manages those of the cluster. */
 import type { CommandGroup } from "../framework/command-group.ts";
 import { AUTH_GENERATE_COMMAND } from "./generate.ts";
+import { AUTH_INIT_COMMAND } from "./init.ts";
 import { AUTH_LOGIN_COMMAND, AUTH_LOGOUT_COMMAND } from "./login.ts";
 import { AUTH_SIGN_COMMAND } from "./sign.ts";
 import { AUTH_STATUS_COMMAND } from "./status.ts";
@@ -13,7 +14,7 @@ export const AUTH_GROUP: CommandGroup = {
       "pico auth login has stored for the current profile.",
   ],
   flags: [],
-  commands: [AUTH_LOGIN_COMMAND, AUTH_LOGOUT_COMMAND, AUTH_STATUS_COMMAND, AUTH_GENERATE_COMMAND, AUTH_SIGN_COMMAND],
+  commands: [AUTH_INIT_COMMAND, AUTH_LOGIN_COMMAND, AUTH_LOGOUT_COMMAND, AUTH_STATUS_COMMAND, AUTH_GENERATE_COMMAND, AUTH_SIGN_COMMAND],
   misplaced: new Map([
     ["issue", "use pico admin tokens issue"],
     ["revoke", "use pico admin tokens revoke"],
