@@ -1,5 +1,6 @@
 /**
  * Runs one group on the owner of its stream: applies requests to the membership and the offsets, and writes what changed.
+ * It has a membership for HTTP members and one for Kafka members. At most one of them has members.
  *
  * The state in memory runs ahead of the stream. So every response waits until all earlier changes are durable, and a coordinator whose
  * write fails ends. The next request then starts a new one from what is stored.
@@ -7,17 +8,29 @@
 import { type Clock, settlesWithin, type Timer } from "../lib/clock.ts";
 import { PicoError, unavailable } from "../lib/errors.ts";
 import { GROUP_UNITS_MAX } from "../lib/limits.ts";
+import { requireKafkaVersion } from "../metadata/log/upgraded-nodes.ts";
 import type { View } from "../metadata/state/view.ts";
 import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
 import { liveEntry, sourceName } from "../topics/live-entry.ts";
-import type { AssignedUnit, Assignment, HeldUnits, JoinRequest, MemberClaim, UnitCommit } from "./group-service.ts";
+import { ClassicMembership, emptyClassicGroup, withoutMembers } from "./classic/membership.ts";
+import type {
+  AssignedUnit,
+  Assignment,
+  GroupKind,
+  HeldUnits,
+  JoinRequest,
+  MemberClaim,
+  OffsetChanges,
+  UnitCommit,
+} from "./group-service.ts";
 import { heldBy, type Member, Membership } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
-import { GROUP_RECORD_VERSION, type GroupRecord, type StoredMembership } from "./record-format.ts";
+import { GROUP_RECORD_VERSION, type GroupRecord, groupRecordVersion, type StoredMembership } from "./record-format.ts";
 import { unitName, unitsOf } from "./units.ts";
 
 /** A coordinator without members leaves memory after this long without a request. */
 const IDLE_MS = 60_000;
+const NO_MEMBERS: StoredMembership = { generation: 0, members: [] };
 
 export interface CoordinatorDeps extends StateLogDeps {
   readonly clock: Clock;
@@ -38,6 +51,7 @@ export class Coordinator {
     private readonly deps: CoordinatorDeps,
     readonly log: StateLog<GroupRecord>,
     readonly membership: Membership,
+    public classic: ClassicMembership,
     readonly offsets: GroupOffsets,
   ) {
     this.#lastUsedMs = deps.clock.monotonicMs();
@@ -46,12 +60,18 @@ export class Coordinator {
   /** Call `refreshUnits` to start it. */
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
     const offsets = new GroupOffsets(deps.view);
-    let stored: StoredMembership = { generation: 0, members: [] };
-    const log = await StateLog.open<GroupRecord>(deps, streamName, GROUP_RECORD_VERSION, (record) => {
-      stored = record.membership ?? stored;
+    let stored = NO_MEMBERS;
+    let classic = emptyClassicGroup(0);
+    const apply = (record: GroupRecord) => {
+      if (record.membership !== undefined) [stored, classic] = [record.membership, emptyClassicGroup(0)];
+      if (record.classic !== undefined) [stored, classic] = [NO_MEMBERS, record.classic];
+      if (record.classicLeft !== undefined) classic = withoutMembers(classic, record.classicLeft);
       offsets.apply(record.offsets ?? []);
-    });
-    return new Coordinator(deps, log, new Membership(stored, deps.clock.monotonicMs()), offsets);
+      offsets.delete(record.deletedOffsets ?? []);
+    };
+    const log = await StateLog.open(deps, streamName, GROUP_RECORD_VERSION, apply, groupRecordVersion);
+    const nowMs = deps.clock.monotonicMs();
+    return new Coordinator(deps, log, new Membership(stored, nowMs), new ClassicMembership(classic, nowMs), offsets);
   }
 
   /** Requests that are waiting get `unavailable`. */
@@ -60,14 +80,42 @@ export class Coordinator {
     this.#isEnded = true;
     this.#timer?.cancel();
     this.#change.resolve();
+    this.classic.interrupt(changed(this.log.name));
     this.deps.onEnded(this);
   }
 
   /** Runs a request now, and holds its result or rejection until the state that it saw is durable and known to be current. */
-  async respond<T>(request: () => T): Promise<T> {
+  async respond<T>(request: (nowMs: number) => T): Promise<T> {
     if (this.#isEnded) throw changed(this.log.name);
     this.#lastUsedMs = this.deps.clock.monotonicMs();
-    return this.log.confirm(request, () => this.end());
+    return this.log.confirm(
+      () => request(this.#lastUsedMs),
+      () => this.end(),
+    );
+  }
+
+  /** Like `respond`, for a request that changes the members. */
+  change<T>(request: (nowMs: number) => T): Promise<T> {
+    return this.respond((nowMs) => {
+      const result = request(nowMs);
+      this.#reconcile();
+      return result;
+    });
+  }
+
+  get kind(): GroupKind {
+    return this.classic.protocolType === "" ? "http" : "kafka";
+  }
+
+  get memberCount(): number {
+    return this.membership.members.size + this.classic.size;
+  }
+
+  /** Throws `inconsistent_protocol` if the group has members of this kind. */
+  checkNoMembers(kind: GroupKind): void {
+    if (this.kind !== kind || this.memberCount === 0) return;
+    const message = `the group has ${kind === "http" ? "HTTP" : "Kafka"} members, and cannot mix protocols; stop them, or use another group`;
+    throw new PicoError("inconsistent_protocol", message);
   }
 
   /** The streams and topics that the group subscribes to or has committed for, sorted. */
@@ -76,15 +124,19 @@ export class Coordinator {
     const { view } = this.deps;
     const committed = [...offsets.byStreamId.keys()].flatMap((streamId) => liveEntry(view, streamId) ?? []);
     // A consumer that fails before its first commit leaves no offsets, but its group still lags.
-    const subscribed = membership.stored.lastSubscription ?? membership.subscribedNames();
+    const subscribed =
+      this.kind === "kafka" ? this.classic.subscribedNames() : (membership.stored.lastSubscription ?? membership.subscribedNames());
     return [...new Set([...subscribed, ...committed.map((entry) => sourceName(view, entry))])].sort();
   }
 
   async join(request: JoinRequest, newId: string, signal: AbortSignal): Promise<Assignment> {
     const { membership } = this;
-    const member = await this.respond(() => {
+    const member = await this.respond((nowMs) => {
+      // A member with an id learns first that it is no longer in the group.
+      if (request.memberId === null) this.checkNoMembers("kafka");
       this.#checkUnitCount(request.subscription);
-      const joined = membership.join(request, newId, this.deps.clock.monotonicMs());
+      const joined = membership.join(request, newId, nowMs);
+      if (this.kind === "kafka") this.classic = new ClassicMembership(emptyClassicGroup(0), nowMs);
       this.refreshUnits();
       return joined;
     });
@@ -139,19 +191,29 @@ export class Coordinator {
   commit(commits: readonly UnitCommit[], claim: MemberClaim | null): Promise<void> {
     const { view } = this.deps;
     return this.respond(() => {
+      if (claim === null) this.checkNoMembers("kafka");
       const held = claim === null ? null : new Set(heldBy(this.membership.check(claim).stored));
       const offsets = resolveCommits(view, commits);
       const entries = offsets.flatMap(([streamId]) => view.streamById(streamId) ?? []);
       const foreign = entries.find(({ streamId }) => held?.has(streamId) === false);
       if (foreign !== undefined)
         throw new PicoError("conflict", `the member does not hold ${unitName(view, foreign)}, so nothing was committed`);
-      this.offsets.checkCapacity(offsets);
-      this.offsets.apply(offsets);
-      this.log.write({ offsets });
-      // Only the offset of a sealed segment decides which units there are.
-      if (entries.some(({ segment }) => segment !== undefined && segment.seal !== null)) this.refreshUnits();
-      else this.#snapshotIfDue();
+      this.changeOffsets({ offsets, deletedOffsets: [] });
     });
+  }
+
+  /** Call it within `respond`. */
+  changeOffsets({ offsets, deletedOffsets }: OffsetChanges): void {
+    const { view } = this.deps;
+    const deleted = deletedOffsets.filter((streamId) => this.offsets.byStreamId.has(streamId));
+    if (deleted.length > 0) requireKafkaVersion(view, "deleting offsets");
+    this.offsets.checkCapacity(offsets);
+    this.offsets.apply(offsets);
+    this.offsets.delete(deleted);
+    this.log.write(deleted.length === 0 ? { offsets } : { offsets, deletedOffsets: deleted });
+    // Only the offset of a sealed segment decides which units there are.
+    if (offsets.some(([streamId]) => view.streamById(streamId)?.segment?.seal)) this.refreshUnits();
+    else this.#snapshotIfDue();
   }
 
   assignmentOf({ stored: { memberId, generation, revision, assigned } }: Member): Assignment {
@@ -186,28 +248,32 @@ export class Coordinator {
 
   #reconcile(): void {
     const { clock } = this.deps;
-    const { membership, log } = this;
+    const { membership, classic, log } = this;
     const nowMs = clock.monotonicMs();
     membership.reconcile(nowMs);
-    if (membership.takeChange()) {
-      log.write({ membership: membership.stored });
+    classic.reconcile(nowMs);
+    const change = membership.takeChange() ? { membership: membership.stored } : classic.takeChange();
+    if (change !== null) {
+      log.write(change);
       log.whenDurable().catch(() => this.end());
     }
     this.#snapshotIfDue();
     this.#change.resolve();
     this.#change = Promise.withResolvers();
     this.#timer?.cancel();
-    const dueAtMs = membership.members.size === 0 ? this.#lastUsedMs + IDLE_MS : membership.dueAtMs;
+    const dueAtMs = this.memberCount === 0 ? this.#lastUsedMs + IDLE_MS : Math.min(membership.dueAtMs, classic.dueAtMs);
     this.#timer = clock.schedule(Math.max(1, Math.min(dueAtMs - nowMs, IDLE_MS)), () => this.#tick());
   }
 
   #tick(): void {
-    if (this.membership.members.size === 0 && this.deps.clock.monotonicMs() - this.#lastUsedMs >= IDLE_MS) this.end();
+    if (this.memberCount === 0 && this.deps.clock.monotonicMs() - this.#lastUsedMs >= IDLE_MS) this.end();
     else this.#reconcile();
   }
 
   #snapshotIfDue(): void {
-    if (this.log.isSnapshotDue) this.log.writeSnapshot([{ membership: this.membership.stored, offsets: this.offsets.prune() }]);
+    if (!this.log.isSnapshotDue) return;
+    const members = this.kind === "kafka" ? { classic: this.classic.stored } : { membership: this.membership.stored };
+    this.log.writeSnapshot([{ ...members, offsets: this.offsets.prune() }]);
   }
 
   /** Also resolves after `timeoutMs`, when `signal` aborts, and when the coordinator ends. */

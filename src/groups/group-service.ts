@@ -4,7 +4,19 @@
  *
  * Every result, and every rejection that depends on the group's state, is durable and has passed the ownership check.
  */
+import type { PicoError } from "../lib/errors.ts";
 import type { ListenerKind } from "../ownership/router.ts";
+import type {
+  ClassicClaim,
+  ClassicGroup,
+  ClassicJoin,
+  ClassicState,
+  ClassicSync,
+  JoinResult,
+  Leaver,
+  SyncResult,
+} from "./classic/protocol.ts";
+import type { StoredOffset } from "./record-format.ts";
 
 const STREAM_PREFIX = "group ";
 
@@ -79,7 +91,11 @@ export interface Assignment {
   readonly memberIds: readonly string[];
 }
 
-export type GroupState = "Empty" | "PreparingRebalance" | "Stable";
+/** Only a Kafka group is ever `CompletingRebalance`. */
+export type GroupState = ClassicState;
+
+/** A group's members are all of one kind. An empty group has the kind of its last member, and accepts either. */
+export type GroupKind = "http" | "kafka";
 
 export interface MemberDescription extends Pick<JoinRequest, "instanceId" | "clientId" | "subscription"> {
   readonly memberId: string;
@@ -99,6 +115,9 @@ export interface UnitDescription {
 }
 
 export interface GroupDescription {
+  readonly kind: GroupKind;
+  /** Null for an HTTP group without members. */
+  readonly protocolType: string | null;
   readonly state: GroupState;
   readonly generation: number;
   readonly members: readonly MemberDescription[];
@@ -106,10 +125,41 @@ export interface GroupDescription {
   readonly units: readonly UnitDescription[];
 }
 
+/** A group in the terms of Kafka's protocol. The members of an HTTP group have no protocols and no opaque assignment. */
+export interface GroupSummary extends ClassicGroup {
+  readonly kind: GroupKind;
+}
+
+export interface OffsetChanges {
+  readonly offsets: readonly StoredOffset[];
+  /** Stream ids, none of which is in `offsets`. */
+  readonly deletedOffsets: readonly number[];
+}
+
+/** The operations of Kafka's classic protocol. Offsets are by stream id. A wait rejects with `unavailable` if `signal` aborts. */
+export interface ClassicGroupService {
+  /** Creates the group if needed. Resolves when the member is in a generation, or has been given an id to join with. */
+  join(group: string, request: ClassicJoin, signal: AbortSignal): Promise<JoinResult>;
+  /** Resolves when the leader has sent the assignment. */
+  sync(group: string, request: ClassicSync, signal: AbortSignal): Promise<SyncResult>;
+  heartbeat(group: string, claim: ClassicClaim): Promise<void>;
+  /** Returns for each member why it could not leave, or null. */
+  leave(group: string, leavers: readonly Leaver[]): Promise<readonly (PicoError | null)[]>;
+  /** Stores all of the changes or none. With a negative generation, creates the group if needed. */
+  commit(group: string, changes: OffsetChanges, claim: ClassicClaim): Promise<void>;
+  /** Null means all, which may include deleted streams. An unknown group has no offsets. */
+  offsets(group: string, streamIds: readonly number[] | null): Promise<ReadonlyMap<number, CommittedOffset>>;
+  /** Keeps and returns those that a member subscribes to. Throws `conflict` if the group has members that are not consumers. */
+  deleteOffsets(group: string, streamIds: readonly number[]): Promise<ReadonlySet<number>>;
+  /** Null if the group does not exist. */
+  summary(group: string): Promise<GroupSummary | null>;
+}
+
 /** Throws to reject a request for a group that has these streams and topics. */
 export type GroupGuard = (streams: readonly string[]) => void;
 
 export interface GroupService {
+  readonly classic: ClassicGroupService;
   /** Returns the same service, except that each request for an existing group must pass `guard` first. */
   guardedBy(guard: GroupGuard): GroupService;
   /** Creates the group if needed. Resolves when the rebalance is complete. Rejects with `unavailable` if `signal` aborts first. */

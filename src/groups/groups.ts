@@ -1,19 +1,18 @@
 /** Implements `GroupService` for one node. */
-import { isPicoError, PicoError, unavailable } from "../lib/errors.ts";
-import { type Random, randomHex } from "../lib/random.ts";
+import { PicoError, unavailable } from "../lib/errors.ts";
+import type { Random } from "../lib/random.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../metadata/log/refresh-view.ts";
-import { requireUpgradedNodes } from "../metadata/log/upgraded-nodes.ts";
 import type { ListenerKind } from "../ownership/router.ts";
-import { STATE_STREAM } from "../streams/state-log.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import type { TopicService } from "../topics/topic-service.ts";
-import type { Coordinator } from "./coordinator.ts";
+import { ClassicGroups } from "./classic-groups.ts";
 import { CoordinatorTable, type CoordinatorTableDeps } from "./coordinator-table.ts";
 import { describeGroup } from "./describe.ts";
 import {
   type Assignment,
+  type ClassicGroupService,
   type CommittedOffset,
   type GroupDescription,
   type GroupGuard,
@@ -25,7 +24,7 @@ import {
   type MemberClaim,
   type UnitCommit,
 } from "./group-service.ts";
-import { unknownMember } from "./membership.ts";
+import { GroupLookup, newMemberId } from "./lookup.ts";
 import { resolveCommits } from "./offsets.ts";
 import { findUnit, unitName } from "./units.ts";
 
@@ -37,33 +36,29 @@ export interface GroupsDeps extends CoordinatorTableDeps {
 }
 
 export class Groups implements GroupService {
-  readonly #table: CoordinatorTable;
-  readonly #guard: GroupGuard | null;
+  readonly classic: ClassicGroupService;
 
   constructor(
     private readonly deps: GroupsDeps,
-    table = new CoordinatorTable(deps),
-    guard: GroupGuard | null = null,
+    private readonly lookup = new GroupLookup(deps, new CoordinatorTable(deps)),
   ) {
-    this.#table = table;
-    this.#guard = guard;
+    this.classic = new ClassicGroups(deps, lookup);
   }
 
   guardedBy(guard: GroupGuard): GroupService {
-    return new Groups(this.deps, this.#table, guard);
+    return new Groups(this.deps, this.lookup.guardedBy(guard));
   }
 
   async join(group: string, request: JoinRequest, signal: AbortSignal): Promise<Assignment> {
     // The first assignment should include a stream that was just created on another node.
     await refreshView(this.deps.metadata);
-    const coordinator = request.memberId === null ? await this.#create(group) : await this.#ofMember(group, request.memberId);
-    // Again, without an await before the join: two tokens may have created the group together.
-    this.#guard?.(coordinator.streamNames());
-    return coordinator.join(request, `${request.clientId}-${randomUuid(this.deps.random)}`, signal);
+    const coordinator = request.memberId === null ? await this.lookup.create(group) : await this.lookup.ofMember(group, request.memberId);
+    this.lookup.checkGuard(coordinator);
+    return coordinator.join(request, newMemberId(this.deps.random, request.clientId), signal);
   }
 
   async assignment(group: string, claim: MemberClaim): Promise<Assignment> {
-    const coordinator = await this.#ofMember(group, claim.memberId);
+    const coordinator = await this.lookup.ofMember(group, claim.memberId);
     return coordinator.respond(() => {
       const member = coordinator.membership.check(claim);
       coordinator.membership.checkStable(member);
@@ -72,30 +67,30 @@ export class Groups implements GroupService {
   }
 
   async heartbeat(group: string, claim: MemberClaim): Promise<void> {
-    const coordinator = await this.#ofMember(group, claim.memberId);
+    const coordinator = await this.lookup.ofMember(group, claim.memberId);
     return coordinator.respond(() => coordinator.membership.checkStable(coordinator.renewSession(claim)));
   }
 
   async awaitAssignment(group: string, claim: MemberClaim, held: HeldUnits, signal: AbortSignal): Promise<Assignment> {
-    return (await this.#ofMember(group, claim.memberId)).awaitAssignment(claim, held, signal);
+    return (await this.lookup.ofMember(group, claim.memberId)).awaitAssignment(claim, held, signal);
   }
 
   async leave(group: string, claim: MemberClaim): Promise<void> {
-    return (await this.#ofMember(group, claim.memberId)).leave(claim);
+    return (await this.lookup.ofMember(group, claim.memberId)).leave(claim);
   }
 
   async commit(group: string, commits: readonly UnitCommit[], claim: MemberClaim | null): Promise<void> {
     const { metadata } = this.deps;
     if (commits.some(({ unit }) => findUnit(metadata.view, unit) === null)) await requireCurrentView(metadata);
-    if (claim !== null) return (await this.#ofMember(group, claim.memberId)).commit(commits, claim);
+    if (claim !== null) return (await this.lookup.ofMember(group, claim.memberId)).commit(commits, claim);
     // A commit that is rejected must not create the group.
     resolveCommits(metadata.view, commits);
-    return (await this.#create(group)).commit(commits, null);
+    return (await this.lookup.create(group)).commit(commits, null);
   }
 
   async offsets(group: string, names: readonly string[]): Promise<ReadonlyMap<string, CommittedOffset>> {
     const { view } = this.deps.metadata;
-    const coordinator = await this.#find(group);
+    const coordinator = await this.lookup.find(group);
     if (coordinator === null) return new Map();
     const wanted = new Set(names);
     return coordinator.respond(() => {
@@ -111,14 +106,14 @@ export class Groups implements GroupService {
 
   async describe(group: string, listener: ListenerKind): Promise<GroupDescription> {
     const { metadata, topics } = this.deps;
-    return describeGroup(metadata.view, await this.#require(group), (streamIds) => topics.tailsOf(streamIds, listener));
+    return describeGroup(metadata.view, await this.lookup.require(group), (streamIds) => topics.tailsOf(streamIds, listener));
   }
 
   async delete(group: string): Promise<void> {
-    const coordinator = await this.#require(group);
-    const { log, membership } = coordinator;
+    const coordinator = await this.lookup.require(group);
+    const { log } = coordinator;
     const tail = await coordinator.respond(() => {
-      const count = membership.members.size;
+      const count = coordinator.memberCount;
       if (count > 0) throw new PicoError("conflict", `group ${JSON.stringify(group)} still has members (${count}); stop them first`);
       return log.tail;
     });
@@ -138,44 +133,4 @@ export class Groups implements GroupService {
     const entries = metadata.view.listStreams(groupStreamName(prefix), after === null ? null : groupStreamName(after), limit + 1);
     return { groups: entries.slice(0, limit).map(({ name }) => groupOfStream(name)), hasMore: entries.length > limit };
   }
-
-  async #find(group: string): Promise<Coordinator | null> {
-    try {
-      const coordinator = await this.#table.get(groupStreamName(group));
-      this.#guard?.(coordinator.streamNames());
-      return coordinator;
-    } catch (error) {
-      if (isPicoError(error, "not_found")) return null;
-      throw error;
-    }
-  }
-
-  async #require(group: string): Promise<Coordinator> {
-    const coordinator = await this.#find(group);
-    if (coordinator === null) throw new PicoError("not_found", `there is no group ${JSON.stringify(group)}`);
-    return coordinator;
-  }
-
-  async #ofMember(group: string, memberId: string): Promise<Coordinator> {
-    const coordinator = await this.#find(group);
-    if (coordinator === null) throw unknownMember(memberId);
-    return coordinator;
-  }
-
-  async #create(group: string): Promise<Coordinator> {
-    const { metadata, streams } = this.deps;
-    const known = await this.#find(group);
-    if (known !== null) return known;
-    // An older node could be given the group's stream, and would not coordinate it.
-    requireUpgradedNodes(metadata.view, "groups");
-    await streams.create({ ...STATE_STREAM, records: [], name: groupStreamName(group) });
-    const created = await this.#find(group);
-    if (created === null) throw unavailable(`group ${JSON.stringify(group)} was deleted while it was being created`);
-    return created;
-  }
-}
-
-/** A version 4 UUID. */
-function randomUuid(random: Random): string {
-  return randomHex(random, 16).replace(/^(.{8})(.{4}).(.{3}).(.{3})/, "$1-$2-4$3-8$4-");
 }

@@ -10,6 +10,7 @@
 import { PicoError } from "../lib/errors.ts";
 import { GROUP_MEMBERS_MAX, GROUP_SUBSCRIPTION_BYTES_MAX } from "../lib/limits.ts";
 import { assignUnits, type UnitsByName } from "./assign.ts";
+import { unknownMember } from "./classic/admission.ts";
 import type { GroupState, HeldUnits, JoinRequest, MemberClaim } from "./group-service.ts";
 import type { StoredMember, StoredMembership } from "./record-format.ts";
 
@@ -240,13 +241,6 @@ export class Membership {
 
 export function heldBy({ assigned, revoked }: StoredMember): number[] {
   return [...assigned, ...revoked];
-}
-
-export function unknownMember(memberId: string): PicoError {
-  return new PicoError(
-    "unknown_member",
-    `member ${JSON.stringify(memberId)} is not in the group; it left or timed out. Join again without an id`,
-  );
 }
 
 /** A member is removed when its session ends, or when it has not rejoined or given up its revoked units in time. */

@@ -24,13 +24,16 @@ export class GroupOffsets {
     }
   }
 
+  delete(streamIds: readonly number[]): void {
+    for (const streamId of streamIds) {
+      this.#metadataBytes -= sizeOf(this.#byStreamId.get(streamId)?.metadata);
+      this.#byStreamId.delete(streamId);
+    }
+  }
+
   /** Drops the offsets of deleted streams, and returns the others. */
   prune(): StoredOffset[] {
-    for (const [streamId, { metadata }] of this.#byStreamId) {
-      if (liveEntry(this.view, streamId) !== null) continue;
-      this.#byStreamId.delete(streamId);
-      this.#metadataBytes -= sizeOf(metadata);
-    }
+    this.delete([...this.#byStreamId.keys()].filter((streamId) => liveEntry(this.view, streamId) === null));
     return Array.from(this.#byStreamId, ([streamId, { position, metadata }]) => [streamId, position, metadata]);
   }
 

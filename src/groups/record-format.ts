@@ -1,13 +1,21 @@
 /**
- * The records in a group's hidden stream. Each is a JSON object with `version` 1, and with one or both of:
+ * The records in a group's hidden stream. Each is a JSON object with a `version`, and with some of:
  *
  * - `membership`: `{generation, members}`, which replaces the previous one.
  * - `offsets`: a list of `[stream id, position, metadata]`, which replace those of the same streams.
  *
- * A record with the membership and all offsets is a snapshot. The records before it are trimmed.
+ * Version 2 adds these, and is used only for a record that has one of them:
+ *
+ * - `classic`: the members of a Kafka group, as `ClassicGroup`. It and `membership` replace each other.
+ * - `classicLeft`: the ids of members that have left the Kafka group, which is now preparing a rebalance.
+ * - `deletedOffsets`: a list of stream ids.
+ *
+ * A record with the members and all offsets is a snapshot. The records before it are trimmed.
  */
+import type { ClassicGroup } from "./classic/protocol.ts";
 
-export const GROUP_RECORD_VERSION = 1;
+/** The highest version. */
+export const GROUP_RECORD_VERSION = 2;
 
 export interface StoredMember {
   readonly memberId: string;
@@ -38,4 +46,12 @@ export type StoredOffset = readonly [streamId: number, position: number, metadat
 export interface GroupRecord {
   readonly membership?: StoredMembership;
   readonly offsets?: readonly StoredOffset[];
+  readonly classic?: ClassicGroup;
+  readonly classicLeft?: readonly string[];
+  readonly deletedOffsets?: readonly number[];
+}
+
+/** The lowest version that has the record's fields, so that older nodes can still coordinate HTTP groups. */
+export function groupRecordVersion({ classic, classicLeft, deletedOffsets }: GroupRecord): number {
+  return (classic ?? classicLeft ?? deletedOffsets) === undefined ? 1 : 2;
 }

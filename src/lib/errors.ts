@@ -19,6 +19,7 @@ export type ErrorCode =
   | "unknown_member" // the member is not in its consumer group
   | "illegal_generation" // a group member's request names another generation than its own
   | "rebalance_in_progress" // a group member must join again
+  | "inconsistent_protocol" // a consumer group has members of another protocol
   | "match_failed" // the condition of an append does not hold; detail `tail`
   | "stream_seq_conflict" // Durable Streams `Stream-Seq` did not increase
   | "content_type_mismatch" // Durable Streams append with a different content type

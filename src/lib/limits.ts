@@ -63,6 +63,12 @@ export const OFFSET_METADATA_BYTES_MAX = 4 * KIB;
 export const GROUP_METADATA_BYTES_MAX = 4 * MIB;
 export const GROUP_SESSION_MS_MIN = 1000;
 export const GROUP_SESSION_MS_MAX = 300_000;
+export const KAFKA_GROUP_MEMBERS_MAX = 4000;
+/** As stored: what all members of a Kafka group send in their joins, and separately their assignments. */
+export const KAFKA_GROUP_BYTES_MAX = 8 * MIB;
+/** The protocols, such as assignors, that one member offers. */
+export const KAFKA_MEMBER_PROTOCOLS_MAX = 16;
+export const KAFKA_SESSION_MS_MAX = 1_800_000;
 /** Groups per node that have members, or had a request in the last minute. */
 export const GROUPS_IN_MEMORY_MAX = 100_000;
 

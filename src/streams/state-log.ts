@@ -33,7 +33,7 @@ export class StateLog<Change extends object> {
   private constructor(
     private readonly deps: StateLogDeps,
     readonly name: string,
-    private readonly version: number,
+    private readonly versionOf: (record: Change) => number,
     readonly streamId: number,
     tail: number,
     private bytesSinceSnapshot: number,
@@ -42,12 +42,13 @@ export class StateLog<Change extends object> {
     this.#acceptedTail = tail;
   }
 
-  /** Passes each stored record to `apply`, in order. */
+  /** Passes each stored record to `apply`, in order. Reads the versions up to `version`, and writes those of `versionOf`. */
   static async open<Change extends object>(
     deps: StateLogDeps,
     name: string,
     version: number,
     apply: (record: Change) => void,
+    versionOf: (record: Change) => number = () => version,
   ): Promise<StateLog<Change>> {
     const read = (from: number | "start") => deps.streams.read({ name, from, recordsMax: 0, bytesMax: PAGE_BYTES_MAX });
     let page: ReadPage = await read("start");
@@ -59,7 +60,7 @@ export class StateLog<Change extends object> {
           apply(decodeStateRecord<Change>(version, body, `record ${offset} of ${name}`));
       }
       sizeBytes += page.sizeBytes;
-      if (page.isUpToDate) return new StateLog(deps, name, version, streamId, page.next, sizeBytes);
+      if (page.isUpToDate) return new StateLog(deps, name, versionOf, streamId, page.next, sizeBytes);
     }
   }
 
@@ -78,7 +79,7 @@ export class StateLog<Change extends object> {
 
   /** Returns the record's size. */
   write(record: Change): number {
-    const body = encodeStateRecord(this.version, record);
+    const body = encodeStateRecord(this.versionOf(record), record);
     const appended = this.#append(body, this.#tail);
     this.#tail += 1;
     this.bytesSinceSnapshot += body.length;
@@ -171,7 +172,7 @@ export function encodeStateRecord(version: number, record: object): Uint8Array {
 }
 
 /** Throws `incompatible` or `corrupt`. */
-export function decodeStateRecord<Change extends object>(expectedVersion: number, bytes: Uint8Array | null, where: string): Change {
+export function decodeStateRecord<Change extends object>(versionMax: number, bytes: Uint8Array | null, where: string): Change {
   let record: { readonly version?: unknown };
   try {
     record = JSON.parse((bytes === null ? null : decodeUtf8(bytes)) ?? "");
@@ -179,6 +180,6 @@ export function decodeStateRecord<Change extends object>(expectedVersion: number
     throw new PicoError("corrupt", `${where} is not JSON`, { where }, error);
   }
   const { version, ...content } = record;
-  if (version === expectedVersion) return content as Change;
-  throw new PicoError("incompatible", `${where} has version ${version}, this program reads ${expectedVersion}; upgrade PicoMQ`, { where });
+  if (typeof version === "number" && version >= 1 && version <= versionMax) return content as Change;
+  throw new PicoError("incompatible", `${where} has version ${version}, this program reads ${versionMax}; upgrade PicoMQ`, { where });
 }

@@ -1,15 +1,18 @@
 import { expect, test } from "bun:test";
-import { GROUP_RECORD_VERSION } from "../../src/groups/record-format.ts";
+import { GROUP_RECORD_VERSION, type GroupRecord, groupRecordVersion } from "../../src/groups/record-format.ts";
 import { decodeStateRecord, encodeStateRecord } from "../../src/streams/state-log.ts";
 
-test("a record has a permanent form", () => {
-  const text = '{"version":1,"offsets":[[7,5,null]]}';
-  expect(Buffer.from(encodeStateRecord(GROUP_RECORD_VERSION, { offsets: [[7, 5, null]] })).toString()).toBe(text);
-  expect(decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toEqual({ offsets: [[7, 5, null]] });
+test.each<[string, GroupRecord]>([
+  ['{"version":1,"offsets":[[7,5,null]]}', { offsets: [[7, 5, null]] }],
+  ['{"version":2,"offsets":[],"deletedOffsets":[7]}', { offsets: [], deletedOffsets: [7] }],
+  ['{"version":2,"classicLeft":["a"]}', { classicLeft: ["a"] }],
+])("%s is a permanent form", (text, record) => {
+  expect(Buffer.from(encodeStateRecord(groupRecordVersion(record), record)).toString()).toBe(text);
+  expect(decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toEqual(record);
 });
 
 test.each([
-  ['{"version":2}', "incompatible"],
+  ['{"version":3}', "incompatible"],
   ['{"vers', "corrupt"],
 ])("%s is %s", (text, code) => {
   expect(() => decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toThrow(expect.objectContaining({ code }));

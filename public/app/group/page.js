@@ -13,6 +13,7 @@ import { makeUnitTable } from "./unit-table.js";
 const STATES = {
   Empty: { label: "empty", color: "quiet" },
   PreparingRebalance: { label: "rebalancing", color: "warn" },
+  CompletingRebalance: { label: "assigning", color: "warn" },
   Stable: { label: "stable", color: "good" },
 };
 

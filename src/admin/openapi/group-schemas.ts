@@ -102,9 +102,13 @@ const NO_OWNER = "if the unit's owner does not respond";
 export const Group = t.Object(
   {
     group: Text("The group's name"),
-    state: OneOf(["Empty", "PreparingRebalance", "Stable"], "Whether it has members, and whether they are sharing out its units"),
+    state: OneOf(
+      ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable"],
+      "Whether it has members, and whether they are sharing out its units",
+    ),
     generation: Count("Increases with each rebalance"),
-    protocolType: t.Optional(t.Literal("consumer", { description: "Present if the group has members" })),
+    kind: t.Optional(t.Literal("kafka", { description: "Present if the group's members are Kafka clients, or its last one was" })),
+    protocolType: t.Optional(Text("`consumer`, or the type of a Kafka group. Absent for an HTTP group without members")),
     members: t.Array(
       t.Object({
         memberId: Text("The member's id"),

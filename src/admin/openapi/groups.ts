@@ -63,7 +63,8 @@ export function groupOperations(path: string, error: ErrorSpec): StreamOperation
     403: error("`instanceId` is not the member's (`fenced`), or the origin is not allowed", "fenced", "the instanceId is not the member's"),
     404: error("The member has left, timed out or been replaced", "unknown_member", "the group has no such member; join again"),
     409: error(
-      "The generation is not the member's (`illegal_generation`), or the member must join again (`rebalance_in_progress`)",
+      "The generation is not the member's (`illegal_generation`), the member must join again (`rebalance_in_progress`), " +
+        "or the group has Kafka members (`inconsistent_protocol`)",
       "rebalance_in_progress",
       "the group is rebalancing; join again",
     ),
@@ -161,7 +162,8 @@ export function groupOperations(path: string, error: ErrorSpec): StreamOperation
         204: { description: "The offsets are durable" },
         404: error("No such unit (`not_found`) or member (`unknown_member`)", "not_found", "there is no stream /jobs"),
         409: error(
-          "The generation is not the member's (`illegal_generation`), or it does not hold a unit (`conflict`)",
+          "The generation is not the member's (`illegal_generation`), it does not hold a unit (`conflict`), " +
+            "or the group has Kafka members (`inconsistent_protocol`)",
           "conflict",
           "the member does not hold /jobs, so nothing was committed",
         ),

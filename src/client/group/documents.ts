@@ -4,7 +4,7 @@ import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/v
 
 export interface GroupDescription {
   readonly name: string;
-  /** `Empty`, `PreparingRebalance` or `Stable`. */
+  /** `Empty`, `PreparingRebalance` or `Stable`. A Kafka group can also be `CompletingRebalance`. */
   readonly state: string;
   readonly generation: number;
   readonly members: readonly GroupMember[];

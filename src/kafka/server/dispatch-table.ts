@@ -1,6 +1,7 @@
 /** The handlers of all APIs. The listener announces exactly these, and those of the handshake. */
 import { clusterHandlers } from "../cluster/handlers.ts";
 import { dataHandlers } from "../data/handlers.ts";
+import { groupHandlers } from "../groups/handlers.ts";
 import type { Handlers, KafkaContext } from "../handler.ts";
 
 const TABLES: readonly ((context: KafkaContext) => Handlers)[] = [
@@ -8,6 +9,8 @@ const TABLES: readonly ((context: KafkaContext) => Handlers)[] = [
   clusterHandlers,
   // Records and their offsets.
   dataHandlers,
+  // Consumer groups and their offsets.
+  groupHandlers,
 ];
 
 export function createHandlers(context: KafkaContext): Handlers {

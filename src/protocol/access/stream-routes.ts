@@ -58,11 +58,13 @@ const createOrFork: Check = (grant, target, exchange) => {
 };
 
 /** A reader that consumes moves a shared position. A token meant for web pages may do that only if it may also create streams. */
-const consume: Check = (grant) => {
+export function requireConsume(grant: Grant): void {
   grant.require("read");
   if (grant.kind !== "stored" && !grant.allows("create"))
     throw grant.refusal("may use groups and subscriptions only if it also allows create");
-};
+}
+
+const consume: Check = requireConsume;
 
 /** A subscription can link any stream under its root, so the token must cover the root. Roots are always absolute. */
 function underRoot(permission: Permission): Check {

@@ -21,11 +21,15 @@ export function parsePathSegment(what: "group name" | "member id", raw: string):
     throw reject("has a malformed percent escape, or one that is not UTF-8");
   }
   if (what === "group name" && !isIdentifier(text)) throw reject(`must have 1 to ${GROUP_NAME_BYTES_MAX} bytes and no control characters`);
-  if (what === "group name" && /^\.\.?$/.test(text)) throw reject("would be removed from a URL by most clients; choose another name");
+  if (what === "group name" && !isGroupName(text)) throw reject("would be removed from a URL by most clients; choose another name");
   return text;
 }
 
-function isIdentifier(value: unknown): value is string {
+export function isGroupName(text: string): boolean {
+  return isIdentifier(text) && !/^\.\.?$/.test(text);
+}
+
+export function isIdentifier(value: unknown): value is string {
   return typeof value === "string" && value !== "" && Buffer.byteLength(value) <= GROUP_NAME_BYTES_MAX && !/[\p{Cc}\p{Cs}]/u.test(value);
 }
 

@@ -18,12 +18,14 @@ export function joinDocument(assignment: Assignment, show: ShowName): object {
   return { memberId: assignment.memberId, ...assignmentDocument(assignment, show), members: assignment.memberIds };
 }
 
-export function groupDocument(group: string, { state, generation, members, units }: GroupDescription, show: ShowName): object {
+export function groupDocument(group: string, description: GroupDescription, show: ShowName): object {
+  const { kind, state, generation, protocolType, members, units } = description;
   return {
     group,
     state,
     generation,
-    ...(members.length === 0 ? {} : { protocolType: "consumer" }),
+    ...(kind === "http" ? {} : { kind }),
+    ...(protocolType === null ? {} : { protocolType }),
     members: members.map((member) => ({ ...member, subscription: member.subscription.map(show), assignment: member.assignment.map(show) })),
     units: units.map(({ nextOffset, ...unit }) => ({
       ...unit,

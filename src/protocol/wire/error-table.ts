@@ -27,6 +27,7 @@ export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
   fenced: exposed(403, "fenced"),
   unknown_member: exposed(404, "unknown_member"),
   illegal_generation: exposed(409, "illegal_generation"),
+  inconsistent_protocol: exposed(409, "inconsistent_protocol"),
   rebalance_in_progress: exposed(409, "rebalance_in_progress"),
   match_failed: exposed(412, "match_failed"),
   stream_seq_conflict: exposed(409, "conflict"),

@@ -15,6 +15,7 @@ test("wire codes and statuses match the protocol", () => {
     fenced: "403 fenced",
     unknown_member: "404 unknown_member",
     illegal_generation: "409 illegal_generation",
+    inconsistent_protocol: "409 inconsistent_protocol",
     rebalance_in_progress: "409 rebalance_in_progress",
     match_failed: "412 match_failed",
     stream_seq_conflict: "409 conflict",
