@@ -1,0 +1,170 @@
+# Alerts for nodes that are scraped as the job `picomq`. A critical alert means that clients are affected or data is at risk;
+# a warning can wait for working hours. A failover or a rolling restart raises none.
+groups:
+  - name: picomq-availability
+    rules:
+      - alert: PicoNoNodeReady
+        expr: absent(pico_ready{job="picomq"} == 1)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: No node reports that it is ready.
+          remedy: Check the database, the bucket and the nodes' logs. If the nodes are serving, check the scrape's targets and token.
+
+      - alert: PicoNodeDown
+        expr: up{job="picomq"} == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped."
+          remedy: Read the scrape error in Prometheus; 401 or 403 means the token. If the node has exited, its last log line says why.
+
+      - alert: PicoNotReady
+        expr: pico_ready{job="picomq"} == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is running but not ready."
+          remedy: Its /ready has the phase, and its log names what it is waiting for. Run pico doctor with the node's settings.
+
+      - alert: PicoRestarting
+        expr: changes(process_start_time_seconds{job="picomq"}[30m]) >= 4
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes."
+          remedy: Read the last log line of each run. If it was fenced, check its CPU and its network; if it was killed, its memory limit.
+
+      # A failover rejects appends for seconds, but stays in a rate for the whole window, so `for` is longer than the window.
+      - alert: PicoRejecting
+        expr: sum by (job, instance) (rate(pico_http_errors_total{job="picomq", code=~"unavailable|storage_failed|storage_full|database_failed"}[2m])) > 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} rejects {{ $value | humanize }} requests per second."
+          remedy: Check the database, the store and the disk, and look for a node that is fenced but not recovered in pico admin nodes --long.
+
+      - alert: PicoFailing
+        expr: sum by (job, instance) (rate(pico_http_errors_total{job="picomq", code=~"internal|incompatible|durability|unknown_outcome"}[2m])) > 0.1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} fails requests, or cannot tell whether its writes took effect."
+          remedy: Find the error code in pico_http_errors_total and its cause in the node's log. docs/errors.md has a remedy for each code.
+
+      - alert: PicoAppendsStalled
+        expr: pico_wal_stalled{job="picomq"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} accepts no appends."
+          remedy: Restore the bucket, the database or the disk space that the node's log names. Appends then resume without a restart.
+
+      - alert: PicoBacklog
+        expr: pico_wal_backlog_bytes{job="picomq"} / pico_wal_backlog_limit_bytes{job="picomq"} > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The upload backlog of {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
+          remedy: Appends are rejected when it is full. If uploads fail, check the bucket and the database; otherwise add a node.
+
+      - alert: PicoCertificateExpiring
+        expr: pico_tls_certificate_expiry_timestamp_seconds{job="picomq"} - time() < 7 * 86400
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} expires within a week, or has expired."
+          remedy: Replace the files of --tls-cert and --tls-key. If they are already new, the node's log says why it did not load them.
+
+  - name: picomq-data
+    rules:
+      - alert: PicoRecordsLost
+        expr: pico_scrub_findings{job="picomq", finding=~"missing|damaged"} > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The last scrub on {{ $labels.instance }} found {{ $value }} {{ $labels.finding }} data objects."
+          remedy: Run pico admin scrub --verify on that node to list them. Restore each under the same key, and scrub there again.
+
+      - alert: PicoCorruptData
+        expr: sum by (job, instance) (increase(pico_http_errors_total{job="picomq", code="corrupt"}[15m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} failed a request because stored data is corrupt."
+          remedy: The node's log names the object. Run pico admin scrub --verify, and restore the objects that it lists from a backup.
+
+      - alert: PicoStatesDiffer
+        expr: pico_state_differing_nodes{job="picomq"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The metadata of {{ $labels.instance }} differs from that of another node."
+          remedy: This is a fault of the software or the hardware. Keep the logs, then restart the nodes one at a time to reload the metadata.
+
+  - name: picomq-background
+    rules:
+      - alert: PicoLoopStopped
+        expr: time() - pico_loop_last_success_timestamp_seconds{job="picomq"} > 60 + 5 * pico_loop_interval_seconds{job="picomq"}
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.loop }} loop of {{ $labels.instance }} last succeeded {{ $value | humanizeDuration }} ago."
+          remedy: The node's dashboard shows the loop's last error, usually from the database or the store. If there is none, restart the node.
+
+      - alert: PicoUploadsFail
+        expr: rate(pico_upload_failures_total{job="picomq"}[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Uploads of {{ $labels.instance }} keep failing."
+          remedy: The records are safe in the WAL, but the backlog grows. Fix the error of the bucket or the database in the node's log.
+
+      - alert: PicoDeletesRejected
+        expr: pico_removal_refused_objects{job="picomq"} > 0 or pico_failing_payload_sweeps{job="picomq"} > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot delete unused objects, so the bucket grows."
+          remedy: The node's log has the store's error. Grant s3:DeleteObject, or remove the policy or lock that prevents deletes.
+
+      - alert: PicoExportFailing
+        expr: pico_failing_exports{job="picomq"} > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot export the files of {{ $value }} streams."
+          remedy: The node's log names each stream and the cause. Check that the location of --files is writable and has space.
+
+  - name: picomq-latency
+    rules:
+      - alert: PicoAppendsSlow
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(pico_append_duration_seconds_bucket{job="picomq"}[5m]))) > 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The slowest 1% of appends on {{ $labels.instance }} take {{ $value | humanizeDuration }} or more."
+          remedy: If pico_wal_flush_duration_seconds is as high, the WAL's disk, bucket or database is slow. Otherwise add CPU or a node.
+
+      - alert: PicoEventLoopBusy
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(pico_event_loop_delay_seconds_bucket{job="picomq"}[5m]))) > 0.25
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "All work on {{ $labels.instance }} is delayed by up to {{ $value | humanizeDuration }}."
+          remedy: Add a node, or remove the CPU limit or competing load. A node that stalls for the failover timeout is fenced.
