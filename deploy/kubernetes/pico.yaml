@@ -45,16 +45,13 @@ spec:
                     app.kubernetes.io/name: pico
       containers:
         - name: pico
-          # Replace this with the image that you built and pushed.
-          image: registry.example.com/picomq:0.1.0
+          # kustomization.yaml replaces this with the image that you built and pushed.
+          image: picomq
           args:
             - serve
             - --node-id=auto
             - --auth=required
             - --auth-bootstrap-token-file=/etc/pico/bootstrap/token
-            # Nodes reach each other at these addresses. With IPv6 pod addresses, write [$(POD_IP)] and listen on [::].
-            - --http-address=http://$(POD_IP):4437
-            - --ds-http-address=http://$(POD_IP):4438
             # Clients reach only the Service, so they could not follow a redirect to a pod.
             - --routing=proxy
             # A stopping node serves for this long, while the Service and any load balancer stop sending to it.
@@ -65,6 +62,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            # Nodes reach each other at these addresses.
+            - name: PICO_HTTP_ADDRESS
+              value: http://$(POD_IP):4437
+            - name: PICO_DS_HTTP_ADDRESS
+              value: http://$(POD_IP):4438
           envFrom:
             # PICO_META_URL, PICO_STORAGE, and the bucket's AWS_* variables.
             - secretRef:

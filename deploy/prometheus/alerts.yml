@@ -39,7 +39,7 @@ groups:
           remedy: Read the last log line of each run. If it was fenced, check its CPU and its network; if it was killed, its memory limit.
 
       # A failover rejects appends for seconds, but stays in a rate for the whole window, so `for` is longer than the window.
-      - alert: PicoRejecting
+      - alert: PicoRefusing
         expr: sum by (job, instance) (rate(pico_http_errors_total{job="picomq", code=~"unavailable|storage_failed|storage_full|database_failed"}[2m])) > 1
         for: 5m
         labels:
@@ -131,7 +131,7 @@ groups:
           summary: "Uploads of {{ $labels.instance }} keep failing."
           remedy: The records are safe in the WAL, but the backlog grows. Fix the error of the bucket or the database in the node's log.
 
-      - alert: PicoDeletesRejected
+      - alert: PicoDeletesRefused
         expr: pico_removal_refused_objects{job="picomq"} > 0 or pico_failing_payload_sweeps{job="picomq"} > 0
         for: 1h
         labels:

@@ -11,6 +11,11 @@ scrape_configs:
     # A token with the operation `cluster_read` and the audience `admin`.
     authorization:
       credentials_file: pico-token
+    # With deploy/kubernetes/tls.yaml:
+    # scheme: https
+    # tls_config:
+    #   ca_file: pico-ca.pem
+    #   server_name: pico.pico.svc
     kubernetes_sd_configs:
       - role: pod
         # Every pod that matches receives the token, so name only the namespace of the nodes.

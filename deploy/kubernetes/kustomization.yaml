@@ -1,0 +1,14 @@
+# kubectl apply --kustomize deploy/kubernetes
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: pico
+resources:
+  - pico.yaml
+images:
+  # PicoMQ is in no registry. Name the image that you built and pushed.
+  - name: picomq
+    newName: registry.example.com/picomq
+    newTag: 0.1.0
+# For TLS on every listener and between the nodes:
+# patches:
+#   - path: tls.yaml

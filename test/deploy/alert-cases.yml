@@ -1,0 +1,143 @@
+# For `promtool test rules`. Each case lists all the alerts that fire at any time during it.
+rule_files:
+  - ../../deploy/prometheus/alerts.yml
+evaluation_interval: 1m
+
+tests:
+  - name: a busy cluster with one failover, after which the node returns
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'up{job="picomq", instance="a"}', values: 1 1 1 0 0 1x20 }
+      - { series: 'pico_ready{job="picomq", instance="a"}', values: 1 1 1 stale _ 0 1x20 }
+      - { series: 'process_start_time_seconds{job="picomq", instance="a"}', values: 1x4 300x20 }
+      - { series: 'pico_http_errors_total{job="picomq", instance="b", code="unavailable"}', values: 0 0 0 9000x20 }
+      - { series: 'pico_http_errors_total{job="picomq", instance="b", code="unknown_outcome"}', values: 0 0 0 200x20 }
+      - { series: 'pico_http_errors_total{job="picomq", instance="b", code="not_found"}', values: 0+600x20 }
+      - { series: 'pico_wal_stalled{job="picomq", instance="a"}', values: 0 0 1 0x20 }
+      - { series: 'pico_upload_failures_total{job="picomq", instance="a"}', values: 0 0 5x20 }
+      - { series: 'pico_wal_backlog_bytes{job="picomq", instance="a"}', values: 50x20 }
+      - { series: 'pico_wal_backlog_limit_bytes{job="picomq", instance="a"}', values: 100x20 }
+      - { series: 'pico_loop_last_success_timestamp_seconds{job="picomq", instance="a", loop="scrub"}', values: 0x20 }
+      - { series: 'pico_loop_interval_seconds{job="picomq", instance="a", loop="scrub"}', values: 3600x20 }
+      - { series: 'pico_scrub_findings{job="picomq", instance="a", finding="orphan"}', values: 3x20 }
+      - { series: 'pico_tls_certificate_expiry_timestamp_seconds{job="picomq", instance="a"}', values: 2592000x20 }
+      - { series: 'pico_append_duration_seconds_bucket{job="picomq", instance="a", le="0.064"}', values: 0+999x20 }
+      - { series: 'pico_append_duration_seconds_bucket{job="picomq", instance="a", le="2.048"}', values: 0+1000x20 }
+      - { series: 'pico_append_duration_seconds_bucket{job="picomq", instance="a", le="+Inf"}', values: 0+1000x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples: []
+
+  - name: the only node is down
+    interval: 1m
+    input_series:
+      - { series: 'up{job="picomq", instance="a"}', values: 0x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoNoNodeReady"}', value: 1 }
+          - { labels: '{alertname="PicoNodeDown"}', value: 1 }
+
+  - name: one node keeps restarting and never becomes ready
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_ready{job="picomq", instance="a"}', values: 0x20 }
+      - { series: 'process_start_time_seconds{job="picomq", instance="a"}', values: 0+60x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoNotReady"}', value: 1 }
+          - { labels: '{alertname="PicoRestarting"}', value: 1 }
+
+  - name: the bucket is unavailable
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_wal_stalled{job="picomq", instance="a"}', values: 1x20 }
+      - { series: 'pico_http_errors_total{job="picomq", instance="a", code="unavailable"}', values: 0+600x20 }
+      - { series: 'pico_http_errors_total{job="picomq", instance="a", code="durability"}', values: 0+60x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoAppendsStalled"}', value: 1 }
+          - { labels: '{alertname="PicoRefusing"}', value: 1 }
+          - { labels: '{alertname="PicoFailing"}', value: 1 }
+
+  - name: the database is unavailable
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_wal_backlog_bytes{job="picomq", instance="a"}', values: 90x20 }
+      - { series: 'pico_wal_backlog_limit_bytes{job="picomq", instance="a"}', values: 100x20 }
+      - { series: 'pico_upload_failures_total{job="picomq", instance="a"}', values: 0+2x20 }
+      - { series: 'pico_loop_last_success_timestamp_seconds{job="picomq", instance="a", loop="heartbeat"}', values: 0x20 }
+      - { series: 'pico_loop_interval_seconds{job="picomq", instance="a", loop="heartbeat"}', values: 1x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoBacklog"}', value: 1 }
+          - { labels: '{alertname="PicoUploadsFail"}', value: 1 }
+          - { labels: '{alertname="PicoLoopStopped"}', value: 1 }
+
+  - name: data is corrupt
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_scrub_findings{job="picomq", instance="a", finding="damaged"}', values: 1x20 }
+      - { series: 'pico_http_errors_total{job="picomq", instance="a", code="corrupt"}', values: 0 0 1x20 }
+      - { series: 'pico_state_differing_nodes{job="picomq", instance="a"}', values: 1x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoRecordsLost"}', value: 1 }
+          - { labels: '{alertname="PicoCorruptData"}', value: 1 }
+          - { labels: '{alertname="PicoStatesDiffer"}', value: 1 }
+
+  - name: the store rejects deletes and exported files
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_removal_refused_objects{job="picomq", instance="a"}', values: 4x70 }
+      - { series: 'pico_failing_exports{job="picomq", instance="a"}', values: 1x70 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 65m
+        exp_samples:
+          - { labels: '{alertname="PicoDeletesRefused"}', value: 1 }
+          - { labels: '{alertname="PicoExportFailing"}', value: 1 }
+
+  - name: a node is overloaded
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_append_duration_seconds_bucket{job="picomq", instance="a", le="1.024"}', values: 0+900x20 }
+      - { series: 'pico_append_duration_seconds_bucket{job="picomq", instance="a", le="2.048"}', values: 0+1000x20 }
+      - { series: 'pico_append_duration_seconds_bucket{job="picomq", instance="a", le="+Inf"}', values: 0+1000x20 }
+      - { series: 'pico_event_loop_delay_seconds_bucket{job="picomq", instance="a", le="0.256"}', values: 0+500x20 }
+      - { series: 'pico_event_loop_delay_seconds_bucket{job="picomq", instance="a", le="0.512"}', values: 0+600x20 }
+      - { series: 'pico_event_loop_delay_seconds_bucket{job="picomq", instance="a", le="+Inf"}', values: 0+600x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoAppendsSlow"}', value: 1 }
+          - { labels: '{alertname="PicoEventLoopBusy"}', value: 1 }
+
+  - name: the certificate expires in three days
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_tls_certificate_expiry_timestamp_seconds{job="picomq", instance="a"}', values: 259200x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoCertificateExpiring"}', value: 1 }

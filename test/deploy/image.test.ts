@@ -1,0 +1,26 @@
+import { expect, test } from "bun:test";
+import { MemoryNode } from "../support/memory-node.ts";
+import { run } from "./deploy-files.ts";
+import { IMAGE_VARIABLES, imageInstruction, settingsOf } from "./launch.ts";
+
+const readSettings = () => settingsOf(JSON.parse(imageInstruction("CMD")), IMAGE_VARIABLES);
+const checkHealth = (port: string | number | undefined) => run([process.execPath, "deploy/docker/health-check.js", String(port)], {});
+
+test("the image requires tokens, keeps its data in its volume, and listens on the ports that it exposes", async () => {
+  const { auth, dataDirectory, pico, durableStreams, admin } = await readSettings();
+  expect(auth).toEqual({ isRequired: true, bootstrapToken: null });
+  expect(dataDirectory).toBe(imageInstruction("VOLUME"));
+  const ports = imageInstruction("EXPOSE").split(" ");
+  expect([pico?.listen, durableStreams?.listen, admin?.listen]).toEqual(ports.map((port) => ({ host: "0.0.0.0", port: Number(port) })));
+  expect(imageInstruction("HEALTHCHECK")).toEndWith(`"${admin?.listen.port}"]`);
+});
+
+test("the health check passes on a node that is ready", async () => {
+  await using node = await MemoryNode.start();
+  expect(await checkHealth(new URL(node.admin).port)).toMatchObject({ exitCode: 0 });
+}, 60_000);
+
+test("the health check fails on a node that is not ready, and prints the response", async () => {
+  await using server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => Response.json({ phase: "recovering" }, { status: 503 }) });
+  expect(await checkHealth(server.port)).toEqual({ exitCode: 1, output: expect.stringContaining('503 {"phase":"recovering"}') });
+}, 60_000);
