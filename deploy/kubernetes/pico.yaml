@@ -5,6 +5,8 @@ metadata:
   name: pico
   labels:
     app.kubernetes.io/name: pico
+  annotations:
+    ignore-check.kube-linter.io/unset-cpu-requirements: A node that a CPU limit throttles can miss heartbeats and be fenced.
 spec:
   replicas: 3
   minReadySeconds: 10
@@ -101,7 +103,6 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 3
           # The caches and the upload backlog take up to 556 MiB. The rest is for metadata, requests and uncollected garbage.
-          # There is no CPU limit, because a throttled node can miss heartbeats and be fenced.
           resources:
             requests:
               cpu: "1"
