@@ -2,6 +2,7 @@
  * Generates random command sequences for property tests of `apply`. Most commands are valid in the current state and some are
  * not. Batches are occasionally duplicated, and time occasionally goes backwards.
  */
+import { ROOT_SCOPE } from "../../src/lib/auth/scope.ts";
 import type { Command, ObjectSummary, StreamSettings } from "../../src/metadata/commands/command.ts";
 import { COMMAND_VERSION } from "../../src/metadata/commands/command-format.ts";
 import type { ObjectEntry, RegistrationEntry } from "../../src/metadata/state/entries.ts";
@@ -81,10 +82,19 @@ export class RandomCommands {
       () => ({ type: "resize", nodeId: random.below(NODES), slots: random.below(9) }),
       () => ({ type: "remove_node", nodeId: random.below(NODES) }),
       () => ({ type: "reserve_ids" }),
+      () => this.#changeToken(),
       () => ({ type: "hold_removal", untilMs: random.fraction() < 0.5 ? null : fixture.atMs + random.below(9000) }),
       () => ({ type: "raise_ids", nextStreamId: random.below(9_000_000), nextObjectId: random.below(500) }),
     ];
     return random.pick(makers)();
+  }
+
+  #changeToken(): Command {
+    const { random, fixture } = this;
+    const [id, verifier] = [random.pick(["a", "b/é"]), random.pick(["00", "01"])];
+    if (random.fraction() < 0.4) return { type: "revoke_token", id, verifier };
+    const scope = { ...ROOT_SCOPE, expiresAtMs: random.pick([null, fixture.atMs + 5000]) };
+    return { type: "issue_token", token: { id, verifier, scope, issuedBy: "" } };
   }
 
   #create(proposer: RegistrationEntry): Command {
