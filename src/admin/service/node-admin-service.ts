@@ -60,8 +60,7 @@ export function createAdminService(deps: AdminServiceDeps): AdminService {
     revokeToken: async (caller, id) => withTimeout(clock, requireReady(core()).tokens.revoke(caller, id)),
     scrub: () => describeScrub(core()?.maintenance.scrubber.run ?? null, settings.scrubIntervalSeconds),
     startScrub: (request) => {
-      const node = core();
-      if (node?.isReady !== true) throw starting();
+      const node = requireReady(core());
       const running = node.maintenance.scrubber.start(toScrubRequest(request));
       return running === null ? null : describeScrub(node.maintenance.scrubber.run, settings.scrubIntervalSeconds);
     },
@@ -94,6 +93,7 @@ function requireLoaded(node: NodeCore | null): NodeCore {
 }
 
 function requireReady(node: NodeCore | null): NodeCore {
+  if (node?.phase === "cut_off") throw unavailable("this node cannot reach the object store; send the request to another node");
   if (node?.isReady !== true) throw starting();
   return node;
 }

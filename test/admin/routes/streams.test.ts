@@ -99,7 +99,7 @@ test("unsupported methods return 405, and a path without a name returns 404", as
   }
   expect((await get("/admin/streams/")).status).toBe(404);
   expect((await get("/admin/streams")).status).toBe(404);
-  expect((await get("/admin/tokens", "POST")).status).toBe(404);
+  expect((await get("/admin/nothing", "POST")).status).toBe(404);
 });
 
 test("HEAD returns the Content-Length of GET and no body", async () => {

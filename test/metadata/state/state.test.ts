@@ -62,6 +62,7 @@ test("random commands preserve every invariant and cover every command type and 
     "finish_transfer",
     "hand_over_stream",
     "hold_removal",
+    "issue_token",
     "prepare_objects",
     "raise_ids",
     "register",
@@ -70,6 +71,7 @@ test("random commands preserve every invariant and cover every command type and 
     "remove_objects",
     "reserve_ids",
     "resize",
+    "revoke_token",
     "start_transfer",
     "trim_stream",
   ]);
