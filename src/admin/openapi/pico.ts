@@ -1,7 +1,7 @@
 /** The OpenAPI description of the Pico protocol, at the paths where the admin listener serves it. */
 
-import { type TSchema, Type as t } from "@sinclair/typebox";
-import { BATCH_RECORDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
+import { Type as t } from "@sinclair/typebox";
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../lib/limits.ts";
 import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../protocol/pico/schemas.ts";
 import { GROUPS_PATH } from "../../protocol/pipeline/groups-path.ts";
 import { SIGN_PATH } from "../../protocol/pipeline/sign-path.ts";
@@ -9,8 +9,28 @@ import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../protocol/wir
 import { PICO_PATH } from "../http/pico-mount.ts";
 import { filesParameter } from "./files.ts";
 import { groupOperations } from "./groups.ts";
-import type { BodySpec, HeaderSpec, ParameterSpec, ResponseSpec } from "./operation-spec.ts";
-import { PAYLOAD_PARAMETER, PayloadReference, payloadOperations } from "./payloads.ts";
+import type { BodySpec, ParameterSpec } from "./operation-spec.ts";
+import { PAYLOAD_PARAMETER, payloadOperations } from "./payloads.ts";
+import { PicoBatch, PicoList, PicoRecord } from "./pico-bodies.ts";
+import {
+  badRequest,
+  bodyless,
+  CLOSED,
+  errorSpec,
+  FAILED,
+  FORBIDDEN,
+  GONE,
+  NEXT_SEQ,
+  PARTIAL,
+  POSITION,
+  SEQUENCE_HEADERS,
+  START_SEQ,
+  STATE_HEADERS,
+  STREAM_RESPONSES,
+  TOO_LARGE,
+  UNAVAILABLE,
+  withoutBodies,
+} from "./pico-responses.ts";
 import {
   Bytes,
   COMMITTED_READ,
@@ -22,8 +42,6 @@ import {
   NAME_PARAMETER,
   Offset,
   parametersOf,
-  REDIRECT,
-  RETRY_AFTER,
   type SharedRoute,
   type StreamOperation,
 } from "./shared.ts";
@@ -35,161 +53,6 @@ import { layoutOperations } from "./topic-layout.ts";
 const TAG = "Pico protocol";
 const STREAM_PATH = `${PICO_PATH}/{name}`;
 const TOPIC = topicFields("Pico");
-
-const PicoError = t.Object(
-  {
-    error: t.String({ description: "Error code; see docs/errors.md" }),
-    message: t.String({ description: "What failed, the value, and the remedy" }),
-    next_seq: t.Optional(t.Integer({ minimum: 0, description: "The stream's tail, if it is relevant to the error" })),
-    position: t.Optional(t.String({ description: "Where a read of a whole topic can continue after `offset_gone`" })),
-  },
-  { $id: "PicoError" },
-);
-
-/** In JSON, valid UTF-8 is sent as `<name>`, and other bytes as base64 in `<name>_b64`. */
-const bytesAs = (name: string) => ({
-  [name]: t.Optional(t.Union([t.String(), t.Null()])),
-  [`${name}_b64`]: t.Optional(t.String({ contentEncoding: "base64" })),
-});
-
-const PicoRecord = t.Object(
-  {
-    segment: t.Optional(t.Integer({ minimum: 0, description: "The segment or partition, in a read of a whole topic" })),
-    seq: Offset,
-    timestamp: t.Integer({ minimum: 0, description: "Append time, in ms since the Unix epoch" }),
-    ...bytesAs("key"),
-    headers: t.Optional(t.Array(t.Object({ name: t.String(), ...bytesAs("value") }), { maxItems: RECORD_HEADERS_MAX })),
-    ...bytesAs("body"),
-    payload: t.Optional(PayloadReference),
-  },
-  { $id: "PicoRecord" },
-);
-
-const OrNull = (schema: TSchema) => t.Optional(t.Union([schema, t.Null()]));
-const Base64 = t.String({ pattern: "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$", contentEncoding: "base64" });
-const newBytesAs = (name: string) => ({ [name]: OrNull(t.String()), [`${name}_b64`]: OrNull(Base64) });
-
-const PicoBatch = t.Object(
-  {
-    records: t.Array(
-      t.Object({
-        ...newBytesAs("key"),
-        headers: OrNull(t.Array(t.Object({ name: t.String(), ...newBytesAs("value") }), { maxItems: RECORD_HEADERS_MAX })),
-        ...newBytesAs("body"),
-        payload: t.Optional(t.Unknown({ description: "The ticket of an uploaded payload, in place of a body" })),
-      }),
-      { minItems: 1, maxItems: BATCH_RECORDS_MAX },
-    ),
-  },
-  { $id: "PicoBatch" },
-);
-
-const PicoList = t.Object(
-  {
-    items: t.Array(
-      t.Object({
-        name: t.String(),
-        content_type: t.String(),
-        partitions: t.Integer({ minimum: 1, description: "1 for a plain stream; for an elastic topic, its active segments" }),
-        min_segments: t.Optional(t.Integer({ minimum: 1, description: "Present only for an elastic topic" })),
-        max_segments: t.Optional(t.Integer({ minimum: 1, description: "Present only for an elastic topic" })),
-        closed: t.Boolean(),
-        ttl: t.Optional(t.Integer({ minimum: 0, description: "Seconds" })),
-        expires_at: t.Optional(t.String({ description: "RFC 3339" })),
-        retention_ms: t.Optional(t.Integer({ minimum: 0 })),
-        retention_bytes: t.Optional(t.Integer({ minimum: 0 })),
-        start_seq: t.Optional(t.Integer({ minimum: 0, description: "Present only while a plain stream is in use on the responding node" })),
-        next_seq: t.Optional(t.Integer({ minimum: 0, description: "Present under the same condition as `start_seq`" })),
-      }),
-      { maxItems: LIST_LIMIT_MAX },
-    ),
-    next: t.Optional(t.String({ description: "`cursor` of the next page; absent on the last page" })),
-  },
-  { $id: "PicoList" },
-);
-
-const errorSpec = (
-  description: string,
-  code: string,
-  message: string,
-  headers: Readonly<Record<string, HeaderSpec>> = {},
-): ResponseSpec => ({
-  description,
-  schema: PicoError,
-  example: { error: code, message },
-  headers,
-});
-
-const NEXT_SEQ = header("Position after the last record in this response, or the tail", Offset);
-const START_SEQ = header("First position that can still be read", Offset);
-const CLOSED = header("The stream is closed; no more data will follow", FlagValue);
-
-const POSITION = header("Only for a whole topic: the opaque `position` at which the next read continues");
-const PARTIAL: Readonly<Record<string, HeaderSpec>> = {
-  "Pico-Partial": header("Some of the records are stored, in other segments of the topic", FlagValue),
-};
-
-const FORBIDDEN = errorSpec(
-  "The request's origin is not allowed",
-  "permission_denied",
-  "origin is not allowed; add it with --admin-cors-origin",
-);
-const NOT_FOUND = errorSpec("No such stream", "not_found", "there is no stream /orders/live");
-const GONE = errorSpec(
-  "The stream was deleted, but is retained for its forks",
-  "gone",
-  "stream /orders/live is deleted; forks still need its records",
-);
-const FAILED = errorSpec(
-  "Internal error; the write may or may not have taken effect",
-  "unknown_outcome",
-  "the node stopped before the outcome was known",
-);
-const UNAVAILABLE = errorSpec("Temporarily unavailable; retry later", "unavailable", "this node is starting or stopping", RETRY_AFTER);
-const TOO_LARGE = errorSpec(
-  "The body exceeds `--max-request-size`",
-  "internal",
-  "request body has 33554433 bytes or more, the limit is 33554432",
-);
-const badRequest = (message: string) => errorSpec("Invalid request; the message gives the reason", "bad_request", message);
-
-/** Sent when a producer's sequence number is rejected. */
-const SEQUENCE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
-  "Pico-Expected-Seq": header("The expected sequence number"),
-  "Pico-Received-Seq": header("The sequence number in the request"),
-};
-
-/** The responses that all stream operations share. */
-const STREAM_RESPONSES: Readonly<Record<number, ResponseSpec>> = {
-  307: REDIRECT,
-  403: FORBIDDEN,
-  404: NOT_FOUND,
-  412: errorSpec("`If-Match` or `If-None-Match` failed", "match_failed", "If-Match failed: the tag is not the current ETag"),
-  500: FAILED,
-  503: UNAVAILABLE,
-};
-
-const bodyless = (description: string): ResponseSpec => ({ description });
-/** Responses to `HEAD` have no body. */
-function withoutBodies(responses: Readonly<Record<number, ResponseSpec>>): Record<number, ResponseSpec> {
-  return Object.fromEntries(
-    Object.entries(responses).map(([status, { description, headers }]) => [
-      status,
-      headers === undefined ? { description } : { description, headers },
-    ]),
-  );
-}
-
-const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
-  "Pico-Start-Seq": header("First position that can still be read; absent for a whole topic", Offset),
-  "Pico-Next-Seq": header("The tail: the position of the next record; absent for a whole topic", Offset),
-  "Pico-TTL": header("Sliding TTL in seconds, if set"),
-  "Pico-Expires-At": header("Expiry time in RFC 3339 format, if set"),
-  "Pico-Retention-Ms": header("Age limit of the records in milliseconds, if set"),
-  "Pico-Retention-Bytes": header("Size limit of the stream in bytes, if set"),
-  "Pico-Closed": CLOSED,
-  ...TOPIC.stateHeaders,
-};
 
 const RECORDS_BODY: BodySpec = {
   description:
