@@ -22,6 +22,7 @@ test("whoever can read the database makes a root token, and a backup has neither
 
   expect(await init(scratch)).toMatchObject({ exitCode: 1, errors: expect.stringContaining("start pico serve first") });
   expect(await init(other)).toMatchObject({ exitCode: 1, output: "", errors: expect.stringContaining("uses another database") });
+  expect(await init(directory, "--id", "unstored", "--no-login")).toMatchObject({ exitCode: 0, errors: "" });
   const first = await init(directory);
   expect(first).toMatchObject({ exitCode: 0, errors: expect.stringContaining("stored for profile default") });
   const token = first.output.trim();

@@ -33,6 +33,7 @@ export const AUTH_INIT_COMMAND: CommandDefinition = {
   operands: [],
   flags: [
     defineCallFlag("--id", "ID", "id of the token", ID_DEFAULT),
+    defineCallFlag("--no-login", null, "only print the token, and do not store it", null),
     ...LOCATION_FLAGS.filter(({ flag }) => flag === "--data-dir" || flag === "--meta-url"),
     ...ADMIN_FLAGS.filter(({ flag }) => flag !== "--token" && flag !== "--json"),
   ],
@@ -49,7 +50,7 @@ export const AUTH_INIT_COMMAND: CommandDefinition = {
     const proof = await signToken(secret, null, { claims: {}, expiresAtMs: self.clock.nowMs() + PROOF_VALID_MS });
     const token = await issueRoot({ ...settings, token: proof }, id);
     await printLines(self, [token]);
-    await logIn(call, settings.endpoint, token);
+    if (!values.isOn("--no-login")) await logIn(call, settings.endpoint, token);
     return 0;
   },
 };
