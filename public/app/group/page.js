@@ -43,7 +43,7 @@ export function showGroup(root, { name }, { feed, signal }) {
   const show = (group) => {
     present.hidden = group === null;
     missing.hidden = group !== null;
-    renderWhenChanged(tags, group?.state ?? null, () => (group === null ? [] : [stateTag(group.state)]));
+    renderWhenChanged(tags, [group?.state, group?.kind], () => (group === null ? [] : groupTags(group)));
     plot(group === null ? null : sumLag(group.units).total);
     if (group === null) return;
     tiles.replaceChildren(...statTiles(group));
@@ -75,9 +75,10 @@ function groupHead(name, tags) {
   return element("div", { class: "page-head" }, element("div", { class: "stream-title" }, crumbs, title, tags));
 }
 
-function stateTag(state) {
+function groupTags({ state, kind }) {
   const { label, color } = STATES[state] ?? { label: state, color: "quiet" };
-  return element("span", { class: "tag", "data-state": color }, label);
+  const stateTag = element("span", { class: "tag", "data-state": color }, label);
+  return kind === "kafka" ? [stateTag, element("span", { class: "tag" }, "Kafka")] : [stateTag];
 }
 
 function statTiles(group) {
