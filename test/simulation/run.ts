@@ -2,7 +2,8 @@
  * Runs the simulator. `bun test/simulation/run.ts --seeds 200 --from 1` runs a range of seeds and `--seed 17` runs one.
  * `--verbose` prints every step, and `--cluster` simulates several nodes. Some seeds have topics, and some of those have
  * consumer groups and subscriptions. Others have payloads, and some of each kind export files. With `--topics`, `--groups`,
- * `--payloads` or `--files`, all do. Seeds are spread over one process per core. The last line reports how many passed and failed.
+ * `--payloads` or `--files`, all do. `--kafka` adds Kafka producers to every seed without topics and payloads.
+ * Seeds are spread over one process per core. The last line reports how many passed and failed.
  */
 import { Database } from "bun:sqlite";
 import { availableParallelism } from "node:os";
@@ -56,6 +57,8 @@ interface Arguments {
   readonly hasPayloads: boolean;
   /** Let every seed export files. */
   readonly hasFiles: boolean;
+  /** Give Kafka producers to every seed that can have them. */
+  readonly hasKafka: boolean;
   readonly jobs: number;
   readonly isVerbose: boolean;
   /** Set in a worker process, which runs every `jobs`th seed and prints one line of JSON per seed for its parent. */
@@ -89,6 +92,7 @@ function readArguments(argv: readonly string[]): Arguments {
       groups: { type: "boolean", default: false },
       payloads: { type: "boolean", default: false },
       files: { type: "boolean", default: false },
+      kafka: { type: "boolean", default: false },
       jobs: { type: "string", default: String(availableParallelism()) },
       verbose: { type: "boolean", default: false },
       worker: { type: "string" },
@@ -105,6 +109,7 @@ function readArguments(argv: readonly string[]): Arguments {
     hasGroups: values.groups,
     hasPayloads: values.payloads,
     hasFiles: values.files,
+    hasKafka: values.kafka,
     jobs: Math.max(1, parseCount(values.jobs, "--jobs")),
     isVerbose: values.verbose,
     worker: values.worker === undefined ? null : parseCount(values.worker, "--worker"),
@@ -213,7 +218,7 @@ async function runWorker(args: Arguments, worker: number, take: (result: SeedRep
 
 /** Runs every `jobs`th seed in one child process. Returns how many seeds reported a result. */
 async function runProcess(args: Arguments, take: (result: SeedReport) => void): Promise<number> {
-  const { seeds, from, operations, variant, isCluster, hasTopics, hasGroups, hasPayloads, hasFiles, jobs } = args;
+  const { seeds, from, operations, variant, isCluster, hasTopics, hasGroups, hasPayloads, hasFiles, hasKafka, jobs } = args;
   const flags = ["--seeds", String(seeds), "--from", String(from), "--jobs", String(jobs), "--worker", "0"];
   if (operations !== null) flags.push("--operations", String(operations));
   if (variant !== null) flags.push("--variant", variant);
@@ -222,6 +227,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
   if (hasGroups) flags.push("--groups");
   if (hasPayloads) flags.push("--payloads");
   if (hasFiles) flags.push("--files");
+  if (hasKafka) flags.push("--kafka");
   const child = Bun.spawn([process.execPath, import.meta.path, ...flags], {
     env: { ...process.env, ...WORKER_ENVIRONMENT, BUN_JSC_useFTLJIT: seeds / jobs >= LAST_COMPILER_SEEDS_MIN ? "1" : "0" },
     stdout: "pipe",
@@ -247,7 +253,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
 }
 
 function printFailure(result: SeedReport, args: Arguments): void {
-  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
+  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasKafka ? " --kafka" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
   console.log(`\nFAILED seed ${result.seed}\noptions ${describeOptions(optionsOf(result.seed, args))}`);
   for (const line of result.recent) console.log(`  ${line}`);
   console.log(`${result.failure}\nreplay: bun test/simulation/run.ts --seed ${result.seed}${flags} --verbose\n`);

@@ -24,6 +24,7 @@ import { createActors, drawPlans } from "./scenario/cast.ts";
 import { loseDatabase } from "./scenario/database-loss.ts";
 import { FileScenario } from "./scenario/file-scenario.ts";
 import { GroupScenario } from "./scenario/group-scenario.ts";
+import { KafkaScenario } from "./scenario/kafka-scenario.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
 import { PAYLOAD_PHASE_MS_MIN, PayloadScenario } from "./scenario/payload-scenario.ts";
 import { StoreLoss } from "./scenario/store-loss.ts";
@@ -125,6 +126,8 @@ class Run {
   readonly #payloads: PayloadScenario | null;
   /** Null in a run that exports no files. */
   readonly #files: FileScenario | null;
+  /** Null in a run without Kafka producers. */
+  readonly #kafka: KafkaScenario | null;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
   #faultsEndedMs = Number.POSITIVE_INFINITY;
@@ -161,6 +164,7 @@ class Run {
     this.#subscriptions = options.subscriptions === null ? null : new SubscriptionScenario(topicDeps, options.subscriptions, topicNames);
     this.#payloads = options.payloads === null ? null : new PayloadScenario(topicDeps, options.payloads);
     this.#files = options.files === null ? null : new FileScenario(topicDeps, options.files, topicNames, this.#payloads?.streams ?? []);
+    this.#kafka = options.hasKafka ? new KafkaScenario(topicDeps, options) : null;
     if (options.topics !== null) cluster.segmentObservers = { model: topicModel, ownership };
   }
 
@@ -179,7 +183,7 @@ class Run {
     const steadyUntilMs = world.nowMs + (steady?.durationMs ?? 0);
     world.faultsOn = steady === null;
     const streamActors = steady === null ? createActors(this.#stage, this.#cluster, this.#checker, this.#options) : [];
-    const parts = [this.#topics, this.#groups, this.#subscriptions, this.#payloads, this.#files];
+    const parts = [this.#topics, this.#groups, this.#subscriptions, this.#payloads, this.#files, this.#kafka];
     const actors = [...streamActors, ...parts.flatMap((part) => part?.createActors() ?? [])];
     this.#groups?.startConsumers();
     this.#subscriptions?.start();
@@ -281,6 +285,7 @@ class Run {
       await this.#topics?.readBack(PAGE_TIMEOUT_MS);
       await this.#groups?.readBack();
       await this.#subscriptions?.readBack();
+      await this.#kafka?.readBack();
       this.#checker.checkLiveObjects();
       checkInvariants(this.#checker.state);
       this.#checkStates();

@@ -8,7 +8,7 @@ import { requireKafkaVersion } from "../../metadata/log/upgraded-nodes.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Job } from "../../protocol/codec/work-queue.ts";
 import type { MaybePromise, SubmittedAppend } from "../../streams/stream-service.ts";
-import { toKafkaError } from "../error-mapping.ts";
+import { type FailureReporter, toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { BackgroundDecompressor } from "../records/compression.ts";
 import {
@@ -29,10 +29,14 @@ const INLINE_BYTES_MAX = 128 * KIB;
 
 type PartitionResponse = ResponseBody<"Produce">["responses"][number]["partitionResponses"][number];
 
+type ProduceContext = FailureReporter & Pick<KafkaContext, "clock" | "metadata" | "streams" | "partitions" | "work">;
+type ProduceRequest = Pick<KafkaRequest<"Produce">, "version" | "body">;
+type ProduceCall = Pick<Call, "grant" | "startNext">;
+
 /** One request in progress. */
 interface Progress {
-  readonly request: KafkaRequest<"Produce">;
-  readonly call: Call;
+  readonly request: ProduceRequest;
+  readonly call: ProduceCall;
   inlineBytesLeft: number;
   decompressedBytesLeft: number;
   /** By stream id, the submissions that wait for their stream to open. They never reject. */
@@ -48,11 +52,11 @@ export class Producing {
   readonly #rejected: RejectedBatches;
   readonly #background = new BackgroundDecompressor();
 
-  constructor(private readonly context: KafkaContext) {
+  constructor(private readonly context: ProduceContext) {
     this.#rejected = new RejectedBatches(context.clock);
   }
 
-  async produce(request: KafkaRequest<"Produce">, call: Call): Promise<ResponseBody<"Produce"> | null> {
+  async produce(request: ProduceRequest, call: ProduceCall): Promise<ResponseBody<"Produce"> | null> {
     const { topicData, acks } = request.body;
     checkPartitionCount(topicData, (topic) => topic.partitionData);
     const progress: Progress = {

@@ -16,6 +16,7 @@ import type { MaybePromise, StreamService } from "../../../src/streams/stream-se
 import type { SubscriptionService } from "../../../src/subscriptions/subscription-service.ts";
 import type { TopicService } from "../../../src/topics/topic-service.ts";
 import type { ServedResponse } from "../checkers/ownership-checker.ts";
+import type { ProducePipelined } from "../cluster/kafka-connection.ts";
 import type { Prng } from "../world/prng.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";
@@ -29,7 +30,11 @@ export interface Serving {
   readonly subscriptions: SubscriptionService;
   readonly payloads: PayloadService;
   readonly files: FileService;
-  readonly built: { readonly router: Router | null; readonly registration: RegistrationName | null };
+  readonly built: {
+    readonly router: Router | null;
+    readonly registration: RegistrationName | null;
+    readonly produce: ProducePipelined | null;
+  };
 }
 
 /** How clients reach the cluster. The methods return null if the node is down. */

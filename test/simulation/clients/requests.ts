@@ -13,6 +13,7 @@ import type {
   StreamService,
   WaitOutcome,
 } from "../../../src/streams/stream-service.ts";
+import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import type { Batch } from "../model/batch.ts";
 import { isCertain, type Model } from "../model/model.ts";
 import { PAYLOAD_PREFIX } from "../scenario/payload-options.ts";
@@ -174,7 +175,7 @@ export class Requests {
       if (response.kind !== "value") return;
       for (const item of response.value.items) {
         this.world.check(after === null || item.name > after, () => `list: ${item.name} is listed after ${after}`);
-        if (!item.name.startsWith(TOPIC_PREFIX) && !item.name.startsWith(PAYLOAD_PREFIX)) found.add(item.name);
+        if (![TOPIC_PREFIX, PAYLOAD_PREFIX, KAFKA_STREAM].some((prefix) => item.name.startsWith(prefix))) found.add(item.name);
         after = item.name;
       }
       if (!response.value.hasMore) break;

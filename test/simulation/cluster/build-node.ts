@@ -16,6 +16,7 @@ import type { SimDisk } from "../backends/sim-disk.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { HostTime } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";
+import type { ProducePipelined } from "./kafka-connection.ts";
 
 /** The host and process that a node runs in. */
 export interface NodeEnvironment {
@@ -42,6 +43,7 @@ export interface BuiltNode {
   readonly subscriptions: SubscriptionService | null;
   readonly payloads: PayloadService | null;
   readonly files: FileService | null;
+  readonly produce: ProducePipelined | null;
   /** Finds the node that serves a stream. Null in single-node runs. */
   readonly router: Router | null;
   /** Null until the node has registered. */

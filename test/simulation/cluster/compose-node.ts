@@ -20,6 +20,7 @@ import { SimClock } from "../world/sim-clock.ts";
 import type { BuiltNode, NodeAdmin, NodeEnvironment } from "./build-node.ts";
 import { addressOf, CLUSTER_ID, type NodeFactory } from "./cluster.ts";
 import { hastenSnapshots } from "./hasten-snapshots.ts";
+import { connectKafka, type ProducePipelined } from "./kafka-connection.ts";
 import { traceLogger } from "./trace-logger.ts";
 import { watchSegments } from "./watch-segments.ts";
 
@@ -72,6 +73,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     };
     const stopped = Promise.withResolvers<{ readonly error: unknown }>();
     let core: NodeCore | null = null;
+    let produce: ProducePipelined | null = null;
 
     /** True if other nodes have fenced this one, or if another incarnation with the same node id may be alive. */
     const isOvertaken = (error: unknown): boolean => {
@@ -119,6 +121,10 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       },
       get files() {
         return core?.files ?? null;
+      },
+      get produce() {
+        if (core !== null) produce ??= connectKafka(core, clock, world);
+        return produce;
       },
       // Single-node runs bypass the router.
       get router() {

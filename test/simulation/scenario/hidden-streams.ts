@@ -1,9 +1,10 @@
-/** Tells the streams of groups and subscriptions from those that the model of plain streams follows. */
+/** Tells the streams of groups, subscriptions and Kafka producers from those that the model of plain streams follows. */
 import { groupStreamName } from "../../../src/groups/group-service.ts";
 import { SUBSCRIPTION_STREAM_PREFIX } from "../../../src/subscriptions/subscription-service.ts";
+import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import { WAKE_STREAM_PREFIX } from "./subscription-options.ts";
 
 /** No run deletes such a stream, so its name identifies it. */
 export function isHiddenStream(name: string): boolean {
-  return [groupStreamName(""), SUBSCRIPTION_STREAM_PREFIX, WAKE_STREAM_PREFIX].some((prefix) => name.startsWith(prefix));
+  return [groupStreamName(""), SUBSCRIPTION_STREAM_PREFIX, WAKE_STREAM_PREFIX, KAFKA_STREAM].some((prefix) => name.startsWith(prefix));
 }

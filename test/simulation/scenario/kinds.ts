@@ -93,6 +93,7 @@ const COMMON_KINDS: readonly string[] = [
   "payload swept after its record",
   "payload swept without a record",
   "payload append rejected expired_ticket",
+  "kafka retry recognised",
   "files flushed",
   "file of a fork",
   "file of a sealed segment",

@@ -27,6 +27,7 @@ export interface SimulationOptions {
   readonly groups: GroupOptions | null;
   /** Null for a run without subscriptions. */
   readonly subscriptions: SubscriptionOptions | null;
+  readonly hasKafka: boolean;
   /** Null for a run without payloads. */
   readonly payloads: PayloadOptions | null;
   /** Null for a run that exports no files. */
@@ -109,6 +110,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     topics: null,
     groups: null,
     subscriptions: null,
+    hasKafka: false,
     payloads: null,
     files: null,
     walKind: prng.chance(0.6) ? "local" : "object",

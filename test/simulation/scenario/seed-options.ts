@@ -19,6 +19,8 @@ const GROUPS_EVERY_SEEDS = 37;
 const PAYLOADS_EVERY_SEEDS = 23;
 /** These runs also export files, whatever else they have. */
 const FILES_EVERY_SEEDS = 12;
+/** These runs have Kafka producers, unless they have topics or payloads. */
+const KAFKA_EVERY_SEEDS = 7;
 
 export interface RunKind {
   readonly isCluster: boolean;
@@ -27,10 +29,13 @@ export interface RunKind {
   readonly hasGroups: boolean;
   readonly hasPayloads: boolean;
   readonly hasFiles: boolean;
+  readonly hasKafka: boolean;
 }
 
 export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
-  const options = drawWithoutFiles(seed, kind, fixed);
+  const drawn = drawWithoutFiles(seed, kind, fixed);
+  const hasKafka = drawn.topics === null && drawn.payloads === null && (kind.hasKafka || Number(seed) % KAFKA_EVERY_SEEDS === 0);
+  const options = { ...drawn, hasKafka };
   return kind.hasFiles || Number(seed) % FILES_EVERY_SEEDS === 0 ? withFiles(options) : options;
 }
 

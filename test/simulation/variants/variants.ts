@@ -25,6 +25,7 @@ import { fenceWhileDeaf } from "./fence-while-deaf.ts";
 import { writeBeforePlan } from "./file-before-plan.ts";
 import { forgetSessionsBeforeUpload } from "./forget-sessions-before-upload.ts";
 import { acknowledgeCommitEarly, assignAfterOneParent, forgetAssignment } from "./group-faults.ts";
+import { acceptAnyFirstSequence } from "./kafka-faults.ts";
 import { serveParentDuringReshape, treatTimeoutAsRejection } from "./late-is-refused.ts";
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
@@ -55,6 +56,7 @@ export interface Variant {
   /** The same for subscriptions. */
   readonly subscriptions?: Partial<SubscriptionOptions>;
   readonly hasPayloads?: boolean;
+  readonly hasKafka?: boolean;
   /** Set if the fault only shows when files are exported. Holds the options of the export that all seeds share. */
   readonly files?: Partial<FileOptions>;
   /** Patches the classes in this process. Returns a function that undoes the patch. */
@@ -495,6 +497,13 @@ export const VARIANTS: readonly Variant[] = [
     install: nothing,
   },
   {
+    name: "kafka-any-first-sequence",
+    fault: "a Kafka producer's second batch is written although its first was rejected",
+    factory: composeNodeFactory({ core: acceptAnyFirstSequence }),
+    hasKafka: true,
+    install: nothing,
+  },
+  {
     name: "file-before-plan",
     fault: "a file is written before its plan is recorded",
     factory: composeNodeFactory(),
@@ -516,6 +525,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
   const options =
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
   if (variant.hasPayloads === true) return withPayloads(options);
+  if (variant.hasKafka === true) return { ...options, hasKafka: true };
   if (variant.files !== undefined) return withFiles(options, variant.files);
   if (topics === undefined) return options;
   if (subscriptions !== undefined) return withSubscriptions(withTopics(options, topics), subscriptions);

@@ -1,0 +1,48 @@
+/** Creates the Kafka stream, appends to it as HTTP does, trims it, and moves it between nodes. */
+import { textRecord } from "../../../kafka/support/batches.ts";
+import { ClientActor } from "../../clients/stage.ts";
+import { KAFKA_STREAM, type KafkaStage } from "./kafka-stage.ts";
+
+const SUBJECT = { name: KAFKA_STREAM, detail: "" };
+
+export class KafkaStreamKeeper extends ClientActor {
+  #tail = 0;
+
+  constructor(
+    private readonly shared: KafkaStage,
+    thinkMs: number,
+    /** Null in a run with one node. */
+    private readonly move: (() => Promise<unknown>) | null,
+  ) {
+    super(shared.stage, "kafka stream keeper", thinkMs);
+  }
+
+  protected async act(): Promise<void> {
+    const { prng, shared } = this;
+    const { client } = shared;
+    const name = KAFKA_STREAM;
+    if (!shared.isCreated) {
+      const request = { name, contentType: "text/plain", ttlSeconds: null, expiresAtMs: null, isClosed: false, records: [], fork: null };
+      shared.isCreated = (await client.ask("kafka create", SUBJECT, (service) => service.create(request))).kind === "value";
+    } else if (this.move !== null && prng.chance(0.2)) {
+      await this.move();
+    } else if (prng.chance(0.05)) {
+      const offset = BigInt(prng.between(0, this.#tail >> 1));
+      await client.ask("kafka trim", SUBJECT, (service) => service.trim(name, offset));
+    } else {
+      const request = {
+        name,
+        records: [textRecord("http")],
+        close: false,
+        producer: null,
+        matchTail: null,
+        streamSeq: null,
+        mimeType: null,
+      };
+      const response = await client.ask("kafka stream append", SUBJECT, (service) => service.append(request));
+      if (response.kind !== "value") return;
+      this.#tail = response.value.nextOffset;
+      shared.appendTimeMs = response.value.timestampMs ?? 0;
+    }
+  }
+}

@@ -1,0 +1,45 @@
+/** Runs Produce requests through the real handler of a simulated node, as one connection would. */
+import type { NodeCore } from "../../../src/core/node-core.ts";
+import { Producing } from "../../../src/kafka/data/produce.ts";
+import { Partitions } from "../../../src/kafka/partitions.ts";
+import type { ResponseBody } from "../../../src/kafka/wire/frames.ts";
+import { type Clock, sleep } from "../../../src/lib/clock.ts";
+import { WorkQueue } from "../../../src/protocol/codec/work-queue.ts";
+import { isRejection } from "../clients/client.ts";
+import type { World } from "../world/world.ts";
+
+export interface PipelinedBatch {
+  readonly topic: string;
+  readonly records: Uint8Array;
+  /** How long after the previous request this one arrives. */
+  readonly afterMs: number;
+}
+
+export type ProduceResult = ResponseBody<"Produce">["responses"][number]["partitionResponses"][number];
+
+/** Returns one result per batch. */
+export type ProducePipelined = (batches: readonly PipelinedBatch[]) => Promise<(ProduceResult | undefined)[]>;
+
+export function connectKafka(core: NodeCore, clock: Clock, world: World): ProducePipelined {
+  const { metadata, streams, router, gate } = core;
+  const producing = new Producing({
+    clock,
+    metadata,
+    streams,
+    partitions: new Partitions({ metadata, router, gate }),
+    work: new WorkQueue(clock),
+    log: { error: (_message, fields) => (isRejection(fields?.error) ? undefined : world.record(fields?.error)) },
+    onInvariantBroken: (error) => world.record(error),
+  });
+  return async (batches) => {
+    const responses = [];
+    for (const { topic, records, afterMs } of batches) {
+      if (afterMs > 0) await sleep(clock, afterMs);
+      const { promise: mayStartNext, resolve: startNext } = Promise.withResolvers<void>();
+      const body = { transactionalId: null, acks: -1, timeoutMs: 0, topicData: [{ name: topic, partitionData: [{ index: 0, records }] }] };
+      responses.push(producing.produce({ version: 12, body }, { grant: null, startNext }));
+      await mayStartNext;
+    }
+    return (await Promise.all(responses)).map((response) => response?.responses[0]?.partitionResponses[0]);
+  };
+}

@@ -1,0 +1,9 @@
+/** A variant that writes a Kafka producer's batches out of order. */
+import type { NodeCore } from "../../../src/core/node-core.ts";
+
+/** A producer that the stream does not know may start anywhere, even if its first batch was just rejected. */
+export function acceptAnyFirstSequence({ streams }: NodeCore): void {
+  const submit = streams.submit.bind(streams);
+  streams.submit = (request) =>
+    submit(request.kafka === undefined ? request : { ...request, kafka: { ...request.kafka, ifUnknown: "accept" } });
+}
