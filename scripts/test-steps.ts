@@ -125,7 +125,7 @@ const processes: Stage = [
   // One each for the faults, the operator's requests and the logs, and two per topic.
   program("chaos: topics, each fault once", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "1"], 7, 5),
   bunTests("topics on real processes", [TOPIC_PROCESSES], 13, 5),
-  program("broken variants", "test/simulation/variants.ts", [], 36, 12),
+  program("broken variants", "test/simulation/variants.ts", [], 37, 12),
   program("Durable Streams conformance on MinIO", "test/e2e/conformance/run.ts", ["--minio"], 337, 5),
   program("Durable Streams conformance on Postgres", "test/e2e/conformance/run.ts", ["--postgres"], 337, 5),
   // One per round, one for the final check of the directory, and one for the startup time.

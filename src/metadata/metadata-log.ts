@@ -83,6 +83,7 @@ const FEATURES: Partial<Readonly<Record<StoredType, string>>> = {
   note_payloads: "payloads",
   set_files: "files",
   issue_token: "tokens",
+  enable_kafka: "Kafka producers",
 };
 
 export class MetadataLog implements Metadata {

@@ -4,7 +4,6 @@
  */
 import type { PackedRecords } from "../../engine/records/packed-records.ts";
 import { KAFKA_TIMESTAMP_AHEAD_MS_MAX, KIB, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
-import { requireKafkaVersion } from "../../metadata/log/upgraded-nodes.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Job } from "../../protocol/codec/work-queue.ts";
 import type { MaybePromise, SubmittedAppend } from "../../streams/stream-service.ts";
@@ -21,6 +20,7 @@ import {
 } from "../records/produce-batch.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
+import { FormatGate } from "./format-gate.ts";
 import { RejectedBatches, type SentBatch } from "./rejected-batches.ts";
 import { checkPartitionCount } from "./request-size.ts";
 
@@ -50,10 +50,12 @@ interface Submission {
 
 export class Producing {
   readonly #rejected: RejectedBatches;
+  readonly #formats: FormatGate;
   readonly #background = new BackgroundDecompressor();
 
   constructor(private readonly context: ProduceContext) {
     this.#rejected = new RejectedBatches(context.clock);
+    this.#formats = new FormatGate(context.clock, context.metadata);
   }
 
   async produce(request: ProduceRequest, call: ProduceCall): Promise<ResponseBody<"Produce"> | null> {
@@ -100,6 +102,8 @@ export class Producing {
       checkOptions(progress.request.body);
       const resolved = this.context.partitions.resolve(topic, partition, progress.call.grant, "append");
       const entry = resolved instanceof Promise ? await resolved : resolved;
+      const opening = this.#formats.whenOpen(entry.name);
+      if (opening !== null) await opening;
       const decoded = this.#decode(progress, bytes);
       const batch = decoded instanceof Promise ? await decoded : decoded;
       const earlier = progress.waiting.get(entry.streamId);
@@ -157,7 +161,6 @@ export class Producing {
 
   #append({ name, streamEpoch }: StreamEntry, { records }: ProduceBatch, sent: SentBatch | null): MaybePromise<SubmittedAppend> {
     const { metadata, streams } = this.context;
-    requireKafkaVersion(metadata.view, "producing through Kafka");
     checkTimestamps(records, metadata.databaseNowMs());
     const request = { name, records, close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
     if (sent === null) return streams.submit(request);

@@ -13,7 +13,7 @@
 import { unreachable } from "../../lib/assert.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../commands/command.ts";
-import { rejected } from "../commands/outcome.ts";
+import { done, rejected } from "../commands/outcome.ts";
 import type { MetadataState } from "../state/state.ts";
 import { applyGcHold, applyRaiseIds } from "./cluster.ts";
 import type { ApplyContext } from "./context.ts";
@@ -88,6 +88,8 @@ function applyCommand(state: MetadataState, row: CommandRow, command: Command): 
       return applyRemoveNode(context, command);
     case "reserve_ids":
       return applyReserveIds(context);
+    case "enable_kafka":
+      return done();
     case "hold_removal":
       return applyGcHold(context, command);
     case "raise_ids":

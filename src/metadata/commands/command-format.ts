@@ -89,6 +89,7 @@ const VERSIONS: Partial<Readonly<Record<StoredType, number>>> = {
   fail_file: 5,
   issue_token: 6,
   revoke_token: 6,
+  enable_kafka: KAFKA_COMMAND_VERSION,
 };
 
 const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
@@ -100,6 +101,7 @@ const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
   reserve_ids: 6,
   hold_removal: 7,
   raise_ids: 8,
+  enable_kafka: 9,
   create_stream: 16,
   delete_stream: 17,
   expire_stream: 18,
@@ -228,6 +230,7 @@ function writeFields(writer: ByteWriter, command: Command): void {
       writer.i32(command.nodeId);
       return;
     case "reserve_ids":
+    case "enable_kafka":
       return;
     case "hold_removal":
       writeOptional(writer, command.untilMs, writeNumber);
@@ -346,6 +349,7 @@ function readFields(reader: ByteReader, type: StoredType): Command {
     case "remove_node":
       return { type, nodeId: reader.i32() };
     case "reserve_ids":
+    case "enable_kafka":
       return { type };
     case "hold_removal":
       return { type, untilMs: readOptional(reader, readNumber) };

@@ -93,6 +93,8 @@ export type Command =
   /** Reserves `STREAM_IDS_PER_RESERVATION` stream ids for the proposer. The outcome carries `firstStreamId`. */
   | { readonly type: "reserve_ids" }
   // The cluster.
+  /** Has no effect but its version, which keeps out the nodes that cannot read Kafka's records. */
+  | { readonly type: "enable_kafka" }
   /** GC hold: nothing is deleted from the store until `untilMs`, in database time. Null releases the hold. */
   | { readonly type: "hold_removal"; readonly untilMs: number | null }
   /** Ensures that ids below these values are never allocated again. Values below the current counters have no effect. */

@@ -85,6 +85,10 @@ export class MetadataState implements View {
     return this.counters.appliedAtMs;
   }
 
+  get commandVersion(): number {
+    return this.counters.commandVersion;
+  }
+
   get gcHeldUntilMs(): number | null {
     return this.counters.gcHeldUntilMs;
   }

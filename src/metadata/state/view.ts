@@ -19,6 +19,8 @@ export interface View {
   /** Includes the segments of topics. */
   readonly streamCount: number;
   readonly topics: TopicView;
+  /** The highest version of an applied command. A node that does not support it cannot register. */
+  readonly commandVersion: number;
   /** Database time at which the GC hold (`hold_removal`) expires, or null if there is no hold. */
   readonly gcHeldUntilMs: number | null;
 

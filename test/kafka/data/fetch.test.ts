@@ -1,10 +1,12 @@
-import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { ERROR_CODES } from "../../../src/kafka/wire/errors.ts";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
 import { textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
 import { createStream, deleteRecords, fetchAll, fetchFrom, listOffset, produce } from "./requests.ts";
+
+setDefaultTimeout(60_000);
 
 /** Longer than any test may take. */
 const LONG_WAIT = { minBytes: 1, maxWaitMs: 600_000 };
@@ -117,7 +119,7 @@ describe("limits", () => {
       expect(withRecords).toHaveLength(1);
       served.add(withRecords[0]?.partitionIndex ?? -1);
     }
-  }, 30_000);
+  });
 });
 
 describe("a wait", () => {

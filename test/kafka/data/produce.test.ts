@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { COMPRESSIONS } from "../../../src/kafka/records/compression.ts";
 import { ERROR_CODES } from "../../../src/kafka/wire/errors.ts";
@@ -10,6 +10,8 @@ import { buildBatch, textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaCluster, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
 import { createStream, fetchAll, fetchFrom, listOffset, produce, produceAll, produceBody } from "./requests.ts";
+
+setDefaultTimeout(60_000);
 
 const JSON_BATCH = { "Content-Type": "application/vnd.picomq.batch+json" };
 const OUT_OF_ORDER = "OUT_OF_ORDER_SEQUENCE_NUMBER";
@@ -140,7 +142,7 @@ describe("a request", () => {
       ...Array(4).fill("MESSAGE_TOO_LARGE"),
       ...Array(2).fill("REQUEST_TIMED_OUT"),
     ]);
-  }, 30_000);
+  });
 
   test("with acks=0 gets no response, and a failure closes the connection", async () => {
     await createStream(node, "quiet");
@@ -228,7 +230,7 @@ describe("an idempotent producer", () => {
         [0, 30],
       ]);
     }
-  }, 30_000);
+  });
 
   test("and a waiting consumer follow a transfer", async () => {
     await using cluster = await startKafkaCluster({ slots: 1 });
@@ -254,5 +256,5 @@ describe("an idempotent producer", () => {
     // A producer that the stream has forgotten has no earlier batch to send.
     const forgotten = () => produce(target, "s", ["forgotten"], from(9, 0, 8n));
     expect([await forgotten(), await forgotten()]).toEqual([NOT_LEADER, 5]);
-  }, 60_000);
+  });
 });

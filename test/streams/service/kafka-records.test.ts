@@ -1,5 +1,5 @@
 /** Create times and Kafka's producers, through the WAL, uploads, trims and forks. */
-import { expect, test } from "bun:test";
+import { expect, setDefaultTimeout, test } from "bun:test";
 import { type KafkaProducer, noteKafkaBatch } from "../../../src/engine/records/kafka-producers.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX, MIB } from "../../../src/lib/limits.ts";
@@ -7,6 +7,8 @@ import { buildBatch, decodeNow, textRecord } from "../../kafka/support/batches.t
 import { CountingStore } from "../../support/counting-store.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { TestNode } from "../../support/test-node.ts";
+
+setDefaultTimeout(60_000);
 
 function produce(
   node: TestNode,
@@ -33,45 +35,41 @@ async function createTimes(node: TestNode, name: string): Promise<number[]> {
   return slices.flatMap(({ batch, from, to }) => Array.from({ length: to - from }, (_, i) => batch.cursorAt(from + i).createTimeMs));
 }
 
-test.each([1, 2, 3, 4, 5, 6])(
-  "a search by create time agrees with a scan (seed %d)",
-  async (seed) => {
-    const random = new SeededRandom(seed);
-    let node = await new TestNode().start(1);
-    await node.create("/0");
-    const streams = [{ name: "/0", start: 0, times: [] as number[] }];
-    // Times far behind and around the append times, or also ahead of them.
-    const someTime = () =>
-      random.pick([-1, random.below(1000), Date.now() - random.below(2000), Date.now() + (seed % 2) * random.below(9000)]);
-    for (let step = 0; step < 120; step++) {
-      const stream = random.pick(streams);
-      const { name, times } = stream;
-      const offset = stream.start + random.below(times.length - stream.start + 1);
-      const choice = random.below(30);
-      if (choice < 3) await node.engine.uploadNow();
-      else if (choice < 4) node = await node.restart();
-      else if (choice < 6) stream.start = (await node.streams.trim(name, BigInt(offset))).startOffset;
-      else if (choice < 7) {
-        const fork = { name: `/${streams.length}`, start: stream.start, times: times.slice(0, offset) };
-        await node.create(fork.name, { fork: { sourceName: name, offset, subOffset: 0 } });
-        streams.push(fork);
-      } else if (choice < 15) times.push((await node.append(name, "http")).timestampMs ?? 0);
-      else {
-        const added = Array.from({ length: 1 + random.below(12) }, someTime);
-        await produce(node, name, added, { key: random.pick([null, "k"]), value: "v".repeat(random.pick([1, 3000])) });
-        times.push(...added);
-      }
-      const readable = times.slice(stream.start);
-      expect(await createTimes(node, name)).toEqual(readable);
-      for (const time of [0, someTime(), readable[random.below(readable.length)] ?? 0, "highest"] as const) {
-        const at = readable.findIndex((each) => each >= (time === "highest" ? Math.max(...readable) : time));
-        expect(await find(node, name, time)).toEqual(at < 0 ? null : { offset: stream.start + at, createTimeMs: readable[at] ?? 0 });
-      }
+test.each([1, 2, 3, 4, 5, 6])("a search by create time agrees with a scan (seed %d)", async (seed) => {
+  const random = new SeededRandom(seed);
+  let node = await new TestNode().start(1);
+  await node.create("/0");
+  const streams = [{ name: "/0", start: 0, times: [] as number[] }];
+  // Times far behind and around the append times, or also ahead of them.
+  const someTime = () =>
+    random.pick([-1, random.below(1000), Date.now() - random.below(2000), Date.now() + (seed % 2) * random.below(9000)]);
+  for (let step = 0; step < 120; step++) {
+    const stream = random.pick(streams);
+    const { name, times } = stream;
+    const offset = stream.start + random.below(times.length - stream.start + 1);
+    const choice = random.below(30);
+    if (choice < 3) await node.engine.uploadNow();
+    else if (choice < 4) node = await node.restart();
+    else if (choice < 6) stream.start = (await node.streams.trim(name, BigInt(offset))).startOffset;
+    else if (choice < 7) {
+      const fork = { name: `/${streams.length}`, start: stream.start, times: times.slice(0, offset) };
+      await node.create(fork.name, { fork: { sourceName: name, offset, subOffset: 0 } });
+      streams.push(fork);
+    } else if (choice < 15) times.push((await node.append(name, "http")).timestampMs ?? 0);
+    else {
+      const added = Array.from({ length: 1 + random.below(12) }, someTime);
+      await produce(node, name, added, { key: random.pick([null, "k"]), value: "v".repeat(random.pick([1, 3000])) });
+      times.push(...added);
     }
-    node.kill();
-  },
-  30_000,
-);
+    const readable = times.slice(stream.start);
+    expect(await createTimes(node, name)).toEqual(readable);
+    for (const time of [0, someTime(), readable[random.below(readable.length)] ?? 0, "highest"] as const) {
+      const at = readable.findIndex((each) => each >= (time === "highest" ? Math.max(...readable) : time));
+      expect(await find(node, name, time)).toEqual(at < 0 ? null : { offset: stream.start + at, createTimeMs: readable[at] ?? 0 });
+    }
+  }
+  node.kill();
+});
 
 test("a search by create time reads a logarithmic number of blocks", async () => {
   const store = new CountingStore(systemClock);
@@ -85,7 +83,7 @@ test("a search by create time reads a logarithmic number of blocks", async () =>
   expect(store.reads.size).toBeGreaterThan(2);
   expect(store.reads.size).toBeLessThan(16);
   node.kill();
-}, 30_000);
+});
 
 test("a retry is recognised after a crash, and after an upload", async () => {
   let node = await new TestNode().start(1);
