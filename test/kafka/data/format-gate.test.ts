@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { FormatGate } from "../../../src/kafka/data/format-gate.ts";
-import type { CommandOf } from "../../../src/metadata/commands/command.ts";
 import { encodeBatch, encodeCommand, KAFKA_COMMAND_VERSION } from "../../../src/metadata/commands/command-format.ts";
+import type { CommandOf } from "../../../src/metadata/commands/outcome.ts";
 import { NO_ADDRESSES } from "../../support/core-settings.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
@@ -14,7 +14,7 @@ const OLDER_NODE: CommandOf<"register"> = {
   slots: 1,
   failoverTimeoutMs: 5000,
   commandVersion: KAFKA_COMMAND_VERSION - 1,
-  replacesEpoch: null,
+  replaces: null,
 };
 
 async function start() {
