@@ -10,6 +10,8 @@
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { BrowserContext, Page } from "playwright-core";
+import type { ScopeInput } from "../src/lib/auth/scope.ts";
+import { ok } from "../test/auth/secure-cluster.ts";
 import { Dashboard } from "../test/e2e/browser/dashboard.ts";
 import { append, appendMany, createStream, createStreams } from "../test/e2e/browser/streams.ts";
 import { TestNode } from "../test/e2e/cluster/test-node.ts";
@@ -58,6 +60,7 @@ const SHOTS: readonly Shot[] = [
   { name: "details", hash: "#/streams/orders/eu-central?view=details", prepare: (page) => page.locator(".fork-tree").waitFor() },
   { name: "delete", hash: "#/streams/orders/eu-central", prepare: openDelete, isViewportOnly: true },
   { name: "hex", hash: "#/streams/sensors/raw", prepare: openHex },
+  { name: "tokens", hash: "#/tokens", prepare: (page) => page.getByText("3 tokens").waitFor(), isViewportOnly: true },
   { name: "api", hash: "docs", prepare: (page) => page.locator(".opblock").first().waitFor(), isViewportOnly: true },
 ];
 
@@ -79,6 +82,7 @@ async function main(): Promise<void> {
   await using dashboard = await Dashboard.start();
   const load = new Load(dashboard);
   await load.prepare();
+  await issueTokens(dashboard);
   const isLoaded = load.run();
   await Bun.sleep(Number(optionOf("--warm-up") ?? WARM_UP_SECONDS) * 1000);
   for (const shot of SHOTS) await takeAll(dashboard, shot, only);
@@ -130,6 +134,15 @@ async function takeTopics(): Promise<void> {
   await using load = await TopicLoad.start(dashboard.picoUrl);
   await load.makeHistory();
   for (const shot of TOPIC_SHOTS) await takeAll(dashboard, shot, null);
+}
+
+async function issueTokens({ adminUrl }: Dashboard): Promise<void> {
+  const scopes: Record<string, ScopeInput> = {
+    "orders/checkout": { streams: [{ prefix: "/orders/" }], groups: { stream: { read: true, write: true } }, audiences: ["pico"] },
+    "sensors/gateway": { streams: [{ exact: "/sensors/raw" }], ops: ["append"], audiences: ["pico", "durable_streams"] },
+    prometheus: { ops: ["cluster_read"], audiences: ["admin"], expiresAtMs: Date.now() + 30 * 86_400_000 },
+  };
+  for (const [id, scope] of Object.entries(scopes)) await ok(null, `${adminUrl}/admin/tokens`, { method: "POST", body: { id, scope } });
 }
 
 function optionOf(word: string): string | null {

@@ -148,7 +148,7 @@ const processes: Stage = [
   program("Pico protocol on MinIO", "test/e2e/pico/run.ts", ["--minio"], 135, 4),
   program("Pico protocol on Postgres", "test/e2e/pico/run.ts", ["--postgres"], 135, 4),
   bunTests("files in DuckDB and pyarrow", ["test/e2e/interop/files"], 16, 8),
-  program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 6, 3),
+  program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 7, 3),
   bunTests("executable", ["test/e2e/binary"], 1, 3),
 ];
 

@@ -8,7 +8,7 @@
 import { backoffMs, pause } from "./backoff.js";
 import { readEvents } from "./event-stream.js";
 import { takeLiveSlot } from "./live-slots.js";
-import { errorMessage, RequestError, responseError, send } from "./requests.js";
+import { errorMessage, isDenied, RequestError, responseError, send } from "./requests.js";
 
 const POLL_MS = 1000;
 const PAGE_RECORDS = 500;
@@ -26,7 +26,7 @@ export class LiveTail {
   /**
    * - `onRecords(records)` receives new records.
    * - `onGap(gap)` reports a jump of the cursor (see `live-cursors.js`).
-   * - `onState(state, detail)` reports `events`, `polling`, `waiting`, `paused`, `hidden`, `closed` or `gone`.
+   * - `onState(state, detail)` reports `events`, `polling`, `waiting`, `paused`, `hidden`, `closed`, `gone` or `denied`.
    */
   constructor({ cursor, onRecords, onGap, onState, signal }) {
     this.cursor = cursor;
@@ -42,11 +42,11 @@ export class LiveTail {
     this.#follow();
   }
 
-  stop(state = "paused") {
+  stop(state = "paused", detail = "") {
     this.#isWanted = false;
     this.#run?.abort();
     this.#run = null;
-    this.onState(state, "");
+    this.onState(state, detail);
   }
 
   #follow() {
@@ -128,6 +128,7 @@ export class LiveTail {
 
   async #recover(error, signal) {
     if (error instanceof RequestError && error.status === 404) return this.stop("gone");
+    if (isDenied(error)) return this.stop("denied", error.message);
     const gap = error instanceof RequestError ? await this.cursor.skip(error, signal) : null;
     if (gap !== null) return this.onGap(gap);
     if (signal.aborted) return;

@@ -1,5 +1,8 @@
 /** The dashboard's entry point: routing, the status bar, the theme and global keyboard shortcuts. */
 
+import { showLogin } from "./auth/login-page.js";
+import { session } from "./auth/session.js";
+import { showTokens } from "./auth/tokens-page.js";
 import { showStreams } from "./catalog/page.js";
 import { repaintCharts } from "./charts.js";
 import { element } from "./dom.js";
@@ -19,6 +22,8 @@ const PAGES = {
   stream: showStreamOrTopic,
   groups: showGroups,
   group: showGroup,
+  tokens: showTokens,
+  login: showLogin,
   unknown: showUnknown,
 };
 /** The list that a page belongs to in the navigation. */
@@ -31,6 +36,11 @@ let current = null;
 let isFirst = true;
 
 wireThemeToggle(document.getElementById("theme-toggle"), repaintCharts);
+session.addEventListener("change", () => {
+  feed.forget();
+  showRoute();
+  feed.refresh();
+});
 wireStatusBar(feed);
 feed.start();
 window.addEventListener("popstate", showRoute);
@@ -51,7 +61,7 @@ function navigate(href, { replace = false, state = null } = {}) {
 }
 
 function showRoute() {
-  const route = parseRoute(location.hash);
+  const route = session.isLocked ? { page: "login" } : parseRoute(location.hash);
   const key = route.name === undefined ? route.page : `${route.page} ${route.segment ?? ""} ${route.name}`;
   markNavigation(route);
   if (current?.key === key) {
@@ -70,6 +80,7 @@ function showRoute() {
   window.scrollTo(0, 0);
   // Focus the heading so that screen readers announce the new page. On first load, leave the focus to the browser.
   if (!isFirst) root.querySelector("h1")?.focus({ preventScroll: true });
+  root.querySelector("[data-autofocus]")?.focus();
   isFirst = false;
 }
 

@@ -1,9 +1,10 @@
 /**
  * Polls the node's status every two seconds while the page is visible: always `/ready`, and the other endpoints while a page needs
- * them. If the node does not respond, polling backs off and the last data is kept and marked as stale.
+ * them and the token allows them. If the node does not respond, polling backs off and the last data is kept and marked as stale.
  */
+import { session } from "./auth/session.js";
 import { backoffMs } from "./backoff.js";
-import { errorMessage, sendForJson } from "./requests.js";
+import { errorMessage, isDenied, sendForJson } from "./requests.js";
 
 export const POLL_MS = 2000;
 /** The length of the history that the node keeps. */
@@ -14,6 +15,10 @@ export class NodeFeed {
   /** `connecting`, `live` or `stale`. */
   link = "connecting";
   ready = null;
+  /** The response from `/admin/identity`. Polling it reveals a revoked token on every page. */
+  identity = null;
+  /** Why the token may not read an endpoint, by the last part of its path. */
+  denials = new Map();
   cluster = null;
   nodes = null;
   /** The total number of nodes, including those omitted from `nodes`. */
@@ -55,6 +60,12 @@ export class NodeFeed {
     this.refresh();
   }
 
+  /** Drops what an earlier token was allowed to see. */
+  forget() {
+    Object.assign(this, { identity: null, cluster: null, nodes: null, nodeCount: 0, activity: null, problem: null });
+    this.denials.clear();
+  }
+
   /** Polls immediately. */
   refresh() {
     if (document.hidden) return;
@@ -77,7 +88,7 @@ export class NodeFeed {
   async #poll(signal) {
     // Only this response decides whether the node is reachable.
     const ready = sendForJson("/ready", { signal, accepted: [503] });
-    const others = this.#detailed > 0 ? this.#pollDetails(signal) : Promise.resolve(null);
+    const others = session.isLocked ? null : this.#pollDetails(signal);
     this.ready = (await ready).value;
     const problem = await others;
     if (signal.aborted) return;
@@ -87,19 +98,28 @@ export class NodeFeed {
   /** Polls the detail endpoints independently. Returns the first failure's message, or null. */
   async #pollDetails(signal) {
     const last = this.activity?.samples.at(-1)?.atMs ?? 0;
-    const endpoints = [
-      ["/admin/cluster", (value) => (this.cluster = value)],
-      ["/admin/nodes", (value) => ({ nodes: this.nodes, nodeCount: this.nodeCount } = value)],
-      [`/admin/activity?since=${last}`, (value) => this.#takeActivity(value)],
+    const details = [
+      { name: "cluster", take: (value) => (this.cluster = value) },
+      { name: "nodes", take: (value) => ({ nodes: this.nodes, nodeCount: this.nodeCount } = value) },
+      { name: "activity", query: `?since=${last}`, take: (value) => this.#takeActivity(value) },
     ];
-    const outcomes = await Promise.allSettled(
-      endpoints.map(async ([path, take]) => {
-        const { value } = await sendForJson(path, { signal });
-        if (!signal.aborted) take(value);
-      }),
-    );
-    const failed = outcomes.findIndex(({ status }) => status === "rejected");
-    return failed < 0 ? null : `${endpoints[failed][0].split("?")[0]}: ${errorMessage(outcomes[failed].reason)}`;
+    const endpoints = [
+      ...(this.#detailed > 0 ? details.filter(({ name }) => !this.denials.has(name)) : []),
+      ...(this.identity?.auth === "off" && this.link === "live" ? [] : [{ name: "identity", take: (value) => (this.identity = value) }]),
+    ];
+    const problems = await Promise.all(endpoints.map((endpoint) => this.#pollEndpoint(endpoint, signal)));
+    return problems.find((problem) => problem !== null) ?? null;
+  }
+
+  async #pollEndpoint({ name, query = "", take }, signal) {
+    try {
+      const { value } = await sendForJson(`/admin/${name}${query}`, { signal });
+      if (!signal.aborted) take(value);
+    } catch (error) {
+      if (!isDenied(error)) return `/admin/${name}: ${errorMessage(error)}`;
+      if (!signal.aborted) this.denials.set(name, errorMessage(error));
+    }
+    return null;
   }
 
   #takeActivity(value) {

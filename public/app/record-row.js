@@ -1,4 +1,5 @@
 /** One row of a record list, which expands to show the key, headers and body. */
+import { downloadLink } from "./auth/download-link.js";
 import { element } from "./dom.js";
 import { formatBytes, formatInstant, formatMoment } from "./format.js";
 import { formatBody, previewOf, sizeOf, truncateBody } from "./record-body.js";
@@ -70,7 +71,7 @@ function fillBody(container, record, { name, segment, mode, size }) {
       "p",
       { class: "record-note" },
       note === null ? "" : `${note} `,
-      element("a", { href, download: `record-${record.seq}` }, record.payload ? "Download the payload" : "Download"),
+      downloadLink({ name, href, fileName: `record-${record.seq}`, label: record.payload ? "Download the payload" : "Download" }),
     ),
   );
 }

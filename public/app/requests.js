@@ -1,4 +1,5 @@
 /** Requests to the listener that served this page, and no other. Each has a timeout, because all tabs share six connections per host. */
+import { session } from "./auth/session.js";
 
 const TIMEOUT_MS = 8000;
 /** How much of an error response is shown. */
@@ -17,16 +18,25 @@ export class RequestError extends Error {
   }
 }
 
-/** Sends a request and returns the response. Throws `UnreachableError`, or the signal's abort reason. */
-export async function send(path, { method = "GET", headers = {}, body, signal, timeoutMs = TIMEOUT_MS } = {}) {
+/**
+ * Sends a request with the session's token, and returns the response. Throws `UnreachableError`, the signal's abort reason, or
+ * `RequestError` for a 401, which also ends the session.
+ */
+export async function send(path, { method = "GET", headers = {}, body, signal, timeoutMs = TIMEOUT_MS, token = session.token } = {}) {
   const deadline = AbortSignal.timeout(timeoutMs);
   const signals = signal === undefined ? deadline : AbortSignal.any([signal, deadline]);
+  const allHeaders = token === null ? headers : { ...headers, authorization: `Bearer ${token}` };
+  let rejection;
   try {
-    return await fetch(path, { method, headers, body, signal: signals, cache: "no-store", credentials: "same-origin", redirect: "follow" });
+    const response = await fetch(path, { method, headers: allHeaders, body, signal: signals, cache: "no-store" });
+    if (response.status !== 401) return response;
+    rejection = responseError(response, await response.text());
   } catch (error) {
     if (signal?.aborted) throw error;
     throw unreachable(deadline.aborted, timeoutMs, error);
   }
+  session.reject(token, rejection.message);
+  throw rejection;
 }
 
 /** Like `send`, but parses the body as JSON. Throws `RequestError` unless the status is 2xx or in `accepted`. */
@@ -70,6 +80,8 @@ export function responseError(response, text) {
 }
 
 function defaultMessage(status) {
+  if (status === 401) return "the token was revoked or has expired";
+  if (status === 403) return "the token does not allow this request";
   if (status === 404) return "not found";
   return `the node returned status ${status} with no message`;
 }
@@ -78,9 +90,17 @@ function unreachable(isTimeout, timeoutMs, cause) {
   return new UnreachableError(isTimeout ? `no response within ${timeoutMs / 1000} s` : "the node is not responding", { cause });
 }
 
+/** Whether the token lacks a permission. A retry cannot succeed, because a token's scope never changes. */
+export function isDenied(error) {
+  if (!(error instanceof RequestError) || error.status !== 403 || session.token === null) return false;
+  // Admin errors have no code, and responses to HEAD have no body.
+  return error.code === "permission_denied" || error.code === error.message || error.code === null;
+}
+
 /** Formats any error for display. */
 export function errorMessage(error) {
   if (!(error instanceof RequestError)) return error.message;
+  if (isDenied(error)) return `Not permitted: ${error.message}.`;
   // Stream errors have a code and a message. Admin errors have only a message.
   const code = error.code === null || error.code === error.message ? "" : ` ${error.code}`;
   return `${error.message} (${error.status}${code})`;

@@ -7,6 +7,7 @@
  *   #/streams/orders?segment=3              one segment or partition of a topic
  *   #/groups?prefix=a&cursor=…              list of consumer groups
  *   #/groups/billing                        one group; its whole name is percent-encoded
+ *   #/tokens                                list of tokens
  */
 
 const STREAM_VIEWS = ["records", "live", "append", "details"];
@@ -46,6 +47,7 @@ export function parseRoute(hash) {
   const [path, query = ""] = splitOnce(hash.replace(/^#/, "") || "/", "?");
   const parameters = new URLSearchParams(query);
   if (path === "/") return { page: "overview" };
+  if (path === "/tokens") return { page: "tokens" };
   const list = /^\/(streams|groups)\/?$/.exec(path)?.[1];
   const [prefix, cursor, search] = ["prefix", "cursor", "search"].map((name) => parameters.get(name) ?? "");
   if (list === "groups") return { page: list, prefix, cursor };

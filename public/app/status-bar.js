@@ -2,6 +2,7 @@
  * The node's status on every page: the pill at the top and the bar at the bottom. Both are always present, so the layout does not
  * shift when the node becomes unreachable; the page is dimmed instead.
  */
+import { session } from "./auth/session.js";
 import { setState, setText } from "./dom.js";
 import { formatAge, formatBytes, formatClock, formatNumberOf } from "./format.js";
 import { POLL_MS } from "./node-feed.js";
@@ -20,9 +21,12 @@ export function wireStatusBar(feed) {
   const show = () => {
     showPill(feed);
     showBar(feed);
+    showLogOut(feed);
     document.documentElement.dataset.link = feed.link;
   };
   feed.listen(show, NEVER);
+  session.addEventListener("change", show);
+  document.getElementById("log-out").addEventListener("click", () => session.logOut());
   document.getElementById("status-retry").addEventListener("click", () => feed.refresh());
   // Keep the displayed ages current while the node is unreachable.
   setInterval(() => {
@@ -37,6 +41,7 @@ export function nodeState(feed) {
     const since = lastDataAtMs === null ? "" : ` since ${formatClock(lastDataAtMs)}`;
     return { state: "bad", short: "Unreachable", long: `The node has not responded${since}` };
   }
+  if (session.isLocked) return { state: "quiet", short: "Locked", long: "This node requires a token" };
   if (ready === null) return { state: "quiet", short: "Connecting", long: "Waiting for the first response" };
   if (ready.ready && ready.stalled) {
     const long = "This node is rejecting appends: its write-ahead log is stalled or full. Reads continue while the database responds";
@@ -61,6 +66,12 @@ function showPill(feed) {
   setState(pill, state);
   setText(pill, short);
   pill.title = long;
+}
+
+function showLogOut({ identity }) {
+  const button = document.getElementById("log-out");
+  button.hidden = session.token === null || identity?.auth === "off";
+  button.title = identity?.id ? `Logged in as ${identity.id}` : "";
 }
 
 function showBar(feed) {

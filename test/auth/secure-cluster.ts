@@ -62,7 +62,7 @@ export const sign = async (node: MemoryNode, token: string, body: object): Promi
   (await ok(token, `${node.pico}/_sys/sign`, { method: "POST", body })).token;
 
 /** Stores a payload and appends it. Returns the path that downloads it. */
-export async function appendPayload(node: MemoryNode, token: string, stream: string, content: string): Promise<string> {
+export async function appendPayload(node: Pick<MemoryNode, "pico">, token: string, stream: string, content: string): Promise<string> {
   const sha256 = new Bun.CryptoHasher("sha256").update(content).digest("hex");
   const { ticket, upload } = await ok(token, `${node.pico}/_sys/payloads`, {
     method: "POST",

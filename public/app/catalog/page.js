@@ -2,13 +2,14 @@
  * The stream list, in byte order, one page at a time. The folder, the search and the cursor are in the URL; the cursors of earlier
  * pages are in the history entry.
  */
+import { formatMatcher } from "../auth/scope.js";
 import { openCreateDialog } from "../create-dialog.js";
-import { choiceRow, element, renderWhenChanged, setText } from "../dom.js";
+import { choiceRow, element, field, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
 import { makeListLoader } from "../pages/list-loader.js";
 import { makeListPager } from "../pages/list-pager.js";
 import { makeNameSearch } from "../pages/name-search.js";
-import { streamsHref } from "../routes.js";
+import { streamHref, streamsHref } from "../routes.js";
 import { readCatalog } from "./api.js";
 import { makeCurlHelp } from "./curl-help.js";
 import { COLUMNS, catalogRow } from "./rows.js";
@@ -58,7 +59,7 @@ export function showStreams(root, route, { feed, signal, navigate }) {
     table.hidden = items.length === 0;
   };
   const showEmpty = () => {
-    const key = [shown.route, shown.next, feed.cluster?.advertisedAddress];
+    const key = [shown.route, shown.next, feed.cluster?.advertisedAddress, feed.identity];
     renderWhenChanged(empty, key, () => emptyState(shown.route, shown, feed, navigate));
   };
   const showProgress = ({ items, scanned }) => {
@@ -78,7 +79,7 @@ export function showStreams(root, route, { feed, signal, navigate }) {
   };
   const fetchPage = (request) => readCatalog(current, request, showProgress);
   const isRefreshed = () => shown?.route !== current || shown.scanned <= REFRESHED_SCAN_MAX;
-  const load = makeListLoader({ fetchPage, showPage, isRefreshed, panel, status, signal });
+  const load = makeListLoader({ fetchPage, showPage, isRefreshed, whenDenied: openByNameForm(navigate), panel, status, signal });
 
   const update = (newRoute) => {
     current = newRoute;
@@ -95,6 +96,17 @@ export function showStreams(root, route, { feed, signal, navigate }) {
   }, signal);
   update(route);
   return { title: "Streams", update };
+}
+
+/** Leads to a stream without the list, for a token that may read but not list. */
+function openByNameForm(navigate) {
+  // The pattern excludes the segments . and .., which no name has.
+  const input = element("input", { type: "text", class: "mono", required: true, pattern: "(?!(.*/)?[.]{1,2}(/|$)).+" });
+  const onsubmit = (event) => {
+    event.preventDefault();
+    navigate(streamHref(input.value.replace(/^\/?/, "/")));
+  };
+  return element("form", { class: "go-form", onsubmit }, field("Stream name", input), element("button", { type: "submit" }, "Open"));
 }
 
 /** Builds breadcrumbs: `/a/b/` links to `/`, `/a/` and itself. */
@@ -142,6 +154,11 @@ function emptyState(route, { next, scanned }, feed, navigate) {
       element("p", {}, "Names are case-sensitive and begin with a slash."),
       create,
     ];
+  }
+  const covered = feed.identity?.scope.streams;
+  if (covered?.some((matcher) => isRoot(matcher.prefix)) === false) {
+    const names = covered.map(formatMatcher).join(", ") || "no stream";
+    return [element("h2", {}, "No streams for this token"), element("p", {}, `It covers ${names}.`)];
   }
   return [
     element("h2", {}, "No streams yet"),

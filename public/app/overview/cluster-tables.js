@@ -13,7 +13,8 @@ export function makeNodes() {
   const panel = tablePanel("Nodes", ["Id", "Address", "State", ...STAT_COLUMNS], body, "nodes-table");
   const omittedNote = element("p", { class: "empty-line", hidden: true });
   panel.node.append(omittedNote);
-  const show = ({ nodes, nodeCount }) => {
+  const show = ({ nodes, nodeCount, denials }) => {
+    if (denials.has("nodes")) panel.showEmpty(denials.get("nodes"));
     if (nodes === null) return;
     const rows = nodes.map((node) => [node, stateOf(node), heartbeatText(node)]);
     const shown = rows.map(([{ heartbeatAgeMs, appliedIndex, ...rest }, state, heartbeat]) => [rest, state, heartbeat]);

@@ -1,6 +1,7 @@
 /** The overview page: problems and traffic first, then the cluster, then the node's components. */
 import { element, setState, setText } from "../dom.js";
 import { formatAge } from "../format.js";
+import { deniedNotice } from "../pages/page-parts.js";
 import { nodeState } from "../status-bar.js";
 import { makeBusiestStreams } from "./busiest-streams.js";
 import { makeHistory, makeNodes, makeTransfers } from "./cluster-tables.js";
@@ -13,6 +14,7 @@ import { makeCharts } from "./traffic-charts.js";
 export function showOverview(root, _route, { feed, signal }) {
   const headline = element("p", { class: "headline" });
   const subline = element("p", { class: "subline" });
+  const denied = deniedNotice("");
   const summary = makeTiles(SUMMARY);
   const storage = makeTiles(STORAGE);
   const stats = makeTiles(STATS);
@@ -27,9 +29,7 @@ export function showOverview(root, _route, { feed, signal }) {
     thisNode: makeThisNode(),
   };
   const { busiest, loops, nodes, transfers, history, errors, thisNode } = tables;
-  root.append(
-    element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Overview"), headline, subline),
-    loops.alert,
+  const sections = [
     element("section", { class: "tiles", "aria-label": "Summary" }, summary.nodes),
     element(
       "section",
@@ -44,12 +44,18 @@ export function showOverview(root, _route, { feed, signal }) {
     element("section", { class: "tiles", "aria-label": "Storage" }, storage.nodes),
     element("section", { class: "tiles small-tiles fact-tiles", "aria-label": "Statistics" }, stats.nodes),
     element("div", { class: "panels" }, thisNode.node, loops.node),
-  );
+  ];
+  const head = element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Overview"), headline, subline);
+  root.append(head, denied, loops.alert, ...sections);
   const show = () => {
     const { state, long } = nodeState(feed);
     setState(headline, state);
     setText(headline, long);
     setText(subline, sublineOf(feed));
+    // One permission covers everything but the nodes.
+    denied.hidden = !feed.denials.has("cluster");
+    setText(denied, feed.denials.get("cluster") ?? "");
+    for (const section of sections) section.hidden = !denied.hidden && section !== nodes.node;
     for (const tiles of [summary, storage, stats]) tiles.show(feed);
     if (feed.activity !== null && feed.link !== "stale")
       for (const chart of charts) chart.show(feed.activity.samples, feed.nodeNowMs, feed.activity.startedAtMs);

@@ -22,6 +22,7 @@ const STATES = {
   paused: ["quiet", "Paused"],
   hidden: ["quiet", "Paused while hidden"],
   closed: ["quiet", "The {noun} is closed; no more records will arrive"],
+  denied: ["quiet", "Not permitted"],
   gone: ["bad", "The {noun} no longer exists"],
 };
 
@@ -64,7 +65,7 @@ export async function showLiveView(container, { name, segment, stream, filter, s
     setText(state, detail === "" ? text : `${text}: ${detail}`);
     container.dataset.live = key;
     toggle.textContent = key === "paused" ? "Resume" : "Pause";
-    toggle.disabled = key === "closed" || key === "gone";
+    toggle.disabled = key === "closed" || key === "gone" || key === "denied";
   };
   showState("connecting", "");
 

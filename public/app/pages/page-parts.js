@@ -46,6 +46,11 @@ export function headTags({ isClosed, contentType, ttlSeconds, expiresAt, topicKi
   ].filter((tag) => tag !== null);
 }
 
+/** Takes the place of what the token may not see. */
+export function deniedNotice(text) {
+  return element("p", { class: "panel empty-line" }, text);
+}
+
 export function statTile(label, value) {
   return element("div", { class: "panel tile" }, element("h2", {}, label), element("p", { class: "tile-value" }, value));
 }

@@ -3,9 +3,10 @@ import { choiceRow, element, field, setText } from "../dom.js";
 import { formatCount, formatInstant, formatNumberOf } from "../format.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
 import { recordHeadings, recordRow } from "../record-row.js";
-import { errorMessage, RequestError } from "../requests.js";
+import { errorMessage, isDenied, RequestError } from "../requests.js";
 import { parseOffset, streamHref } from "../routes.js";
 import { findOffsetAt, readRecords } from "../streams-api.js";
+import { deniedNotice } from "./page-parts.js";
 import { makeFilterInput, makeTimeForm, noMatches } from "./record-controls.js";
 
 export async function showRecordsView(container, { name, segment, from, stream, filter, signal, navigate }) {
@@ -97,11 +98,13 @@ export async function showRecordsView(container, { name, segment, from, stream, 
     if (signal.aborted || loading !== read) return;
     loading = null;
     page = result.value ?? null;
+    isRejected = isDenied(result.reason);
     if (page === null) return showProblem(result.reason);
     delete status.dataset.state;
     showPage();
   };
   const showProblem = (error) => {
+    if (isDenied(error)) return container.replaceChildren(deniedNotice(errorMessage(error)));
     status.dataset.state = "bad";
     setText(status, errorMessage(error));
     pager.show({ start, next: start, startOffset: stream.head.startOffset, nextOffset: stream.head.nextOffset, ...filter.pageLimits });

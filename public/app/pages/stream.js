@@ -2,14 +2,14 @@
 import { openCreateDialog } from "../create-dialog.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, NO_VALUE } from "../format.js";
-import { errorMessage, RequestError } from "../requests.js";
+import { errorMessage, isDenied, RequestError } from "../requests.js";
 import { streamHref, streamsHref } from "../routes.js";
 import { headOfStream, inspectStream } from "../streams-api.js";
 import { showAppendView } from "./append-view.js";
 import { showDetailsView } from "./details-view.js";
 import { showFilesPanel } from "./files-panel.js";
 import { showLiveView } from "./live-view.js";
-import { headTags, markTabs, pageHead, statTile } from "./page-parts.js";
+import { deniedNotice, headTags, markTabs, pageHead, statTile } from "./page-parts.js";
 import { RecordFilter } from "./record-controls.js";
 import { showRecordsView } from "./records-view.js";
 import { openCloseDialog, openDeleteDialog, openTrimDialog } from "./stream-actions.js";
@@ -45,6 +45,9 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
     viewAbort = new AbortController();
     const container = element("div", { class: "view" });
     parts.view.replaceChildren(container);
+    if (view !== "details" && stream.denied.has("problem")) {
+      return container.append(deniedNotice("Not permitted: the token does not cover this stream, or does not allow the operation head."));
+    }
     VIEWS[view](container, { name, segment, from, stream, filter, signal: viewAbort.signal, navigate });
     // Files belong to a whole topic, not to one of its segments.
     if (view === "details" && segment === null) showFilesPanel(container, { name, stream, signal: viewAbort.signal });
@@ -53,7 +56,11 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
     viewAbort?.abort();
     stream.stop();
   });
-  stream.onChange = () => parts.show(stream);
+  stream.onChange = () => {
+    parts.show(stream);
+    // These views wait for the head.
+    if (shown.view !== "details" && stream.denied.has("problem")) showView(shown);
+  };
   stream.onRecreated = () => {
     // A running live tail switches to the new stream by itself and shows a notice.
     const { live } = parts.view.firstElementChild.dataset;
@@ -77,6 +84,8 @@ class StreamFeed {
   /** The errors from the last HEAD request and the last inspection, if they failed. */
   problem = null;
   inspectionProblem = null;
+  /** Which of those two fields report a missing permission. Their requests are not repeated. */
+  denied = new Set();
   onChange = () => {};
   /** Called when the stream was recreated. `head` already describes the new stream. */
   onRecreated = () => {};
@@ -128,13 +137,14 @@ class StreamFeed {
   /** Runs `read` unless it is already in flight. Stores its error in the field named by `problem`. */
   async #request(problem, read) {
     const { signal } = this.#abort;
-    if (this.#inFlight.has(problem) || document.hidden || signal.aborted) return;
+    if (this.#inFlight.has(problem) || this.denied.has(problem) || document.hidden || signal.aborted) return;
     this.#inFlight.add(problem);
     try {
       await read(signal);
       this[problem] = null;
     } catch (error) {
       this[problem] = errorMessage(error);
+      if (isDenied(error)) this.denied.add(problem);
     }
     this.#inFlight.delete(problem);
     if (signal.aborted) return;
@@ -201,12 +211,14 @@ function makeLayout(name, stream, navigate) {
     { class: "panel empty", hidden: true },
     segment === null ? missingStream(name, navigate) : missingSegment(name),
   );
-  const show = ({ head: known, inspection, isMissing, problem: headProblem, inspectionProblem }) => {
+  const show = ({ head: known, inspection, isMissing, problem: headProblem, inspectionProblem, denied }) => {
     present.hidden = isMissing;
     missing.hidden = !isMissing;
     for (const button of Object.values(actions)) button.disabled = known === null || isMissing;
     actions.close.disabled ||= known?.isClosed === true;
-    setText(problem, isMissing ? "" : (headProblem ?? inspectionProblem ?? ""));
+    // A missing permission is reported by the tabs that need it.
+    const failures = [denied.has("problem") ? null : headProblem, denied.has("inspectionProblem") ? null : inspectionProblem];
+    setText(problem, isMissing ? "" : (failures[0] ?? failures[1] ?? ""));
     if (isMissing) return;
     if (subtitle !== null) setText(subtitle, `${stream.noun} ${segment}`);
     if (known !== null) renderWhenChanged(tags, known, () => [...headTags(known), ...childLinks(name, known)]);

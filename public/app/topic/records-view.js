@@ -1,10 +1,11 @@
 /** A topic's Records tab: one page at a time from all its segments, by default the newest records. */
 import { choiceRow, element, setText } from "../dom.js";
 import { formatCount, formatNumberOf } from "../format.js";
+import { deniedNotice } from "../pages/page-parts.js";
 import { makeFilterInput, makeTimeForm, noMatches } from "../pages/record-controls.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
 import { recordHeadings, recordRow } from "../record-row.js";
-import { errorMessage, RequestError } from "../requests.js";
+import { errorMessage, isDenied, RequestError } from "../requests.js";
 import { timeParameter } from "../streams-api.js";
 import { readTopic } from "./api.js";
 import { nounOf } from "./layout.js";
@@ -66,6 +67,7 @@ export async function showTopicRecordsView(container, { name, stream: topic, fil
     setText(status, `${matching}${formatNumberOf(records.length, "record")}${isUpToDate ? ", the end" : "; newer ones follow"}`);
   };
   const showProblem = (error) => {
+    if (isDenied(error)) return container.replaceChildren(deniedNotice(errorMessage(error)));
     const code = error instanceof RequestError ? error.status : 0;
     const position = code === 410 ? error.headers.get("pico-position") : null;
     next = position === null ? null : { position };

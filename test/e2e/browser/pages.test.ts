@@ -338,7 +338,7 @@ describeInBrowser("pages", () => {
   );
 
   test(
-    "shows a stream's TTL, and a not-found page for a missing stream or route",
+    "shows a stream's TTL, and a not-found page for a missing stream or route, and says that auth is off",
     async () => {
       const page = await dashboard.open("#/streams/orders/us");
       await page.getByText("expires 1 d after its last use").waitFor();
@@ -346,6 +346,9 @@ describeInBrowser("pages", () => {
       await page.getByText("Stream not found").waitFor();
       await page.goto(`${dashboard.adminUrl}/#/streams/bad%zz`);
       await page.getByText("Page not found").waitFor();
+      await page.getByRole("link", { name: "Tokens" }).click();
+      await page.getByText("Auth is off").waitFor();
+      await page.getByText("No tokens yet").waitFor();
       await page.close();
     },
     TEST_MS_MAX,

@@ -1,11 +1,12 @@
 /**
  * Opens the executable's API explorer in a Chromium that can reach only the node. Checks that every operation is shown, that
- * "Try it out" calls the node, and that the page's Content-Security-Policy blocks nothing. Run `./compile.sh` first.
+ * "Try it out" calls the node with a token, and that the page's Content-Security-Policy blocks nothing. Run `./compile.sh` first.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Page } from "playwright-core";
+import { ok, ROOT } from "../../auth/secure-cluster.ts";
 import { closeWithoutChromium, launchChromium } from "../../support/chromium.ts";
 import { SuiteVerdicts } from "../../support/test-report.ts";
 import { EXECUTABLE, freePorts, NodeProcess } from "../cluster/node-process.ts";
@@ -20,11 +21,19 @@ async function main(): Promise<number> {
   if (browser === null) return closeWithoutChromium();
   const directory = mkdtempSync(join(tmpdir(), "pico-explorer-"));
   const ports = await freePorts();
-  const node = NodeProcess.spawn({ program: EXECUTABLE, ports, dataDirectory: join(directory, "data"), logPath: join(directory, "log") });
+  const flags = ["--auth", "required", "--auth-bootstrap-token", ROOT];
+  const node = NodeProcess.spawn({
+    program: EXECUTABLE,
+    ports,
+    flags,
+    dataDirectory: join(directory, "data"),
+    logPath: join(directory, "log"),
+  });
   try {
     await node.ready();
     const page = await browser.newPage();
     page.setDefaultTimeout(STEP_MS_MAX);
+    await page.addInitScript(`sessionStorage.setItem("pico-admin-token", "${ROOT}")`);
     return await runCases(page, `http://127.0.0.1:${ports.admin}`);
   } finally {
     await browser.close();
@@ -47,8 +56,9 @@ async function runCases(page: Page, origin: string): Promise<number> {
 
   const cases: readonly (readonly [string, () => Promise<void>])[] = [
     ["every operation is shown", () => showsEveryOperation(page, origin)],
-    ["Try it out calls the admin API", async () => assertEqual(await tryOut(page, "getAdminCluster"), "200")],
+    ["Try it out calls the admin API with the dashboard's token", async () => assertEqual(await tryOut(page, "getAdminCluster"), "200")],
     ["Try it out creates a plain stream from a name with a leading slash", () => createsStream(page, origin)],
+    ["Authorize sets another token, and the page shows neither", () => usesAnotherToken(page, origin)],
     ["operations of another listener cannot be tried", () => cannotTryOtherListener(page)],
     ["no request went to another origin", async () => assertEqual(crossOriginUrls, [])],
     ["the Content-Security-Policy blocked nothing", async () => assertEqual(pageErrors, [])],
@@ -89,9 +99,26 @@ async function createsStream(page: Page, origin: string): Promise<void> {
   assertEqual(await tryOut(page, "putPicoName", "/orders/eu"), "201");
   const optionalHeaders = Object.keys((await sent).headers()).filter((name) => /^(pico|if)-/.test(name));
   assertEqual(optionalHeaders, []);
-  const stream = (await (await fetch(`${origin}/admin/streams/orders/eu`)).json()) as { name: string; ttlSeconds: number | null };
+  const stream = await ok(ROOT, `${origin}/admin/streams/orders/eu`);
   assertEqual([stream.name, stream.ttlSeconds], ["/orders/eu", null]);
   assertEqual(await page.locator('[id$="-putPicoName"] .request-url pre').textContent(), `${origin}/pico/orders%2Feu`);
+}
+
+async function usesAnotherToken(page: Page, origin: string): Promise<void> {
+  const body = { id: "second", scope: { ops: ["node_read"], audiences: ["admin"] } };
+  const { token } = await ok(ROOT, `${origin}/admin/tokens`, { method: "POST", body });
+  await page.locator(".auth-wrapper .authorize").click();
+  const dialog = page.locator(".modal-ux");
+  await dialog.getByText("Logout").click();
+  await dialog.locator("input").fill(token);
+  await dialog.locator("button.authorize").click();
+  await dialog.locator("button.btn-done").click();
+  assertEqual(await tryOut(page, "getAdminIdentity"), "200");
+  const block = page.locator('[id$="-getAdminIdentity"]');
+  await block.locator(".live-responses-table").getByText('"second"').waitFor();
+  await block.locator(".curl").getByText("Authorization: Bearer TOKEN").waitFor();
+  const html = await page.content();
+  assertEqual([html.includes(token), html.includes(ROOT)], [false, false]);
 }
 
 async function cannotTryOtherListener(page: Page): Promise<void> {

@@ -1,0 +1,103 @@
+/** The form that issues a token. It offers only what the user's own token has, because a new token cannot be wider. */
+import { openDialog } from "../dialogs.js";
+import { element, field } from "../dom.js";
+import { formatInstant } from "../format.js";
+import { issueToken } from "./api.js";
+import { ABILITIES, AUDIENCE_LABELS, allows, formatMatcher, hasAbility, parseMatchers } from "./scope.js";
+
+const HOUR_MS = 3_600_000;
+const LIFETIMES = [
+  ["In 1 hour", HOUR_MS],
+  ["In 1 day", 24 * HOUR_MS],
+  ["In 30 days", 30 * 24 * HOUR_MS],
+  ["In 1 year", 365 * 24 * HOUR_MS],
+];
+const PLAIN_TEXT = { class: "mono", autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
+
+/** `own` is the scope of the user's token. `onIssued` receives `{ id, token }`. */
+export function openIssueDialog(own, onIssued) {
+  const id = element("input", { type: "text", placeholder: "chat/backend", ...PLAIN_TEXT });
+  const streams = element("textarea", { rows: 2, placeholder: "/chat/*", ...PLAIN_TEXT });
+  const tokens = element("textarea", { rows: 2, placeholder: "chat/*", ...PLAIN_TEXT });
+  const abilities = ABILITIES.map((ability, at) =>
+    checkbox(ability, ability.label, hasAbility(own, ability), at === 0, ability.ops.join(", ")),
+  );
+  const operations = ABILITIES.flatMap(({ ops }) => ops).map((operation) => checkbox(operation, operation, allows(own, operation)));
+  const audiences = Object.entries(AUDIENCE_LABELS).map(([audience, label]) =>
+    checkbox(audience, label, own.audiences.includes(audience), audience === "pico" || audience === "durable_streams"),
+  );
+  const autoPrefix = checkbox(true, "Stream names are relative to the prefix", true, false, "Needs exactly one prefix under Streams.");
+  const expiry = expirySelect(own.expiresAtMs);
+  const tokensField = field("Tokens that it manages", tokens, matcherHint("id", own.tokens));
+  const concerns = (group) =>
+    chosen(abilities).some((ability) => ability.group === group) ||
+    ABILITIES.some((ability) => ability.group === group && ability.ops.some((operation) => chosen(operations).includes(operation)));
+  const content = element(
+    "div",
+    { class: "form-panel scope-form", oninput: () => (tokensField.hidden = !concerns("tokens")) },
+    field("Id", id, "A name for the token. It is not secret."),
+    field("Streams", streams, matcherHint("name", own.streams)),
+    checkboxGroup("Permissions", abilities),
+    tokensField,
+    checkboxGroup("Accepted by", audiences),
+    field("Expires", expiry),
+    element("details", {}, element("summary", {}, "More options"), checkboxGroup("Single operations", operations), autoPrefix.node),
+  );
+  tokensField.hidden = true;
+
+  const readScope = () => {
+    const groups = {};
+    for (const { group, kind } of chosen(abilities)) groups[group] = { ...groups[group], [kind]: true };
+    return {
+      streams: parseMatchers(streams.value, "/"),
+      tokens: concerns("tokens") ? parseMatchers(tokens.value) : [],
+      groups,
+      ops: chosen(operations),
+      audiences: chosen(audiences),
+      autoPrefixStreams: autoPrefix.input.checked,
+      expiresAtMs: expiry.value === "" ? own.expiresAtMs : Math.min(Date.now() + Number(expiry.value), own.expiresAtMs ?? Infinity),
+    };
+  };
+  const submit = async () => {
+    const scope = readScope();
+    // The node would accept these scopes, but the chosen permissions would have no effect.
+    if (concerns("stream") && scope.streams.length === 0) throw new Error("Enter the streams that the token may use, or * for all.");
+    if (concerns("tokens") && scope.tokens.length === 0) throw new Error("Enter the tokens that it may manage, or * for all.");
+    if ((concerns("admin") || concerns("tokens")) && !scope.audiences.includes("admin")) {
+      throw new Error(`Permissions for the cluster or for tokens need "${AUDIENCE_LABELS.admin}".`);
+    }
+    onIssued(await issueToken(id.value.trim(), scope));
+  };
+  openDialog({ title: "Issue a token", content, submitLabel: "Issue", isReady: () => id.value.trim() !== "", submit });
+}
+
+function matcherHint(noun, own) {
+  const isEverything = own.some(({ prefix }) => prefix === "");
+  const limit = isEverything ? "* alone means all." : `Yours covers ${own.map(formatMatcher).join(", ") || "none"}.`;
+  return `One ${noun} per line. End it with * for a prefix. ${limit}`;
+}
+
+function expirySelect(ownExpiryMs) {
+  const lifetimes = LIFETIMES.filter(([, ms]) => ownExpiryMs === null || Date.now() + ms < ownExpiryMs);
+  return element(
+    "select",
+    {},
+    element("option", { value: "" }, ownExpiryMs === null ? "Never" : `With my token, ${formatInstant(ownExpiryMs)}`),
+    lifetimes.map(([label, ms]) => element("option", { value: ms }, label)),
+  );
+}
+
+function checkbox(value, label, isAvailable, isChecked = false, hint = null) {
+  const input = element("input", { type: "checkbox", disabled: !isAvailable, checked: isAvailable && isChecked });
+  const text = element("span", {}, label, hint === null ? null : element("span", { class: "hint" }, hint));
+  return { value, input, node: element("label", { class: "checkbox" }, input, text) };
+}
+
+function checkboxGroup(legend, boxes) {
+  const nodes = boxes.map(({ node }) => node);
+  return element("fieldset", { class: "checkboxes" }, element("legend", {}, legend), nodes);
+}
+
+function chosen(boxes) {
+  return boxes.filter(({ input }) => input.checked).map(({ value }) => value);
+}

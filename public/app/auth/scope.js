@@ -1,0 +1,40 @@
+/** Converts between a token's scope and the text that the user reads and types. */
+
+/** Each flag of a scope's `groups`, and the operations that it stands for. */
+export const ABILITIES = [
+  { group: "stream", kind: "read", label: "Read streams", ops: ["read", "head", "list"] },
+  { group: "stream", kind: "write", label: "Write streams", ops: ["create", "append", "trim", "close", "delete"] },
+  { group: "admin", kind: "read", label: "View the cluster", ops: ["cluster_read", "node_read", "stream_inspect"] },
+  { group: "admin", kind: "write", label: "Operate the cluster", ops: ["transfer_stream", "update_node_slots"] },
+  { group: "tokens", kind: "read", label: "List tokens", ops: ["list_tokens"] },
+  { group: "tokens", kind: "write", label: "Issue and revoke tokens", ops: ["issue_token", "revoke_token"] },
+];
+
+export const AUDIENCE_LABELS = { pico: "Pico", durable_streams: "Durable Streams", kafka: "Kafka", admin: "Admin and dashboard" };
+
+export function hasAbility({ groups }, { group, kind }) {
+  return groups[group]?.[kind] === true;
+}
+
+export function allows(scope, operation) {
+  return scope.ops.includes(operation) || ABILITIES.some((ability) => ability.ops.includes(operation) && hasAbility(scope, ability));
+}
+
+export function describeAbilities(scope) {
+  const granted = ABILITIES.filter((ability) => hasAbility(scope, ability));
+  if (granted.length === ABILITIES.length) return ["Everything"];
+  return [...granted.map(({ label }) => label), ...scope.ops.filter((operation) => !granted.some(({ ops }) => ops.includes(operation)))];
+}
+
+export function formatMatcher(matcher) {
+  return "prefix" in matcher ? `${matcher.prefix}*` : matcher.exact;
+}
+
+/** Parses one name per line. A line that ends with `*` is a prefix. `lead` is put before a line that lacks it. */
+export function parseMatchers(text, lead = "") {
+  const lines = text.split("\n").map((line) => line.trim());
+  return lines
+    .filter((line) => line !== "")
+    .map((line) => (line === "*" || line.startsWith(lead) ? line : lead + line))
+    .map((line) => (line.endsWith("*") ? { prefix: line.slice(0, -1) } : { exact: line }));
+}

@@ -1,0 +1,155 @@
+/** The Tokens page: lists, issues and revokes tokens. */
+import { confirmByName, showToast } from "../dialogs.js";
+import { element, renderWhenChanged, setText } from "../dom.js";
+import { formatCount, formatInstant, formatNumberOf } from "../format.js";
+import { makeCommandBox } from "../pages/command-box.js";
+import { makeListLoader } from "../pages/list-loader.js";
+import { makeNameSearch } from "../pages/name-search.js";
+import { listTokens, revokeToken } from "./api.js";
+import { openIssueDialog } from "./issue-dialog.js";
+import { AUDIENCE_LABELS, allows, describeAbilities, formatMatcher } from "./scope.js";
+
+const COLUMNS = ["Id", "Permissions", "Streams", "Accepted by", "Expires", "Issued"];
+const ROWS_MAX = 200;
+
+export function showTokens(root, _route, { feed, signal }) {
+  /** Null until the first response. */
+  let tokens = null;
+  let wanted = "";
+  const onIssued = (issued) => {
+    // If the user has closed the form and left the page meanwhile, the secret is lost.
+    if (signal.aborted) return showToast(`Issued ${issued.id}, but its secret cannot be shown. Revoke it, and issue it again.`);
+    secrets.prepend(secretPanel(issued));
+    void load();
+  };
+  const onclick = () => openIssueDialog(feed.identity.scope, onIssued);
+  const issue = element("button", { type: "button", class: "primary", disabled: true, onclick }, "Issue token");
+  const offNotice = element(
+    "p",
+    { class: "callout", hidden: true },
+    "Auth is off: this node accepts requests without a token. Tokens issued here take effect once it runs with ",
+    element("code", {}, "--auth required"),
+    ".",
+  );
+  const secrets = element("div", { class: "panel-column secrets" });
+  const onSearch = (text) => {
+    wanted = text.trim().toLowerCase();
+    show();
+  };
+  const search = makeNameSearch("Ids that contain", "backend", onSearch, signal);
+  const body = element("tbody");
+  const headings = [...COLUMNS, element("span", { class: "visually-hidden" }, "Actions")].map((each) =>
+    element("th", { scope: "col" }, each),
+  );
+  const table = element(
+    "table",
+    { class: "streams-table tokens-table", hidden: true },
+    element("thead", {}, element("tr", {}, headings)),
+    body,
+  );
+  const empty = element("div", { class: "empty", hidden: true });
+  const panel = element("div", { class: "panel table-panel" }, table, empty);
+  const status = element("p", { class: "list-status", role: "status" });
+  root.append(
+    element("div", { class: "page-head with-action" }, element("h1", { tabindex: "-1" }, "Tokens"), issue),
+    offNotice,
+    secrets,
+    search.node,
+    panel,
+    element("div", { class: "list-foot" }, status),
+  );
+
+  const show = () => {
+    const { identity } = feed;
+    if (identity === null) return;
+    offNotice.hidden = identity.auth !== "off";
+    issue.disabled = !allows(identity.scope, "issue_token");
+    issue.title = issue.disabled ? "Your token does not allow the operation issue_token" : "";
+    if (tokens === null) return;
+    const matches = tokens.filter(({ id }) => id.toLowerCase().includes(wanted));
+    const shown = matches.slice(0, ROWS_MAX);
+    renderWhenChanged(body, shown, () => shown.map((token) => tokenRow(token, identity, load)));
+    table.hidden = shown.length === 0;
+    empty.hidden = !table.hidden;
+    renderWhenChanged(empty, tokens.length, () => [element("h2", {}, tokens.length === 0 ? "No tokens yet" : "No id contains this text")]);
+    const omitted = matches.length > shown.length ? `; the first ${formatCount(ROWS_MAX)} are shown` : "";
+    if (status.dataset.state === undefined) setText(status, table.hidden ? "" : formatNumberOf(matches.length, "token") + omitted);
+  };
+  const showPage = (page) => {
+    tokens = page;
+    show();
+  };
+  const load = makeListLoader({ fetchPage: listTokens, showPage, panel, status, signal });
+  feed.listen(show, signal);
+  show();
+  void load();
+  return { title: "Tokens" };
+}
+
+/** The secret exists only in this element, so it is gone once the user leaves the page. */
+function secretPanel({ id, token }) {
+  const panel = element(
+    "section",
+    { class: "panel form-panel secret", role: "status" },
+    element("h2", {}, "Issued ", element("code", {}, id)),
+    element("p", {}, "Copy the token now. It is shown only once, and the node does not store it."),
+    makeCommandBox(token),
+    element("div", {}, element("button", { type: "button", onclick: () => panel.remove() }, "Done")),
+  );
+  return panel;
+}
+
+function tokenRow({ id, scope, createdAtMs, issuedBy }, identity, onRevoked) {
+  const isOwn = id === identity.id;
+  const managed = scope.tokens.length === 0 ? null : `on the tokens ${scope.tokens.map(formatMatcher).join(", ")}`;
+  const note = (text) => (text === null ? null : element("p", { class: "hint" }, text));
+  const cells = [
+    [describeAbilities(scope).join(", "), note(managed)],
+    [
+      scope.streams.length === 0 ? "none named" : scope.streams.map((matcher) => element("p", { class: "mono" }, formatMatcher(matcher))),
+      note(scope.autoPrefixStreams ? "names are relative" : null),
+    ].flat(),
+    scope.audiences.map((audience) => AUDIENCE_LABELS[audience] ?? audience).join(", "),
+    scope.expiresAtMs === null ? "never" : formatInstant(scope.expiresAtMs),
+    [formatInstant(createdAtMs), note(issuedBy === "" ? null : `by ${issuedBy}`)],
+  ];
+  const revoke = element(
+    "button",
+    {
+      type: "button",
+      class: "danger-quiet",
+      "aria-label": `Revoke ${id}`,
+      disabled: !allows(identity.scope, "revoke_token"),
+      onclick: () => openRevokeDialog(id, isOwn, onRevoked),
+    },
+    "Revoke",
+  );
+  return element(
+    "tr",
+    {},
+    element(
+      "th",
+      { scope: "row" },
+      element("span", { class: "stream-name mono" }, id),
+      isOwn ? element("span", { class: "tag" }, "yours") : null,
+    ),
+    cells.map((content, at) => element("td", { "data-label": COLUMNS[at + 1] }, content)),
+    element("td", { "data-cell": "state" }, revoke),
+  );
+}
+
+function openRevokeDialog(id, isOwn, onRevoked) {
+  const effect = "Within a second, every node rejects this token and the URLs that it has signed, and ends their live reads.";
+  confirmByName({
+    title: "Revoke the token",
+    name: id,
+    noun: "token",
+    consequence: `${effect} Tokens that it has issued stay valid.${isOwn ? " It is your own token, so you will be logged out." : ""}`,
+    submitLabel: "Revoke",
+    submit: async () => {
+      await revokeToken(id);
+      showToast(`Revoked ${id}`);
+      void onRevoked();
+    },
+  });
+}

@@ -1,0 +1,26 @@
+/** How the dashboard reads and shows a token's scope. */
+import { expect, test } from "bun:test";
+import { join } from "node:path";
+import { AUDIENCES, OPERATION_GROUPS, ROOT_SCOPE } from "../../src/lib/auth/scope.ts";
+
+const { ABILITIES, AUDIENCE_LABELS, describeAbilities, parseMatchers } = await import(
+  join(import.meta.dir, "../../public/app/auth/scope.js")
+);
+
+test("the form offers the server's operations and audiences", () => {
+  const groups: Record<string, object> = {};
+  for (const { group, kind, ops } of ABILITIES) groups[group] = { ...groups[group], [kind]: ops };
+  expect(groups).toEqual(OPERATION_GROUPS);
+  expect(Object.keys(AUDIENCE_LABELS).sort()).toEqual([...AUDIENCES].sort());
+});
+
+test("a line is a prefix only if it ends with a star", () => {
+  const matchers = [{ prefix: "" }, { prefix: "/chat/" }, { exact: "/a*b" }, { exact: "/dir/" }];
+  expect(parseMatchers("*\n chat/* \n\n/a*b\r\n/dir/", "/")).toEqual(matchers);
+  expect(parseMatchers("svc/*")).toEqual([{ prefix: "svc/" }]);
+});
+
+test("an operation is listed unless its group is", () => {
+  expect(describeAbilities({ groups: { stream: { read: true } }, ops: ["head", "append"] })).toEqual(["Read streams", "append"]);
+  expect(describeAbilities(ROOT_SCOPE)).toEqual(["Everything"]);
+});
