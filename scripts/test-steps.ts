@@ -112,7 +112,7 @@ const processes: Stage = [
   program("simulation of clusters, 300 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "300", "--jobs", "1"], 300, 12),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
-  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 32, 8),
+  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 37, 8),
   // One per fault, and one for the check after a kill.
   program("store faults, 10 s each", "test/e2e/store-faults/run.ts", ["--seconds", "10"], 8, 8),
   // One per seed, and two checks of the list of differences.
