@@ -18,7 +18,7 @@ export interface ScopeClaims {
 
 /** The whole scope of the signing token, for one request that was redirected. */
 export interface RedirectClaims {
-  /** A hash of the method and the path. */
+  /** A hash of the listener, the method, the path and the headers that select an operation. */
   readonly request: string;
 }
 

@@ -2,7 +2,7 @@
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import { hasExpired, type ScopeInput } from "../lib/auth/scope.ts";
 import { formatToken, generateToken } from "../lib/auth/token-format.ts";
-import type { Clock } from "../lib/clock.ts";
+import { type Clock, settlesWithin } from "../lib/clock.ts";
 import { PicoError, unavailable } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
@@ -17,12 +17,15 @@ import { verifierOf } from "./verifier.ts";
 
 export const TOKEN_SWEEP_MS = 10_000;
 const SWEEP_TOKENS_MAX = 1000;
+const MIRROR_WAIT_MS = 5000;
 
 export interface TokensDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
   readonly metadata: Metadata;
+  /** Resolves once the mirror has the command log up to `index`. Absent if there is no mirror. */
+  readonly whenMirrored?: ((index: number) => Promise<void>) | undefined;
   /** Whether this node may do maintenance now. */
   readonly isAllowed: () => boolean;
   readonly onFatal: (error: unknown) => void;
@@ -75,6 +78,7 @@ export class Tokens {
       .outcome;
     if (outcome.applied) {
       log.info("token issued", { id, issuedBy });
+      await this.#awaitMirror(id);
       return { id, token: formatToken(token), scope, createdAtMs: outcome.details.createdAtMs ?? 0 };
     }
     if (outcome.code === "id_taken")
@@ -93,10 +97,25 @@ export class Tokens {
     await requireCurrentView(metadata);
     const token = metadata.view.token(id);
     const outcome = token === null ? null : await metadata.propose({ type: "revoke_token", id, verifier: token.verifier }).outcome;
-    if (outcome?.applied === true) return log.info("token revoked", { id, revokedBy: caller?.token?.id ?? "" });
+    if (outcome?.applied === true) {
+      log.info("token revoked", { id, revokedBy: caller?.token?.id ?? "" });
+      return this.#awaitMirror(id);
+    }
     if (outcome === null || outcome.code === "unknown_token") throw new PicoError("not_found", `there is no token ${JSON.stringify(id)}`);
     if (outcome.code !== "id_taken") throw unavailable(`the token was not revoked (${outcome.code})`);
     throw new PicoError("conflict", `token ${JSON.stringify(id)} was issued again meanwhile; repeat the request to revoke the new one`);
+  }
+
+  /** A restore must not undo an acknowledged revocation. But the change is in effect, so a failing store does not make it an error. */
+  async #awaitMirror(id: string): Promise<void> {
+    const { clock, log, metadata, whenMirrored } = this.deps;
+    if (whenMirrored === undefined) return;
+    const isMirrored = whenMirrored(metadata.view.appliedIndex).then(
+      () => true,
+      () => false,
+    );
+    if ((await settlesWithin(clock, isMirrored, MIRROR_WAIT_MS)) && (await isMirrored)) return;
+    log.warn("the mirror does not have a token's change yet; a restore before it catches up would undo the change", { id });
   }
 
   /** Removal is permanent, so the database's clock must agree that a token has expired. */

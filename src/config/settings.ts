@@ -283,9 +283,12 @@ export function unreachableAddressWarning(settings: Pick<Settings, "metadata" | 
   return `other nodes and redirected clients cannot reach this node at ${unreachable.join(" and ")}; set each flag to a reachable address`;
 }
 
-/** Returns a warning if tokens would cross a network unencrypted, or null otherwise. */
-export function plainTextTokenWarning(settings: Pick<Settings, "auth" | "tls" | "pico" | "durableStreams" | "admin">): string | null {
+/** Returns a warning if tokens would be ignored, or would cross a network unencrypted. Returns null otherwise. */
+export function authWarning(settings: Pick<Settings, "auth" | "tls" | "pico" | "durableStreams" | "admin">): string | null {
   const { auth, pico, durableStreams, admin } = settings;
+  if (auth?.isRequired === false && auth.bootstrapToken !== null) {
+    return "a bootstrap token is set, but auth is off, so no request needs a token; add --auth required";
+  }
   if (auth?.isRequired !== true || schemeOf(settings) === "https") return null;
   const exposed = [pico, durableStreams, admin].flatMap((listener) =>
     listener === null || isLoopback(listener.listen.host) ? [] : [formatListenAddress(listener.listen)],

@@ -161,6 +161,7 @@ export class NodeCore {
     this.#storeWatch = createStoreWatch(context);
     this.failover = createFailover(context, () => this.#storeWatch.isFailing);
     this.history = new ClusterHistory(metadata);
+    const awaitMirror = mirror === null ? undefined : (index: number) => whenMirrored(mirror, index);
     this.streams = new Streams({
       clock,
       log,
@@ -172,7 +173,7 @@ export class NodeCore {
       isRetentionPaused: settings.isRetentionPaused,
       gate: this.gate,
       takesStreams: this.liveness.takesStreams,
-      whenMirrored: mirror === null ? undefined : (index) => whenMirrored(mirror, index),
+      whenMirrored: awaitMirror,
     });
     this.committed = new CommittedReads(metadata, engine);
     this.router = new ViewRouter({
@@ -213,7 +214,7 @@ export class NodeCore {
     const { streams, topics, router } = this;
     const shared = { clock, random: context.random, log, metadata, streams, topics, stopping: stopping.signal };
     this.groups = new Groups(shared);
-    this.tokens = new Tokens({ ...shared, isAllowed, onFatal });
+    this.tokens = new Tokens({ ...shared, whenMirrored: awaitMirror, isAllowed, onFatal });
     this.subscriptions = new Subscriptions({
       ...shared,
       router,

@@ -14,7 +14,7 @@
  */
 import { join } from "node:path";
 import { automaticRangeWarning } from "../config/node-id.ts";
-import { formatListenAddress, plainTextTokenWarning, type Settings, schemeOf, unreachableAddressWarning } from "../config/settings.ts";
+import { formatListenAddress, authWarning, type Settings, schemeOf, unreachableAddressWarning } from "../config/settings.ts";
 import type { Clock } from "../lib/clock.ts";
 import { checkBuckets } from "./buckets.ts";
 import { checkDatabase } from "./database.ts";
@@ -44,7 +44,7 @@ export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerat
   const unreachable = unreachableAddressWarning(settings);
   if (unreachable !== null) yield { level: "warn", what: "advertised address", detail: unreachable };
   yield* checkTls(settings, clock.nowMs());
-  const plainText = plainTextTokenWarning(settings);
+  const plainText = authWarning(settings);
   if (plainText !== null) yield { level: "warn", what: "TLS", detail: plainText };
   yield* checkNodeId(settings);
   yield await checkOpenFiles();

@@ -17,12 +17,13 @@ import { createAdminService } from "../admin/service/node-admin-service.ts";
 import { Authenticator } from "../auth/authenticator.ts";
 import { awaitDatabase } from "../backends/await-database.ts";
 import { type OpenedBackends, openBackends } from "../backends/open.ts";
+import { makeDatabasePrivate } from "../backends/private-database.ts";
 import { automaticRangeWarning } from "../config/node-id.ts";
 import {
   adminUrlsOf,
+  authWarning,
   isLoopback,
   type ListenAddress,
-  plainTextTokenWarning,
   type Settings,
   type StreamListenerSettings,
   unreachableAddressWarning,
@@ -146,7 +147,7 @@ class Node implements RunningNode {
 
   async start(): Promise<void> {
     const settings = this.#settings;
-    for (const warning of [unreachableAddressWarning(settings), automaticRangeWarning(settings), plainTextTokenWarning(settings)]) {
+    for (const warning of [unreachableAddressWarning(settings), automaticRangeWarning(settings), authWarning(settings)]) {
       if (warning !== null) this.#log.warn(warning);
     }
     if (settings.tls !== undefined) await this.#openTls(settings.tls);
@@ -201,6 +202,8 @@ class Node implements RunningNode {
     }
     this.#assertNotStopping();
     void core.failed.then((error) => this.#stopAfterFailure(error));
+    const { auth, metadata } = this.#settings;
+    if (auth?.isRequired === true && metadata.kind === "sqlite-file") await makeDatabasePrivate(metadata.path, this.#log);
     await secret.load();
     this.#assertNotStopping();
     const addresses = this.#startListeners(core, secret);
@@ -277,6 +280,12 @@ class Node implements RunningNode {
       committed: core.committed,
       router: core.router,
       access: this.#access ?? undefined,
+      redirectSigner:
+        this.#access ??
+        new RequestAuthenticator(
+          new Authenticator({ clock: systemClock, metadata: core.metadata, secret: () => secret.value }),
+          systemClock,
+        ),
       gate: core.gate,
       clock: systemClock,
       random: systemRandom,

@@ -1,8 +1,10 @@
 /** Tokens on two nodes: redirects, forwarding, signed tokens, automatic prefixes, and the end of live reads. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { statSync } from "node:fs";
 import { connect } from "node:net";
+import { join } from "node:path";
 import { EventReader } from "../support/event-stream.ts";
-import type { MemoryNode } from "../support/memory-node.ts";
+import { MemoryNode } from "../support/memory-node.ts";
 import {
   appendPayload,
   issue,
@@ -12,6 +14,7 @@ import {
   revoke,
   type SecureCluster,
   send,
+  settingsIn,
   sign,
   startSecureCluster,
   statusOf,
@@ -47,6 +50,40 @@ test("a client that drops Authorization follows a redirect, whose token is good 
   expect(await statusOf(null, location, { method: "DELETE" })).toBe(401);
   expect(await statusOf(null, location.replace("/a|b", "/c"))).toBe(401);
   expect(await statusOf(new URL(location).searchParams.get("access_token"), url)).toBe(401);
+});
+
+test("the token of a redirected append neither trims nor closes, and is not valid on another listener", async () => {
+  await create(forwarding, "/admin/tokens");
+  const append = { method: "POST", body: "x" };
+  const location = (await send(ROOT, `${redirecting.pico}/admin/tokens`, { ...append, redirect: "manual" })).headers.get("location") ?? "";
+  expect(await statusOf(null, location, append)).toBe(200);
+  for (const headers of [{ "pico-trim-seq": "1" }, { "pico-closed": "true" }]) {
+    expect(await statusOf(null, location, { method: "POST", headers })).toBe(401);
+  }
+  expect(await statusOf(null, location.replace(forwarding.pico, forwarding.admin), { method: "POST", body: {} })).toBe(401);
+  expect(await statusOf(ROOT, `${redirecting.pico}/admin/tokens`, { method: "POST", headers: { "pico-closed": "true" } })).toBe(200);
+});
+
+test("a node that does not require tokens yet redirects their holders to one that does", async () => {
+  await create(forwarding, "/rolling");
+  await using open = await MemoryNode.start({
+    ...settingsIn(cluster.directory, 3),
+    slots: 0,
+    auth: { isRequired: false, bootstrapToken: null },
+  });
+  expect(await statusOf(ROOT, `${open.pico}/rolling`)).toBe(200);
+  const unknown = await send("Basic x", `${open.pico}/rolling`, { redirect: "manual" });
+  expect(unknown.headers.get("location")).toBe(`${forwarding.pico}/rolling`);
+});
+
+test("a token that is limited to some streams cannot read the metrics, which name groups", async () => {
+  const scope = { ops: ["cluster_read"], audiences: ["admin"] } as const;
+  expect(await statusOf(await issue(forwarding, scope), `${forwarding.admin}/metrics`)).toBe(200);
+  expect(await statusOf(await issue(forwarding, { ...scope, streams: [{ prefix: "/a/" }] }), `${forwarding.admin}/metrics`)).toBe(403);
+});
+
+test("only the nodes' user can read the database", () => {
+  for (const name of ["meta.db", "meta.db-wal"]) expect(statSync(join(cluster.directory, name)).mode & 0o777).toBe(0o600);
 });
 
 test("a forwarded request is checked for the audience of the listener that received it", async () => {

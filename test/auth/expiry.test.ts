@@ -3,11 +3,12 @@ import { expect, spyOn, test } from "bun:test";
 import { Authenticator } from "../../src/auth/authenticator.ts";
 import { EXPIRY_CHECK_MS } from "../../src/auth/grant-watch.ts";
 import { Signer } from "../../src/auth/signer.ts";
-import { TOKEN_SWEEP_MS } from "../../src/auth/tokens.ts";
+import { TOKEN_SWEEP_MS, Tokens } from "../../src/auth/tokens.ts";
 import { formatToken, generateToken } from "../../src/lib/auth/token-format.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../support/memory-core.ts";
+import { noted } from "../support/noted-log.ts";
 
 async function start(expiresInMs: number | null) {
   const clock = new ManualClock();
@@ -73,4 +74,29 @@ test("no check calls the database, even for an unknown token", async () => {
   await expect(node.authenticate(formatToken(generateToken("b", systemRandom)))).rejects.toThrow("unknown");
   expect(methods).toContain("readLog");
   expect(spies.flatMap((spy) => spy.mock.calls)).toEqual([]);
+});
+
+test("a revocation is acknowledged once the mirror has it, or after a bounded wait", async () => {
+  using node = await start(null);
+  const { clock, core } = node;
+  const { log, lines } = noted();
+  const mirrored: number[] = [];
+  const whenMirrored = (index: number) => new Promise<void>(() => mirrored.push(index));
+  const tokens = new Tokens({
+    clock,
+    random: systemRandom,
+    log,
+    metadata: core.metadata,
+    whenMirrored,
+    isAllowed: () => false,
+    onFatal() {},
+  });
+  let isAcknowledged = false;
+  void tokens.revoke(null, "a").then(() => {
+    isAcknowledged = true;
+  });
+  await clock.advance(1000);
+  expect([core.metadata.view.tokenCount, mirrored, isAcknowledged]).toEqual([0, [core.metadata.view.appliedIndex], false]);
+  await clock.advance(5000);
+  expect([isAcknowledged, lines.at(-1)?.text]).toEqual([true, expect.stringContaining("the mirror does not have")]);
 });

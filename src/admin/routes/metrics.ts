@@ -1,6 +1,7 @@
 /** The Prometheus endpoint. */
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
+import { grantOf } from "../http/api-request.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";
 
@@ -15,7 +16,10 @@ pico_appended_records_total 2048
 export function metricsRoutes(source: AdminService) {
   return new Elysia({ tags: ["Node"] }).get(
     "/metrics",
-    async ({ set }) => {
+    async ({ request, set }) => {
+      const grant = grantOf(request);
+      if (grant?.isConfined === true)
+        throw grant.refusal("is limited to some streams, but the metrics name all groups; use a token without streams");
       set.headers["content-type"] = CONTENT_TYPE;
       return source.metrics();
     },

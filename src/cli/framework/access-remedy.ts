@@ -21,7 +21,7 @@ export function accessRemedyOf(error: StreamError, listener: "stream" | "admin")
   return isReset ? "; if the server uses TLS, write https:// instead of http://" : "";
 }
 
-/** Removes the server's advice for a missing token, which is meant for HTTP clients. */
+/** Removes the server's advice for a missing or invalid token, which the command line replaces with its own. */
 export function withoutHeaderAdvice(message: string): string {
-  return message.replace(/; send the header Authorization: .*$/, "");
+  return message.replace(/; (send the header Authorization: .*|get a new (one|token))$/, "");
 }

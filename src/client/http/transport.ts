@@ -242,15 +242,16 @@ export class Transport {
     if (!REDIRECTS.includes(response.status)) return null;
     const location = response.headers.get("location");
     if (location === null) throw redirectError(`${url} returned ${response.status} without a Location header`, hops);
-    return this.#checkHop(location, url, hops);
+    return this.#checkHop(location, url, hops, mayLeaveCluster);
   }
 
-  #checkHop(location: string, url: string, hops: readonly string[]): string {
+  /** A hop that may leave the cluster gets no token. */
+  #checkHop(location: string, url: string, hops: readonly string[], mayLeaveCluster = false): string {
     const next = URL.canParse(location, url) ? new URL(location, url) : null;
     if (next === null || !isServerUrl(next)) {
       throw redirectError(`${url} redirected to ${redactUrl(location)}, which is not a valid server URL`, hops);
     }
-    if (this.#exposesToken(url, next)) {
+    if (!mayLeaveCluster && this.#exposesToken(url, next)) {
       throw redirectError(`a redirect of ${url} to ${next.href} would send the token in clear text`, hops);
     }
     // A node adds a token of its own for clients that drop the header. This one sends the header, which takes precedence.

@@ -6,13 +6,16 @@ import { isSignedToken } from "../../auth/signed-token.ts";
 import { Signer } from "../../auth/signer.ts";
 import type { Audience } from "../../lib/auth/scope.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { PicoError } from "../../lib/errors.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { type Exchange, queryOf, targetOf } from "../http/exchange.ts";
+import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../wire/header-names.ts";
 
 /** The query parameter of RFC 6750. */
 const TOKEN_PARAMETER = "access_token";
 const BEARER = "Bearer ";
+/** The headers that decide which operations a request needs. */
+const OPERATION_HEADERS = [PICO_HEADERS.trimSeq, PICO_HEADERS.closed, DURABLE_STREAMS_HEADERS.closed, DURABLE_STREAMS_HEADERS.forkedFrom];
 
 export class RequestAuthenticator {
   readonly signer: Signer;
@@ -35,18 +38,29 @@ export class RequestAuthenticator {
       if (grant !== null) return grant;
       throw new PicoError("unauthenticated", "this server requires a token; send the header Authorization: Bearer TOKEN");
     }
-    if (isSignedToken(inQuery)) return authenticator.authenticate(inQuery, audience, () => requestHashOf(exchange));
+    if (isSignedToken(inQuery)) return authenticator.authenticate(inQuery, audience, () => requestHashOf(exchange, audience));
     const reason = "because URLs end up in logs; get one from POST /_sys/sign, or use the Authorization header";
     throw new PicoError("unauthenticated", `${TOKEN_PARAMETER} takes only a signed token, ${reason}`);
   }
 
   /** The path and query of a redirect. Most clients drop `Authorization` when they follow one, so the query stands in for it. */
-  async redirectTarget(exchange: Exchange, grant: Grant): Promise<string> {
-    const bearer = bearerOf(exchange);
-    if (bearer === null) return targetOf(exchange);
-    const token = grant.kind === "stored" ? await this.signer.signRedirect(grant, requestHashOf(exchange)) : bearer;
+  async redirectTarget(exchange: Exchange, audience: Audience): Promise<string> {
+    const grant = exchange.grant ?? (await this.#findGrant(exchange, audience));
+    const bearer = grant === null ? null : bearerOf(exchange);
+    if (grant === null || bearer === null) return targetOf(exchange);
+    const token = grant.kind === "stored" ? await this.signer.signRedirect(grant, requestHashOf(exchange, audience)) : bearer;
     const others = exchange.rawQuery.split("&").filter((pair) => pair !== "" && !pair.startsWith(`${TOKEN_PARAMETER}=`));
     return targetOf({ rawPath: exchange.rawPath, rawQuery: [...others, `${TOKEN_PARAMETER}=${token}`].join("&") });
+  }
+
+  /** This node runs without auth, but the next one may have been restarted with it already. */
+  async #findGrant(exchange: Exchange, audience: Audience): Promise<Grant | null> {
+    try {
+      return await this.authenticate(exchange, audience);
+    } catch (error) {
+      if (isPicoError(error)) return null;
+      throw error;
+    }
   }
 }
 
@@ -60,9 +74,12 @@ function bearerOf({ headers: { authorization } }: Exchange): string | null {
 }
 
 /** Clients differ in which characters of a `Location` they escape, so escapes do not count. */
-function requestHashOf({ method, rawPath }: Exchange): string {
-  const path = targetOf({ rawPath, rawQuery: "" }).replace(/%(?!2f|25)[0-7][0-9a-f]/gi, decodeURIComponent);
+function requestHashOf({ method, rawPath, request }: Exchange, audience: Audience): string {
+  const path = targetOf({ rawPath, rawQuery: "" })
+    .replace(/%(?!2f|25)[0-7][0-9a-f]/gi, decodeURIComponent)
+    .replace(/%../g, (escaped) => escaped.toUpperCase());
+  const headers = OPERATION_HEADERS.map((name) => request.headers.get(name));
   return createHash("sha256")
-    .update(`${method} ${path.replace(/%../g, (escaped) => escaped.toUpperCase())}`)
+    .update(JSON.stringify([audience, method, path, headers]))
     .digest("base64url");
 }

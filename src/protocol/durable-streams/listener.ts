@@ -39,8 +39,8 @@ const CONTROL_PREFIX = /^\/__ds(\/|$)/;
 export function createDurableStreamsListener(base: ProtocolContext): HttpListener {
   const liveReads = new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.durableStreams);
   const context: DurableStreamsContext = { ...base, liveReads };
-  const { router, forwarder = null, access } = base;
-  const routing = { router, forwarder, access, listener: "durableStreams", redirect: durableStreamsRedirect } as const;
+  const { router, forwarder = null, redirectSigner } = base;
+  const routing = { router, forwarder, redirectSigner, listener: "durableStreams", redirect: durableStreamsRedirect } as const;
   const routed = new OwnerRouting(routing);
   const forwarded = new OwnerRouting({ ...routing, forwarder: base.tokenForwarder ?? forwarder });
   const routingOfSubscription = ({ headers }: Exchange) => (headers.authorization === undefined ? routed : forwarded);

@@ -52,6 +52,8 @@ export interface ProtocolContext {
   readonly router: Router;
   /** @default auth is off */
   readonly access?: RequestAuthenticator | undefined;
+  /** Adds a token to redirects, also if auth is off. @default none is added */
+  readonly redirectSigner?: RequestAuthenticator | undefined;
   /** The ownership check for responses that report a stream's state. @default OPEN_GATE */
   readonly gate?: OwnershipGate;
   readonly clock: Clock;

@@ -11,6 +11,7 @@ import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { RequestAuthenticator } from "../access/request-authenticator.ts";
 import { type Exchange, targetOf } from "../http/exchange.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
+import { audienceOf } from "./authorize.ts";
 import { newerFeatureOf } from "./newer-features.ts";
 
 export interface OwnerRoutingDeps {
@@ -18,7 +19,7 @@ export interface OwnerRoutingDeps {
   /** If null, clients are redirected instead. */
   readonly forwarder: RequestForwarder | null;
   readonly listener: ListenerKind;
-  readonly access?: RequestAuthenticator | undefined;
+  readonly redirectSigner?: RequestAuthenticator | undefined;
   /** Builds the response that redirects a client to `location`. */
   readonly redirect: (exchange: Exchange, location: string) => Response;
 }
@@ -32,9 +33,12 @@ export class OwnerRouting {
   }
 
   redirect(exchange: Exchange, { address }: RouteElsewhere): MaybePromise<Response> {
-    const { access, redirect } = this.deps;
-    if (access === undefined || exchange.grant === null) return redirect(exchange, `${address}${targetOf(exchange)}`);
-    return access.redirectTarget(exchange, exchange.grant).then((target) => redirect(exchange, `${address}${target}`));
+    const { redirectSigner, redirect, listener } = this.deps;
+    if (redirectSigner === undefined || exchange.headers.authorization === undefined)
+      return redirect(exchange, `${address}${targetOf(exchange)}`);
+    return redirectSigner
+      .redirectTarget(exchange, audienceOf(listener, exchange))
+      .then((target) => redirect(exchange, `${address}${target}`));
   }
 
   /**

@@ -40,6 +40,6 @@ export function invalidMember(member: string, expected: string, value: unknown):
 function describe(value: unknown): string {
   if (typeof value === "string") return `the string ${quoteInput(value)}`;
   if (value === undefined) return "missing";
-  if (Array.isArray(value)) return "a list";
+  if (Array.isArray(value)) return value.length === 0 ? "an empty list" : "a list";
   return typeof value === "object" && value !== null ? "an object" : String(value);
 }

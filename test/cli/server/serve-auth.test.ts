@@ -3,7 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Environment, FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
-import { plainTextTokenWarning, type Settings } from "../../../src/config/settings.ts";
+import { authWarning, type Settings } from "../../../src/config/settings.ts";
 import { formatToken, generateToken } from "../../../src/lib/auth/token-format.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
@@ -70,7 +70,11 @@ test("an error names the cause and never the token", () => {
 });
 
 test("tokens on a non-loopback listener without TLS cause a warning", () => {
-  expect(plainTextTokenWarning(read({ "--auth": "required" }))).toBeNull();
-  expect(plainTextTokenWarning(read({ "--listen": "0.0.0.0:1", "--insecure-allow-remote": "" }))).toBeNull();
-  expect(plainTextTokenWarning(read({ "--auth": "required", "--admin-listen": "0.0.0.0:1" }))).toContain("0.0.0.0:1; set --tls-cert");
+  expect(authWarning(read({ "--auth": "required" }))).toBeNull();
+  expect(authWarning(read({ "--listen": "0.0.0.0:1", "--insecure-allow-remote": "" }))).toBeNull();
+  expect(authWarning(read({ "--auth": "required", "--admin-listen": "0.0.0.0:1" }))).toContain("0.0.0.0:1; set --tls-cert");
+});
+
+test("a bootstrap token without --auth required gets a warning", () => {
+  expect(authWarning(read({ "--auth-bootstrap-token": `cm9vdA.${"A".repeat(43)}` }))).toContain("add --auth required");
 });

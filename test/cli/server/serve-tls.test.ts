@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { type Environment, FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
-import { adminUrlsOf, plainTextTokenWarning, type Settings, schemeOf, unreachableAddressWarning } from "../../../src/config/settings.ts";
+import { adminUrlsOf, authWarning, type Settings, schemeOf, unreachableAddressWarning } from "../../../src/config/settings.ts";
 
 const TLS = { "--tls-cert": "tls.crt", "--tls-key": "/keys/tls.key" };
 const REMOTE = { "--auth": "required", "--listen": "0.0.0.0:4437", "--meta-url": "postgres://u@h/d" };
@@ -39,6 +39,6 @@ test("with TLS, default URLs use https and tokens cause no warning", () => {
   const settings = read({ ...TLS, ...REMOTE });
   expect(adminUrlsOf(settings)).toEqual(["https://127.0.0.1:9090"]);
   expect(unreachableAddressWarning(settings)).toContain("https://0.0.0.0:4437 (--http-address)");
-  expect(plainTextTokenWarning(settings)).toBeNull();
+  expect(authWarning(settings)).toBeNull();
   expect(read({ ...TLS, ...REMOTE, "--node-id": "auto", "--storage": "s3://bucket" }).pico?.advertisedUrl).toBe("https://10.0.0.7:4437");
 });

@@ -145,7 +145,7 @@ test("a long poll continues if a renewed token also expires during the wait", as
 
 const SHA256_OF_A = "ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb";
 const REFERENCE = { url: "/_sys/payloads/x", size: 1, sha256: SHA256_OF_A, contentType: "text/plain" };
-const PRESIGNED = "https://bucket.test/x?X-Amz-Signature=secret";
+const PRESIGNED = "http://bucket.test/x?X-Amz-Signature=secret";
 
 test("a download sends the token to the node, but not to the store or to a URL from a record", async () => {
   const { client, requests } = scripted(counter(), (url, token) => {
