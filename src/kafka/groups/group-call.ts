@@ -7,6 +7,7 @@ import { requireConsume } from "../../protocol/access/stream-routes.ts";
 import { GroupAccess } from "../../protocol/groups/group-access.ts";
 import { isGroupName } from "../../protocol/groups/requests.ts";
 import type { Broker } from "../brokers.ts";
+import type { FormatGate } from "../data/format-gate.ts";
 import { type ErrorOverrides, toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { KafkaError } from "../wire/errors.ts";
@@ -42,6 +43,7 @@ export class GroupCall {
   constructor(
     readonly context: KafkaContext,
     readonly client: Call,
+    private readonly formats: FormatGate,
   ) {
     this.access = new GroupAccess(client.grant);
     this.groups = this.access.restrict(context.groups);
@@ -64,6 +66,11 @@ export class GroupCall {
     if (metadata.view.streamByName(name) === null || !this.isCoordinator(group)) await refreshView(metadata);
     if (this.isCoordinator(group) && (await partitions.isLeader(name))) return group;
     throw new KafkaError("NOT_COORDINATOR", "this node is not the group's coordinator");
+  }
+
+  /** Call it before storing members or deleting offsets. From then on, a node that cannot read such records cannot join the cluster. */
+  async enableKafkaFormats(group: string): Promise<void> {
+    await this.formats.whenOpen(groupStreamName(group));
   }
 
   /** By this node's view. Null while the group's owner is being recovered. */

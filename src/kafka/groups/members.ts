@@ -27,7 +27,9 @@ export async function joinGroup(request: KafkaRequest<"JoinGroup">, call: GroupC
   });
   try {
     const group = await call.open(body.groupId);
-    const result = await call.groups.classic.join(group, readJoin(request, call), call.client.signal);
+    const join = readJoin(request, call);
+    await call.enableKafkaFormats(group);
+    const result = await call.groups.classic.join(group, join, call.client.signal);
     if (result.kind === "id_required") return reject(ERROR_CODES.MEMBER_ID_REQUIRED, result.memberId);
     const { memberId, generation, protocolType, protocolName, leaderId, skipsAssignment } = result;
     const members = result.members.map((member) => ({

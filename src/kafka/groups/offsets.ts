@@ -40,6 +40,7 @@ export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call:
       else offsets.push([streamId, Number(committedOffset), committedMetadata || null]);
     }
     const claim = claimOf({ ...body, generationId: body.generationIdOrMemberEpoch });
+    if (deletedOffsets.length > 0) await call.enableKafkaFormats(group);
     if (latest.size > 0) await call.groups.classic.commit(group, { offsets, deletedOffsets }, claim);
     return { topics };
   } catch (error) {
@@ -114,6 +115,7 @@ export async function offsetDelete({ body }: KafkaRequest<"OffsetDelete">, call:
   try {
     const group = await call.open(body.groupId);
     const topics = await resolve(body.topics, call);
+    await call.enableKafkaFormats(group);
     const kept = await call.groups.classic.deleteOffsets(
       group,
       usable(topics).map(({ streamId }) => streamId),
