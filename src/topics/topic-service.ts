@@ -35,6 +35,12 @@ export interface TopicChange {
   readonly partitions: number | null;
 }
 
+/** A change of a plain stream that only its owner can make. */
+export type StreamChange =
+  | { readonly kind: "delete" }
+  | { readonly kind: "retention"; readonly retention: RetentionChange }
+  | { readonly kind: "grow"; readonly partitions: number };
+
 export interface TopicAppendRequest {
   readonly name: string;
   /** Empty only with `isGapless`, to check and use up a sequence. */
@@ -164,6 +170,8 @@ export interface TopicService {
   create(request: TopicCreateRequest): Promise<{ readonly isNew: boolean; readonly topic: TopicEntry }>;
   /** Also gives a plain stream partitions, if this node owns it. */
   configure(name: string, change: TopicChange): Promise<TopicEntry>;
+  /** Has the owner of a plain stream change it, for clients that cannot be sent there. */
+  changeStream(streamId: number, change: StreamChange): Promise<void>;
   /** Splits one segment or merges two, and resolves when that is done. */
   reshape(name: string, segmentIds: readonly number[]): Promise<void>;
   /** Resolves once every segment is closed. The close completes even if the caller does not wait. So does a delete. */

@@ -102,7 +102,7 @@ export class Dispatcher {
       return await this.#call(route, { operation, request, listener, index: this.deps.metadata.view.appliedIndex });
     } catch (error) {
       if (!isPicoError(error)) throw error;
-      const isHarmless = error.code === "unknown_outcome" && operation !== "append";
+      const isHarmless = error.code === "unknown_outcome" && operation !== "append" && operation !== "change";
       return failAll(indexes, isHarmless ? unavailable(`the response from node ${route.node.nodeId} was lost`, { cause: error }) : error);
     }
   }

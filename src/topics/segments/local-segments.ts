@@ -36,7 +36,9 @@ export interface LocalSegmentsDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly view: View;
-  readonly streams: Pick<Streams, "append" | "head" | "read" | "wait" | "peek" | "scanPayloads">;
+  readonly streams: Pick<Streams, "append" | "head" | "read" | "wait" | "peek" | "scanPayloads" | "delete" | "setRetention">;
+  /** Gives a plain stream partitions. */
+  readonly grow: (name: string, partitions: number) => Promise<unknown>;
 }
 
 export type SegmentHandlers = {
@@ -163,6 +165,19 @@ export class LocalSegments implements SegmentHandlers {
 
   scanPayloads({ parts }: SegmentRequests["scanPayloads"]): Promise<PartResults<"scanPayloads">> {
     return mapConcurrently(parts, CONCURRENT_READS_MAX, (part) => this.#attempt(part, () => this.deps.streams.scanPayloads(part)));
+  }
+
+  change({ parts, change }: SegmentRequests["change"]): Promise<PartResults<"change">> {
+    const { streams, grow } = this.deps;
+    return mapConcurrently(parts, 1, (part) =>
+      this.#attempt(part, async (entry) => {
+        if (isSegment(entry)) throw notFound(entry.name);
+        if (change.kind === "delete") await streams.delete(entry.name);
+        else if (change.kind === "grow") await grow(entry.name, change.partitions);
+        else await streams.setRetention(entry.name, change.retention);
+        return null;
+      }),
+    );
   }
 
   async #attempt<Value>({ streamId }: SegmentPart, run: (entry: StreamEntry) => Promise<Value>): Promise<PartResult<Value>> {

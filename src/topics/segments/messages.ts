@@ -5,6 +5,7 @@ import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { PicoError } from "../../lib/errors.ts";
 import type { TailSummary } from "../../streams/service/peek.ts";
 import type { AppendResult, PayloadScanPage, PayloadScanRequest, PayloadTerms, RoutedRecords } from "../../streams/stream-service.ts";
+import type { StreamChange } from "../topic-service.ts";
 
 export interface SegmentPart {
   readonly streamId: number;
@@ -39,6 +40,8 @@ export interface SegmentRequests {
   /** Finds the durable tail without opening the stream. */
   readonly peek: { readonly parts: readonly SegmentPart[] };
   readonly scanPayloads: { readonly parts: readonly PayloadScanRequest[] };
+  /** For plain streams. Needs an owner with `KAFKA_COMMAND_VERSION`. */
+  readonly change: { readonly parts: readonly SegmentPart[]; readonly change: StreamChange };
 }
 
 export type SegmentOperation = keyof SegmentRequests;
@@ -62,6 +65,7 @@ export interface SegmentValues {
   readonly wait: null;
   readonly peek: TailSummary;
   readonly scanPayloads: PayloadScanPage;
+  readonly change: null;
 }
 
 export type PartResult<Value> =

@@ -4,6 +4,7 @@ import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { KAFKA_COMMAND_VERSION } from "../../metadata/commands/command-format.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { TrafficReport } from "../../metadata/membership/heartbeat-traffic.ts";
@@ -21,7 +22,7 @@ import { TopicReader } from "../read/reader.ts";
 import { TopicWaits } from "../read/waits.ts";
 import { Dispatcher } from "../segments/dispatcher.ts";
 import { LocalSegments } from "../segments/local-segments.ts";
-import type { PeerTransport, TopicLayout, TopicService } from "../topic-service.ts";
+import type { PeerTransport, StreamChange, TopicLayout, TopicService } from "../topic-service.ts";
 import { ViewWatch } from "../view-watch.ts";
 import { TopicAppender } from "./appender.ts";
 import { describeStream, describeTopic } from "./layout.ts";
@@ -68,7 +69,8 @@ export class Topics implements TopicService {
     const { view } = metadata;
     this.#deps = deps;
     const watch = new ViewWatch(metadata, clock);
-    const local = new LocalSegments({ ...deps, view });
+    const grow = (name: string, partitions: number) => this.configure(name, { retention: {}, scaling: {}, partitions });
+    const local = new LocalSegments({ ...deps, view, grow });
     const dispatcher = new Dispatcher({ ...deps, local, isInUse: (streamId) => streams.isNeeded(streamId) });
     this.#dispatcher = dispatcher;
     const lifecycle = new TopicLifecycle({ ...deps, watch, changes: streams.segments });
@@ -109,6 +111,20 @@ export class Topics implements TopicService {
     throw result?.kind === "failed"
       ? result.error
       : unavailable(`stream ${entry?.name ?? request.streamId} changed while it was being read`);
+  }
+
+  async changeStream(streamId: number, change: StreamChange): Promise<void> {
+    const { metadata } = this.#deps;
+    const entry = metadata.view.streamById(streamId);
+    const owner = entry === null ? undefined : metadata.view.ownerOf(entry)?.owner;
+    if (owner !== undefined && owner.commandVersion < KAFKA_COMMAND_VERSION) {
+      const message = `the stream's owner, node ${owner.name.nodeId}, runs an older version; upgrade it first`;
+      throw new PicoError("unavailable", message, { retryAfterSeconds: 60 });
+    }
+    const listener = owner?.addresses.pico === null ? "durableStreams" : "pico";
+    const [result] = await this.#dispatcher.send("change", { parts: [{ streamId }], change }, listener);
+    if (result?.kind === "failed") throw result.error;
+    if (result?.kind !== "done") throw unavailable("the stream was moved or changed by another request");
   }
 
   find(name: string): TopicEntry | null {
