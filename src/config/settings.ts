@@ -30,7 +30,9 @@ export interface StreamListenerSettings {
 
 export interface KafkaListenerSettings {
   readonly listen: ListenAddress;
-  /** Where clients are told to connect. If null, the bound address. @default null */
+  /** If the port cannot be bound, take a free one. @default false */
+  readonly isPortOptional?: boolean;
+  /** Where clients are told to connect. Port 0 stands for the bound port, and null for the bound address. @default null */
   readonly advertised: ListenAddress | null;
   /** A missing topic is created if a client asks for that. @default true */
   readonly createsTopics: boolean;
@@ -284,13 +286,13 @@ export function unreachableAddressWarning(settings: Pick<Settings, "metadata" | 
 }
 
 /** Returns a warning if tokens would be ignored, or would cross a network unencrypted. Returns null otherwise. */
-export function authWarning(settings: Pick<Settings, "auth" | "tls" | "pico" | "durableStreams" | "admin">): string | null {
-  const { auth, pico, durableStreams, admin } = settings;
+export function authWarning(settings: Pick<Settings, "auth" | "tls" | "pico" | "durableStreams" | "admin" | "kafka">): string | null {
+  const { auth, pico, durableStreams, admin, kafka = null } = settings;
   if (auth?.isRequired === false && auth.bootstrapToken !== null) {
     return "a bootstrap token is set, but auth is off, so no request needs a token; add --auth required";
   }
   if (auth?.isRequired !== true || schemeOf(settings) === "https") return null;
-  const exposed = [pico, durableStreams, admin].flatMap((listener) =>
+  const exposed = [pico, durableStreams, admin, kafka].flatMap((listener) =>
     listener === null || isLoopback(listener.listen.host) ? [] : [formatListenAddress(listener.listen)],
   );
   if (exposed.length === 0) return null;

@@ -4,7 +4,7 @@ import { Type as t } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
 import { ClusterResponse } from "../admin/schemas/cluster.ts";
 import { isAutomaticNodeId } from "../config/node-id.ts";
-import { formatListenAddress, type ListenAddress, type Settings } from "../config/settings.ts";
+import { formatListenAddress, type KafkaListenerSettings, type ListenAddress, type Settings } from "../config/settings.ts";
 import { messageOf } from "../lib/errors.ts";
 import { errnoOf } from "../storage/file/errors.ts";
 import type { Finding } from "./finding.ts";
@@ -46,6 +46,7 @@ export async function isNodeOf({ admin, nodeId, isNodeIdAutomatic }: Settings, c
 /** `isRunning` is whether a node is running on the configured data, or null if unknown. */
 export async function* checkPorts(settings: Settings, isRunning: boolean | null): AsyncGenerator<Finding, void, undefined> {
   for (const listener of listenersOf(settings)) yield await checkPort(listener, isRunning);
+  if (settings.kafka) yield await checkKafkaPort(settings.kafka, isRunning);
 }
 
 function listenersOf({ pico, durableStreams, admin }: Settings): readonly Listener[] {
@@ -77,8 +78,8 @@ function isHealth({ status }: Response, text: string): boolean {
   return status === 200 && text.trim() === "ok";
 }
 
-async function checkPort(listener: Listener, isRunning: boolean | null): Promise<Finding> {
-  const { what, flag, listen } = listener;
+/** Returns null if the address is in use. */
+async function checkBind({ what, flag, listen }: Pick<Listener, "what" | "flag" | "listen">): Promise<Finding | null> {
   const address = formatListenAddress(listen);
   if (listen.port === 0) return { level: "ok", what, detail: `${address}: any free port` };
   const bindError = await tryBind(listen);
@@ -92,6 +93,28 @@ async function checkPort(listener: Listener, isRunning: boolean | null): Promise
       detail: `cannot listen on ${address} (${errnoOf(bindError) ?? messageOf(bindError)}); ${remedy} with ${flag}`,
     };
   }
+  return null;
+}
+
+/** Nothing in Kafka's protocol tells a pico node from another broker, so the occupant is not asked. */
+async function checkKafkaPort({ listen, isPortOptional }: KafkaListenerSettings, isRunning: boolean | null): Promise<Finding> {
+  const what = "kafka listener";
+  const finding = await checkBind({ what, flag: "--kafka-listen", listen });
+  if (finding !== null) return finding;
+  const inUse = `${formatListenAddress(listen)} is in use`;
+  if (isRunning === true) return { level: "ok", what, detail: `${inUse}, and a node is running on this data` };
+  if (isPortOptional === true)
+    return { level: "ok", what, detail: `${inUse}, so the node will take a free port; --kafka-listen chooses one` };
+  const remedy = "stop that program (ss -ltnp shows it), or choose another port with --kafka-listen";
+  if (isRunning === null) return { level: "warn", what, detail: `${inUse}, perhaps by this node; if not, ${remedy}` };
+  return { level: "fail", what, detail: `${inUse}; ${remedy}` };
+}
+
+async function checkPort(listener: Listener, isRunning: boolean | null): Promise<Finding> {
+  const { what, flag, listen } = listener;
+  const address = formatListenAddress(listen);
+  const finding = await checkBind(listener);
+  if (finding !== null) return finding;
   const reply = await probe(listen, listener.method, listener.path);
   const isNode = reply !== null && listener.isOurs(reply.response, reply.text);
   if (isNode && isRunning === true)

@@ -11,6 +11,7 @@ import type { KafkaAddress } from "../metadata/membership/heartbeat-payload.ts";
 import type { StreamEntry } from "../metadata/state/entries.ts";
 import type { OwnerLiveness } from "../ownership/owner-liveness.ts";
 import type { Router } from "../ownership/router.ts";
+import type { Notices } from "./notices.ts";
 
 export const NO_LEADER_EPOCH = -1;
 export const NO_BROKER = -1;
@@ -27,7 +28,8 @@ export interface Broker extends KafkaAddress {
 export interface BrokersDeps {
   readonly metadata: Pick<Metadata, "view" | "registration" | "databaseNowMs">;
   readonly router: Pick<Router, "isLost">;
-  readonly liveness: Pick<OwnerLiveness, "takesStreams">;
+  readonly liveness: Pick<OwnerLiveness, "takesStreams" | "isServing">;
+  readonly notices: Notices;
   /** Null if the node has no Kafka listener, or has not reported it yet. */
   readonly addressOf: (node: RegistrationName) => KafkaAddress | null;
 }
@@ -40,13 +42,16 @@ export function brokerIdOf(nodeId: number): number {
 export class Brokers {
   constructor(private readonly deps: BrokersDeps) {}
 
-  /** The responsive brokers, by ascending id. */
+  /** The responsive brokers, by ascending id. Leaves out a node with this node's address, as when each host has the loopback default. */
   list(): Broker[] {
     const { metadata, router, addressOf } = this.deps;
+    const own = metadata.registration === null ? null : addressOf(metadata.registration);
     const brokers: Broker[] = [];
     for (const { name } of metadata.view.unendedRegistrations()) {
       const address = router.isLost(name) ? null : addressOf(name);
-      if (address !== null) brokers.push({ nodeId: brokerIdOf(name.nodeId), host: address.host, port: address.port, registration: name });
+      if (address === null) continue;
+      if (address.host === own?.host && address.port === own.port && !sameRegistration(name, metadata.registration)) continue;
+      brokers.push({ nodeId: brokerIdOf(name.nodeId), host: address.host, port: address.port, registration: name });
     }
     return brokers.sort((left, right) => left.nodeId - right.nodeId);
   }
@@ -67,7 +72,13 @@ export class Brokers {
       const target = brokerOf(view.currentRegistration(entry.transfer.toNodeId)?.name);
       if (target !== undefined && liveness.takesStreams(target.registration)) return target;
     }
-    return owner === undefined ? this.placeOf(entry.name, brokers) : (brokerOf(owner) ?? null);
+    if (owner === undefined) return this.placeOf(entry.name, brokers);
+    const leader = brokerOf(owner) ?? null;
+    if (leader === null && liveness.isServing(owner)) {
+      const message = "a stream has no Kafka leader, because its owner has no Kafka address of its own; set --kafka-listen on that node";
+      this.deps.notices.warn(message, { stream: entry.name, nodeId: owner.nodeId });
+    }
+    return leader;
   }
 
   /**

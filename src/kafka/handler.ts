@@ -11,6 +11,7 @@ import type { MaybePromise, StreamService } from "../streams/stream-service.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import type { Brokers } from "./brokers.ts";
 import type { FailureReporter } from "./error-mapping.ts";
+import type { Notices } from "./notices.ts";
 import type { Partitions } from "./partitions.ts";
 import type { ApiName } from "./wire/apis.ts";
 import type { KafkaRequest, ResponseBody } from "./wire/frames.ts";
@@ -28,6 +29,7 @@ export interface KafkaContext extends FailureReporter {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
+  readonly notices: Notices;
   readonly settings: KafkaSettings;
   readonly metadata: Metadata;
   readonly streams: StreamService;
@@ -50,7 +52,7 @@ export interface Call {
   /** The client's IP address. */
   readonly clientHost: string;
   /**
-   * Aborts when the connection closes or the node begins to stop. A request that waits must then respond at once; a write should
+   * Aborts when the connection closes or the listener stops. A request that waits must then respond at once; a write should
    * finish. All calls of a connection share the signal, so remove your listener.
    */
   readonly signal: AbortSignal;

@@ -1,44 +1,82 @@
 /** Builds the Kafka listener on a node's core, and binds it. */
-import type { KafkaListenerSettings, Settings } from "../config/settings.ts";
-import { formatListenAddress } from "../config/settings.ts";
+import { formatListenAddress, type KafkaListenerSettings, type Settings } from "../config/settings.ts";
 import type { NodeCore } from "../core/node-core.ts";
 import { Brokers } from "../kafka/brokers.ts";
+import type { KafkaContext } from "../kafka/handler.ts";
+import { Notices } from "../kafka/notices.ts";
 import { Partitions } from "../kafka/partitions.ts";
-import { KafkaListener } from "../kafka/server/listener.ts";
+import { createHandlers } from "../kafka/server/dispatch-table.ts";
+import { KafkaListener, type KafkaListenerDeps } from "../kafka/server/listener.ts";
+import { bindSystemPort } from "../kafka/server/socket.ts";
 import { systemClock } from "../lib/clock.ts";
 import { systemRandom } from "../lib/random.ts";
-import type { Logger } from "../lib/telemetry/log.ts";
-import type { WorkQueue } from "../protocol/codec/work-queue.ts";
+import { bindError } from "../protocol/http/listener.ts";
+import type { ListenerTls } from "../protocol/http/renewing-server.ts";
 
-export interface KafkaDeps {
+export interface KafkaDeps
+  extends Pick<KafkaContext, "log" | "work" | "stopping">,
+    Pick<KafkaListenerDeps, "credentials" | "bodies" | "stats"> {
   readonly settings: Settings;
   readonly core: NodeCore;
-  readonly log: Logger;
-  readonly work: WorkQueue;
-  readonly stopping: AbortSignal;
+  readonly tls: ListenerTls | null;
 }
 
-/** `address` is the bound `host:port`. */
-export function startKafka(kafka: KafkaListenerSettings, deps: KafkaDeps): { listener: KafkaListener; address: string } {
+export interface RunningKafka {
+  readonly listener: KafkaListener;
+  /** The bound `host:port`. */
+  readonly address: string;
+}
+
+/** Call it after the other listeners are bound, because any of them may have been given Kafka's default port. Throws `settings`. */
+export function startKafka(kafka: KafkaListenerSettings, deps: KafkaDeps): RunningKafka {
+  const { core, credentials, bodies, stats } = deps;
+  const context = createContext(kafka, deps);
+  const listener = new KafkaListener({
+    context,
+    createHandlers: (responses) => createHandlers({ ...context, responses }),
+    credentials,
+    bodies,
+    stats,
+    bind: bindSystemPort,
+    hasStarted: () => core.phase === "serving" || core.phase === "stopping",
+  });
+  const { host } = kafka.listen;
+  const port = bindPort(listener, kafka, deps);
+  core.kafkaAddress = { host: kafka.advertised?.host ?? host, port: kafka.advertised?.port || port };
+  return { listener, address: formatListenAddress({ host, port }) };
+}
+
+function bindPort(listener: KafkaListener, { listen, isPortOptional }: KafkaListenerSettings, { tls, log }: KafkaDeps): number {
+  const bind = (port: number): number => {
+    try {
+      return listener.listen(listen.host, port, tls);
+    } catch (error) {
+      if (isPortOptional !== true || port === 0) throw bindError(listen.host, port, error);
+      log.info("the default Kafka port is in use, so this node takes a free one; set --kafka-listen to choose it", { port });
+      return bind(0);
+    }
+  };
+  return bind(listen.port);
+}
+
+function createContext({ createsTopics }: KafkaListenerSettings, deps: KafkaDeps): Omit<KafkaContext, "responses"> {
   const { settings, core, log, work, stopping } = deps;
   const { metadata, router, gate, liveness } = core;
-  const listener = new KafkaListener({
+  const notices = new Notices(systemClock, log);
+  return {
     clock: systemClock,
     random: systemRandom,
     log,
-    settings: { clusterId: settings.clusterId, createsTopics: kafka.createsTopics, requestBytesMax: settings.requestBytesMax },
+    notices,
+    settings: { clusterId: settings.clusterId, createsTopics, requestBytesMax: settings.requestBytesMax },
     metadata,
     streams: core.streams,
     topics: core.topics,
     groups: core.groups,
     partitions: new Partitions({ metadata, router, gate }),
-    brokers: new Brokers({ metadata, router, liveness, addressOf: (node) => core.kafkaAddressOf(node) }),
+    brokers: new Brokers({ metadata, router, liveness, notices, addressOf: (node) => core.kafkaAddressOf(node) }),
     work,
     stopping,
     onInvariantBroken: (error) => core.fail(error),
-  });
-  const { host } = kafka.listen;
-  const port = listener.listen(host, kafka.listen.port);
-  core.kafkaAddress = kafka.advertised ?? { host, port };
-  return { listener, address: formatListenAddress({ host, port }) };
+  };
 }

@@ -22,6 +22,7 @@ import { automaticRangeWarning } from "../config/node-id.ts";
 import {
   adminUrlsOf,
   authWarning,
+  formatListenAddress,
   isLoopback,
   type ListenAddress,
   type Settings,
@@ -66,7 +67,7 @@ type ListenerName = "pico" | "durableStreams" | "admin" | "kafka";
 
 export interface RunningNode {
   /** The bound `host:port` of each listener (IPv6 in brackets), or null if the listener is disabled. */
-  readonly addresses: Readonly<Record<ListenerName, string | null>>;
+  readonly addresses: Readonly<Record<ListenerName | "kafkaAdvertised", string | null>>;
   /** Stops gracefully, within `stopTimeoutSeconds`; `reason` is for the log. */
   stop(reason: string): Promise<void>;
   /** Reads the TLS files now, without waiting for the next poll. */
@@ -137,11 +138,13 @@ class Node implements RunningNode {
   }
 
   get addresses(): RunningNode["addresses"] {
+    const kafkaAddress = this.#core?.kafkaAddress ?? null;
     return {
       pico: withoutScheme(this.#bound.pico),
       durableStreams: withoutScheme(this.#bound.durableStreams),
       admin: withoutScheme(this.#bound.admin),
       kafka: this.#bound.kafka,
+      kafkaAdvertised: kafkaAddress === null ? null : formatListenAddress(kafkaAddress),
     };
   }
 
@@ -319,13 +322,19 @@ class Node implements RunningNode {
     };
     bound.pico = bind(pico, () => createPicoListener(context));
     bound.durableStreams = bind(durableStreams, () => createDurableStreamsListener(context));
-    if (this.#settings.kafka) {
-      const deps = { settings: this.#settings, core, log: this.#log, work: this.#work, stopping: this.#stopping.signal };
-      const { listener, address } = startKafka(this.#settings.kafka, deps);
-      this.#listeners.push(listener);
-      bound.kafka = address;
-    }
+    this.#startKafka(core, bodies);
     return { pico: this.#advertised("pico"), durableStreams: this.#advertised("durableStreams"), admin: bound.admin };
+  }
+
+  #startKafka(core: NodeCore, bodies: RequestBodies): void {
+    const settings = this.#settings;
+    if (!settings.kafka) return;
+    const { tls = null } = this.#listenOptions(settings.kafka.listen);
+    const shared = { log: this.#log, work: this.#work, stopping: this.#stopping.signal, stats: this.#metrics.kafka };
+    const credentials = this.#access?.authenticator ?? null;
+    const { listener, address } = startKafka(settings.kafka, { ...shared, settings, core, bodies, tls, credentials });
+    this.#listeners.push(listener);
+    this.#bound.kafka = address;
   }
 
   #createForwarder({ router }: NodeCore, bodies: RequestBodies, marks: ForwardHeaders): RequestForwarder {

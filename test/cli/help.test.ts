@@ -68,6 +68,7 @@ test("serve --help groups its flags by subject, with the common ones first", asy
     "Options:",
     "Storage:",
     "Network:",
+    "Kafka:",
     "TLS:",
     "Access control:",
     "Cluster:",

@@ -12,7 +12,13 @@ import { SeededRandom } from "../support/seeded-random.ts";
 /** Resolves after all pending callbacks have run. */
 const turnOfTheLoop = () => new Promise((resolve) => setImmediate(resolve));
 const never = new Promise<never>(() => {});
-const addresses = { pico: "127.0.0.1:4437", durableStreams: "127.0.0.1:4438", admin: "127.0.0.1:9090" };
+const addresses = {
+  pico: "127.0.0.1:4437",
+  durableStreams: "127.0.0.1:4438",
+  admin: "127.0.0.1:9090",
+  kafka: "127.0.0.1:9092",
+  kafkaAdvertised: "kafka.example.com:9092",
+};
 
 function nodeThat(overrides: Partial<RunningNode> = {}): RunningNode {
   return { addresses, stop: async () => {}, stopped: never, reloadTls: async () => {}, ...overrides };
@@ -87,6 +93,7 @@ test("serve prints its addresses, and a signal stops it with exit code 0", async
     "serving on http://127.0.0.1:4437 (advertised http://127.0.0.1:4437)",
     "durable streams on http://127.0.0.1:4438 (advertised http://127.0.0.1:4438)",
     "admin on http://127.0.0.1:9090",
+    "kafka on 127.0.0.1:9092 (advertised kafka.example.com:9092)",
   ]);
   self.signal("SIGTERM");
   expect(await ended).toBe(0);
@@ -113,7 +120,9 @@ test("a storage failure at startup suggests pico doctor", async () => {
 });
 
 test("advertised addresses are printed as given, and disabled listeners are omitted", async () => {
-  const self = new FakeProcess(async () => nodeThat({ addresses: { pico: null, durableStreams: "127.0.0.1:4437", admin: null } }));
+  const self = new FakeProcess(async () =>
+    nodeThat({ addresses: { pico: null, durableStreams: "127.0.0.1:4437", admin: null, kafka: null, kafkaAdvertised: null } }),
+  );
   const ended = runProgram(["--protocol", "ds", "serve", "--http-address=https://ds.example.com", "--no-admin"], self);
   await turnOfTheLoop();
   expect(self.printed).toEqual(["serving on http://127.0.0.1:4437 (advertised https://ds.example.com)"]);
@@ -182,7 +191,7 @@ test("a failure to start, run or stop exits with 1 and prints one line", async (
 test("an invalid command line prints one line, exits with 2 and starts nothing", async () => {
   const wrong = [
     ["serve", "--slots", "-1"],
-    ["serve", "--kafka-listen=127.0.0.1:1"],
+    ["serve", "--kafka-listen=9092"],
     ["serve", "--auth", "optional"],
     ["serve", "--routing", "sideways"],
     ["serve", "--node-id"],

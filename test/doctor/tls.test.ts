@@ -52,7 +52,7 @@ test("a running node is recognized behind TLS", async () => {
   await using node = await MemoryNode.start({ tls: settingsOf(TLS).tls });
   const hostOf = (url: string): string => new URL(url).host;
   const listeners = { "--listen": hostOf(node.pico), "--ds-listen": hostOf(node.durableStreams), "--admin-listen": hostOf(node.admin) };
-  const findings = await Array.fromAsync(checkPorts(settingsOf({ ...TLS, ...listeners }), true));
+  const findings = await Array.fromAsync(checkPorts({ ...settingsOf({ ...TLS, ...listeners }), kafka: null }, true));
   expect(findings.map(({ detail }) => detail)).toEqual(
     Array(3).fill(expect.stringContaining("in use by a pico node, and a node is running")),
   );

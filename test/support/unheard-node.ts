@@ -13,4 +13,5 @@ export const UNHEARD_NODE = {
   recoveringNode: null,
   appendRecordsPerSec: null,
   appendBytesPerSec: null,
+  kafkaAddress: null,
 };

@@ -14,7 +14,7 @@ export interface RecentActivity {
 }
 
 export function describeActivity(stats: NodeStats, { nowMs, samples, errors }: RecentActivity): Activity {
-  const { core, traffic } = stats;
+  const { core, traffic, kafka } = stats;
   const toWallMs = (monotonicMs: number | null) => (monotonicMs === null ? null : stats.toWallMs(monotonicMs));
   return {
     nowMs,
@@ -36,6 +36,13 @@ export function describeActivity(stats: NodeStats, { nowMs, samples, errors }: R
       longPoll: traffic.pico.longPollCount + traffic.durable_streams.longPollCount,
       sse: traffic.pico.eventStreamCount + traffic.durable_streams.eventStreamCount,
       parked: core?.waiterCount ?? 0,
+    },
+    kafka: {
+      connections: kafka.connectionCount,
+      requests: kafka.requestCount,
+      errors: kafka.errorCount,
+      receivedBytes: kafka.receivedBytes,
+      sentBytes: kafka.sentBytes,
     },
     streams: { count: core?.streamCount ?? 0, open: core?.openCount ?? 0 },
     caches: core?.caches ?? { log: NO_CACHE, block: NO_CACHE },

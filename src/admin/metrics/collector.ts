@@ -3,6 +3,7 @@ import { version } from "../../../package.json";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { LogCache } from "../../engine/log-cache/log-cache.ts";
 import type { BlockCache } from "../../engine/read/block-cache.ts";
+import { KafkaStats } from "../../kafka/server/stats.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { TopicView } from "../../metadata/state/topic-table.ts";
 import { RequestStats } from "../../protocol/http/request-stats.ts";
@@ -34,7 +35,8 @@ export interface MetricsCollectorDeps {
 export class MetricsCollector {
   /** Request stats for each protocol's listener. */
   readonly traffic = { pico: new RequestStats(), durableStreams: new RequestStats() };
-  /** Stream operation stats, shared by both protocols. */
+  readonly kafka = new KafkaStats();
+  /** Stream operation stats, shared by all protocols. */
   readonly streams = new StreamStats();
   readonly #deps: MetricsCollectorDeps;
   readonly #sampler: ActivitySampler;
@@ -80,6 +82,7 @@ export class MetricsCollector {
       version,
       bunVersion: Bun.version,
       traffic: { pico: this.traffic.pico, durable_streams: this.traffic.durableStreams },
+      kafka: this.kafka,
       streams: this.streams,
       eventLoopDelays: this.#sampler.eventLoopDelays,
       residentBytes: process.memoryUsage.rss(),

@@ -131,6 +131,28 @@ const REQUESTS: readonly MetricDefinition[] = [
   ),
 ];
 
+const KAFKA: readonly MetricDefinition[] = [
+  gauge("pico_kafka_connections", "Open Kafka connections", ({ kafka }) => kafka.connectionCount),
+  labelled("counter", "pico_kafka_closed_connections_total", "Kafka connections that the node closed or refused", ["reason"], ({ kafka }) =>
+    Object.entries(kafka.closes).map(([reason, value]) => ({ labels: { reason }, value })),
+  ),
+  labelled("counter", "pico_kafka_requests_total", "Kafka requests served", ["api"], ({ kafka }) =>
+    [...kafka.apis].map(([api, { requestCount }]) => ({ labels: { api }, value: requestCount })),
+  ),
+  labelled("counter", "pico_kafka_errors_total", "Kafka responses that contained an error, by error", ["api", "error"], ({ kafka }) =>
+    [...kafka.apis].flatMap(([api, { errors }]) => [...errors].map(([error, value]) => ({ labels: { api, error }, value }))),
+  ),
+  {
+    type: "histogram",
+    name: "pico_kafka_request_duration_seconds",
+    help: "Time from the start of a Kafka request to its response, including the wait of a fetch or a join",
+    labels: ["api"],
+    read: ({ kafka }) => [...kafka.apis].map(([api, { durations }]) => ({ labels: { api }, durations })),
+  },
+  counter("pico_kafka_received_bytes_total", "Bytes received from Kafka clients", ({ kafka }) => kafka.receivedBytes),
+  counter("pico_kafka_sent_bytes_total", "Bytes sent to Kafka clients", ({ kafka }) => kafka.sentBytes),
+];
+
 const STREAMS: readonly MetricDefinition[] = [
   histogram("pico_append_duration_seconds", "Time from accepting an append until it is durable", ({ streams }) => streams.appends),
   counter("pico_appended_records_total", "Records appended", ({ streams }) => streams.appendRecords),
@@ -457,6 +479,7 @@ const PROCESS: readonly MetricDefinition[] = [
 
 export const METRICS: readonly MetricDefinition[] = [
   ...REQUESTS,
+  ...KAFKA,
   ...STREAMS,
   ...TOPICS,
   ...GROUPS,

@@ -5,6 +5,7 @@ import type { EngineStats } from "../../engine/engine.ts";
 import type { GcStats } from "../../engine/gc/collector.ts";
 import type { ScrubRun } from "../../engine/scrub/report.ts";
 import type { ExportStats } from "../../export/exporter.ts";
+import type { KafkaStats } from "../../kafka/server/stats.ts";
 import type { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { AppendRates } from "../../metadata/membership/heartbeat-traffic.ts";
@@ -76,6 +77,7 @@ export interface NodeStats {
   readonly version: string;
   readonly bunVersion: string;
   readonly traffic: Readonly<Record<"pico" | "durable_streams", RequestStats>>;
+  readonly kafka: KafkaStats;
   readonly streams: StreamStats;
   /** How late timers fired. */
   readonly eventLoopDelays: DurationHistogram;

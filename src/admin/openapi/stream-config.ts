@@ -9,7 +9,9 @@ const Limit = (description: string) =>
   t.Union([t.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }), t.Null()], { description: `${description}; null for no limit` });
 
 const MEMBERS = {
-  kafkaTopic: t.Null({ description: "Always null, because there is no Kafka listener" }),
+  kafkaTopic: t.Union([t.String(), t.Null()], {
+    description: "The name for Kafka clients, which follows from the path and cannot be changed. Null if they cannot name it",
+  }),
   partitions: t.Union([t.Integer({ minimum: 1, maximum: PARTITIONS_MAX }), t.Null()], {
     description: "1 for a plain stream, null for an elastic topic. It can only grow, which remaps keys and makes a plain stream a topic",
   }),
@@ -38,7 +40,7 @@ const StreamConfigPatch = t.Partial(t.Object({ ...MEMBERS, ...ELASTIC_MEMBERS, .
   $id: "StreamConfigPatch",
 });
 
-const EXAMPLE = { kafkaTopic: null, partitions: 1, retentionMs: 86_400_000, retentionBytes: null };
+const EXAMPLE = { kafkaTopic: "orders", partitions: 1, retentionMs: 86_400_000, retentionBytes: null };
 
 export function configOperations(path: string, route: SharedRoute): StreamOperation[] {
   const { tag, responses, gone, tooLarge, badRequest, conflict } = route;

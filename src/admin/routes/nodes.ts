@@ -28,6 +28,7 @@ const NODE_EXAMPLE: typeof NodeResponse.static = {
   recoveringNode: null,
   appendRecordsPerSec: 1024,
   appendBytesPerSec: 262_144,
+  kafkaAddress: "127.0.0.1:9092",
 };
 
 const NodeParams = t.Object({ id: t.Integer({ minimum: NODE_ID_MIN, maximum: NODE_ID_MAX, description: "Node id.", examples: [2] }) });

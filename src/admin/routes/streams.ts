@@ -19,7 +19,7 @@ const STREAM_EXAMPLE = {
   ownerAdvertisedAddress: "http://127.0.0.1:4437",
   ownerLocal: true,
   contentType: "text/plain",
-  kafkaTopic: null,
+  kafkaTopic: "orders.live",
   ttlSeconds: null,
   expiresAtMs: null,
   retentionMs: null,

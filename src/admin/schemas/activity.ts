@@ -87,6 +87,13 @@ export const ActivityResponse = t.Object(
       sse: Count("Open event streams"),
       parked: Count("Live reads waiting for a record"),
     }),
+    kafka: t.Object({
+      connections: Count("Open Kafka connections"),
+      requests: Count("Kafka requests served since startup"),
+      errors: Count("Those whose response contained an error"),
+      receivedBytes: Count("Bytes received from Kafka clients since startup"),
+      sentBytes: Count("Bytes sent to Kafka clients since startup"),
+    }),
     streams: t.Object({
       count: Count("Streams, including deleted ones that are retained for their forks"),
       open: Count("Streams in use on this node"),

@@ -200,6 +200,10 @@ export const NodeResponse = t.Object(
     recoveringNode: Nullable(NodeId("Id of the fenced node that it is recovering"), `if there is none, or ${NO_HEARTBEAT}`),
     appendRecordsPerSec: Nullable(Rate("Records appended on the node"), NO_TRAFFIC_REPORT),
     appendBytesPerSec: Nullable(Rate("Bytes appended on the node"), NO_TRAFFIC_REPORT),
+    kafkaAddress: Nullable(
+      t.String({ description: "The `host:port` at which Kafka clients reach the node" }),
+      `if it has no Kafka listener, or ${NO_HEARTBEAT}`,
+    ),
   },
   { $id: "Node" },
 );
@@ -273,7 +277,7 @@ export const StreamResponse = t.Object(
     ownerAdvertisedAddress: t.String({ description: "Public URL of that node; empty if it is unknown" }),
     ownerLocal: t.Boolean({ description: "That node is the responding node" }),
     contentType: UserText("Content type, as given at creation"),
-    kafkaTopic: t.Null({ description: "Always null, because there is no Kafka listener" }),
+    kafkaTopic: Nullable(t.String({ description: "The Kafka topic of which this is a partition" }), "if Kafka clients cannot name it"),
     ttlSeconds: Nullable(U64("Sliding TTL in seconds, from 0 to 2^64-1, as given at creation"), "if there is none"),
     expiresAtMs: Nullable(Timestamp("Absolute expiry time, as given at creation"), "if there is none"),
     retentionMs: Nullable(Count("Records older than this many milliseconds are trimmed"), "if there is no such limit"),

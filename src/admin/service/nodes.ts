@@ -1,11 +1,13 @@
 /** Describes the cluster's nodes for the admin API. */
 import type { Static } from "@sinclair/typebox";
 import { isAutomaticNodeId } from "../../config/node-id.ts";
+import { formatListenAddress } from "../../config/settings.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import { ADMIN_ITEMS_MAX } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { KafkaAddress } from "../../metadata/membership/heartbeat-payload.ts";
 import type { AppendRates } from "../../metadata/membership/heartbeat-traffic.ts";
 import type { NodeEntry, RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
@@ -19,6 +21,7 @@ export interface NodeStatus {
   readonly openStreams: number | null;
   readonly backlogBytes: number | null;
   readonly traffic: AppendRates | null;
+  readonly kafka: KafkaAddress | null;
   /** The registration that it is recovering. */
   readonly recovering: RegistrationName | null;
 }
@@ -29,6 +32,7 @@ const UNKNOWN_STATUS: NodeStatus = {
   openStreams: null,
   backlogBytes: null,
   traffic: null,
+  kafka: null,
   recovering: null,
 };
 
@@ -47,12 +51,13 @@ export function statusLookupOf(core: NodeCore, clock: Clock): StatusLookup {
         appliedIndex: view.appliedIndex,
         ...core.load,
         traffic: core.traffic,
+        kafka: core.kafkaAddress,
         recovering: core.failover.recovering[0] ?? null,
       };
     }
     const seen = heartbeatMonitor?.node(name) ?? null;
     if (seen === null || seen.counter === 0) return UNKNOWN_STATUS;
-    const { openStreams, backlogBytes } = seen.reported;
+    const { openStreams, backlogBytes, kafka } = seen.reported;
     const traffic = core.trafficOf(name);
     return {
       ageMs: ageOf(seen.changedMs),
@@ -60,6 +65,7 @@ export function statusLookupOf(core: NodeCore, clock: Clock): StatusLookup {
       openStreams,
       backlogBytes,
       traffic,
+      kafka,
       recovering: seen.recovering,
     };
   };
@@ -132,5 +138,6 @@ function describe(
     recoveringNode: status.recovering?.nodeId ?? null,
     appendRecordsPerSec: status.traffic?.recordsPerSec ?? null,
     appendBytesPerSec: status.traffic?.bytesPerSec ?? null,
+    kafkaAddress: status.kafka === null ? null : formatListenAddress(status.kafka),
   };
 }

@@ -7,6 +7,7 @@ import { isTransferPending } from "../../metadata/apply/ownership.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
+import { kafkaNameOf } from "../../protocol/wire/kafka-name.ts";
 import type { SessionStats, Streams } from "../../streams/service/streams.ts";
 import type { StreamResponse } from "../schemas/cluster.ts";
 import { topicOf } from "./topic-segments.ts";
@@ -46,7 +47,7 @@ export async function describeStream(
     topic: topicOf(view, entry),
     ...describeOwner(metadata, entry, local),
     contentType: settings.contentType,
-    kafkaTopic: null,
+    kafkaTopic: kafkaTopicOf(view, entry),
     ttlSeconds: settings.ttlSeconds,
     expiresAtMs: settings.expiresAtMs,
     retentionMs: settings.retention?.ms ?? null,
@@ -117,4 +118,10 @@ function describeServing({ nextOffset, isClosed, waiterCount, producers }: Sessi
     items.push({ id, epoch: String(producerEpoch), lastSeq: String(lastSeq), lastUsedMs });
   }
   return { nextOffset, closed: isClosed, liveReads: waiterCount, producers: { count: producers.size, items } };
+}
+
+function kafkaTopicOf(view: View, { name, segment, isDeleted }: StreamEntry): string | null {
+  if (segment === undefined) return isDeleted ? null : kafkaNameOf(name);
+  const topic = view.topics.byId(segment.topicId);
+  return topic?.scaling === null ? kafkaNameOf(topic.name) : null;
 }

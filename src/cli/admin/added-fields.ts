@@ -6,6 +6,7 @@ const ADDED_FIELDS: Readonly<Record<string, unknown>> = {
   appendRecordsPerSec: null,
   appendBytesPerSec: null,
   busiestStreams: [],
+  kafkaAddress: null,
   retentionMs: null,
   retentionBytes: null,
   topic: null,

@@ -31,7 +31,7 @@ export function findOwnUrl(listen: ListenAddress, flag: string, interfaces: Netw
 }
 
 /** A listener on `::` accepts both families, and IPv4 is preferred because an interface often has several IPv6 addresses. */
-function reachableHosts({ host }: ListenAddress, interfaces: NetworkInterfaces): readonly string[] {
+export function reachableHosts({ host }: ListenAddress, interfaces: NetworkInterfaces): readonly string[] {
   const usable = Object.entries(interfaces)
     .flatMap(([name, addresses = []]) => (BRIDGE_NAME.test(name) ? [] : addresses))
     .filter(({ address, internal }) => !internal && !LINK_LOCAL_ADDRESS.test(address));

@@ -90,6 +90,18 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
     defineFlag("--backlog", "NUMBER", "accepted but ignored: the system sets the size of the accept queue", null),
   ]),
 
+  ...flagGroup("Kafka:", [
+    defineFlag(
+      "--kafka-listen",
+      "HOST:PORT",
+      "address of the Kafka listener",
+      "127.0.0.1:9092, or a free port if that is taken or other nodes may need it",
+    ),
+    defineFlag("--kafka-advertise", "HOST:PORT", "address at which Kafka clients reach this node", "KAFKA-LISTEN"),
+    defineFlag("--no-kafka", null, "disable the Kafka listener", null),
+    defineFlag("--no-kafka-auto-create", null, "do not create a topic when a Kafka client first uses it", null),
+  ]),
+
   ...flagGroup("TLS:", [
     defineFlag("--tls-cert", "FILE", "PEM certificate chain; turns on TLS for all listeners, and is reloaded when it changes", null),
     defineFlag("--tls-key", "FILE", "PEM private key of the certificate, without a passphrase", null),

@@ -61,6 +61,7 @@ import {
 } from "../framework/flag-values.ts";
 import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
 import { readAuthSettings } from "./serve-auth.ts";
+import { readKafkaSettings } from "./serve-kafka.ts";
 import { readTlsSettings } from "./serve-tls.ts";
 
 /** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
@@ -86,7 +87,11 @@ export function readServeSettings(
   workingDirectory: string,
   readInterfaces: () => NetworkInterfaces = networkInterfaces,
 ): Settings {
-  const settings = readGivenSettings(values, workingDirectory);
+  const settings = withAutomaticId(values, readGivenSettings(values, workingDirectory), readInterfaces);
+  return { ...settings, kafka: readKafkaSettings(values, settings, readInterfaces) };
+}
+
+function withAutomaticId(values: FlagValues, settings: Settings, readInterfaces: () => NetworkInterfaces): Settings {
   const nodeId = values.text("--node-id");
   if (nodeId?.text !== AUTOMATIC) return settings;
   assertReplaceable(settings, nodeId.origin);

@@ -55,7 +55,7 @@ export async function serve(settings: Settings, log: Logger, start: StartNode, s
 }
 
 function announce(node: RunningNode, settings: Settings, self: ServeProcess): void {
-  const { pico, durableStreams, admin } = node.addresses;
+  const { pico, durableStreams, admin, kafka, kafkaAdvertised } = node.addresses;
   const scheme = schemeOf(settings);
   const main = pico ?? durableStreams;
   const mainUrl = (settings.pico ?? settings.durableStreams)?.advertisedUrl;
@@ -65,6 +65,7 @@ function announce(node: RunningNode, settings: Settings, self: ServeProcess): vo
     self.print(`durable streams on ${scheme}://${durableStreams} (advertised ${url})`);
   }
   if (admin !== null) self.print(`admin on ${scheme}://${admin}`);
+  if (kafka !== null) self.print(`kafka on ${kafka} (advertised ${kafkaAdvertised})`);
 }
 
 async function stop(node: RunningNode, signal: string, self: ServeProcess): Promise<number> {

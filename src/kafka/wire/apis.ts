@@ -32,6 +32,7 @@ export const APIS = {
   InitProducerId: { key: 22, minVersion: 0, maxVersion: 4 },
   OffsetForLeaderEpoch: { key: 23, minVersion: 2, maxVersion: 4 },
   DescribeConfigs: { key: 32, minVersion: 1, maxVersion: 4 },
+  AlterConfigs: { key: 33, minVersion: 0, maxVersion: 2 },
   SaslAuthenticate: { key: 36, minVersion: 0, maxVersion: 2 },
   CreatePartitions: { key: 37, minVersion: 0, maxVersion: 3 },
   DeleteGroups: { key: 42, minVersion: 0, maxVersion: 2 },

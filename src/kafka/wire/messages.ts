@@ -61,6 +61,8 @@ export interface Messages {
   OffsetForLeaderEpochResponse: OffsetForLeaderEpochResponse;
   DescribeConfigsRequest: DescribeConfigsRequest;
   DescribeConfigsResponse: DescribeConfigsResponse;
+  AlterConfigsRequest: AlterConfigsRequest;
+  AlterConfigsResponse: AlterConfigsResponse;
   SaslAuthenticateRequest: SaslAuthenticateRequest;
   SaslAuthenticateResponse: SaslAuthenticateResponse;
   CreatePartitionsRequest: CreatePartitionsRequest;
@@ -789,6 +791,34 @@ export interface DescribeConfigsSynonym {
   readonly name: string;
   readonly value: string | null;
   readonly source: number;
+}
+
+export interface AlterConfigsRequest {
+  readonly resources: readonly AlterConfigsResource[];
+  readonly validateOnly: boolean;
+}
+
+export interface AlterConfigsResource {
+  readonly resourceType: number;
+  readonly resourceName: string;
+  readonly configs: readonly AlterConfigsRequestAlterableConfig[];
+}
+
+export interface AlterConfigsRequestAlterableConfig {
+  readonly name: string;
+  readonly value: string | null;
+}
+
+export interface AlterConfigsResponse {
+  readonly throttleTimeMs?: number;
+  readonly responses: readonly AlterConfigsResourceResponse[];
+}
+
+export interface AlterConfigsResourceResponse {
+  readonly errorCode?: number;
+  readonly errorMessage: string | null;
+  readonly resourceType: number;
+  readonly resourceName: string;
 }
 
 export interface SaslAuthenticateRequest {

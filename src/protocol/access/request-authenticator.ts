@@ -21,7 +21,7 @@ export class RequestAuthenticator {
   readonly signer: Signer;
 
   constructor(
-    private readonly authenticator: Authenticator,
+    readonly authenticator: Authenticator,
     clock: Clock,
   ) {
     this.signer = new Signer(authenticator, clock);

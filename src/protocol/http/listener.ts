@@ -76,8 +76,7 @@ export function createHttpListener(
       // With Elysia's default, a second server on this port would start and take half of the connections.
       app.listen({ hostname, port, reusePort: false, ...(pair === null ? {} : { tls: { cert: pair.cert, key: pair.key } }) });
     } catch (error) {
-      const message = `cannot listen on ${hostname}:${port}: ${describeBindError(error)}`;
-      throw new PicoError("settings", message, { hostname, port, isStartup: true }, error);
+      throw bindError(hostname, port, error);
     }
     if (app.server === null) throw new PicoError("settings", `cannot listen on ${hostname}:${port}`, { hostname, port, isStartup: true });
     return app.server;
@@ -122,6 +121,11 @@ export function suspendIdleTimer(
 ): () => void {
   server?.timeout(request, 0);
   return () => server?.timeout(request, idleSeconds);
+}
+
+export function bindError(hostname: string, port: number, cause: unknown): PicoError {
+  const message = `cannot listen on ${hostname}:${port}: ${describeBindError(cause)}`;
+  return new PicoError("settings", message, { hostname, port, isStartup: true }, cause);
 }
 
 function describeBindError(error: unknown): string {

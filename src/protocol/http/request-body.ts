@@ -55,6 +55,15 @@ export class RequestBodies {
     return this.#bytesInFlight;
   }
 
+  get isFull(): boolean {
+    return this.#bytesInFlight >= this.#bytesInFlightMax;
+  }
+
+  /** Counts bytes that another protocol has already received, even beyond the budget. A negative count releases them. */
+  charge(count: number): void {
+    this.#bytesInFlight += count;
+  }
+
   /**
    * Reads the whole body and stores it in the exchange. It counts against the budget until `dropBody`. Throws
    * `payload_too_large`, `unavailable` if the budget is exhausted, `bad_request` for a compressed body, and `unauthenticated` if the

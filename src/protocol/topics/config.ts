@@ -15,6 +15,7 @@ import type { Exchange } from "../http/exchange.ts";
 import { NO_STORE } from "../http/response.ts";
 import { CONFIG_PATH, isConfigPath } from "../pipeline/config-path.ts";
 import { RETENTION_LIMIT_DESCRIPTION } from "../wire/field-schemas.ts";
+import { kafkaNameOf } from "../wire/kafka-name.ts";
 import { quoteInput } from "../wire/quote-input.ts";
 import { parseStreamName } from "../wire/stream-name.ts";
 import { filesMembers, readFilesMember } from "./files.ts";
@@ -48,7 +49,7 @@ export function serveStreamConfig(protocol: TopicProtocol, exchange: Exchange, n
   if (exchange.method === "GET") exchange.operation = "head";
   exchange.gate = gate;
   return protocol.routing.route(exchange, name, async () => {
-    const change = await readChange(protocol, exchange);
+    const change = await readChange(protocol, exchange, name);
     const [member] = Object.keys(change.scaling);
     if (member !== undefined) {
       await service.head(name);
@@ -64,7 +65,7 @@ export function serveStreamConfig(protocol: TopicProtocol, exchange: Exchange, n
 
 export async function serveTopicConfig(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
   if (exchange.method === "GET") exchange.operation = "head";
-  const change = await readChange(protocol, exchange);
+  const change = await readChange(protocol, exchange, name);
   await changeFiles(protocol, name, change);
   return topicResponse(protocol, exchange, await protocol.context.topics.configure(name, change));
 }
@@ -99,7 +100,7 @@ async function configResponse(
 ): Promise<Response> {
   const { files } = protocol.context;
   return jsonResponse(protocol, exchange, {
-    kafkaTopic: null,
+    kafkaTopic: scaling === null ? kafkaTopicOf(exchange, name) : null,
     partitions,
     retentionMs: retention?.ms ?? null,
     retentionBytes: retention?.bytes ?? null,
@@ -108,21 +109,28 @@ async function configResponse(
   });
 }
 
+/** The name that the same token would use on the Kafka listener. */
+function kafkaTopicOf({ grant }: Exchange, name: string): string | null {
+  return kafkaNameOf(grant?.relative(name) ?? name);
+}
+
 function jsonResponse(protocol: TopicProtocol, exchange: Exchange, document: object): Response {
   return protocol.respond(exchange, 200, JSON.stringify(document), { "content-type": "application/json", "cache-control": NO_STORE });
 }
 
 /** Throws `bad_request` unless every member is valid. */
-async function readChange({ context }: TopicProtocol, exchange: Exchange): Promise<ConfigChange> {
+async function readChange({ context }: TopicProtocol, exchange: Exchange, name: string): Promise<ConfigChange> {
   if (exchange.method !== "PATCH") return NO_CHANGE;
   const body = await context.bodies.read(exchange);
   if (exchange.headers["if-match"] !== undefined || exchange.headers["if-none-match"] !== undefined) {
     throw new PicoError("bad_request", "a stream's configuration has no ETag; leave out If-Match and If-None-Match", { what: "if-match" });
   }
-  return Object.entries(parseObject(body, PATCH_EXAMPLE)).reduce((change, [member, value]) => withMember(change, member, value), NO_CHANGE);
+  const kafkaTopic = kafkaTopicOf(exchange, name);
+  const members = Object.entries(parseObject(body, PATCH_EXAMPLE));
+  return members.reduce((change, [member, value]) => withMember(change, member, value, kafkaTopic), NO_CHANGE);
 }
 
-function withMember(change: ConfigChange, member: string, value: unknown): ConfigChange {
+function withMember(change: ConfigChange, member: string, value: unknown, kafkaTopic: string | null): ConfigChange {
   const files = readFilesMember(member, value);
   if (files !== null) return { ...change, files: { ...change.files, ...files } };
   switch (member) {
@@ -144,8 +152,9 @@ function withMember(change: ConfigChange, member: string, value: unknown): Confi
     case "mergeAfterMs":
       return { ...change, scaling: { ...change.scaling, [member]: readPolicy(member, value) } };
     case "kafkaTopic":
-      if (value !== null) throw invalidMember(member, "null, because this server does not support the Kafka protocol", value);
-      return change;
+      // A document can be sent back as it is, and so can one from a version that always had null here.
+      if (value === null || value === kafkaTopic) return change;
+      throw invalidMember(member, `${JSON.stringify(kafkaTopic)} or left out, because it follows from the stream's name`, value);
     default: {
       const known = `retentionMs, retentionBytes, files, filesIntervalMs and partitions can be changed, and for an elastic topic minSegments, maxSegments, ${Object.keys(DEFAULT_POLICY).join(", ")}`;
       throw new PicoError("bad_request", `unknown member ${quoteInput(member)}; ${known}`, { what: "body" });

@@ -33,6 +33,12 @@ export const PACKAGE_FILES: readonly PackageFile[] = [
   { source: "uplot/LICENSE", path: "uplot/LICENSE" },
 ];
 
+/** Third-party files in this package itself. Their `source` is relative to its root. */
+export const VENDORED_FILES: readonly PackageFile[] = [
+  { source: "src/kafka/wire/KAFKA-LICENSE", path: "kafka/LICENSE" },
+  { source: "src/kafka/wire/KAFKA-NOTICE", path: "kafka/NOTICE" },
+];
+
 /** Returns an empty list in an executable that was built without the files. */
 export function findEmbeddedAssets(): readonly EmbeddedAsset[] {
   const embedded = Bun.embeddedFiles.flatMap((blob) => {
@@ -46,7 +52,9 @@ export function findEmbeddedAssets(): readonly EmbeddedAsset[] {
     const location = resolvePackageFile(source);
     return location === null ? [] : [fileAt(path, location)];
   });
-  return [...filesUnder(join(dirname(manifest), PUBLIC_DIRECTORY)), ...thirdParty];
+  const root = dirname(manifest);
+  const vendored = VENDORED_FILES.map(({ source, path }) => fileAt(path, join(root, source)));
+  return [...filesUnder(join(root, PUBLIC_DIRECTORY)), ...thirdParty, ...vendored];
 }
 
 /** Uses module resolution, because a package manager may hoist dependencies out of this package's `node_modules`. */

@@ -4,6 +4,7 @@ import { METRICS } from "../../../src/admin/metrics/definitions.ts";
 import type { NodeStats } from "../../../src/admin/metrics/node-stats.ts";
 import { PrometheusRenderer } from "../../../src/admin/metrics/prometheus.ts";
 import { ScrubReport, type ScrubRun } from "../../../src/engine/scrub/report.ts";
+import { KafkaStats } from "../../../src/kafka/server/stats.ts";
 import { DurationHistogram } from "../../../src/lib/telemetry/duration-histogram.ts";
 import { RequestStats } from "../../../src/protocol/http/request-stats.ts";
 import type { StoreCallStats } from "../../../src/storage/metered-object-store.ts";
@@ -35,11 +36,19 @@ function scrubRun(): ScrubRun {
   return { request, startedAtMs: 0, endedAtMs: 1, progress: { phase: "done", done: 0, total: null }, report, error: null };
 }
 
+function kafkaStats(): KafkaStats {
+  const closes = { limit: 704, bad_request: 705, authentication: 706, timeout: 707, failure: 708 };
+  const stats = Object.assign(new KafkaStats(), { connectionCount: 701, receivedBytes: 702, sentBytes: 703, closes });
+  for (const errorCode of [0, 1, 1]) stats.onResponse("Fetch", { errorCode }, 250);
+  return stats;
+}
+
 const STATS: NodeStats = {
   startedAtMs: 1_760_000_000_500,
   version: "9.8.7",
   bunVersion: "6.5.4",
   traffic: { pico: new RequestStats(), durable_streams: new RequestStats() },
+  kafka: kafkaStats(),
   streams: Object.assign(new StreamStats(), { appendRecords: 101, appendBytes: 102, readRecords: 103, readBytes: 104 }),
   eventLoopDelays: durations(7, 2000),
   residentBytes: 105,
@@ -132,6 +141,18 @@ const ESCAPED_GROUP = String.raw`a \"b\"\\c`;
 
 /** Every series except the HTTP traffic. Histograms are listed by count and sum. */
 const EXPECTED = {
+  pico_kafka_connections: 701,
+  pico_kafka_received_bytes_total: 702,
+  pico_kafka_sent_bytes_total: 703,
+  'pico_kafka_closed_connections_total{"reason":"limit"}': 704,
+  'pico_kafka_closed_connections_total{"reason":"bad_request"}': 705,
+  'pico_kafka_closed_connections_total{"reason":"authentication"}': 706,
+  'pico_kafka_closed_connections_total{"reason":"timeout"}': 707,
+  'pico_kafka_closed_connections_total{"reason":"failure"}': 708,
+  'pico_kafka_requests_total{"api":"Fetch"}': 3,
+  'pico_kafka_errors_total{"api":"Fetch","error":"OFFSET_OUT_OF_RANGE"}': 2,
+  'pico_kafka_request_duration_seconds_count{"api":"Fetch"}': 3,
+  'pico_kafka_request_duration_seconds_sum{"api":"Fetch"}': 0.75,
   pico_appended_records_total: 101,
   pico_appended_bytes_total: 102,
   pico_read_records_total: 103,

@@ -46,7 +46,7 @@ describe("describeStream", () => {
       ownerAdvertisedAddress: LOCAL.address,
       ownerLocal: true,
       contentType: "text/x",
-      kafkaTopic: null,
+      kafkaTopic: "s",
       ttlSeconds: 60n,
       expiresAtMs: null,
       closed: false,

@@ -134,6 +134,7 @@ test("--long adds node status, failovers and stream moves", async () => {
     ...status,
     appendRecordsPerSec: 12.5,
     appendBytesPerSec: 800,
+    kafkaAddress: null,
     nodeId: 2,
     slots: 1,
     state: "live" as const,

@@ -17,6 +17,7 @@ function doctor(node: TestNode, dataDirectory = node.dataDirectory, ...flags: re
     `127.0.0.1:${ports.durableStreams}`,
     "--admin-listen",
     `127.0.0.1:${ports.admin}`,
+    "--no-kafka",
   ];
   return PicoCommand.run(["doctor", "--data-dir", dataDirectory, ...listeners, ...flags]);
 }

@@ -3,7 +3,7 @@ import { useServedNodes } from "../../support/served-node.ts";
 
 const serve = useServedNodes();
 
-const NO_LIMITS = { kafkaTopic: null, partitions: 1, retentionMs: null, retentionBytes: null };
+const NO_LIMITS = { kafkaTopic: "s", partitions: 1, retentionMs: null, retentionBytes: null };
 const HOUR_MS = 3_600_000;
 
 const patch = (url: string, body: string | Uint8Array, headers: Record<string, string> = {}) =>
@@ -36,7 +36,12 @@ describe.each([
     expect([created.status, ...limitsOf(created)]).toEqual([201, "3600000", "0"]);
     expect(limitsOf(await fetch(`${origin}/new`, { method: "HEAD" }))).toEqual(["3600000", "0"]);
     expect(limitsOf(await fetch(`${origin}/s`, { method: "HEAD" }))).toEqual([null, null]);
-    expect(await (await fetch(`${origin}/_streams/new`)).json()).toEqual({ ...NO_LIMITS, retentionMs: HOUR_MS, retentionBytes: 0 });
+    expect(await (await fetch(`${origin}/_streams/new`)).json()).toEqual({
+      ...NO_LIMITS,
+      kafkaTopic: "new",
+      retentionMs: HOUR_MS,
+      retentionBytes: 0,
+    });
     const list = await (await fetch(new URL("/?prefix=/new", pico))).json();
     expect(list).toMatchObject({ items: [{ retention_ms: HOUR_MS, retention_bytes: 0 }] });
   });
@@ -83,7 +88,7 @@ describe.each([
     ['{"retentionMs":"1h"}', "it is the string"],
     ['{"retentionMs":1,"partitions":1025}', "from 1 to 1024"],
     ['{"partitions":0}', "partitions must be a whole number"],
-    ['{"kafkaTopic":"t"}', "kafkaTopic must be null"],
+    ['{"kafkaTopic":"t"}', "follows from the stream"],
     ['{"retention_ms":1}', "unknown member"],
     ["[]", "JSON object"],
     ["null", "JSON object"],

@@ -1,0 +1,114 @@
+/**
+ * Kafka's topic configs. The two retention limits are stored. A config that only tunes Kafka's own storage or replication is
+ * accepted and dropped. One that would change what a consumer sees is refused, unless it has the value that holds here anyway.
+ */
+import { KAFKA_TIMESTAMP_AHEAD_MS_MAX } from "../../lib/limits.ts";
+import type { Retention, RetentionChange } from "../../metadata/commands/retention.ts";
+import { quoteInput } from "../../protocol/wire/quote-input.ts";
+import { BATCH_LIMITS_DEFAULT } from "../records/produce-batch.ts";
+import { KafkaError } from "../wire/errors.ts";
+
+/** Kafka's `ConfigType` and `ConfigSource`. */
+export const CONFIG_TYPES = { boolean: 1, string: 2, int: 3, long: 5, list: 7 } as const;
+export const CONFIG_SOURCES = { topic: 1, default: 5 } as const;
+
+export interface ConfigEntry {
+  readonly name: string;
+  readonly value: string;
+  readonly configType: number;
+  readonly configSource: number;
+  readonly documentation: string;
+}
+
+export const MESSAGE_BYTES_MAX = BATCH_LIMITS_DEFAULT.batchBytesMax;
+const LONG_MAX = "9223372036854775807";
+const NO_LIMIT = "-1";
+
+/** Returns why the value is refused, or null. */
+type Check = (value: string) => string | null;
+
+const integer: Check = (value) => (/^[+-]?\d{1,19}$/.test(value) ? null : "expected a whole number");
+const flag: Check = (value) => (/^(true|false)$/i.test(value) ? null : "expected true or false");
+const anything: Check = () => null;
+const noTimestampBound: Check = (value) => (value === LONG_MAX ? null : "a timestamp may be of any age");
+
+const checkAll = (names: readonly string[], check: Check) => names.map((name) => [name, check] as const);
+
+const CHECKS: ReadonlyMap<string, Check> = new Map([
+  ["cleanup.policy", checkCleanupPolicy],
+  ["message.timestamp.type", (value) => (value === "CreateTime" ? null : "consumers always get the producer's timestamp (CreateTime)")],
+  ["max.message.bytes", (value) => integer(value) ?? (Number(value) <= MESSAGE_BYTES_MAX ? null : `the limit is ${MESSAGE_BYTES_MAX}`)],
+  ["message.timestamp.after.max.ms", (value) => (Number(value) === KAFKA_TIMESTAMP_AHEAD_MS_MAX ? null : "it is always one hour")],
+  ["compression.type", (value) => (/^(producer|uncompressed|gzip|snappy|lz4|zstd)$/.test(value) ? null : "expected producer or a codec")],
+  ["min.cleanable.dirty.ratio", (value) => (Number(value) >= 0 && Number(value) <= 1 ? null : "expected a number from 0 to 1")],
+  ...checkAll(["message.timestamp.before.max.ms", "message.timestamp.difference.max.ms"], noTimestampBound),
+  ...checkAll(["segment.bytes", "segment.ms", "segment.jitter.ms", "segment.index.bytes", "index.interval.bytes"], integer),
+  ...checkAll(["flush.messages", "flush.ms", "file.delete.delay.ms", "min.insync.replicas"], integer),
+  ...checkAll(["delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms"], integer),
+  ...checkAll(["compression.gzip.level", "compression.lz4.level", "compression.zstd.level"], integer),
+  ...checkAll(["local.retention.ms", "local.retention.bytes"], integer),
+  ...checkAll(["preallocate", "unclean.leader.election.enable", "message.downconversion.enable"], flag),
+  ...checkAll(["remote.storage.enable", "remote.log.copy.disable", "remote.log.delete.on.disable"], flag),
+  ...checkAll(["leader.replication.throttled.replicas", "follower.replication.throttled.replicas", "message.format.version"], anything),
+]);
+
+const RETENTION_LIMITS: ReadonlyMap<string, keyof Retention> = new Map([
+  ["retention.ms", "ms"],
+  ["retention.bytes", "bytes"],
+]);
+
+function checkCleanupPolicy(value: string): string | null {
+  const policies = value.split(",").map((policy) => policy.trim());
+  if (policies.includes("compact"))
+    return "compacted topics are not offered; use delete, which keeps every record until retention trims it";
+  return policies.every((policy) => policy === "delete") ? null : "expected delete";
+}
+
+/** A null value resets the config. Throws `INVALID_CONFIG`, or `INVALID_REQUEST` for a repeated name. */
+export function readTopicConfigs(configs: readonly { readonly name: string; readonly value: string | null }[]): RetentionChange {
+  const change: { ms?: number | null; bytes?: number | null } = {};
+  const seen = new Set<string>();
+  for (const { name, value: given } of configs) {
+    const value = given?.trim() ?? null;
+    const limit = RETENTION_LIMITS.get(name);
+    const check = limit === undefined ? CHECKS.get(name) : integer;
+    if (check === undefined) throw new KafkaError("INVALID_CONFIG", `unknown topic config ${quoteInput(name)}`);
+    if (seen.has(name)) throw new KafkaError("INVALID_REQUEST", `the config ${name} is given twice`);
+    seen.add(name);
+    const problem = value === null ? null : (check(value) ?? (limit === "ms" && Number(value) < -1 ? "expected -1 or more" : null));
+    if (problem !== null) throw new KafkaError("INVALID_CONFIG", `invalid ${name} ${quoteInput(value ?? "")}: ${problem}`);
+    if (limit !== undefined) change[limit] = readLimit(value);
+  }
+  return change;
+}
+
+/** Tools write "forever" as the largest 64-bit number too. */
+function readLimit(value: string | null): number | null {
+  const limit = Number(value ?? NO_LIMIT);
+  return limit < 0 || limit > Number.MAX_SAFE_INTEGER ? null : Math.abs(limit);
+}
+
+export function defaultConfig(
+  name: string,
+  value: string | number | boolean,
+  type: keyof typeof CONFIG_TYPES,
+  documentation: string,
+): ConfigEntry {
+  return { name, value: String(value), configType: CONFIG_TYPES[type], configSource: CONFIG_SOURCES.default, documentation };
+}
+
+export function describeTopicConfigs(retention: Retention | undefined): ConfigEntry[] {
+  const limit = (name: string, value: number | null, documentation: string): ConfigEntry => {
+    const entry = defaultConfig(name, value ?? NO_LIMIT, "long", documentation);
+    return value === null ? entry : { ...entry, configSource: CONFIG_SOURCES.topic };
+  };
+  return [
+    defaultConfig("cleanup.policy", "delete", "list", "Topics are never compacted."),
+    defaultConfig("compression.type", "uncompressed", "string", "Producers may use any codec. Consumers get uncompressed batches."),
+    defaultConfig("max.message.bytes", MESSAGE_BYTES_MAX, "int", "The largest batch, as sent."),
+    defaultConfig("message.timestamp.type", "CreateTime", "string", "Consumers get the producer's timestamp."),
+    defaultConfig("min.insync.replicas", 1, "int", "Every write is durable before it is acknowledged."),
+    limit("retention.bytes", retention?.bytes ?? null, "Each partition keeps its newest records of this size. -1 means no limit."),
+    limit("retention.ms", retention?.ms ?? null, "Records are kept this long after they were appended. -1 means no limit."),
+  ];
+}
