@@ -81,7 +81,18 @@ export const STATS = [
   ["Event loop delay", ({ activity }) => activity && loopDelay(activity.samples)],
   ["Memory", ({ activity }) => activity && { value: formatBytes(activity.memory.residentBytes), note: "resident" }],
   ["Record cache", ({ activity }) => activity && cacheTile(activity.caches.log)],
+  ["Kafka", ({ nodes, activity }) => nodes && activity && kafkaTile(nodes, activity.kafka)],
+  ["Kafka traffic", ({ activity }) => activity && kafkaTrafficTile(activity.kafka)],
 ];
+
+function kafkaTile(nodes, { connections }) {
+  const address = nodes.find(({ local }) => local)?.kafkaAddress ?? null;
+  return address === null ? { value: "Off", note: "no listener" } : { value: formatNumberOf(connections, "connection"), note: address };
+}
+
+function kafkaTrafficTile({ requests, receivedBytes, sentBytes }) {
+  return { value: formatCompact(requests), note: `requests, ${formatBytes(receivedBytes)} in, ${formatBytes(sentBytes)} out` };
+}
 
 function streamsNote({ topicCount, segmentCount }, activity) {
   if (topicCount > 0) return `${formatCount(segmentCount)} of them in ${formatNumberOf(topicCount, "topic")}`;
