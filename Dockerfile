@@ -31,6 +31,7 @@ ENV PICO_AUTH=required \
   PICO_DATA_DIR=/var/lib/pico \
   PICO_LISTEN=0.0.0.0:4437 \
   PICO_DS_LISTEN=0.0.0.0:4438 \
+  PICO_KAFKA_LISTEN=0.0.0.0:9092 \
   PICO_ADMIN_LISTEN=0.0.0.0:9090 \
   NODE_EXTRA_CA_CERTS=/etc/ssl/certs/ca-certificates.crt
 
@@ -38,7 +39,7 @@ ENV PICO_AUTH=required \
 USER 10001:10001
 WORKDIR /var/lib/pico
 VOLUME /var/lib/pico
-EXPOSE 4437 4438 9090
+EXPOSE 4437 4438 9090 9092
 
 # BUN_BE_BUN makes the executable run a script. The empty environment keeps the request away from any configured proxy.
 HEALTHCHECK --interval=10s --timeout=10s --start-period=10m --retries=6 \

@@ -27,6 +27,7 @@ services:
       pico serve --storage s3://picomq --data-dir /data --insecure-allow-remote
       --listen 0.0.0.0:4437 --http-address http://127.0.0.1:4437
       --ds-listen 0.0.0.0:4438 --ds-http-address http://127.0.0.1:4438 --admin-listen 0.0.0.0:9090
+      --kafka-listen 0.0.0.0:9092 --kafka-advertise 127.0.0.1:9092
     environment:
       AWS_ENDPOINT_URL: http://minio:9000
       AWS_ACCESS_KEY_ID: pico
@@ -40,6 +41,7 @@ services:
       - 127.0.0.1:4437:4437
       - 127.0.0.1:4438:4438
       - 127.0.0.1:9090:9090
+      - 127.0.0.1:9092:9092
     stop_grace_period: 40s
     restart: unless-stopped
 

@@ -64,7 +64,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
-            # Nodes reach each other at these addresses.
+            # Nodes reach each other at these addresses. Kafka clients are sent to the host of the first.
             - name: PICO_HTTP_ADDRESS
               value: http://$(POD_IP):4437
             - name: PICO_DS_HTTP_ADDRESS
@@ -78,6 +78,8 @@ spec:
               containerPort: 4437
             - name: durable-streams
               containerPort: 4438
+            - name: kafka
+              containerPort: 9092
             - name: admin
               containerPort: 9090
           # /health succeeds while a node recovers or waits for the database. A restart would not help with either.
@@ -151,6 +153,9 @@ spec:
     - name: durable-streams
       port: 4438
       targetPort: durable-streams
+    - name: kafka
+      port: 9092
+      targetPort: kafka
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -7,11 +7,13 @@ const readSettings = () => settingsOf(JSON.parse(imageInstruction("CMD")), IMAGE
 const checkHealth = (port: string | number | undefined) => run([process.execPath, "deploy/docker/health-check.js", String(port)], {});
 
 test("the image requires tokens, keeps its data in its volume, and listens on the ports that it exposes", async () => {
-  const { auth, dataDirectory, pico, durableStreams, admin } = await readSettings();
+  const { auth, dataDirectory, pico, durableStreams, admin, kafka } = await readSettings();
   expect(auth).toEqual({ isRequired: true, bootstrapToken: null });
   expect(dataDirectory).toBe(imageInstruction("VOLUME"));
   const ports = imageInstruction("EXPOSE").split(" ");
-  expect([pico?.listen, durableStreams?.listen, admin?.listen]).toEqual(ports.map((port) => ({ host: "0.0.0.0", port: Number(port) })));
+  expect([pico?.listen, durableStreams?.listen, admin?.listen, kafka?.listen]).toEqual(
+    ports.map((port) => ({ host: "0.0.0.0", port: Number(port) })),
+  );
   expect(imageInstruction("HEALTHCHECK")).toEndWith(`"${admin?.listen.port}"]`);
 });
 

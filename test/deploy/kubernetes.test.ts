@@ -63,8 +63,10 @@ test("a pod chooses its id, requires tokens, advertises its own address and forw
     auth: { isRequired: true, bootstrapToken: TOKEN },
     pico: { advertisedUrl: "http://10.1.2.3:4437" },
     durableStreams: { advertisedUrl: "http://10.1.2.3:4438" },
+    kafka: { advertised: { host: "10.1.2.3", port: 9092 } },
   });
   expect(Object.fromEntries(container.ports.map(({ name, containerPort }) => [name, containerPort]))).toEqual({
+    kafka: settings.kafka?.listen.port,
     pico: settings.pico?.listen.port,
     "durable-streams": settings.durableStreams?.listen.port,
     admin: settings.admin?.listen.port,
