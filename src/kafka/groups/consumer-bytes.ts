@@ -1,6 +1,8 @@
 /** Reads which streams a consumer's opaque bytes name, for tokens and operators, and writes such bytes for HTTP members. */
 import type { Grant } from "../../auth/grant.ts";
 import type { ClassicMember, Opaque } from "../../groups/classic/protocol.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { GROUP_UNITS_MAX } from "../../lib/limits.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { liveEntry, sourceName } from "../../topics/live-entry.ts";
 import { streamNameOf, topicNameOf } from "../topic-names.ts";
@@ -21,6 +23,12 @@ export function fromOpaque(opaque: Opaque): Uint8Array {
 /** The absolute names in the metadata of a join, sorted. Throws unless the token covers them. */
 export function subscribedNames({ client: { grant } }: GroupCall, metadata: readonly Uint8Array[]): string[] {
   const topics = new Set(metadata.flatMap((bytes) => orNothing(() => decodeConsumerMessage("ConsumerProtocolSubscription", bytes).topics)));
+  if (topics.size > GROUP_UNITS_MAX) {
+    throw new PicoError(
+      "capacity_exceeded",
+      `a member subscribes to ${topics.size} topics, the limit is ${GROUP_UNITS_MAX}; use several groups`,
+    );
+  }
   const names = [...topics].flatMap((topic) => orNothing(() => [streamNameOf(topic, grant)]));
   for (const name of names) grant?.require("read", name);
   return names.sort();
@@ -28,9 +36,8 @@ export function subscribedNames({ client: { grant } }: GroupCall, metadata: read
 
 /** The stream ids of the partitions in an assignment that exist, and that the token covers. */
 export function assignedStreamIds({ context, client: { grant } }: GroupCall, assignment: Uint8Array): number[] {
-  const topics = orNothing(() => decodeConsumerMessage("ConsumerProtocolAssignment", assignment).assignedPartitions);
-  const streamIds = topics.flatMap(({ topic, partitions }) =>
-    orNothing(() => {
+  const streamIds = orNothing(() =>
+    decodeConsumerMessage("ConsumerProtocolAssignment", assignment).assignedPartitions.flatMap(({ topic, partitions }) => {
       const name = streamNameOf(topic, grant);
       const found = grant?.covers(name) === false ? null : context.partitions.find(name);
       return partitions.flatMap((partition) => found?.streamIds[partition] ?? []);

@@ -1,5 +1,6 @@
 /** What every request about a group goes through: its name, the client's token, the check for the coordinator, and its errors. */
 import { type GroupService, groupStreamName } from "../../groups/group-service.ts";
+import { isPicoError } from "../../lib/errors.ts";
 import { sameRegistration } from "../../lib/identity/registration.ts";
 import { GROUP_NAME_BYTES_MAX } from "../../lib/limits.ts";
 import { refreshView } from "../../metadata/log/refresh-view.ts";
@@ -87,6 +88,8 @@ export class GroupCall {
   }
 
   errorCodeOf(error: unknown, overrides?: ErrorOverrides): number {
+    // The responses of a group have no field for a message.
+    if (isPicoError(error, "capacity_exceeded")) this.context.notices.warn("a Kafka group has reached a limit", { reason: error.message });
     return toKafkaError(this.context, error, { ...GROUP_ERRORS, ...overrides }).errorCode;
   }
 }

@@ -1,12 +1,12 @@
 /** Kafka groups on one node, and what they share with HTTP groups. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { decodeConsumerMessage } from "../../../src/kafka/wire/consumer-protocol.ts";
-import { KAFKA_GROUP_BYTES_MAX } from "../../../src/lib/limits.ts";
+import { GROUP_UNITS_MAX, KAFKA_GROUP_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { ok, send } from "../../auth/secure-cluster.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import { defineGroupCases, TOPIC } from "./cases.ts";
-import { errorName, GroupClient } from "./group-client.ts";
+import { errorName, GroupClient, subscriptionTo } from "./group-client.ts";
 
 setDefaultTimeout(120_000);
 
@@ -86,10 +86,13 @@ test("a transaction coordinator is refused with an error that clients do not ret
 test("values beyond the limits are rejected", async () => {
   const client = await clientOf("limits");
   const large = { protocols: [{ name: "range", metadata: new Uint8Array(KAFKA_GROUP_BYTES_MAX * 0.8) }] };
+  const wide = {
+    protocols: [{ name: "range", metadata: subscriptionTo(...Array.from({ length: GROUP_UNITS_MAX + 1 }, (_, at) => `t${at}`)) }],
+  };
   const errors: string[] = [];
-  for (const fields of [{ groupId: "g".repeat(256) }, { groupId: ".." }, { groupInstanceId: "i".repeat(256) }, large]) {
+  for (const fields of [{ groupId: "g".repeat(256) }, { groupId: ".." }, { groupInstanceId: "i".repeat(256) }, large, wide]) {
     errors.push((await client.join(fields)).error);
   }
-  expect(errors).toEqual(["INVALID_GROUP_ID", "INVALID_GROUP_ID", "INVALID_REQUEST", "GROUP_MAX_SIZE_REACHED"]);
+  expect(errors).toEqual(["INVALID_GROUP_ID", "INVALID_GROUP_ID", "INVALID_REQUEST", "GROUP_MAX_SIZE_REACHED", "GROUP_MAX_SIZE_REACHED"]);
   expect(await client.commit({ 0: 2n ** 60n })).toBe("OFFSET_OUT_OF_RANGE");
 });
