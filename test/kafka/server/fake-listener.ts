@@ -3,7 +3,7 @@ import type { Handlers } from "../../../src/kafka/handler.ts";
 import { Notices } from "../../../src/kafka/notices.ts";
 import type { Credentials } from "../../../src/kafka/server/authentication.ts";
 import { KafkaListener } from "../../../src/kafka/server/listener.ts";
-import type { Accept, ClientSocket, SocketEvents } from "../../../src/kafka/server/socket.ts";
+import type { Accept, Bind, ClientSocket, SocketEvents } from "../../../src/kafka/server/socket.ts";
 import { KafkaStats } from "../../../src/kafka/server/stats.ts";
 import type { ApiName } from "../../../src/kafka/wire/apis.ts";
 import { FrameSplitter } from "../../../src/kafka/wire/frame-splitter.ts";
@@ -73,30 +73,34 @@ export class FakeSocket implements ClientSocket {
   }
 }
 
-export function fakeListener(handlers: Handlers, { budgetBytes = 256 * MIB, credentials = null as Credentials } = {}) {
+interface ListenerOptions {
+  readonly budgetBytes?: number;
+  readonly credentials?: Credentials;
+}
+
+export function createListener(handlers: Handlers, bind: Bind, { budgetBytes = 256 * MIB, credentials = null }: ListenerOptions = {}) {
   const clock = new ManualClock();
   const { log, lines } = noted();
   const bodies = new RequestBodies(FRAME_BYTES_MAX, budgetBytes);
   const stats = new KafkaStats();
   const settings = { clusterId: "test", createsTopics: true, requestBytesMax: FRAME_BYTES_MAX };
+  const context = { clock, log, notices: new Notices(clock, log), settings, onInvariantBroken: () => {} };
+  const listener = new KafkaListener({ context, createHandlers: () => handlers, credentials, bodies, stats, bind, hasStarted: () => true });
+  return { listener, clock, lines, bodies, stats };
+}
+
+export function fakeListener(handlers: Handlers, options?: ListenerOptions) {
   let accept: Accept = () => null;
-  const listener = new KafkaListener({
-    context: { clock, log, notices: new Notices(clock, log), settings, onInvariantBroken: () => {} },
-    createHandlers: () => handlers,
-    credentials,
-    bodies,
-    stats,
-    hasStarted: () => true,
-    bind: (_options, onSocket) => {
-      accept = onSocket;
-      return { port: 1, close: () => {} };
-    },
-  });
-  listener.listen("127.0.0.1", 0);
+  const bind: Bind = (_, onSocket) => {
+    accept = onSocket;
+    return { port: 1, close: () => {} };
+  };
+  const created = createListener(handlers, bind, options);
+  created.listener.listen("127.0.0.1", 0);
   const connect = () => {
     const socket = new FakeSocket();
     socket.events = accept(socket);
     return socket;
   };
-  return { listener, clock, lines, bodies, stats, connect };
+  return { ...created, connect };
 }
