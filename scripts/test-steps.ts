@@ -59,6 +59,7 @@ const SEPARATE_DIRECTORIES = [
   "test/e2e/compatibility",
   "test/e2e/conformance",
   "test/e2e/interop",
+  "test/e2e/kafka",
   "test/e2e/long",
   "test/e2e/openapi",
   "test/e2e/package",
@@ -111,6 +112,7 @@ const processes: Stage = [
   program("simulation, 200 seeds", "test/simulation/run.ts", ["--seeds", "200", "--jobs", "1"], 200, 10),
   program("simulation of clusters, 300 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "300", "--jobs", "1"], 300, 12),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
+  bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 29, 8),
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
   program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 37, 8),
   // One per fault, and one for the check after a kill.

@@ -18,12 +18,15 @@ export interface ServerProcess {
 }
 
 /** Starts a server and waits until it prints its addresses. Throws if it exits first. */
-export async function startServer(flags: readonly string[], environment: Readonly<Record<string, string>> = {}): Promise<ServerProcess> {
+export async function startServer(
+  flags: readonly string[],
+  environment: Readonly<Record<string, string>> = {},
+  program: readonly string[] = [process.execPath, join(root, "src/cli/main.ts")],
+): Promise<ServerProcess> {
   const directory = mkdtempSync(join(tmpdir(), "pico-server-"));
   const child = Bun.spawn(
     [
-      process.execPath,
-      join(root, "src/cli/main.ts"),
+      ...program,
       "serve",
       ...["--data-dir", directory],
       ...["--listen", "127.0.0.1:0"],

@@ -20,7 +20,7 @@ export interface JavaResult {
 
 export type JavaProcess = Subprocess<"ignore" | Blob, "pipe", "pipe">;
 
-const QUICK_START_FLAGS = ["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
+export const QUICK_START_FLAGS = ["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
 /** `main` is a class or a source file. The caller must read both outputs and end the process. */
 export async function spawnJava(main: string, args: readonly string[], options: JavaOptions = {}): Promise<JavaProcess> {

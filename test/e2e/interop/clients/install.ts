@@ -5,6 +5,8 @@ import { join } from "node:path";
 const FOLDER = join(import.meta.dir, "../../../../.cache/interop");
 const GO_PLACES = ["go", "/usr/local/go/bin/go"];
 const INSTALL_MS_MAX = 240_000;
+/** Modules are not optimized, which shortens a first build. The standard library is, because other builds have cached it that way. */
+const GO_QUICK_BUILD_FLAGS = ["-gcflags=github.com/...=-N -l -dwarf=false", "-ldflags=-s -w"];
 
 /** Bundled, because not every Node reads TypeScript. */
 export async function installTypeScriptDriver(): Promise<readonly string[]> {
@@ -12,11 +14,11 @@ export async function installTypeScriptDriver(): Promise<readonly string[]> {
   return ["node", join(FOLDER, "driver.mjs")];
 }
 
-/** The virtual environment is created again when the requirements change. */
-export async function installPythonDriver(): Promise<readonly string[]> {
-  const home = join(FOLDER, "python");
+/** `source` has `main.py` and `requirements.txt`. The virtual environment is created again when the requirements change. */
+export async function installPythonDriver(source = join(import.meta.dir, "python"), name = "python"): Promise<readonly string[]> {
+  const home = join(FOLDER, name);
   const python = join(home, "bin/python");
-  const requirementsPath = join(import.meta.dir, "python/requirements.txt");
+  const requirementsPath = join(source, "requirements.txt");
   const requirements = readFileSync(requirementsPath, "utf8");
   const markPath = join(home, "installed.txt");
   if (!existsSync(python) || !existsSync(markPath) || readFileSync(markPath, "utf8") !== requirements) {
@@ -25,15 +27,15 @@ export async function installPythonDriver(): Promise<readonly string[]> {
     await runTool([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement", requirementsPath]);
     writeFileSync(markPath, requirements);
   }
-  return [python, join(import.meta.dir, "python/main.py")];
+  return [python, join(source, "main.py")];
 }
 
 /** Go checks the client against `go.sum` and keeps its own build cache. */
-export async function installGoDriver(): Promise<readonly string[]> {
+export async function installGoDriver(source = join(import.meta.dir, "go"), name = "go-driver"): Promise<readonly string[]> {
   const go = GO_PLACES.find((path) => Bun.which(path) !== null);
-  if (go === undefined) throw new Error("cannot build the Go driver: install Go 1.23 or later (https://go.dev/dl/)");
-  const program = join(FOLDER, "go-driver");
-  await runTool([go, "build", "-C", join(import.meta.dir, "go"), "-buildvcs=false", "-o", program, "."]);
+  if (go === undefined) throw new Error("cannot build the Go driver: install Go 1.26 or later (https://go.dev/dl/)");
+  const program = join(FOLDER, name);
+  await runTool([go, "build", "-C", source, "-buildvcs=false", ...GO_QUICK_BUILD_FLAGS, "-o", program, "."]);
   return [program];
 }
 

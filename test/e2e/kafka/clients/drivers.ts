@@ -1,0 +1,83 @@
+/**
+ * Real Kafka clients behind one interface. A driver is a small program that takes a command as JSON and prints the records that it
+ * consumed as JSON. Clients keep their default settings, except that a group without offsets starts at the earliest record.
+ */
+import { join } from "node:path";
+import type { Compression } from "../../../../src/kafka/records/compression.ts";
+import { installGoDriver, installPythonDriver } from "../../interop/clients/install.ts";
+
+export const COMMAND_MS_MAX = 180_000;
+
+export interface TextRecord {
+  readonly key: string | null;
+  readonly value: string | null;
+  readonly headers: readonly (readonly [string, string | null])[];
+}
+
+export interface ConsumedRecord extends TextRecord {
+  readonly partition: number;
+  readonly offset: number;
+}
+
+/** SASL PLAIN over TLS. Only the drivers for confluent-kafka and Java support it. */
+export interface Login {
+  readonly user: string;
+  readonly password: string;
+  readonly caPath: string;
+}
+
+export type Command = { readonly address: string; readonly topic: string; readonly login?: Login } & (
+  | { readonly name: "produce"; readonly records: readonly TextRecord[]; readonly codec?: Compression }
+  /** Joins the group, reads at least `count` records, commits and leaves. */
+  | { readonly name: "consume"; readonly group: string; readonly count: number }
+);
+
+/** Rejects with the client's own error text. */
+export type Driver = (command: Command) => Promise<ConsumedRecord[]>;
+
+/** Returns what the program printed. */
+export async function runProgram(words: readonly string[], input = ""): Promise<string> {
+  const child = Bun.spawn([...words], { stdio: [new Blob([input]), "pipe", "pipe"], timeout: COMMAND_MS_MAX, killSignal: "SIGKILL" });
+  const [output, errors, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
+  if (exitCode !== 0) throw new Error(`${words[0]} exited with ${exitCode}:\n${errors}`);
+  return output;
+}
+
+/** Installs the program on first use. */
+function programDriver(install: () => Promise<readonly string[]>): Driver {
+  let program: Promise<readonly string[]> | undefined;
+  return async (command) => {
+    program ??= install();
+    return JSON.parse(await runProgram([...(await program), JSON.stringify(command)]));
+  };
+}
+
+export const confluentKafka = programDriver(() => installPythonDriver(join(import.meta.dir, "python"), "kafka-python"));
+export const franzGo = programDriver(() => installGoDriver(join(import.meta.dir, "go"), "kafka-go-driver"));
+export const kafkajs = programDriver(async () => ["node", join(import.meta.dir, "javascript/main.mjs")]);
+
+export const kcat: Driver = async (command) => {
+  const common = ["kcat", "-b", command.address];
+  if (command.name === "consume") {
+    const options = ["-G", command.group, "-X", "auto.offset.reset=earliest", "-c", String(command.count), "-J"];
+    return (await runProgram([...common, ...options, command.topic])).trim().split("\n").map(parseKcatRecord);
+  }
+  // Headers are flags, so each record needs its own process.
+  for (const { key, value, headers } of command.records) {
+    const options = [
+      ...(command.codec === undefined ? [] : ["-z", command.codec]),
+      ...(key === null ? [] : ["-K", "\t"]),
+      ...(value === null ? ["-Z"] : []),
+      ...headers.flatMap(([name, text]) => ["-H", text === null ? name : `${name}=${text}`]),
+    ];
+    await runProgram([...common, "-P", "-t", command.topic, ...options], `${key === null ? "" : `${key}\t`}${value ?? ""}\n`);
+  }
+  return [];
+};
+
+/** kcat prints header names and values in one flat list. */
+function parseKcatRecord(line: string): ConsumedRecord {
+  const { key, payload, headers = [], partition, offset } = JSON.parse(line);
+  const pairs = Array.from({ length: headers.length / 2 }, (_, i) => [headers[2 * i], headers[2 * i + 1]] as const);
+  return { key, value: payload, headers: pairs, partition, offset };
+}
