@@ -1,6 +1,6 @@
 /** The part of a run that concerns Kafka producers: their actors, and reading their stream back. */
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
-import type { MaybePromise, ReadPage, StreamService } from "../../../src/streams/stream-service.ts";
+import type { MaybePromise, ReadPage, ReadRequest, StreamService } from "../../../src/streams/stream-service.ts";
 import { KafkaProducer } from "../actors/kafka/kafka-producer.ts";
 import { KAFKA_STREAM, type KafkaStage } from "../actors/kafka/kafka-stage.ts";
 import { KafkaStreamKeeper } from "../actors/kafka/kafka-stream-keeper.ts";
@@ -48,8 +48,8 @@ export class KafkaScenario {
     const records: ReadRecord[] = [];
     let page: ReadPage | null = null;
     while (page?.isUpToDate !== true) {
-      const request = { name: KAFKA_STREAM, from: page?.next ?? ("start" as const), recordsMax: 0, bytesMax: 100_000 };
-      page = await this.#ask<ReadPage>((service) => service.read(request));
+      const request: ReadRequest = { name: KAFKA_STREAM, from: page?.next ?? "start", recordsMax: 0, bytesMax: 100_000 };
+      page = await this.#ask((service) => service.read(request));
       records.push(...recordsOf(page));
     }
     checker.checkRecords(page.next - records.length, records);
