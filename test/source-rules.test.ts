@@ -117,6 +117,7 @@ const FOLDER_ORDER: readonly string[] = [
   "cli/import/csv",
   "cli/import/parquet",
   "cli/import",
+  "cli/bench",
   "cli/server",
   "cli/config",
   "cli/admin",

@@ -9,6 +9,7 @@ import { isPicoError, PicoError } from "../lib/errors.ts";
 import { ADMIN_GROUP } from "./admin/admin.ts";
 import { APPEND_COMMAND } from "./append/append.ts";
 import { AUTH_GROUP } from "./auth/auth.ts";
+import { BENCH_COMMAND } from "./bench/bench.ts";
 import { completionCommand } from "./completion/completion.ts";
 import { CONFIG_GROUP } from "./config/config.ts";
 import { GLOBAL_FLAGS } from "./connection/client-flags.ts";
@@ -63,6 +64,7 @@ const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
   BACKUP_COMMAND,
   RESTORE_COMMAND,
   DOCTOR_COMMAND,
+  BENCH_COMMAND,
 ];
 
 /** The state of one invocation. */

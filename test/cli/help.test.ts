@@ -7,7 +7,7 @@ import { runProgram } from "../../src/cli/program.ts";
 import { FakeProcess, type FakeProcessOptions } from "./fake-process.ts";
 
 const COMMANDS =
-  "serve create head append read tail ls close delete trim export import topic group auth config admin backup restore doctor completion".split(
+  "serve create head append read tail ls close delete trim export import topic group auth config admin backup restore doctor bench completion".split(
     " ",
   );
 const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
@@ -107,7 +107,7 @@ test("a misspelled command or flag suggests the closest match", async () => {
       errors: expect.stringMatching(new RegExp(`^pico: .+Did you mean ${nearest}\\?\\); see ${help}\n$`)),
     });
   }
-  for (const words of ["--http3 ls", "bench", "read a b"]) {
+  for (const words of ["--http3 ls", "measure", "read a b"]) {
     expect(await run(words)).toMatchObject({ exitCode: 2, errors: expect.stringMatching(/^pico: .+\n$/) });
   }
 });
