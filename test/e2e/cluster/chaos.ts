@@ -14,15 +14,12 @@
  */
 import { renameSync, rmSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { isMinioThere, startMinio } from "../../../scripts/minio.ts";
-import { isPostgresThere, type PostgresServer, startPostgres } from "../../../scripts/postgres.ts";
-import { closeWithoutMinio } from "../../support/minio-suite.ts";
-import { closeWithoutPostgres } from "../../support/postgres-suite.ts";
+import type { PostgresServer } from "../../../scripts/postgres.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
-import { SuiteVerdicts } from "../../support/test-report.ts";
+import { CHAOS_FLAGS, type ChaosRun, runChaos } from "./chaos-run.ts";
 import { ClusterLoad } from "./cluster-load.ts";
 import { OwnerLosses } from "./owner-losses.ts";
-import { PostgresCluster } from "./postgres-cluster.ts";
+import type { PostgresCluster } from "./postgres-cluster.ts";
 import { problemsOf } from "./problems-of.ts";
 
 const STREAMS = 24;
@@ -53,50 +50,30 @@ interface Scenario {
   readonly endMs: number;
 }
 
-const { values } = parseArgs({
-  options: {
-    mode: { type: "string", default: "kill" },
-    seconds: { type: "string", default: "30" },
-    within: { type: "string", default: "10" },
-    seed: { type: "string", default: String(Date.now() % 1_000_000) },
-  },
+const { values: flags } = parseArgs({
+  options: { ...CHAOS_FLAGS, mode: { type: "string", default: "kill" }, within: { type: "string", default: "10" } },
 });
+const { mode } = flags;
+if (!isMode(mode)) {
+  console.error(`--mode must be one of ${Object.keys(MODES).join(", ")}`);
+  process.exit(2);
+}
 
-process.exit(await main(values.mode, Number(values.seconds), Number(values.seed)));
+process.exit(await runChaos({ title: `chaos: --mode ${mode}`, flags }, (chaos) => run(mode, chaos)));
 
-async function main(mode: string, seconds: number, seed: number): Promise<number> {
-  if (!isMode(mode) || !(seconds > 0)) {
-    console.error(`--mode must be one of ${Object.keys(MODES).join(", ")}, and --seconds must be greater than 0`);
-    return 2;
+async function run(mode: keyof typeof MODES, { cluster, database, verdicts, seconds, seed }: ChaosRun): Promise<void> {
+  const load = await ClusterLoad.start(cluster, STREAMS);
+  const losses = new OwnerLosses(load.producers);
+  const endMs = performance.now() + seconds * 1000;
+  const scenario = { cluster, load, losses, database, random: new SeededRandom(seed), endMs };
+  verdicts.judge(mode, await problemsOf(() => MODES[mode](scenario)));
+  verdicts.judge("time without an owner", await problemsOf(() => losses.check(Number(flags.within) * 1000)));
+  await load.stop();
+  verdicts.judge("clients saw only valid responses", load.problems);
+  for (const at of cluster.nodes.keys()) {
+    verdicts.judge(`all records are readable through node ${at + 1}`, await problemsOf(() => load.verify(at + 1)));
   }
-  console.log(`chaos: --mode ${mode} --seconds ${seconds} --seed ${seed}`);
-  if (!isMinioThere()) return closeWithoutMinio();
-  if (!isPostgresThere()) return closeWithoutPostgres();
-  const verdicts = new SuiteVerdicts();
-  const minio = await startMinio();
-  // This test does not simulate power loss.
-  const database = await startPostgres(null, ["fsync=off"]);
-  try {
-    const { environment } = minio;
-    await using cluster = await PostgresCluster.start({ metadata: database.url(), storage: minio.uri("/chaos"), environment });
-    const load = await ClusterLoad.start(cluster, STREAMS);
-    const losses = new OwnerLosses(load.producers);
-    const endMs = performance.now() + seconds * 1000;
-    const scenario = { cluster, load, losses, database, random: new SeededRandom(seed), endMs };
-    verdicts.judge(mode, await problemsOf(() => MODES[mode](scenario)));
-    verdicts.judge("time without an owner", await problemsOf(() => losses.check(Number(values.within) * 1000)));
-    await load.stop();
-    verdicts.judge("clients saw only valid responses", load.problems);
-    for (const at of cluster.nodes.keys()) {
-      verdicts.judge(`all records are readable through node ${at + 1}`, await problemsOf(() => load.verify(at + 1)));
-    }
-    console.log(`${load.recordCount} records and ${load.createdCount} new streams acknowledged, ${load.reads} reads`);
-    if (verdicts.failed > 0) console.log(`logs of the nodes are kept in ${cluster.keepLogs()}`);
-  } finally {
-    await database.stop();
-    await minio.stop();
-  }
-  return verdicts.close();
+  console.log(`${load.recordCount} records and ${load.createdCount} new streams acknowledged, ${load.reads} reads`);
 }
 
 function isMode(mode: string): mode is keyof typeof MODES {

@@ -10,15 +10,10 @@
 import { appendFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { isMinioThere, startMinio } from "../../../../scripts/minio.ts";
-import { isPostgresThere, startPostgres } from "../../../../scripts/postgres.ts";
-import { closeWithoutMinio } from "../../../support/minio-suite.ts";
-import { closeWithoutPostgres } from "../../../support/postgres-suite.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
-import { SuiteVerdicts } from "../../../support/test-report.ts";
+import { CHAOS_FLAGS, type ChaosRun, runChaos } from "../chaos-run.ts";
 import { eventually } from "../eventually.ts";
-import { HttpConnection } from "../http-connection.ts";
-import { PostgresCluster } from "../postgres-cluster.ts";
+import type { PostgresCluster } from "../postgres-cluster.ts";
 import { problemsOf } from "../problems-of.ts";
 import { Ledger } from "../topics/ledger.ts";
 import { type Fault, NodeFaults } from "../topics/node-faults.ts";
@@ -26,6 +21,7 @@ import { Operator, SEGMENTS_MAX } from "../topics/operator.ts";
 import { produceOverHttp } from "../topics/producers.ts";
 import { TopicRequests } from "../topics/topic-requests.ts";
 import { CONSUMERS, Consumers } from "./consumers.ts";
+import { findCoordinator } from "./coordinator.ts";
 import { DeliveryCheck, type Entry } from "./delivery-check.ts";
 
 const PRODUCERS = ["p0", "p1"];
@@ -45,43 +41,15 @@ const MODES: readonly Mode[] = [
   { group: "killed", signal: "SIGKILL", faults: ["kill -9 until fenced", "kill -9", "pause until fenced"], sessionMs: 3000 },
 ];
 
-const { values } = parseArgs({
-  options: {
-    seconds: { type: "string", default: "30" },
-    seed: { type: "string", default: String(Date.now() % 1_000_000) },
-  },
-});
+const { values: flags } = parseArgs({ options: CHAOS_FLAGS });
 
-process.exit(await main(Number(values.seconds), Number(values.seed)));
+process.exit(await runChaos({ title: "group chaos:", flags }, runModes));
 
-async function main(seconds: number, seed: number): Promise<number> {
-  if (!(seconds > 0) || !Number.isInteger(seed)) {
-    console.error("--seconds must be greater than 0, and --seed must be an integer");
-    return 2;
+async function runModes({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void> {
+  for (const mode of MODES) {
+    const problems = await problemsOf(() => run(cluster, mode, seconds, new SeededRandom(seed)));
+    verdicts.judge(`${mode.group}: the group gets every record, in order per key`, problems);
   }
-  console.log(`group chaos: --seconds ${seconds} --seed ${seed}`);
-  if (!isMinioThere()) return closeWithoutMinio();
-  if (!isPostgresThere()) return closeWithoutPostgres();
-  const verdicts = new SuiteVerdicts();
-  const minio = await startMinio();
-  // This test does not simulate power loss.
-  const database = await startPostgres(null, ["fsync=off"]);
-  try {
-    await using cluster = await PostgresCluster.start({
-      metadata: database.url(),
-      storage: minio.uri("/chaos"),
-      environment: minio.environment,
-    });
-    for (const mode of MODES) {
-      const problems = await problemsOf(() => run(cluster, mode, seconds, new SeededRandom(seed)));
-      verdicts.judge(`${mode.group}: the group gets every record, in order per key`, problems);
-    }
-    if (verdicts.failed > 0) console.log(`logs of the nodes are kept in ${cluster.keepLogs()}`);
-  } finally {
-    await database.stop();
-    await minio.stop();
-  }
-  return verdicts.close();
 }
 
 async function run(cluster: PostgresCluster, mode: Mode, seconds: number, random: SeededRandom): Promise<readonly string[]> {
@@ -134,18 +102,4 @@ async function run(cluster: PostgresCluster, mode: Mode, seconds: number, random
   console.log(`${group}: ${rounds} consumers replaced; faults of the coordinator: ${counts}`);
   const repeats = signal === "SIGTERM" && check.repeatCount > 0 ? [`${check.repeatCount} records were repeated`] : [];
   return [...repeats, ...operator.problems, ...(await producing)];
-}
-
-/** Returns the id of the node that describes the group without a redirect. */
-async function findCoordinator(cluster: PostgresCluster, group: string): Promise<number> {
-  let nodeId = 0;
-  const isCoordinator = async () => {
-    nodeId = (nodeId % cluster.nodes.length) + 1;
-    const connection = new HttpConnection(cluster.node(nodeId).ports.pico);
-    const response = await connection.request({ method: "GET", path: `/_groups/${group}` });
-    connection.close();
-    return response?.status === 200;
-  };
-  await eventually("a node coordinates the group", isCoordinator, PROGRESS_MS_MAX);
-  return nodeId;
 }

@@ -7,17 +7,12 @@
  * Every reader must get each acknowledged record exactly once, and each key of the elastic topic in order. A run lasts until each
  * kind of fault has occurred, even if that takes longer than `--seconds`. Pauses are printed, but have no limit short of a hang.
  */
-import { readFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { isMinioThere, startMinio } from "../../../../scripts/minio.ts";
-import { isPostgresThere, startPostgres } from "../../../../scripts/postgres.ts";
-import { closeWithoutMinio } from "../../../support/minio-suite.ts";
-import { closeWithoutPostgres } from "../../../support/postgres-suite.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
-import { SuiteVerdicts } from "../../../support/test-report.ts";
+import { CHAOS_FLAGS, type ChaosRun, runChaos, unexpectedErrors } from "../chaos-run.ts";
 import { describeTimes } from "../describe-times.ts";
 import { eventually } from "../eventually.ts";
-import { PostgresCluster } from "../postgres-cluster.ts";
+import type { PostgresCluster } from "../postgres-cluster.ts";
 import { problemsOf } from "../problems-of.ts";
 import { FAULTS, NodeFaults } from "./node-faults.ts";
 import { Operator, SEGMENTS_MAX } from "./operator.ts";
@@ -31,46 +26,13 @@ const FIRST_PARTITIONS = 2;
 const CALM_MS_MAX = 2000;
 const PROGRESS_MS_MAX = 120_000;
 
-const { values } = parseArgs({
-  options: {
-    seconds: { type: "string", default: "30" },
-    seed: { type: "string", default: String(Date.now() % 1_000_000) },
-  },
-});
+const { values: flags } = parseArgs({ options: CHAOS_FLAGS });
+/** With frequent uploads, a new owner finds the producers' marks in data objects as well as in the WAL. */
+const flagsOf = (nodeId: number) => ["--wal-upload-interval-ms", "3000", "--routing", nodeId === 3 ? "proxy" : "redirect"];
 
-process.exit(await main(Number(values.seconds), Number(values.seed)));
+process.exit(await runChaos({ title: "topic chaos:", flags, flagsOf }, run));
 
-async function main(seconds: number, seed: number): Promise<number> {
-  if (!(seconds > 0) || !Number.isInteger(seed)) {
-    console.error("--seconds must be greater than 0, and --seed must be an integer");
-    return 2;
-  }
-  console.log(`topic chaos: --seconds ${seconds} --seed ${seed}`);
-  if (!isMinioThere()) return closeWithoutMinio();
-  if (!isPostgresThere()) return closeWithoutPostgres();
-  const verdicts = new SuiteVerdicts();
-  const minio = await startMinio();
-  // This test does not simulate power loss.
-  const database = await startPostgres(null, ["fsync=off"]);
-  try {
-    await using cluster = await PostgresCluster.start({
-      metadata: database.url(),
-      storage: minio.uri("/chaos"),
-      environment: minio.environment,
-      // With frequent uploads, a new owner finds the producers' marks in data objects as well as in the WAL.
-      flagsOf: (nodeId) => ["--wal-upload-interval-ms", "3000", "--routing", nodeId === 3 ? "proxy" : "redirect"],
-    });
-    await run(cluster, verdicts, seconds, seed);
-    verdicts.judge("the nodes logged no unexpected errors", loggedErrors(cluster));
-    if (verdicts.failed > 0) console.log(`logs of the nodes are kept in ${cluster.keepLogs()}`);
-  } finally {
-    await database.stop();
-    await minio.stop();
-  }
-  return verdicts.close();
-}
-
-async function run(cluster: PostgresCluster, verdicts: SuiteVerdicts, seconds: number, seed: number): Promise<void> {
+async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void> {
   const ports = cluster.portsFrom(1);
   using elastic = new TopicRequests(ports, NAMES.elastic);
   using partitioned = new TopicRequests(ports, NAMES.partitioned);
@@ -100,6 +62,7 @@ async function run(cluster: PostgresCluster, verdicts: SuiteVerdicts, seconds: n
   const growths = (await partitioned.layout()).segments.length - FIRST_PARTITIONS;
   console.log(`${splits} splits, ${splits - segments.length + 1} merges, ${growths} growths, ${operator.moveCount} accepted moves`);
   console.log(`faults: ${[...faults.counts].map(([fault, count]) => `${fault}: ${count}`).join(", ")}`);
+  verdicts.judge("the nodes logged no unexpected errors", unexpectedErrors(cluster));
 }
 
 interface Scenario {
@@ -145,10 +108,4 @@ async function verify(cluster: PostgresCluster, { options, ledger }: TopicLoad):
     console.log(`${options.name}: read whole through node ${at + 1} in ${Math.round(performance.now() - startedMs)} ms`);
   }
   return [];
-}
-
-/** A lost node leaves the outcome of some appends unknown, and the nodes log those. */
-function loggedErrors(cluster: PostgresCluster): readonly string[] {
-  const lines = cluster.nodes.flatMap(({ logPath }) => readFileSync(logPath, "utf8").split("\n"));
-  return lines.filter((line) => line.includes('"level":"error"') && !/fenced|"code":"(unknown_outcome|durability)"/.test(line));
 }

@@ -28,13 +28,13 @@ export class NodeFaults {
       return process.signal("SIGCONT");
     }
     if (fault === "graceful restart") {
-      if ((await process.stop()) !== 0) this.#requireFenced(nodeId);
+      if ((await process.stop()) !== 0) await this.#requireFenced(nodeId);
     } else if (fault === "pause until fenced") {
       process.signal("SIGSTOP");
       await this.#untilRecovered(nodeId);
       process.signal("SIGCONT");
       await eventually(`node ${nodeId} exits after it was fenced`, async () => process.hasExited, WAIT_MS_MAX);
-      this.#requireFenced(nodeId);
+      await this.#requireFenced(nodeId);
     } else {
       await process.kill();
       if (fault === "kill -9 until fenced") await this.#untilRecovered(nodeId);
@@ -46,7 +46,7 @@ export class NodeFaults {
   async restartFenced(): Promise<void> {
     for (const [at, { process }] of this.cluster.nodes.entries()) {
       if (!process.hasExited) continue;
-      this.#requireFenced(at + 1);
+      await this.#requireFenced(at + 1);
       this.#count("unplanned fence");
       await this.cluster.spawn(at + 1).ready(WAIT_MS_MAX);
     }
@@ -56,9 +56,11 @@ export class NodeFaults {
     this.counts.set(name, (this.counts.get(name) ?? 0) + 1);
   }
 
-  #requireFenced(nodeId: number): void {
-    const log = this.cluster.node(nodeId).process.logTail();
-    if (!/^pico: .*fenced/m.test(log)) throw new Error(`node ${nodeId} exited unexpectedly: ${log}`);
+  async #requireFenced(nodeId: number): Promise<void> {
+    const { process } = this.cluster.node(nodeId);
+    const { exitCode, signal } = await process.exited;
+    const log = process.logTail();
+    if (!/^pico: .*fenced/m.test(log)) throw new Error(`node ${nodeId} exited unexpectedly (${signal ?? exitCode}): ${log}`);
   }
 
   /** Waits until the other nodes have taken over from this one. */

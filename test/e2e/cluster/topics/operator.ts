@@ -28,11 +28,15 @@ export class Operator {
   constructor(
     private readonly cluster: PostgresCluster,
     private readonly random: SeededRandom,
-    names: { readonly elastic: string; readonly partitioned?: string },
+    /** Segments of a `fixed` topic are only moved. */
+    names: { readonly elastic?: string; readonly partitioned?: string; readonly fixed?: string },
+    movePauseMsMax = MOVE_PAUSE_MS_MAX,
   ) {
-    for (let loop = 0; loop < RESHAPE_LOOPS; loop++) this.#repeat(names.elastic, RESHAPE_PAUSE_MS_MAX, (topic) => this.#reshape(topic));
+    if (names.elastic !== undefined) {
+      for (let loop = 0; loop < RESHAPE_LOOPS; loop++) this.#repeat(names.elastic, RESHAPE_PAUSE_MS_MAX, (topic) => this.#reshape(topic));
+    }
     if (names.partitioned !== undefined) this.#repeat(names.partitioned, GROW_PAUSE_MS_MAX, (topic) => this.#grow(topic));
-    for (const name of Object.values(names)) this.#repeat(name, MOVE_PAUSE_MS_MAX, (topic) => this.#move(topic));
+    for (const name of Object.values(names)) this.#repeat(name, movePauseMsMax, (topic) => this.#move(topic));
   }
 
   async stop(): Promise<void> {
