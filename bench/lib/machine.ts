@@ -8,7 +8,7 @@ import { median } from "./statistics.ts";
 const SYNCS = 200;
 
 /** Returns the header lines of a report. */
-export function describeMachine(): readonly string[] {
+export function describeMachine(load = "wrk, 1 thread"): readonly string[] {
   const processors = cpus();
   const directory = makeTempDirectory();
   try {
@@ -16,7 +16,7 @@ export function describeMachine(): readonly string[] {
     return [
       `machine: ${processors.length} x ${processors[0]?.model ?? "unknown"}, ${Math.round(totalmem() / 2 ** 30)} GiB, Linux ${release()}`,
       `disk: ${mount.replace(/\s+/g, " on ")}, fdatasync of one overwritten page ${syncMs(directory).toFixed(2)} ms (median of ${SYNCS})`,
-      `load: wrk, 1 thread, over loopback, on the same machine`,
+      `load: ${load}, over loopback, on the same machine`,
     ];
   } finally {
     removeDirectory(directory);

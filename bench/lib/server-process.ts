@@ -2,14 +2,13 @@
 import { mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { cpuSecondsOf, memoryBytesOf } from "./process-stats.ts";
 
 /** Startup fails if the server is not ready within this time. */
 const START_MS_MAX = 60_000;
 /** The server is killed if a graceful stop takes longer. */
 const STOP_MS_MAX = 60_000;
 const POLL_MS = 2;
-/** Clock ticks per second in `/proc/PID/stat`. */
-const TICKS_PER_SECOND = 100;
 
 export interface ServerCommand {
   readonly command: readonly string[];
@@ -42,18 +41,18 @@ export class ServerProcess {
     throw new Error(`${command.join(" ")} did not start:\n${readFileSync(logFile, "utf8").slice(-2000)}`);
   }
 
+  get pid(): number {
+    return this.#child.pid;
+  }
+
   /** Resident memory in bytes. */
   residentBytes(): number {
-    const match = /^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${this.#child.pid}/status`, "utf8"));
-    return Number(match?.[1] ?? Number.NaN) * 1024;
+    return memoryBytesOf(this.pid, "VmRSS");
   }
 
   /** CPU time used so far by all of its threads, in seconds. */
   cpuSeconds(): number {
-    const stat = readFileSync(`/proc/${this.#child.pid}/stat`, "utf8");
-    // The process name may contain spaces. User and system time are the 12th and 13th fields after it.
-    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-    return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
+    return cpuSecondsOf(this.pid);
   }
 
   /** Sends SIGTERM, then SIGKILL if the server does not exit in time. */
