@@ -233,6 +233,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     ],
     [program("chaos: topics, 10 minutes", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "600"], 7, 25)],
     [program("chaos: groups, 10 minutes", "test/e2e/cluster/groups/chaos.ts", ["--seconds", "300"], 2, 25)],
+    [program("chaos: Kafka clients, 10 minutes", "test/e2e/cluster/kafka/chaos.ts", ["--seconds", "600"], 8, 25)],
     [program("loss of an owner of 20,000 streams", "test/e2e/cluster/owner-loss.ts", ["--streams", "20000"], 2, 15)],
     [program("the same with no other load", "test/e2e/cluster/owner-loss.ts", ["--alone"], 1, 15)],
     [program("loss of an owner with 150 MiB to upload", "test/e2e/cluster/owner-loss.ts", ["--mib", "150"], 2, 10)],
