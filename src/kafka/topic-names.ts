@@ -8,13 +8,13 @@ import { KafkaError } from "./wire/errors.ts";
 
 /** Returns the absolute stream name, under the token's automatic prefix if it has one. Throws `INVALID_TOPIC_EXCEPTION`. */
 export function streamNameOf(topic: string, grant: Grant | null = null): string {
-  const path = pathOfKafkaName(topic);
-  if (path === null) throw invalidTopic(topic, 'expected 1 to 249 letters, digits, ".", "_" and "-", other than "." and ".."');
-  const name = grant === null ? path : grant.resolve(path);
+  const namePrefix = grant?.namePrefix ?? null;
+  const name = pathOfKafkaName(topic, namePrefix);
+  if (name === null) throw invalidTopic(topic, 'expected 1 to 249 letters, digits, ".", "_" and "-", other than "." and ".."');
   const reserved = reservedSegmentOf(name);
   if (reserved !== null) throw invalidTopic(topic, `${reserved} is reserved for the server`);
   try {
-    if (name !== path) checkStreamName(name);
+    if (namePrefix !== null) checkStreamName(name);
   } catch (error) {
     throw invalidTopic(topic, messageOf(error));
   }
@@ -23,7 +23,7 @@ export function streamNameOf(topic: string, grant: Grant | null = null): string 
 
 /** The inverse of `streamNameOf`. Returns null if the stream has no Kafka name. */
 export function topicNameOf(name: string, grant: Grant | null = null): string | null {
-  return kafkaNameOf(grant === null ? name : grant.relative(name));
+  return kafkaNameOf(name, grant?.namePrefix);
 }
 
 function invalidTopic(topic: string, problem: string): KafkaError {

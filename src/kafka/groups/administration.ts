@@ -90,7 +90,7 @@ async function listEntry(group: string, call: GroupCall): Promise<ListGroupsResp
     throw error;
   });
   if (summary === null) return [];
-  return [{ groupId: call.access.listedName(group), protocolType: summary.protocolType, groupState: summary.state, groupType: GROUP_TYPE }];
+  return [{ groupId: call.groupIdOf(group), protocolType: summary.protocolType, groupState: summary.state, groupType: GROUP_TYPE }];
 }
 
 export async function deleteGroups({ body }: KafkaRequest<"DeleteGroups">, call: GroupCall): Promise<ResponseBody<"DeleteGroups">> {

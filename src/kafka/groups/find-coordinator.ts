@@ -30,7 +30,7 @@ export async function findCoordinator(
     if (body.keyType !== GROUP_KEY) return reject(ERROR_CODES.INVALID_REQUEST, "PicoMQ has coordinators only for consumer groups");
     try {
       call.authorize();
-      const broker = call.coordinatorOf(call.access.groupName(key), brokers);
+      const broker = call.coordinatorOf(call.storedNameOf(key), brokers);
       if (broker === null) return reject(ERROR_CODES.COORDINATOR_NOT_AVAILABLE, "the group's node is down, or has no Kafka listener");
       return { key, nodeId: broker.nodeId, host: broker.host, port: broker.port, errorMessage: null };
     } catch (error) {

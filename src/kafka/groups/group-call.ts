@@ -7,6 +7,7 @@ import { refreshView } from "../../metadata/log/refresh-view.ts";
 import { requireConsume } from "../../protocol/access/stream-routes.ts";
 import { GroupAccess } from "../../protocol/groups/group-access.ts";
 import { isGroupName } from "../../protocol/groups/requests.ts";
+import { kafkaRootOf } from "../../protocol/wire/kafka-name.ts";
 import type { Broker } from "../brokers.ts";
 import type { FormatGate } from "../data/format-gate.ts";
 import { type ErrorOverrides, toKafkaError } from "../error-mapping.ts";
@@ -40,6 +41,8 @@ export class GroupCall {
   readonly access: GroupAccess;
   /** Applies the token to the streams that a group has. */
   readonly groups: GroupService;
+  /** Precedes each group id in its stored name. */
+  readonly #root: string;
 
   constructor(
     readonly context: KafkaContext,
@@ -48,6 +51,18 @@ export class GroupCall {
   ) {
     this.access = new GroupAccess(client.grant);
     this.groups = this.access.restrict(context.groups);
+    const namePrefix = client.grant?.namePrefix ?? null;
+    this.#root = namePrefix === null ? "" : kafkaRootOf(namePrefix);
+  }
+
+  /** Throws unless the token covers the name. */
+  storedNameOf(groupId: string): string {
+    return this.access.groupName(this.#root + groupId);
+  }
+
+  /** The inverse of `storedNameOf`. */
+  groupIdOf(group: string): string {
+    return group.slice(this.#root.length);
   }
 
   /** Throws unless the token may use groups. */
@@ -59,7 +74,7 @@ export class GroupCall {
   async open(groupId: string): Promise<string> {
     const { metadata, partitions } = this.context;
     this.authorize();
-    const group = this.access.groupName(groupId);
+    const group = this.storedNameOf(groupId);
     if (!isGroupName(groupId)) {
       throw new KafkaError("INVALID_GROUP_ID", `a group id has 1 to ${GROUP_NAME_BYTES_MAX} bytes, and is not "." or ".."`);
     }

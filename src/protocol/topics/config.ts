@@ -111,7 +111,7 @@ async function configResponse(
 
 /** The name that the same token would use on the Kafka listener. */
 function kafkaTopicOf({ grant }: Exchange, name: string): string | null {
-  return kafkaNameOf(grant?.relative(name) ?? name);
+  return kafkaNameOf(name, grant?.namePrefix);
 }
 
 function jsonResponse(protocol: TopicProtocol, exchange: Exchange, document: object): Response {

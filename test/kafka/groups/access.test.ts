@@ -65,3 +65,12 @@ test("an automatic prefix applies to the group and its topics", async () => {
   const { members } = await ok(ROOT, `${node.http.pico}/_groups/${encodeURIComponent("/acme/workers")}`);
   expect(members).toMatchObject([{ subscription: ["/acme/orders"], assignment: ["/acme/orders?partition=0", "/acme/orders?partition=1"] }]);
 });
+
+test("no two group ids mean one group under an automatic prefix", async () => {
+  const { connection } = await clientWith({ ...under("/acme/"), autoPrefixStreams: true }, "", "orders");
+  const clients = ["twin", "/twin", "/acme/twin"].map((groupId) => new GroupClient(connection, groupId, "orders"));
+  for (const [at, client] of clients.entries()) await client.commit({ 0: at });
+  for (const [at, client] of clients.entries()) {
+    expect([await client.offsets(), (await client.listed())?.groupId]).toEqual([`orders/0=${at}:`, client.groupId]);
+  }
+});

@@ -80,6 +80,15 @@ test("an automatic prefix applies to topic names", async () => {
   expect((await ok(ROOT, `${node.http.pico}/_streams/t/orders`)).kafkaTopic).toBe("t.orders");
 });
 
+test.each(["/u/", "/v"])("no two topic names mean one stream under the automatic prefix %s", async (prefix) => {
+  const tenant = prefix.replaceAll("/", "");
+  const client = await clientWith(tenant, { streams: [{ prefix }], groups: { stream: ALL }, autoPrefixStreams: true });
+  const names = ["orders", ".orders", `${tenant}.orders`, "_sys.orders"];
+  await client.request("Metadata", 12, { topics: names.map((name) => ({ name })) });
+  expect((await namesOf(client)).sort()).toEqual(names.sort());
+  expect((await ok(ROOT, `${node.http.pico}/_streams/${tenant}/${tenant}/orders`)).kafkaTopic).toBe(`${tenant}.${tenant}.orders`);
+});
+
 test("wrong credentials get the reason and a closed connection, and never reach the log", async () => {
   const httpOnly = await issue(node.http, { streams: [{ prefix: "/" }], ops: ["read"], audiences: ["pico"] }, "http-only");
   for (const [authBytes, reason] of [
