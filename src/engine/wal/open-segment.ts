@@ -1,16 +1,18 @@
 /**
  * The WAL segment that currently accepts entries, and its buffer. One slab is reused for successive segments. Sealing
- * copies the bytes into an exactly sized array, unless the segment nearly fills a slab that has grown, in which case it
- * keeps the slab.
+ * copies the bytes into an exactly sized array, unless the segment nearly fills a slab that has grown too large to
+ * reuse, in which case it keeps the slab.
  */
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
-import { KIB } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/limits.ts";
 import { type WalPosition, WalSegment } from "./segment.ts";
 import { reserveSegmentHeader, SEGMENT_HEADER_BYTES } from "./segment-format.ts";
 
-/** Size of the reusable buffer in which small segments are built. */
+/** Initial size of the reusable buffer in which segments are built. */
 export const WAL_SLAB_BYTES = 64 * KIB;
+/** A slab is reused up to this size. Growing a new one for each segment of a busy producer costs more than copying the segment. */
+const REUSED_SLAB_BYTES_MAX = MIB;
 
 export class OpenSegment {
   #slab: ByteWriter | null = null;
@@ -70,9 +72,10 @@ export class OpenSegment {
     const segment = this.#segment;
     const slab = this.#slab;
     assert(segment !== null && slab !== null, "there is an open segment to seal");
-    const isHandedOver = slab.length > WAL_SLAB_BYTES && slab.length >= slab.buffer.length * 0.875;
+    const isReused = slab.buffer.length <= REUSED_SLAB_BYTES_MAX;
+    const isHandedOver = !isReused && slab.length >= slab.buffer.length * 0.875;
     segment.seal(isHandedOver ? slab.written() : slab.copy());
-    if (isHandedOver || slab.buffer.length > WAL_SLAB_BYTES) this.#slab = null;
+    if (!isReused) this.#slab = null;
     const entryCount = this.#entryCount;
     this.#segment = null;
     this.#entryCount = 0;

@@ -155,6 +155,16 @@ test("entry positions stay valid when the buffer grows", async () => {
   expect(second.end).toBe(first.segment.bytes.length);
 });
 
+test("a buffer that has grown is reused, and the earlier segment keeps its bytes", async () => {
+  const { writer } = setUp();
+  const text = "x".repeat(3 * WAL_SLAB_BYTES);
+  const first = append(writer, text);
+  const slab = first.segment.bytes;
+  await turn();
+  expect(append(writer, "second").segment.bytes).toBe(slab);
+  expect(utf8Decoder.decode(first.segment.bytes.subarray(first.start, first.end))).toBe(text);
+});
+
 test("a sealed segment's buffer is at most an eighth larger than its bytes", async () => {
   const { writer } = setUp();
   for (const size of [1, 200, 60_000, 70_000, 127_000, 300_000, 500_000]) {
