@@ -9,25 +9,32 @@ import type { Call, KafkaContext } from "../handler.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
 import { PartitionFetch } from "./partition-fetch.ts";
+import type { PreparedBatches } from "./prepared-batches.ts";
 import { checkPartitionCount } from "./request-size.ts";
 
 const READ_COMMITTED = 1;
 /** Partitions that are opened at once, and that are read in one turn of the event loop. */
 const PARTITIONS_PER_TURN = 128;
 
-export async function fetch(context: KafkaContext, request: RequestBody<"Fetch">, call: Call): Promise<ResponseBody<"Fetch">> {
+export async function fetch(
+  context: KafkaContext,
+  prepared: PreparedBatches,
+  request: RequestBody<"Fetch">,
+  call: Call,
+): Promise<ResponseBody<"Fetch">> {
   // Epoch 0 asks for a new session and -1 for none. Any other continues one.
   if (request.sessionEpoch > 0) return { errorCode: ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND, responses: [] };
   checkPartitionCount(request.topics, (topic) => topic.partitions);
   const topics = request.topics.map(({ topic, partitions }) => ({
     topic,
-    partitions: partitions.map((partition) => new PartitionFetch(context, topic, partition)),
+    partitions: partitions.map((partition) => new PartitionFetch(context, prepared, topic, partition)),
   }));
   const all = topics.flatMap(({ partitions }) => partitions);
   await gather(context, request, call, all);
   await context.partitions.confirmOwnership()?.catch((error: unknown) => {
     for (const partition of all) partition.fail(error);
   });
+  for (const partition of all) partition.prepareNext(call);
   const isReadCommitted = request.isolationLevel === READ_COMMITTED;
   return {
     responses: topics.map(({ topic, partitions }) => ({ topic, partitions: partitions.map((each) => each.response(isReadCommitted)) })),

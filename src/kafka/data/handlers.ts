@@ -2,14 +2,16 @@
 import type { Handlers, KafkaContext } from "../handler.ts";
 import { fetch } from "./fetch.ts";
 import { deleteRecords, listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
+import { PreparedBatches } from "./prepared-batches.ts";
 import { initProducerId, Producing } from "./produce.ts";
 
 export function dataHandlers(context: KafkaContext): Handlers {
   const producing = new Producing(context);
+  const prepared = new PreparedBatches(context.clock);
   return {
     Produce: (request, call) => producing.produce(request, call),
     InitProducerId: ({ body }, call) => initProducerId(context, body, call),
-    Fetch: ({ body }, call) => fetch(context, body, call),
+    Fetch: ({ body }, call) => fetch(context, prepared, body, call),
     ListOffsets: ({ body }, call) => listOffsets(context, body, call),
     OffsetForLeaderEpoch: ({ body }, call) => offsetForLeaderEpoch(context, body, call),
     DeleteRecords: ({ body }, call) => deleteRecords(context, body, call),

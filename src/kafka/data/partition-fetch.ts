@@ -8,6 +8,7 @@ import { unknownTopic } from "../partitions.ts";
 import { RECORDS_AT } from "../records/batch-format.ts";
 import { countOf, encodeFetchBatch } from "../records/fetch-batch.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
+import type { PreparedBatches } from "./prepared-batches.ts";
 
 /** A page's limit leaves out the framing of Kafka's records, so this share of the bytes is set aside for it. */
 const FRAMING_SHARE = 1 / 8;
@@ -16,6 +17,8 @@ const RECORD_FRAMING_BYTES = 16;
 /** A page of more bytes or records is encoded in its own turn of the event loop. */
 const INLINE_BYTES_MAX = 64 * KIB;
 const INLINE_RECORDS_MAX = 1000;
+/** Smaller batches are encoded so quickly that preparing them gains nothing. */
+const PREPARED_BYTES_MIN = 64 * KIB;
 
 /** Consumers at the same position get the same page from the stream's session, so it is encoded once. */
 const encodedPages = new WeakMap<ReadPage, Uint8Array>();
@@ -37,6 +40,7 @@ export class PartitionFetch {
 
   constructor(
     private readonly context: KafkaContext,
+    private readonly prepared: PreparedBatches,
     private readonly topic: string,
     readonly request: FetchPartition,
   ) {
@@ -58,12 +62,43 @@ export class PartitionFetch {
   async read(bytesMax: number, takesFirst: boolean): Promise<void> {
     const { info, offset } = this;
     if (info === null || this.errorCode !== null) return;
-    const { streams, work, responses } = this.context;
     const limit = Math.min(this.request.partitionMaxBytes - this.sizeBytes, bytesMax);
     if (limit <= RECORDS_AT && !takesFirst && info.startOffset <= offset && offset < info.nextOffset) {
       this.isFull = true;
       return;
     }
+    const preparing = offset < info.startOffset ? undefined : this.prepared.find(info.streamId, offset);
+    const batch = preparing === undefined ? null : await preparing;
+    if (batch !== null && batch.length > limit && batch.length <= this.request.partitionMaxBytes && !takesFirst) {
+      // The response has no room left, so the batch stays for the next fetch.
+      this.isFull = true;
+      return;
+    }
+    if (preparing !== undefined) this.prepared.remove(info.streamId, offset);
+    // The batch may be newer than the watermarks.
+    if (batch !== null && batch.length <= limit && offset + countOf(batch) <= info.nextOffset) this.#add(batch, info);
+    else await this.#readPage(info, limit, takesFirst);
+  }
+
+  /** If the consumer is catching up, starts to encode the batch that it will ask for next. */
+  prepareNext(call: Call): void {
+    const { context, prepared, info, offset, request } = this;
+    if (info === null || this.errorCode !== null || !this.isFull || this.sizeBytes < PREPARED_BYTES_MIN) return;
+    const limit = Math.min(request.partitionMaxBytes, context.responses.shareBytes);
+    const next = new PartitionFetch(context, prepared, this.topic, { ...request, fetchOffset: offset });
+    next.info = info;
+    prepared.prepare(info.streamId, offset, limit, async () => {
+      // The response goes first.
+      await takeTurn(context.work);
+      await next.open(call);
+      if (next.errorCode === null) await next.#readPage(info, limit, false);
+      return next.#batches[0] ?? null;
+    });
+  }
+
+  async #readPage(info: StreamInfo, limit: number, takesFirst: boolean): Promise<void> {
+    const { streams, work, responses } = this.context;
+    const { offset } = this;
     try {
       const page = await streams.read({ name: info.name, from: offset, ...pageLimitsOf(limit) });
       this.#update(page.info);
@@ -76,13 +111,17 @@ export class PartitionFetch {
       const batch = encodedPages.get(page) ?? encodeFetchBatch(page.slices, { bytesMax: limit });
       encodedPages.set(page, batch);
       if (batch.length > limit && !takesFirst) return;
-      this.#batches.push(batch);
-      this.sizeBytes += batch.length;
-      this.offset += countOf(batch);
-      this.isFull = this.offset < page.info.nextOffset;
+      this.#add(batch, page.info);
     } catch (error) {
       this.fail(error);
     }
+  }
+
+  #add(batch: Uint8Array, { nextOffset }: StreamInfo): void {
+    this.#batches.push(batch);
+    this.sizeBytes += batch.length;
+    this.offset += countOf(batch);
+    this.isFull = this.offset < nextOffset;
   }
 
   fail(error: unknown): void {

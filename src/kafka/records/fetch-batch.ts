@@ -59,6 +59,8 @@ export function countOf(batch: Uint8Array): number {
 
 interface MeasuredSlice extends PageSlice {
   readonly bodyBytes: number;
+  /** Where its records end in the output. */
+  readonly end: number;
 }
 
 class BatchEncoder {
@@ -87,12 +89,13 @@ class BatchEncoder {
       // A null key and a count of zero headers take one byte each.
       const length = 1 + deltaBytes + fieldBytes(cursor.bodyLength) + (extras === null ? 2 : measureExtras(extras, cursor));
       const size = this.#size + fieldBytes(length);
-      if (size > bytesMax && this.#index > 0) return { batch, from, to: cursor.offset, bodyBytes: cursor.bodyStart - bodyStart };
+      if (size > bytesMax && this.#index > 0)
+        return { batch, from, to: cursor.offset, bodyBytes: cursor.bodyStart - bodyStart, end: this.#size };
       if (timestampMs > this.#maxTimestampMs) this.#maxTimestampMs = timestampMs;
       this.#lengths[this.#index++] = length;
       this.#size = size;
     } while (cursor.offset + 1 < to && cursor.next());
-    return { batch, from, to, bodyBytes: cursor.bodyStart + Math.max(0, cursor.bodyLength) - bodyStart };
+    return { batch, from, to, bodyBytes: cursor.bodyStart + Math.max(0, cursor.bodyLength) - bodyStart, end: this.#size };
   }
 
   startWriting(): void {
@@ -101,14 +104,14 @@ class BatchEncoder {
   }
 
   /**
-   * The slice's bodies are first copied to the end of the output, and then moved into place one by one, which needs no view per
+   * The slice's bodies are first copied to the end of its output, and then moved into place one by one, which needs no view per
    * record. Writing never overtakes a body that is still to be moved, because the remaining output includes that body.
    */
-  write({ batch, from, to, bodyBytes }: MeasuredSlice): void {
+  write({ batch, from, to, bodyBytes, end }: MeasuredSlice): void {
     const out = this.#out;
     const cursor = batch.cursorAt(from);
     const extras = batch.isPlain ? null : new ByteReader(batch.bytes);
-    let staged = out.length - bodyBytes;
+    let staged = end - bodyBytes;
     out.set(batch.bytes.subarray(cursor.bodyStart, cursor.bodyStart + bodyBytes), staged);
     do {
       this.#varint(this.#lengths[this.#index] ?? 0);

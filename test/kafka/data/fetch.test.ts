@@ -122,6 +122,41 @@ describe("limits", () => {
   });
 });
 
+describe("a consumer that is catching up", () => {
+  const RECORD_BYTES = 30 * KIB;
+  const bytesMax = 4 * RECORD_BYTES;
+
+  /** Fetches the first three of twelve records, so that the node prepares the next three. */
+  async function startReading(topic: string, letter = "a"): Promise<string[]> {
+    await createStream(node, topic);
+    const values = Array.from({ length: 12 }, (_, offset) => String(offset).padEnd(RECORD_BYTES, letter));
+    await produce(client, topic, values);
+    expect((await fetchFrom(client, { topic, offset: 0, bytesMax })).values).toEqual(values.slice(0, 3));
+    return values;
+  }
+
+  test("gets each record once, within the limits of each fetch", async () => {
+    const values = await startReading("behind");
+    expect((await fetchFrom(client, { topic: "behind", offset: 3, bytesMax })).values).toEqual(values.slice(3, 6));
+    expect((await fetchFrom(client, { topic: "behind", offset: 6, bytesMax }, { maxBytes: 1 })).values).toEqual(values.slice(6, 7));
+    const positions = [0, 3].map((offset) => ({ topic: "behind", offset, bytesMax }));
+    await fetchAll(client, positions.slice(0, 1));
+    const [, second] = await fetchAll(client, positions, { maxBytes: 5 * RECORD_BYTES });
+    expect(second).toMatchObject({ error: "NONE", values: [] });
+    expect((await fetchFrom(client, { topic: "behind", offset: 3, bytesMax: 1 })).values).toEqual(values.slice(3, 4));
+  });
+
+  test("gets no record that was trimmed or deleted since its last fetch", async () => {
+    await startReading("outrun");
+    await deleteRecords(client, "outrun", 4);
+    expect((await fetchFrom(client, { topic: "outrun", offset: 3, bytesMax })).error).toBe("OFFSET_OUT_OF_RANGE");
+    await startReading("replaced");
+    await client.request("DeleteTopics", 5, { topicNames: ["replaced"], timeoutMs: 30_000 });
+    const values = await startReading("replaced", "b");
+    expect((await fetchFrom(client, { topic: "replaced", offset: 3, bytesMax })).values).toEqual(values.slice(3, 6));
+  });
+});
+
 describe("a wait", () => {
   test("ends when any partition gets a record, and then leaves the others", async () => {
     for (const name of ["idle", "busy"]) await createStream(node, name);
