@@ -52,8 +52,8 @@ export interface Call {
   /** The client's IP address. */
   readonly clientHost: string;
   /**
-   * Aborts when the connection closes or the listener stops. A request that waits must then respond at once; a write should
-   * finish. All calls of a connection share the signal, so remove your listener.
+   * Aborts when the connection closes or the listener stops, and is aborted from the start if there is no memory for a wait. A request
+   * that waits must then respond at once; a write should finish. All calls of a connection share the signal, so remove your listener.
    */
   readonly signal: AbortSignal;
   /**

@@ -1,5 +1,5 @@
 /** The limits of the Kafka listener that clients can observe. `docs/kafka.md` lists them. */
-import { KIB } from "../lib/limits.ts";
+import { KIB, MIB } from "../lib/limits.ts";
 
 export const CONNECTIONS_MAX = 10_000;
 /** Requests of one connection that are in progress at once. */
@@ -10,6 +10,9 @@ export const IDLE_MS_MAX = 10 * 60_000;
 export const STALL_MS_MAX = 60_000;
 export const AUTHENTICATION_MS_MAX = 10_000;
 export const UNAUTHENTICATED_FRAME_BYTES_MAX = 16 * KIB;
+export const FETCH_WAIT_MS_MAX = 60_000;
+/** What the connections of waiting requests hold together. Small requests may wait beyond it. */
+export const WAITING_BYTES_MAX = 64 * MIB;
 
 /** A request for all topics ends at whichever of these it reaches first. Names without a Kafka name are scanned too. */
 export const LISTED_TOPICS_MAX = 10_000;

@@ -6,6 +6,7 @@ import { randomBelow } from "../../lib/random.ts";
 import { takeTurn } from "../../protocol/codec/work-queue.ts";
 import type { Waiter } from "../../streams/stream-service.ts";
 import type { Call, KafkaContext } from "../handler.ts";
+import { FETCH_WAIT_MS_MAX } from "../limits.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
 import { PartitionFetch } from "./partition-fetch.ts";
@@ -43,7 +44,7 @@ export async function fetch(
 
 async function gather(context: KafkaContext, request: RequestBody<"Fetch">, call: Call, all: readonly PartitionFetch[]): Promise<void> {
   const { clock, work, responses } = context;
-  const deadlineMs = clock.monotonicMs() + request.maxWaitMs;
+  const deadlineMs = clock.monotonicMs() + Math.min(request.maxWaitMs, FETCH_WAIT_MS_MAX);
   const bytesMax = Math.min(request.maxBytes, responses.shareBytes);
   let sizeBytes = 0;
   let due = bytesMax < request.maxBytes ? inFairOrder(context, all, bytesMax) : all;

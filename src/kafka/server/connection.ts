@@ -31,6 +31,9 @@ import type { CloseReason, KafkaStats } from "./stats.ts";
 /** After starting this many requests, a connection waits for the next turn of the event loop. */
 const STARTS_PER_TURN_MAX = 64;
 
+/** These wait for other clients, for as long as their own client asks. */
+const WAITING_APIS: ReadonlySet<ApiName> = new Set(["Fetch", "JoinGroup", "SyncGroup"]);
+
 const NO_CREDENTIALS =
   "a Kafka client did not authenticate; set its SASL mechanism to PLAIN, its user name to a token's id, and its password to the token";
 
@@ -206,6 +209,7 @@ export class Connection implements SocketEvents {
     for (let slot = this.#slots[0]; slot !== undefined && slot.response !== null; slot = this.#slots[0]) {
       this.#slots.shift();
       this.#inbox.release(slot.frameBytes);
+      this.#inbox.endWait();
       if (slot.response === "failed") this.#sendsResponses = false;
       else if (this.#sendsResponses) this.#outbox.add(slot.response);
     }
@@ -323,7 +327,8 @@ export class Connection implements SocketEvents {
       slot.allowsNext = true;
       if (!this.#isAdvancing) this.#wake();
     };
-    const call: Call = { grant: this.#authentication.grant, clientHost: this.#clientHost, signal: this.#waitsEnded.signal, startNext };
+    const signal = WAITING_APIS.has(request.api) && !this.#inbox.beginWait() ? AbortSignal.abort() : this.#waitsEnded.signal;
+    const call: Call = { grant: this.#authentication.grant, clientHost: this.#clientHost, signal, startNext };
     let body: MaybePromise<ResponseBody<ApiName> | null>;
     try {
       body = handler(request, call);

@@ -16,6 +16,8 @@ export class Inbox implements Reader {
   /** The frames that were taken and not released. */
   #takenBytes = 0;
   #chargedBytes = 0;
+  #chargedWaitingBytes = 0;
+  #isWaiting = false;
   /** Received since the splitter last ran out of bytes. */
   #aheadBytes = 0;
   #isPaused = false;
@@ -54,18 +56,39 @@ export class Inbox implements Reader {
     this.#takenBytes -= frameBytes;
   }
 
+  /** Until `endWait`, charges all that is held to the budget of waiting requests. Returns false if that has no room. */
+  beginWait(): boolean {
+    const heldBytes = this.#heldBytes;
+    this.#isWaiting = heldBytes < UNRESTRICTED_BYTES_MAX || this.budget.hasRoomToWait(heldBytes - this.#chargedWaitingBytes);
+    return this.#isWaiting;
+  }
+
+  endWait(): void {
+    this.#isWaiting = false;
+  }
+
+  get #heldBytes(): number {
+    return this.#takenBytes + (this.#isDiscarded ? 0 : this.#splitter.bufferedBytes);
+  }
+
   /** Call after any of the other methods. Updates the charge, and pauses or resumes the socket. */
   settle(): void {
-    const heldBytes = this.#takenBytes + (this.#isDiscarded ? 0 : this.#splitter.bufferedBytes);
-    this.budget.charge(heldBytes - this.#chargedBytes);
-    this.#chargedBytes = heldBytes;
+    const heldBytes = this.#heldBytes;
+    const waitingBytes = this.#isWaiting ? heldBytes : 0;
+    this.budget.charge(heldBytes - waitingBytes - this.#chargedBytes);
+    this.budget.chargeWaiting(waitingBytes - this.#chargedWaitingBytes);
+    this.#chargedBytes = heldBytes - waitingBytes;
+    this.#chargedWaitingBytes = waitingBytes;
     if (!this.#isOpen) return;
-    const mayRead =
-      this.#aheadBytes < READ_AHEAD_BYTES_MAX && (heldBytes < UNRESTRICTED_BYTES_MAX || this.budget.mayRead(this, this.#takenBytes === 0));
+    const mayRead = this.#aheadBytes < READ_AHEAD_BYTES_MAX && (heldBytes < UNRESTRICTED_BYTES_MAX || this.#hasRoom());
     if (mayRead !== this.#isPaused) return;
     this.#isPaused = !mayRead;
     if (mayRead) this.socket.resume();
     else this.socket.pause();
+  }
+
+  #hasRoom(): boolean {
+    return this.#isWaiting ? this.budget.hasRoomToWait(0) : this.budget.mayRead(this, this.#takenBytes === 0);
   }
 
   onRoom(): void {

@@ -188,7 +188,32 @@ test("stalled and idle connections are closed, and a waiting request keeps its o
   await clock.advance(4000);
   expect(states()).toEqual(["terminated", "terminated", "open", "open"]);
   await clock.advance(IDLE_MS_MAX);
-  expect([states(), bodies.bytesInFlight]).toEqual([["terminated", "terminated", "ended", "open"], fetch(1).length - 4]);
+  expect([states(), bodies.bytesInFlight]).toEqual([["terminated", "terminated", "ended", "open"], 0]);
+});
+
+test.each(["Fetch", "JoinGroup", "SyncGroup"] as const)("a waiting %s and what follows it have a budget of their own", async (api) => {
+  const calls: Call[] = [];
+  const wait = (_: unknown, call: Call) => {
+    const { promise, resolve } = Promise.withResolvers<null>();
+    calls.push(call);
+    if (call.signal.aborted) resolve(null);
+    call.signal.addEventListener("abort", () => resolve(null));
+    return promise;
+  };
+  const { connect, bodies } = fakeListener({ [api]: wait });
+  const small = frameOf(api, 4, 1, {});
+  const padded = concatBytes([sizePrefix(small.length - 4 + 3 * MIB), small.subarray(4), new Uint8Array(3 * MIB)]);
+  const sockets = Array.from({ length: 16 }, connect);
+  for (const socket of sockets) socket.receive(padded, produce(2, 2 * MIB).subarray(0, MIB));
+  sockets.at(-1)?.terminate();
+  for (const frame of [padded, padded, small]) connect().receive(frame);
+  await quiet();
+  expect(bodies.bytesInFlight).toBe(0);
+  expect(calls.slice(-3).map(({ signal }) => signal.aborted)).toEqual([false, true, false]);
+  sockets[0]?.terminate();
+  await quiet();
+  connect().receive(padded);
+  expect(calls.at(-1)?.signal.aborted).toBe(false);
 });
 
 test("before authentication, frames are small and time is short", async () => {
