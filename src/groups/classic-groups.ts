@@ -32,12 +32,12 @@ export class ClassicGroups implements ClassicGroupService {
       coordinator.checkNoMembers("http");
       coordinator.classic.join(request, newId, nowMs, reply);
     };
-    return awaitReply(coordinator, signal, start, (reply) => coordinator.classic.abandonJoin(reply));
+    return awaitReply(this.lookup, coordinator, signal, start, (reply) => coordinator.classic.abandonJoin(reply));
   }
 
   async sync(group: string, request: ClassicSync, signal: AbortSignal): Promise<SyncResult> {
     const coordinator = await this.lookup.ofMember(group, request.memberId);
-    return awaitReply<SyncResult>(coordinator, signal, (nowMs, reply) => coordinator.classic.sync(request, nowMs, reply));
+    return awaitReply<SyncResult>(this.lookup, coordinator, signal, (nowMs, reply) => coordinator.classic.sync(request, nowMs, reply));
   }
 
   async heartbeat(group: string, claim: ClassicClaim): Promise<void> {
@@ -105,16 +105,29 @@ export class ClassicGroups implements ClassicGroupService {
   }
 }
 
-/** Starts a request that the membership may answer later, and holds that answer until the state behind it is durable. */
+/**
+ * Starts a request that the membership may answer later, and holds that answer until the state behind it is durable. The guard sees the
+ * group as it is when the answer is made, because a member whose metadata is in the answer may leave before that is sent.
+ */
 async function awaitReply<Result>(
+  lookup: GroupLookup,
   coordinator: Coordinator,
   signal: AbortSignal,
   start: (nowMs: number, reply: Reply<Result>) => void,
   abandon?: (reply: Reply<Result>) => void,
 ): Promise<Result> {
-  const { promise, resolve: reply } = Promise.withResolvers<Result | PicoError | null>();
+  const { promise, resolve } = Promise.withResolvers<Result | PicoError | null>();
+  const reply: Reply<Result> = (answer) => {
+    try {
+      if (!(answer instanceof PicoError)) lookup.checkGuard(coordinator);
+      resolve(answer);
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      resolve(error);
+    }
+  };
   await coordinator.change((nowMs) => start(nowMs, reply));
-  const interrupt = () => reply(null);
+  const interrupt = () => resolve(null);
   if (signal.aborted) interrupt();
   signal.addEventListener("abort", interrupt, { once: true });
   const outcome = await promise;

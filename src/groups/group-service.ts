@@ -160,7 +160,7 @@ export type GroupGuard = (streams: readonly string[]) => void;
 
 export interface GroupService {
   readonly classic: ClassicGroupService;
-  /** Returns the same service, except that each request for an existing group must pass `guard` first. */
+  /** Returns the same service, except that each request for an existing group must pass `guard` first, and again after a wait. */
   guardedBy(guard: GroupGuard): GroupService;
   /** Creates the group if needed. Resolves when the rebalance is complete. Rejects with `unavailable` if `signal` aborts first. */
   join(group: string, request: JoinRequest, signal: AbortSignal): Promise<Assignment>;

@@ -54,7 +54,9 @@ export class Groups implements GroupService {
     await refreshView(this.deps.metadata);
     const coordinator = request.memberId === null ? await this.lookup.create(group) : await this.lookup.ofMember(group, request.memberId);
     this.lookup.checkGuard(coordinator);
-    return coordinator.join(request, newMemberId(this.deps.random, request.clientId), signal);
+    const assignment = await coordinator.join(request, newMemberId(this.deps.random, request.clientId), signal);
+    this.lookup.checkGuard(coordinator);
+    return assignment;
   }
 
   async assignment(group: string, claim: MemberClaim): Promise<Assignment> {
@@ -72,7 +74,10 @@ export class Groups implements GroupService {
   }
 
   async awaitAssignment(group: string, claim: MemberClaim, held: HeldUnits, signal: AbortSignal): Promise<Assignment> {
-    return (await this.lookup.ofMember(group, claim.memberId)).awaitAssignment(claim, held, signal);
+    const coordinator = await this.lookup.ofMember(group, claim.memberId);
+    const assignment = await coordinator.awaitAssignment(claim, held, signal);
+    this.lookup.checkGuard(coordinator);
+    return assignment;
   }
 
   async leave(group: string, claim: MemberClaim): Promise<void> {

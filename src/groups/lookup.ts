@@ -26,7 +26,10 @@ export class GroupLookup {
     return new GroupLookup(this.deps, this.table, guard);
   }
 
-  /** A join calls this again, without an await before it takes effect: two tokens may have created the group together. */
+  /**
+   * A join calls this again, without an await before it takes effect: two tokens may have created the group together. So does every
+   * request after a wait, during which a member with other streams may have joined.
+   */
   checkGuard(coordinator: Coordinator): void {
     this.guard?.(coordinator.streamNames());
   }
