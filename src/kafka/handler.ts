@@ -39,8 +39,8 @@ export interface KafkaContext extends FailureReporter {
   readonly brokers: Brokers;
   /** Runs costly work in slices. Shared by all listeners of the node. */
   readonly work: WorkQueue;
-  /** A response should stay within `shareBytes`, and must pass `check` if it is larger. The connection reserves it until it is sent. */
-  readonly responses: Pick<ResponseBudget, "shareBytes" | "check">;
+  /** A response should stay within `shareBytes`, and needs `Call.reserveResponse` if it is larger. */
+  readonly responses: Pick<ResponseBudget, "shareBytes">;
   /** Aborts when the node begins to stop. */
   readonly stopping: AbortSignal;
 }
@@ -61,6 +61,11 @@ export interface Call {
    * Produce calls it once its appends are submitted. Responses are still sent in order.
    */
   startNext(): void;
+  /**
+   * Reserves memory for a response of this size, in place of the call's earlier reservation, until the outbox takes over. Throws
+   * `unavailable` if there is no room.
+   */
+  reserveResponse(bytes: number): void;
 }
 
 /**

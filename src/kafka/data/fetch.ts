@@ -55,7 +55,7 @@ async function gather(context: KafkaContext, request: RequestBody<"Fetch">, call
       await Promise.all(group.map((partition) => partition.open(call)));
       for (const partition of group) {
         const before = partition.sizeBytes;
-        await partition.read(bytesMax - sizeBytes, sizeBytes === 0);
+        await partition.read(call, bytesMax - sizeBytes, sizeBytes === 0);
         sizeBytes += partition.sizeBytes - before;
       }
     }

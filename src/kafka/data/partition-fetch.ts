@@ -59,7 +59,7 @@ export class PartitionFetch {
   }
 
   /** Adds a batch of at most `bytesMax` bytes. With `takesFirst`, it has at least one record, however large. */
-  async read(bytesMax: number, takesFirst: boolean): Promise<void> {
+  async read(call: Call, bytesMax: number, takesFirst: boolean): Promise<void> {
     const { info, offset } = this;
     if (info === null || this.errorCode !== null) return;
     const limit = Math.min(this.request.partitionMaxBytes - this.sizeBytes, bytesMax);
@@ -77,7 +77,7 @@ export class PartitionFetch {
     if (preparing !== undefined) this.prepared.remove(info.streamId, offset);
     // The batch may be newer than the watermarks.
     if (batch !== null && batch.length <= limit && offset + countOf(batch) <= info.nextOffset) this.#add(batch, info);
-    else await this.#readPage(info, limit, takesFirst);
+    else await this.#readPage(call, info, limit, takesFirst);
   }
 
   /** If the consumer is catching up, starts to encode the batch that it will ask for next. */
@@ -91,13 +91,13 @@ export class PartitionFetch {
       // The response goes first.
       await takeTurn(context.work);
       await next.open(call);
-      if (next.errorCode === null) await next.#readPage(info, limit, false);
+      if (next.errorCode === null) await next.#readPage(call, info, limit, false);
       return next.#batches[0] ?? null;
     });
   }
 
-  async #readPage(info: StreamInfo, limit: number, takesFirst: boolean): Promise<void> {
-    const { streams, work, responses } = this.context;
+  async #readPage(call: Call, info: StreamInfo, limit: number, takesFirst: boolean): Promise<void> {
+    const { streams, work } = this.context;
     const { offset } = this;
     try {
       const page = await streams.read({ name: info.name, from: offset, ...pageLimitsOf(limit) });
@@ -105,7 +105,7 @@ export class PartitionFetch {
       if (page.next === offset) return;
       this.isFull = true;
       if (page.sizeBytes > limit && !takesFirst) return;
-      if (page.sizeBytes > limit) responses.check(page.sizeBytes);
+      if (page.sizeBytes > limit) call.reserveResponse(page.sizeBytes);
       const isLarge = page.sizeBytes > INLINE_BYTES_MAX || page.next - offset > INLINE_RECORDS_MAX;
       if (isLarge && !encodedPages.has(page)) await takeTurn(work);
       const batch = encodedPages.get(page) ?? encodeFetchBatch(page.slices, { bytesMax: limit });

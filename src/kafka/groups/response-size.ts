@@ -12,11 +12,10 @@ export class ResponseSize {
 
   /** Throws, which closes the connection, if the response is too large or the node has no memory for it. */
   add(bytes: number): void {
-    const { responses } = this.call.context;
     this.#bytes += bytes;
     if (this.#bytes > RESPONSE_BYTES_MAX) {
       throw new KafkaError("INVALID_REQUEST", `the response would exceed ${RESPONSE_BYTES_MAX} bytes; ask for fewer groups`);
     }
-    if (this.#bytes > responses.shareBytes) responses.check(this.#bytes);
+    this.call.client.reserveResponse(this.#bytes);
   }
 }

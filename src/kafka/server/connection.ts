@@ -5,7 +5,7 @@
  * Any failure closes the connection, after the responses that precede it.
  */
 import { messageOf } from "../../lib/errors.ts";
-import type { ResponseBudget } from "../../protocol/http/response-budget.ts";
+import type { Release, ResponseBudget } from "../../protocol/http/response-budget.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, Handler, Handlers, KafkaContext } from "../handler.ts";
@@ -44,7 +44,7 @@ export interface ConnectionDeps {
   readonly handlers: Handlers;
   readonly credentials: Credentials;
   readonly reads: ReadBudget;
-  readonly responses: Pick<ResponseBudget, "reserveRegardless">;
+  readonly responses: Pick<ResponseBudget, "reserve" | "reserveRegardless">;
   readonly stats: KafkaStats;
   /** Called once, when the socket is closed and no request is in progress. */
   readonly onFinished: (connection: Connection) => void;
@@ -56,6 +56,8 @@ interface Slot {
   readonly api: ApiName | null;
   readonly frameBytes: number;
   allowsNext: boolean;
+  /** Of the handler's reservation for its response. */
+  release: Release;
   /** Null while it is in progress. */
   response: readonly Uint8Array[] | "failed" | null;
 }
@@ -210,6 +212,8 @@ export class Connection implements SocketEvents {
       this.#slots.shift();
       this.#inbox.release(slot.frameBytes);
       this.#inbox.endWait();
+      // The outbox reserves the encoded size in the same turn, so no other request can take the room.
+      slot.release?.();
       if (slot.response === "failed") this.#sendsResponses = false;
       else if (this.#sendsResponses) this.#outbox.add(slot.response);
     }
@@ -270,7 +274,7 @@ export class Connection implements SocketEvents {
   }
 
   #addSlot(api: ApiName | null, frameBytes: number): Slot {
-    const slot: Slot = { api, frameBytes, allowsNext: false, response: null };
+    const slot: Slot = { api, frameBytes, allowsNext: false, release: null, response: null };
     this.#slots.push(slot);
     this.#startsInTurn += 1;
     if (this.#startsInTurn === STARTS_PER_TURN_MAX) {
@@ -327,8 +331,12 @@ export class Connection implements SocketEvents {
       slot.allowsNext = true;
       if (!this.#isAdvancing) this.#wake();
     };
+    const reserveResponse = (bytes: number) => {
+      slot.release?.();
+      slot.release = this.#deps.responses.reserve(bytes);
+    };
     const signal = WAITING_APIS.has(request.api) && !this.#inbox.beginWait() ? AbortSignal.abort() : this.#waitsEnded.signal;
-    const call: Call = { grant: this.#authentication.grant, clientHost: this.#clientHost, signal, startNext };
+    const call: Call = { grant: this.#authentication.grant, clientHost: this.#clientHost, signal, startNext, reserveResponse };
     let body: MaybePromise<ResponseBody<ApiName> | null>;
     try {
       body = handler(request, call);

@@ -1,6 +1,6 @@
 /** Fetch behind a listener on the manual clock, with a stream that is only pretended. */
 import { expect, test } from "bun:test";
-import { fetch } from "../../../src/kafka/data/fetch.ts";
+import { dataHandlers } from "../../../src/kafka/data/handlers.ts";
 import type { KafkaContext } from "../../../src/kafka/handler.ts";
 import { MIB } from "../../../src/lib/limits.ts";
 import { ResponseBudget } from "../../../src/protocol/http/response-budget.ts";
@@ -11,7 +11,7 @@ import { fakeListener, frameOf } from "../server/fake-listener.ts";
 function startListener() {
   const info = { name: "/t", streamId: 1, startOffset: 0, nextOffset: 1, isClosed: false };
   const turns: PromiseWithResolvers<void>[] = [];
-  const { connect, clock } = fakeListener({ Fetch: ({ body }, call) => fetch(context, body, call) });
+  const { connect, clock } = fakeListener({ Fetch: (request, call) => dataHandlers(context).Fetch?.(request, call) ?? null });
   const context = {
     clock,
     log: { error: () => {} },
@@ -37,4 +37,14 @@ test("a waiting fetch responds after a minute at most", async () => {
   expect(socket.correlationIds).toEqual([]);
   await clock.advance(1000);
   expect(socket.correlationIds).toEqual([1]);
+});
+
+test("a large record is reserved before it is encoded, and released if that fails", async () => {
+  const { turns, fetchFrom } = startListener();
+  const [first, second] = [await fetchFrom(0), await fetchFrom(0)];
+  expect([turns.length, first.correlationIds, second.correlationIds]).toEqual([1, [], [1]]);
+  turns[0]?.reject(new Error("failed"));
+  await quiet();
+  await fetchFrom(0);
+  expect(turns).toHaveLength(2);
 });
