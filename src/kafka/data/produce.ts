@@ -3,6 +3,7 @@
  * next request starts once all have their offsets. So they share WAL writes, and each partition gets them in the order sent.
  */
 import type { PackedRecords } from "../../engine/records/packed-records.ts";
+import { isPicoError } from "../../lib/errors.ts";
 import { KAFKA_TIMESTAMP_AHEAD_MS_MAX, KIB, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Job } from "../../protocol/codec/work-queue.ts";
@@ -96,7 +97,7 @@ export class Producing {
     const sent = producer === null ? null : { topic, partition, producer };
     const refuse = (error: unknown): Submission => {
       if (sent !== null) this.#rejected.noteRejected(sent);
-      return { response: this.#failure(partition, error) };
+      return { response: this.#failure(topic, partition, error) };
     };
     try {
       checkOptions(progress.request.body);
@@ -109,7 +110,7 @@ export class Producing {
       const earlier = progress.waiting.get(entry.streamId);
       if (earlier !== undefined) await earlier;
       const appended = this.#append(entry, batch, sent);
-      const accept = this.#acceptor(entry, partition, sent);
+      const accept = this.#acceptor(entry, topic, partition, sent);
       if (!(appended instanceof Promise)) return accept(appended);
       const later = appended.then(accept, refuse);
       progress.waiting.set(entry.streamId, later);
@@ -120,20 +121,21 @@ export class Producing {
   }
 
   /** Separate from `#submit`, where a closure would keep the records in memory until they are durable. */
-  #acceptor({ startOffset }: StreamEntry, index: number, sent: SentBatch | null): (append: SubmittedAppend) => Submission {
+  #acceptor({ startOffset }: StreamEntry, topic: string, index: number, sent: SentBatch | null): (append: SubmittedAppend) => Submission {
     return ({ result }) => {
       if (sent !== null) this.#rejected.noteAccepted(sent);
       const response = result.then(
         (appended) => ({ index, baseOffset: appended.startOffset ?? -1, logStartOffset: startOffset }),
-        (error: unknown) => this.#failure(index, error),
+        (error: unknown) => this.#failure(topic, index, error),
       );
       return { response };
     };
   }
 
-  #failure(index: number, error: unknown): PartitionResponse {
+  #failure(topic: string, index: number, error: unknown): PartitionResponse {
     const { errorCode, message } = toKafkaError(this.context, error);
-    return { index, errorCode, errorMessage: message, baseOffset: -1 };
+    const errorMessage = isPicoError(error, "closed") ? `topic ${topic} is closed and accepts no more records` : message;
+    return { index, errorCode, errorMessage, baseOffset: -1 };
   }
 
   #decode(progress: Progress, bytes: Uint8Array | null): MaybePromise<ProduceBatch> {

@@ -13,11 +13,6 @@ export function requireKafkaVersion(view: View, feature: string): void {
   requireVersion(view, feature, KAFKA_COMMAND_VERSION);
 }
 
-/** Whether every live node reads what the Kafka listener stores. */
-export function hasKafkaVersion(view: View): boolean {
-  return olderNodeId(view, KAFKA_COMMAND_VERSION) === null;
-}
-
 function requireVersion(view: View, feature: string, version: number): void {
   const nodeId = olderNodeId(view, version);
   if (nodeId !== null) throw unavailable(`${feature} cannot be used yet: node ${nodeId} runs an older version; upgrade it first`);

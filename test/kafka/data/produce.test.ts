@@ -126,6 +126,12 @@ describe("a request", () => {
     ]);
   });
 
+  test("is told which topic is closed", async () => {
+    await createStream(node, "eu/ended", { "Pico-Closed": "true" });
+    const { responses } = await client.request("Produce", 12, produceBody("eu.ended", buildBatch([textRecord("a")])));
+    expect(responses[0]?.partitionResponses[0]?.errorMessage).toBe("topic eu.ended is closed and accepts no more records");
+  });
+
   test("is not overtaken by the next one while it is decoded", async () => {
     await createStream(node, "pipelined");
     const large = Array.from({ length: 2000 }, (_, i) => String(i).repeat(200));
