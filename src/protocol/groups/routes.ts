@@ -3,7 +3,7 @@ import { type GroupService, groupStreamName } from "../../groups/group-service.t
 import { PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
-import { dropBody, type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
+import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
 import { NO_STORE } from "../http/response.ts";
 import { splitGroupsPath } from "../pipeline/groups-path.ts";
@@ -139,8 +139,6 @@ async function readFields({ protocol, exchange }: Call, example: string): Promis
 
 /** The wait counts as a live read, and ends like one when the client leaves or the node stops. */
 async function holdOpen<T>({ protocol: { context }, exchange }: Call, wait: (signal: AbortSignal) => Promise<T>): Promise<T> {
-  // The body is parsed. Waiting members could otherwise fill the budget for bodies, and stop all writes.
-  dropBody(exchange);
   const resume = suspendIdleTimer(context, exchange);
   try {
     return await context.liveReads.wait(exchange.request.signal, wait, exchange.grant);
