@@ -4,6 +4,7 @@ import type { Random } from "../lib/random.ts";
 import { requireKafkaVersion } from "../metadata/log/upgraded-nodes.ts";
 import type { View } from "../metadata/state/view.ts";
 import { liveEntry, sourceName } from "../topics/live-entry.ts";
+import { unknownMember } from "./classic/admission.ts";
 import type { Reply } from "./classic/membership.ts";
 import type { ClassicClaim, ClassicJoin, ClassicSync, JoinResult, Leaver, SyncResult } from "./classic/protocol.ts";
 import type { Coordinator } from "./coordinator.ts";
@@ -46,7 +47,8 @@ export class ClassicGroups implements ClassicGroupService {
   }
 
   async leave(group: string, leavers: readonly Leaver[]): Promise<readonly (PicoError | null)[]> {
-    const coordinator = await this.lookup.ofMember(group, leavers[0]?.memberId ?? "");
+    const coordinator = await this.lookup.find(group);
+    if (coordinator === null) return leavers.map(({ memberId }) => unknownMember(memberId));
     const leave = (leaver: Leaver, nowMs: number) => {
       try {
         coordinator.classic.leave(leaver, nowMs);

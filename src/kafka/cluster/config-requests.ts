@@ -7,7 +7,7 @@ import type { DescribeConfigsResource, IncrementalAlterConfigsRequestAlterableCo
 import { forEachTopic } from "./each-topic.ts";
 import { authorizeChange, DESCRIBE_PERMISSIONS } from "./permissions.ts";
 import type { TopicAdmin } from "./topic-admin.ts";
-import { type ConfigEntry, defaultConfig, describeTopicConfigs, MESSAGE_BYTES_MAX, readTopicConfigs } from "./topic-configs.ts";
+import { type ConfigEntry, defaultConfig, describeTopicConfigs, MESSAGE_BYTES_MAX, readTopicConfigs, withValues } from "./topic-configs.ts";
 
 const RESOURCE_TYPES = { topic: 2, broker: 4 };
 const CONFIG_OPERATIONS = { set: 0, delete: 1, append: 2, subtract: 3 };
@@ -42,6 +42,7 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     async DescribeConfigs({ body }, { grant }) {
       const results = await forEachTopic(context, body.resources, {
         identify,
+        isReadOnly: true,
         async run(resource) {
           const keys = resource.configurationKeys ?? [];
           const entries = (await configsOf(resource, grant)).filter(({ name }) => keys.length === 0 || keys.includes(name));
@@ -70,7 +71,11 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
       responses: await forEachTopic(context, body.resources, {
         identify,
         run: (resource) =>
-          alter(resource, grant, body.validateOnly, () => ({ ms: null, bytes: null, ...readTopicConfigs(resource.configs) })),
+          alter(resource, grant, body.validateOnly, () => ({
+            ms: null,
+            bytes: null,
+            ...readTopicConfigs(withValues(resource.configs, "INVALID_REQUEST")),
+          })),
       }),
     }),
   };

@@ -16,6 +16,8 @@ export interface Outcome {
 export interface Steps<Item, Identity, Details> {
   /** The fields that identify the item in the response. Items with the same ones are refused, as in Kafka. */
   identify(item: Item): Identity;
+  /** A request that changes nothing may repeat an item. */
+  readonly isReadOnly?: boolean;
   /** Returns the further fields of a success. */
   run(item: Item): Promise<Details>;
 }
@@ -29,11 +31,11 @@ export function checkCount(items: readonly unknown[]): void {
 export async function forEachTopic<Item, Identity extends object, Details extends object>(
   context: KafkaContext,
   items: readonly Item[],
-  { identify, run }: Steps<Item, Identity, Details>,
+  { identify, isReadOnly = false, run }: Steps<Item, Identity, Details>,
 ): Promise<(Identity & Outcome & Partial<Details>)[]> {
   checkCount(items);
   await awaitFreshView(context);
-  const groups = [...Map.groupBy(items, (item) => JSON.stringify(identify(item))).values()];
+  const groups = [...Map.groupBy(items, (item, index) => (isReadOnly ? index : JSON.stringify(identify(item)))).values()];
   return mapConcurrently(groups, CONCURRENT_CHANGES_MAX, async (group) => {
     const item = group[0] as Item;
     let details: Partial<Details> = {};

@@ -6,7 +6,7 @@ import { KAFKA_TIMESTAMP_AHEAD_MS_MAX } from "../../lib/limits.ts";
 import type { Retention, RetentionChange } from "../../metadata/commands/retention.ts";
 import { quoteInput } from "../../protocol/wire/quote-input.ts";
 import { BATCH_LIMITS_DEFAULT } from "../records/produce-batch.ts";
-import { KafkaError } from "../wire/errors.ts";
+import { KafkaError, type KafkaErrorName } from "../wire/errors.ts";
 
 /** Kafka's `ConfigType` and `ConfigSource`. */
 export const CONFIG_TYPES = { boolean: 1, string: 2, int: 3, long: 5, list: 7 } as const;
@@ -64,8 +64,20 @@ function checkCleanupPolicy(value: string): string | null {
   return policies.every((policy) => policy === "delete") ? null : "expected delete";
 }
 
+interface GivenConfig {
+  readonly name: string;
+  readonly value: string | null;
+}
+
+/** Returns `configs`, unless one has no value. Kafka's error for that depends on the request. */
+export function withValues(configs: readonly GivenConfig[], error: KafkaErrorName): readonly GivenConfig[] {
+  const empty = configs.find(({ value }) => value === null);
+  if (empty !== undefined) throw new KafkaError(error, `the config ${quoteInput(empty.name)} has no value; give one, or leave it out`);
+  return configs;
+}
+
 /** A null value resets the config. Throws `INVALID_CONFIG`, or `INVALID_REQUEST` for a repeated name. */
-export function readTopicConfigs(configs: readonly { readonly name: string; readonly value: string | null }[]): RetentionChange {
+export function readTopicConfigs(configs: readonly GivenConfig[]): RetentionChange {
   const change: { ms?: number | null; bytes?: number | null } = {};
   const seen = new Set<string>();
   for (const { name, value: given } of configs) {

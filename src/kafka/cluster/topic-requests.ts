@@ -9,7 +9,7 @@ import { ZERO_UUID } from "../wire/schema.ts";
 import { forEachTopic } from "./each-topic.ts";
 import { authorizeChange } from "./permissions.ts";
 import type { TopicAdmin } from "./topic-admin.ts";
-import { describeTopicConfigs, readTopicConfigs } from "./topic-configs.ts";
+import { describeTopicConfigs, readTopicConfigs, withValues } from "./topic-configs.ts";
 import type { TopicIds } from "./topic-ids.ts";
 import { topicNameById } from "./topic-lookup.ts";
 
@@ -26,7 +26,7 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
           const name = authorizeTopic(topic.name, grant, "create");
           admin.checkFree(name);
           const numPartitions = partitionCountOf(topic);
-          const retention = changeRetention(undefined, readTopicConfigs(topic.configs));
+          const retention = changeRetention(undefined, readTopicConfigs(withValues(topic.configs, "INVALID_CONFIG")));
           const topicId = body.validateOnly ? ZERO_UUID : ids.uuidOf(await admin.create(name, numPartitions, retention));
           const configs = describeTopicConfigs(retention).map((entry) => ({ ...entry, readOnly: false, isSensitive: false }));
           return { topicId, numPartitions, replicationFactor: 1, configs };

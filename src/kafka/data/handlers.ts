@@ -12,7 +12,7 @@ export function dataHandlers(context: KafkaContext): Handlers {
     Produce: (request, call) => producing.produce(request, call),
     InitProducerId: ({ body }, call) => initProducerId(context, body, call),
     Fetch: ({ body }, call) => fetch(context, prepared, body, call),
-    ListOffsets: ({ body }, call) => listOffsets(context, body, call),
+    ListOffsets: (request, call) => listOffsets(context, request, call),
     OffsetForLeaderEpoch: ({ body }, call) => offsetForLeaderEpoch(context, body, call),
     DeleteRecords: ({ body }, call) => deleteRecords(context, body, call),
   };

@@ -7,7 +7,7 @@ import { NO_LEADER_EPOCH } from "../brokers.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
-import type { RequestBody, ResponseBody } from "../wire/frames.ts";
+import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
 import type { Int64 } from "../wire/schema.ts";
 import { checkPartitionCount } from "./request-size.ts";
 
@@ -21,10 +21,13 @@ const CONCURRENCY = 16;
 
 export async function listOffsets(
   context: KafkaContext,
-  { topics }: RequestBody<"ListOffsets">,
+  { body: { topics }, version }: KafkaRequest<"ListOffsets">,
   call: Call,
 ): Promise<ResponseBody<"ListOffsets">> {
   const results = await forEachPartition(context, topics, async ({ name }, { partitionIndex, timestamp }) => {
+    if (timestamp < (version >= 7 ? HIGHEST_TIMESTAMP : EARLIEST)) {
+      throw new KafkaError("UNSUPPORTED_VERSION", `version ${version} has no special timestamp ${timestamp}`);
+    }
     const entry = await context.partitions.resolve(name, partitionIndex, call.grant, ["head", "read"]);
     return findOffset(context, entry.name, timestamp, call.signal);
   });
@@ -45,7 +48,6 @@ async function findOffset(
 ): Promise<{ offset?: number; timestamp?: number }> {
   if (timestamp === LATEST) return { offset: (await streams.head(name)).nextOffset };
   if (timestamp === EARLIEST) return { offset: (await streams.head(name)).startOffset };
-  if (timestamp < HIGHEST_TIMESTAMP) throw new KafkaError("UNSUPPORTED_VERSION", `the special timestamp ${timestamp} is not supported`);
   const pause = () => (signal.aborted ? Promise.reject(unavailable("the connection is closing")) : takeTurn(work));
   const found = await streams.findByCreateTime(name, { time: timestamp === HIGHEST_TIMESTAMP ? "highest" : Number(timestamp), pause });
   return found === null ? {} : { offset: found.offset, timestamp: found.createTimeMs };

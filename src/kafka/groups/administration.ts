@@ -1,7 +1,7 @@
 /** DescribeGroups, ListGroups and DeleteGroups. They cover HTTP groups too. */
 import type { ClassicMember } from "../../groups/classic/protocol.ts";
 import { metadataFor } from "../../groups/classic/selection.ts";
-import type { GroupSummary } from "../../groups/group-service.ts";
+import { type GroupSummary, groupStreamName } from "../../groups/group-service.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { isPicoError } from "../../lib/errors.ts";
@@ -86,7 +86,9 @@ async function coordinatedGroups(call: GroupCall): Promise<string[]> {
 
 async function listEntry(group: string, call: GroupCall): Promise<ListGroupsResponseListedGroup[]> {
   const summary = await call.groups.classic.summary(group).catch((error: unknown) => {
-    if (isPicoError(error, "permission_denied")) return null;
+    // A group that was deleted meanwhile must not fail the whole list.
+    const isDeleted = call.context.metadata.view.streamByName(groupStreamName(group))?.isDeleted !== false;
+    if (isDeleted || isPicoError(error, "permission_denied")) return null;
     throw error;
   });
   if (summary === null) return [];

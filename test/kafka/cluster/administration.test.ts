@@ -104,6 +104,23 @@ test("topics of one request succeed or fail one by one", async () => {
   ]);
 });
 
+test("a config without a value is refused, and does not reset the retention", async () => {
+  const empty = configs({ "retention.ms": null });
+  expect((await create({ name: "valueless", configs: empty }))?.errorCode).toBe(ERROR_CODES.INVALID_CONFIG);
+  await create({ name: "valueless", configs: configs({ "retention.ms": "5000" }) });
+  const resources = [{ resourceType: TOPIC, resourceName: "valueless", configs: empty }];
+  expect((await client.request("AlterConfigs", 2, { resources })).responses[0]?.errorCode).toBe(ERROR_CODES.INVALID_REQUEST);
+  expect(await overridesOf("valueless")).toEqual(["retention.ms=5000"]);
+});
+
+test("a request may describe a topic twice", async () => {
+  await create({ name: "repeated" });
+  const keys = ["retention.ms", "retention.bytes"];
+  const resources = keys.map((key) => ({ resourceType: TOPIC, resourceName: "repeated", configurationKeys: [key] }));
+  const { results } = await client.request("DescribeConfigs", 4, { resources });
+  expect(results).toMatchObject(keys.map((name) => ({ errorCode: 0, configs: [{ name }] })));
+});
+
 test("a broker's configs can be read but not changed", async () => {
   const resource = { resourceType: BROKER, resourceName: "1" };
   const { results } = await client.request("DescribeConfigs", 4, { resources: [{ ...resource, configurationKeys: ["num.partitions"] }] });

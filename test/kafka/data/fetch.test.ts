@@ -66,6 +66,7 @@ describe("offsets", () => {
     ]);
     await deleteRecords(client, "times", 2);
     expect(await list(-2, -3, 30, 45, -4)).toEqual([[2, -1], [3, 40], [3, 40], [-1, -1], "UNSUPPORTED_VERSION"]);
+    expect(await listOffset(client, "times", -3, 6)).toBe("UNSUPPORTED_VERSION");
     expect(await listOffset(client, "missing", -1)).toBe("UNKNOWN_TOPIC_OR_PARTITION");
   });
 

@@ -70,8 +70,8 @@ export async function fetchFrom(client: RawKafkaClient, position: Position, opti
 }
 
 /** The offset and the timestamp, or the name of the error. */
-export async function listOffset(client: RawKafkaClient, name: string, timestamp: number) {
-  const { topics } = await client.request("ListOffsets", 7, { topics: [{ name, partitions: [{ partitionIndex: 0, timestamp }] }] });
+export async function listOffset(client: RawKafkaClient, name: string, timestamp: number, version = 7) {
+  const { topics } = await client.request("ListOffsets", version, { topics: [{ name, partitions: [{ partitionIndex: 0, timestamp }] }] });
   const found = topics[0]?.partitions[0];
   return found?.errorCode === 0 ? [found.offset, found.timestamp] : errorNameOf(found?.errorCode ?? -1);
 }

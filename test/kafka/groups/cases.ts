@@ -189,5 +189,7 @@ export function defineGroupCases(connect: () => Promise<RawKafkaClient>): void {
       Array(4).fill("UNKNOWN_MEMBER_ID"),
     );
     expect(await a.commit({ 0: 1 })).toBe("ILLEGAL_GENERATION");
+    const left = await a.connection.request("LeaveGroup", 5, { groupId: a.groupId, members: [{ memberId: "gone" }] });
+    expect([left, ...left.members].map(({ errorCode }) => errorName(errorCode))).toEqual(["NONE", "UNKNOWN_MEMBER_ID"]);
   });
 }

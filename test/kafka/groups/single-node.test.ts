@@ -42,6 +42,21 @@ test("HTTP describes a Kafka group with its assignment and lag", async () => {
   expect((await send(null, urlOf("shown"), { method: "DELETE" })).status).toBe(409);
 });
 
+test("a group that is being deleted does not fail the list", async () => {
+  const [owner, lister] = [await clientOf("brief"), await node.connect()];
+  const errors = new Set<string>();
+  for (let round = 0; round < 10; round++) {
+    await owner.commit({ 0: 1 });
+    let isDeleted = false;
+    const deleted = owner.delete().finally(() => {
+      isDeleted = true;
+    });
+    while (!isDeleted) errors.add(errorName((await lister.request("ListGroups", 5, {})).errorCode));
+    errors.add(await deleted);
+  }
+  expect([...errors]).toEqual(["NONE"]);
+});
+
 test("a group has members of one kind at a time, and keeps its offsets when that changes", async () => {
   const [first, second] = [await (await clientOf("mixed")).start(), await clientOf("mixed")];
   await first.commit({ 0: 2 });
