@@ -240,6 +240,17 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("loss of an owner, with a slow database", "test/e2e/cluster/owner-loss.ts", ["--database-ms", "50"], 2, 20)],
     [program("loss of the bucket, by one node and by all", "test/e2e/cluster/store-loss.ts", [], 6, 6)],
     [program("the same with the WAL in Postgres", "test/e2e/cluster/store-loss.ts", ["--postgres-wal"], 6, 6)],
+    // Three per seed, two checks of the list of differences, and one of the versions.
+    [program("differences from Kafka, 100 seeds", "test/e2e/kafka/differential/run.ts", [], 303, 15)],
+    // Without "./", Bun would not run a file whose name lacks ".test".
+    [
+      bunTests(
+        "our Kafka cases on a real broker",
+        ["./test/kafka/real-broker.check.ts", "./test/kafka/groups/real-broker.check.ts"],
+        11,
+        10,
+      ),
+    ],
     [bunTests("slow clients", ["test/e2e/long"], 2, 30)],
   ],
 };

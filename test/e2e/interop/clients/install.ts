@@ -4,7 +4,7 @@ import { join } from "node:path";
 
 const FOLDER = join(import.meta.dir, "../../../../.cache/interop");
 const GO_PLACES = ["go", "/usr/local/go/bin/go"];
-const INSTALL_MS_MAX = 240_000;
+const INSTALL_MS_MAX = 480_000;
 /** Modules are not optimized, which shortens a first build. The standard library is, because other builds have cached it that way. */
 const GO_QUICK_BUILD_FLAGS = ["-gcflags=github.com/...=-N -l -dwarf=false", "-ldflags=-s -w"];
 

@@ -1,0 +1,130 @@
+/** The differences from Kafka that the test accepts. docs/kafka.md gives the reason for each, under the same name. */
+import type { ApiName } from "../../../../src/kafka/wire/apis.ts";
+import { ZERO_UUID } from "../../../../src/kafka/wire/schema.ts";
+import { invalidBatches } from "../../../kafka/support/invalid-batches.ts";
+import { isFields, type Mismatch } from "./compare.ts";
+
+export interface Difference extends Mismatch {
+  readonly api: ApiName;
+  readonly version: number;
+  readonly note: string;
+  /** The request's body as JSON. */
+  readonly request: string;
+}
+
+export interface KnownDifference {
+  readonly name: string;
+  /** The servers' states differ afterwards, so the sequence ends. */
+  readonly diverges?: true;
+  matches(difference: Difference): boolean;
+}
+
+const INVALID_BATCHES = invalidBatches();
+const DEFAULT_CONFIG_SOURCE = 5;
+
+const MEMBERSHIP_ERRORS = ["UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS", "FENCED_INSTANCE_ID"];
+const MISSING_TOPIC_ERRORS = ["UNKNOWN_TOPIC_OR_PARTITION", "INVALID_TOPIC_EXCEPTION"];
+
+/** If a request has a fault of each kind, we report the first kind and Kafka the second. */
+const ERROR_ORDER: readonly (readonly [RegExp, ours: readonly string[], kafka: readonly string[]])[] = [
+  [/^Produce$/, ["INVALID_REQUIRED_ACKS"], ["UNKNOWN_TOPIC_OR_PARTITION", "UNSUPPORTED_COMPRESSION_TYPE"]],
+  [/^CreateTopics$/, ["INVALID_PARTITIONS", "INVALID_REPLICATION_FACTOR"], ["INVALID_CONFIG"]],
+  [/AlterConfigs$/, MISSING_TOPIC_ERRORS, ["INVALID_CONFIG", "INVALID_REQUEST"]],
+  [/^OffsetCommit$/, MEMBERSHIP_ERRORS, ["UNKNOWN_TOPIC_OR_PARTITION"]],
+  [/^OffsetCommit$/, ["OFFSET_METADATA_TOO_LARGE", "OFFSET_OUT_OF_RANGE"], MEMBERSHIP_ERRORS],
+];
+
+export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
+  {
+    name: "fewer-apis",
+    matches: ({ api, path }) => (api === "ApiVersions" && path !== "errorCode") || /^(clusterA|groups\.a)uthorizedOperations$/.test(path),
+  },
+  { name: "no-leader-epochs", matches: ({ path, ours }) => /leaderEpoch$/i.test(path) && ours === -1 },
+  { name: "no-fetch-sessions", matches: ({ path, ours }) => path === "sessionId" && ours === 0 },
+  {
+    name: "fewer-configs",
+    matches: ({ path, ours, entries }) =>
+      (path.endsWith(".configs") && ours === undefined && !/^(retention\.|cleanup\.policy)/.test(entries.at(-1) ?? "")) ||
+      (path.endsWith("configs.value") && ours === "uncompressed") ||
+      (path.endsWith("configs.configSource") && ours === DEFAULT_CONFIG_SOURCE),
+  },
+  {
+    name: "not-offered",
+    diverges: true,
+    matches: ({ ours, kafka, request }) =>
+      (ours === "INVALID_REPLICA_ASSIGNMENT" && request.includes('"brokerIds"')) ||
+      (ours === "INVALID_CONFIG" && kafka === "NONE" && /"compact"|"LogAppendTime"|"delete","configOperation":3/.test(request)),
+  },
+  {
+    name: "any-replication-factor",
+    diverges: true,
+    matches: ({ kafka, request }) => kafka === "INVALID_REPLICATION_FACTOR" && request.includes('"replicationFactor":3'),
+  },
+  {
+    name: "created-at-once",
+    matches: ({ note, ours, kafka }) => note === "may create" && ours === "NONE" && kafka === "UNKNOWN_TOPIC_OR_PARTITION",
+  },
+  { name: "stricter-batches", diverges: true, matches: (difference) => isRecordedAnswer(difference) && difference.kafka === "NONE" },
+  {
+    name: "first-sequence",
+    diverges: true,
+    matches: ({ note, ours, kafka }) =>
+      note.endsWith("which may have lost a batch") && ours === "OUT_OF_ORDER_SEQUENCE_NUMBER" && kafka === "NONE",
+  },
+  {
+    name: "offset-range",
+    diverges: true,
+    matches: ({ api, ours, kafka, request }) =>
+      api === "OffsetCommit" && ours === "OFFSET_OUT_OF_RANGE" && kafka === "NONE" && request.includes(String(2n ** 62n)),
+  },
+  {
+    name: "negative-offsets",
+    matches: ({ api, path, ours, kafka, parent }) =>
+      api === "OffsetFetch" &&
+      (path.endsWith("metadata") ? ours === "" && hasOnlyNegativeOffsets(parent) : ours === undefined && hasOnlyNegativeOffsets(kafka)),
+  },
+  {
+    name: "deleted-maximum",
+    matches: ({ note, path }) => note === "Kafka has found a deleted record" && /\.(offset|timestamp)$/.test(path),
+  },
+  {
+    name: "old-assignments",
+    matches: ({ path, note, ours }) => path.endsWith("memberAssignment") && note === "rebalancing" && (ours as Uint8Array).length === 0,
+  },
+  {
+    name: "clearer-errors",
+    matches: (difference) => {
+      const { entries, ours, kafka } = difference;
+      if (ours === "INVALID_TOPIC_EXCEPTION") return kafka === "UNKNOWN_TOPIC_OR_PARTITION" && !isValidTopicName(entries[0] ?? "");
+      return kafka === "UNKNOWN_SERVER_ERROR" && isRecordedAnswer(difference);
+    },
+  },
+  {
+    name: "error-order",
+    matches: ({ api, ours, kafka }) =>
+      ERROR_ORDER.some(([apis, first, second]) => apis.test(api) && first.includes(String(ours)) && second.includes(String(kafka))),
+  },
+  { name: "unused-fields", matches: isInUnusedField },
+];
+
+function isRecordedAnswer({ note, ours, kafka }: Difference): boolean {
+  return INVALID_BATCHES.some(({ name, error, kafkaError }) => name === note && error === ours && kafkaError === kafka);
+}
+
+function isValidTopicName(name: string): boolean {
+  return /^(?!\.\.?$)[\w.-]{1,249}$/.test(name);
+}
+
+/** Takes the entry of a topic or a partition. */
+function hasOnlyNegativeOffsets(entry: unknown): boolean {
+  if (!isFields(entry)) return false;
+  return Array.isArray(entry.partitions) ? entry.partitions.every(hasOnlyNegativeOffsets) : Number(entry.committedOffset) < 0;
+}
+
+function isInUnusedField({ api, path, entries, note, ours, kafka, request }: Difference): boolean {
+  if (path.endsWith("logAppendTimeMs")) return ours === -1 && note !== "";
+  if (path.endsWith("abortedTransactions")) return Bun.deepEquals([ours, kafka], [[], null]);
+  if (path === "topics.topicId") return ours === ZERO_UUID && request.includes('"validateOnly":true');
+  if (api.endsWith("AlterConfigs")) return ours === undefined && entries[0]?.endsWith(" again") === true;
+  return kafka === undefined && isFields(ours) && Bun.deepEquals(ours.partitions ?? ours.partitionResponses, []);
+}

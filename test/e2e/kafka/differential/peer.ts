@@ -1,0 +1,65 @@
+/** One of the two servers, as a session sees it. Whatever the server chooses freely, such as ids, is translated to common names. */
+import type { ApiName } from "../../../../src/kafka/wire/apis.ts";
+import type { RequestBody, ResponseBody } from "../../../../src/kafka/wire/frames.ts";
+import { type Decoded, type Sparse, ZERO_UUID } from "../../../../src/kafka/wire/schema.ts";
+import { RawKafkaClient } from "../../../kafka/support/raw-client.ts";
+import { isFields } from "./compare.ts";
+
+export type Request<Api extends ApiName> = Sparse<RequestBody<Api>>;
+export type Response<Api extends ApiName> = Decoded<ResponseBody<Api>>;
+export type Outcome<Api extends ApiName> = Response<Api> | "connection closed" | "no answer";
+
+const ANSWER_TIMEOUT_MS = 60_000;
+
+export class Peer implements Disposable {
+  readonly #idle: RawKafkaClient[] = [];
+  readonly #connections = new DisposableStack();
+  readonly #idsByAlias = new Map<string, string>();
+  readonly #aliasesById = new Map<string, string>();
+
+  constructor(private readonly port: number) {}
+
+  /** Concurrent requests get separate connections, because a join blocks its own. */
+  async request<Api extends ApiName>(api: Api, version: number, body: Request<Api>): Promise<Outcome<Api>> {
+    const client = this.#idle.pop() ?? this.#connections.use(await RawKafkaClient.connect(this.port));
+    const timeout = Promise.withResolvers<"no answer">();
+    const timer = setTimeout(timeout.resolve, ANSWER_TIMEOUT_MS, "no answer");
+    try {
+      const resolved = mapLeaves(body, (value) => this.#idsByAlias.get(value as string) ?? value) as Request<Api>;
+      const outcome = await Promise.race([client.request(api, version, resolved), timeout.promise]);
+      if (outcome !== "no answer") this.#idle.push(client);
+      return outcome;
+    } catch (error) {
+      if (String(error).includes("connection closed")) return "connection closed";
+      throw error;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /** From now on, `alias` stands for this server's `id` in requests and responses. */
+  name(id: string, alias: string): void {
+    this.#idsByAlias.set(alias, id);
+    this.#aliasesById.set(id, alias);
+  }
+
+  normalize<Value>(response: Value): Value {
+    return mapLeaves(response, (value, field) => {
+      if (field === "port") return value === this.port ? "own port" : value;
+      if (field === "topicId") return value === ZERO_UUID ? value : "a topic id";
+      if (field === "clusterId") return value === null ? value : "a cluster id";
+      if (field === "producerId") return Number(value) < 0 ? value : "a producer id";
+      return this.#aliasesById.get(value as string) ?? value;
+    }) as Value;
+  }
+
+  [Symbol.dispose](): void {
+    this.#connections.dispose();
+  }
+}
+
+function mapLeaves(value: unknown, map: (leaf: unknown, field: string) => unknown, field = ""): unknown {
+  if (Array.isArray(value)) return value.map((entry) => mapLeaves(entry, map, field));
+  if (!isFields(value)) return map(value, field);
+  return Object.fromEntries(Object.entries(value).map(([name, entry]) => [name, mapLeaves(entry, map, name)]));
+}
