@@ -18,7 +18,8 @@ const ANSWER_TIMEOUT_MS = 5000;
 
 let broker: KafkaBroker;
 beforeAll(async () => {
-  broker = await startKafkaBroker();
+  // The records' timestamps are years old, so the default retention would delete them after half a minute.
+  broker = await startKafkaBroker({ properties: { "log.retention.ms": -1 } });
 }, 900_000);
 afterAll(() => broker?.[Symbol.asyncDispose]());
 

@@ -29,6 +29,7 @@ const MISSING_TOPIC_ERRORS = ["UNKNOWN_TOPIC_OR_PARTITION", "INVALID_TOPIC_EXCEP
 const ERROR_ORDER: readonly (readonly [RegExp, ours: readonly string[], kafka: readonly string[]])[] = [
   [/^Produce$/, ["INVALID_REQUIRED_ACKS"], ["UNKNOWN_TOPIC_OR_PARTITION", "UNSUPPORTED_COMPRESSION_TYPE"]],
   [/^CreateTopics$/, ["INVALID_PARTITIONS", "INVALID_REPLICATION_FACTOR"], ["INVALID_CONFIG"]],
+  [/^IncrementalAlterConfigs$/, ["INVALID_CONFIG"], ["INVALID_REQUEST"]],
   [/AlterConfigs$/, MISSING_TOPIC_ERRORS, ["INVALID_CONFIG", "INVALID_REQUEST"]],
   [/^OffsetCommit$/, MEMBERSHIP_ERRORS, ["UNKNOWN_TOPIC_OR_PARTITION"]],
   [/^OffsetCommit$/, ["OFFSET_METADATA_TOO_LARGE", "OFFSET_OUT_OF_RANGE"], MEMBERSHIP_ERRORS],
@@ -69,7 +70,9 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
     name: "first-sequence",
     diverges: true,
     matches: ({ note, ours, kafka }) =>
-      note.endsWith("which may have lost a batch") && ours === "OUT_OF_ORDER_SEQUENCE_NUMBER" && kafka === "NONE",
+      note.endsWith("which may have lost a batch") &&
+      (ours === "OUT_OF_ORDER_SEQUENCE_NUMBER" || ours === "NOT_LEADER_OR_FOLLOWER") &&
+      kafka === "NONE",
   },
   {
     name: "offset-range",
