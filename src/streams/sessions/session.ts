@@ -231,9 +231,10 @@ export class StreamSession implements AppendState {
       case "reject":
         return this.reject(decision.error);
       case "unknown":
-        if (ifUnknown === "reject" || this.nextOffset === 0) throw outOfOrder(stamp.baseSequence, 0);
-        if (ifUnknown === "retry") throw unavailable(`producer ${stamp.producerId} is unknown here, and may have earlier batches to send`);
-        return null;
+        if (ifUnknown === "accept" && this.nextOffset > 0) return null;
+        // A gap is final for the client, and a node that may have been fenced cannot know that there is one.
+        if (this.gate.isOpen && (ifUnknown === "reject" || this.nextOffset === 0)) throw outOfOrder(stamp.baseSequence, 0);
+        throw unavailable(`producer ${stamp.producerId} is unknown here, and may have earlier batches to send`);
     }
   }
 
