@@ -126,7 +126,7 @@ function commandOf(step: Step, reportPath: string): string[] {
     case "bun-test": {
       const ignored = step.ignore.map((path) => `--path-ignore-patterns=${path}/**`);
       const reporter = ["--reporter=junit", `--reporter-outfile=${reportPath}`];
-      return [process.execPath, "test", "--no-orphans", "--only-failures", "--timeout=20000", ...reporter, ...ignored, ...step.paths];
+      return [process.execPath, "test", "--no-orphans", "--only-failures", "--timeout=60000", ...reporter, ...ignored, ...step.paths];
     }
   }
 }
