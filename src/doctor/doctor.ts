@@ -14,7 +14,7 @@
  */
 import { join } from "node:path";
 import { automaticRangeWarning } from "../config/node-id.ts";
-import { formatListenAddress, authWarning, type Settings, schemeOf, unreachableAddressWarning } from "../config/settings.ts";
+import { authWarning, formatListenAddress, type Settings, schemeOf, unreachableAddressWarning } from "../config/settings.ts";
 import type { Clock } from "../lib/clock.ts";
 import { checkBuckets } from "./buckets.ts";
 import { checkDatabase } from "./database.ts";
