@@ -57,7 +57,8 @@ export class ClusterClient {
       if (response?.status !== 307) return response;
       port = Number(new URL(response.headers.get("location") ?? "").port);
     }
-    throw new Error(`${request.path}: redirected ${HOPS_MAX} times`);
+    // Two nodes can point at each other until one has applied the latest command. A loop that lasts fails in `request`.
+    return null;
   }
 
   close(): void {
