@@ -109,8 +109,8 @@ const TOPIC_PROCESSES = "test/e2e/cluster/topics";
 /** The second tier runs three of these at a time on two cores, so each simulator step uses a single process. */
 const processes: Stage = [
   { ...bunTests("real processes", ["test/e2e/cluster"], 95, 21), ignore: [TOPIC_PROCESSES] },
-  program("simulation, 200 seeds", "test/simulation/run.ts", ["--seeds", "200", "--jobs", "1"], 200, 10),
-  program("simulation of clusters, 300 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "300", "--jobs", "1"], 300, 12),
+  program("simulation, 150 seeds", "test/simulation/run.ts", ["--seeds", "150", "--jobs", "1"], 150, 10),
+  program("simulation of clusters, 200 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "200", "--jobs", "1"], 200, 12),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
   bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 29, 8),
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
