@@ -21,7 +21,7 @@ export class GrantWatch {
     };
   }
 
-  /** Notifies the watchers of every grant that is no longer valid. */
+  /** Notifies the watchers of revoked and expired grants. */
   check(): void {
     for (const [grant, watchers] of this.#watchers) {
       if (grant.isValid) continue;

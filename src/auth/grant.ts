@@ -5,7 +5,7 @@ import type { TokenEntry } from "../metadata/state/entries.ts";
 import { namePrefixOf } from "./scope-input.ts";
 import { isConfined, matches, matchesPrefix, permissionsOf } from "./scope-rules.ts";
 
-/** `database` is for whoever has shown that they can read the cluster secret, and who may therefore issue any token. */
+/** A `database` grant proves access to the cluster secret, so it may issue any token. */
 export type GrantKind = "stored" | "signed" | "anonymous" | "database";
 
 export interface GrantSource {

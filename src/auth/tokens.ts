@@ -101,7 +101,7 @@ export class Tokens {
       log.info("token revoked", { id, revokedBy: caller?.token?.id ?? "" });
       return this.#awaitMirror(id);
     }
-    if (outcome === null || outcome.code === "unknown_token") throw new PicoError("not_found", `there is no token ${JSON.stringify(id)}`);
+    if (outcome === null || outcome.code === "unknown_token") throw new PicoError("not_found", `token ${JSON.stringify(id)} not found`);
     if (outcome.code !== "id_taken") throw unavailable(`the token was not revoked (${outcome.code})`);
     throw new PicoError("conflict", `token ${JSON.stringify(id)} was issued again meanwhile; repeat the request to revoke the new one`);
   }

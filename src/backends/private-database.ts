@@ -1,4 +1,4 @@
-/** With auth, whoever reads the database can make a root token, so a SQLite file must not be readable by other users of the machine. */
+/** Restricts a SQLite database to its owner. With auth, read access to it is enough to create a root token. */
 import fs from "node:fs/promises";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { isPathMissing } from "../storage/file/errors.ts";

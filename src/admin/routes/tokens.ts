@@ -101,7 +101,7 @@ export function tokenRoutes(source: AdminService) {
         response: {
           204: t.Void({ description: "The token is revoked" }),
           400: failure("The id is not valid percent-encoded text", 'token id "%zz" has a malformed percent escape'),
-          404: failure("No token has this id", 'there is no token "chat/backend"'),
+          404: failure("No token has this id", 'token "chat/backend" not found'),
           409: failure("The token was issued again meanwhile", 'token "chat/backend" was issued again meanwhile'),
           503: UNAVAILABLE,
         },
