@@ -1,16 +1,16 @@
-/** Ids per page. Smaller pages use more memory; larger pages lengthen each garbage collection. */
-const PAGE_IDS = 256;
+/** Ids per page. A page takes 8 bytes for each, however few of them are in use. */
+const PAGE_IDS = 64;
 
 /**
- * A map for millions of sequentially assigned ids, stored in pages of adjacent ids.
+ * A map for millions of sequentially assigned ids, stored in arrays of adjacent ids.
  *
- * A single `Map` causes long garbage collector pauses. After one `set`, the next young-generation collection scans the whole
- * table without yielding, which blocks the event loop for about 20 ms per million entries (JavaScriptCore, Bun 1.4). With
- * pages, the collector scans only the modified pages and can yield between them.
+ * A single `Map` takes four times the memory, and causes long garbage collector pauses. After one `set`, the next
+ * young-generation collection scans the whole table without yielding, which blocks the event loop for about 20 ms per million
+ * entries (JavaScriptCore, Bun 1.4). With pages, the collector scans only the modified pages and can yield between them.
  */
-export class PagedIdMap<Value> {
+export class PagedIdMap<Value extends NonNullable<unknown>> {
   /** Keyed by page number. Empty pages are removed. */
-  readonly #pages = new Map<number, Map<number, Value>>();
+  readonly #pages = new Map<number, (Value | undefined)[]>();
   #size = 0;
 
   get size(): number {
@@ -18,32 +18,40 @@ export class PagedIdMap<Value> {
   }
 
   get(id: number): Value | undefined {
-    return this.#pages.get(pageNumberOf(id))?.get(id);
+    const number = pageNumberOf(id);
+    return this.#pages.get(number)?.[id - number * PAGE_IDS];
   }
 
   set(id: number, value: Value): void {
-    let page = this.#pages.get(pageNumberOf(id));
+    const number = pageNumberOf(id);
+    let page = this.#pages.get(number);
     if (page === undefined) {
-      page = new Map();
-      this.#pages.set(pageNumberOf(id), page);
+      page = new Array<Value | undefined>(PAGE_IDS).fill(undefined);
+      this.#pages.set(number, page);
     }
-    if (!page.has(id)) this.#size++;
-    page.set(id, value);
+    const at = id - number * PAGE_IDS;
+    if (page[at] === undefined) this.#size++;
+    page[at] = value;
   }
 
   delete(id: number): void {
-    const page = this.#pages.get(pageNumberOf(id));
-    if (!page?.delete(id)) return;
+    const number = pageNumberOf(id);
+    const page = this.#pages.get(number);
+    const at = id - number * PAGE_IDS;
+    if (page?.[at] === undefined) return;
+    page[at] = undefined;
     this.#size--;
-    if (page.size === 0) this.#pages.delete(pageNumberOf(id));
+    if (page.every((value) => value === undefined)) this.#pages.delete(number);
   }
 
   /**
-   * Iterates page by page. The map may change during iteration: an id that stays is visited once, with its current value; a
-   * deleted id is skipped; and an added id may or may not be visited.
+   * Iterates page by page. The map may change during iteration: an id that stays is visited once, a deleted id is skipped, and an
+   * added id may or may not be visited.
    */
-  *values(): Generator<Value> {
-    for (const page of this.#pages.values()) yield* page.values();
+  *ids(): Generator<number> {
+    for (const [number, page] of this.#pages) {
+      for (let at = 0; at < PAGE_IDS; at++) if (page[at] !== undefined) yield number * PAGE_IDS + at;
+    }
   }
 }
 

@@ -25,7 +25,7 @@ export interface MaintenanceOptions {
 
 export class Maintenance {
   readonly #options: MaintenanceOptions;
-  /** Cursor of the incremental scan over all streams. Null between scans, because an idle iterator retains old map contents. */
+  /** Cursor of the incremental scan over the expiring streams. Null between scans, because an idle iterator retains old map contents. */
   #scan: Iterator<StreamEntry> | null = null;
 
   constructor(options: MaintenanceOptions) {
@@ -61,7 +61,7 @@ export class Maintenance {
     const { state, databaseNowMs, isInUse } = this.#options;
     const nowMs = databaseNowMs();
     // The iterator stays valid across state changes, so the scan resumes where the last round stopped.
-    this.#scan ??= state.streams()[Symbol.iterator]();
+    this.#scan ??= state.expiringStreams()[Symbol.iterator]();
     for (let seen = 0; seen < MAINTENANCE_STREAMS_PER_ROUND; seen++) {
       const step = this.#scan.next();
       if (step.done) {
@@ -69,7 +69,6 @@ export class Maintenance {
         return;
       }
       const entry = step.value;
-      if (entry.isDeleted || (entry.settings.ttlSeconds === null && entry.settings.expiresAtMs === null)) continue;
       if (state.ownerOf(entry) !== null || isInUse(entry.streamId)) continue;
       const deadlineMs = state.unownedDeadlineMs(entry);
       if (deadlineMs !== null && nowMs >= deadlineMs) yield { type: "expire_stream", streamId: entry.streamId, deadlineMs };

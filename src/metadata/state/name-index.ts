@@ -4,9 +4,6 @@
  * JavaScript compares UTF-16 code units, which differs from UTF-8 order only when a surrogate pair (U+10000 and up) is compared
  * with U+E000 to U+FFFF. Names are therefore stored under a key that swaps those two ranges. This allows the native string
  * comparison, which is many times faster than a custom one. For nearly every name, the key is the name itself.
- *
- * Known limit: looking up scattered names among a million takes about 12 µs each; redirects and first uses pay that, and so does
- * every request while any transfer is pending.
  */
 import { SortedMap, sortedMapOf } from "../../lib/collections/sorted-map.ts";
 
@@ -33,15 +30,11 @@ function compareKeys(left: string, right: string): number {
 /** Maximum number of keys per tree node. */
 const NODE_KEYS_MAX = 64;
 
-/**
- * Maps names to stream ids in a single tree. An additional hash map would make lookups faster, but the garbage collector would
- * rescan all of it after each create (see `PagedIdMap`). Requests for a stream in use on this node look up its name only while
- * a transfer is pending.
- */
+/** Maps names to ids in a single tree. A lookup of scattered names among a million takes about 12 µs, which `NameHints` avoids. */
 export class NameIndex {
-  /** Keyed by sort key, as is `#loading`. */
+  /** Keyed by sort key, as is `#loading.keys`. */
   #ids = new SortedMap<string, number>(undefined, compareKeys, NODE_KEYS_MAX);
-  readonly #loading = new Map<string, number>();
+  #loading: { readonly keys: string[]; readonly ids: number[] } = { keys: [], ids: [] };
 
   get(name: string): number | null {
     return this.#ids.get(sortKeyOf(name)) ?? null;
@@ -53,15 +46,18 @@ export class NameIndex {
 
   /** Bulk-load version of `add`, for an empty index. The names are not visible until `loaded` is called. */
   load(name: string, streamId: number): void {
-    this.#loading.set(sortKeyOf(name), streamId);
+    this.#loading.keys.push(sortKeyOf(name));
+    this.#loading.ids.push(streamId);
   }
 
   /** Builds the tree in one pass. For a million names this takes under a second, about seven seconds less than separate inserts. */
   loaded(): void {
-    const keys = [...this.#loading.keys()].sort();
-    const ids = keys.map((key) => this.#loading.get(key) ?? 0);
-    this.#loading.clear();
-    this.#ids = sortedMapOf(keys, ids, NODE_KEYS_MAX, compareKeys);
+    const { keys, ids } = this.#loading;
+    this.#loading = { keys: [], ids: [] };
+    const order = keys.map((_, at) => at).sort((left, right) => ((keys[left] ?? "") < (keys[right] ?? "") ? -1 : 1));
+    const sortedKeys = order.map((at) => keys[at] ?? "");
+    const sortedIds = order.map((at) => ids[at] ?? 0);
+    this.#ids = sortedMapOf(sortedKeys, sortedIds, NODE_KEYS_MAX, compareKeys);
   }
 
   remove(name: string): void {

@@ -8,20 +8,17 @@
  * - A name belongs to at most one stream, counting deleted streams that are retained for their forks.
  * - `forkCount` of a stream is the number of entries whose `fork.sourceId` is its id.
  * - A stream's trim point never decreases, and its owner is a known registration.
- * - An object has one state; only live ones are found by `liveObjectsOf`.
  * - Every change to a row is reported to the hash and the dirty set before it is made.
  */
 
 import { assert } from "../../lib/assert.ts";
-import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { StreamSettings } from "../commands/command.ts";
 import { DirtyRows } from "./dirty-rows.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "./entries.ts";
-import { NameIndex } from "./name-index.ts";
-import { ObjectCounts, type ObjectStats } from "./object-counts.ts";
-import { ObjectIndex } from "./object-index.ts";
+import type { ObjectStats } from "./object-counts.ts";
+import { ObjectTable } from "./object-table.ts";
 import type { PayloadScopeEntry } from "./payload-scope.ts";
 import { type ChainEnd, RegistrationTable } from "./registration-table.ts";
 import { ShrunkStreams } from "./shrunk-streams.ts";
@@ -39,7 +36,7 @@ import {
   topicKey,
 } from "./state-format.ts";
 import { type HashedRows, StateHash } from "./state-hash.ts";
-import { StreamCounts } from "./stream-counts.ts";
+import { StreamTable } from "./stream-table.ts";
 import type { TopicEntry } from "./topic-entries.ts";
 import { TopicTable } from "./topic-table.ts";
 import type { View } from "./view.ts";
@@ -47,28 +44,19 @@ import type { View } from "./view.ts";
 /** Must be the same in every build, so that all nodes start from the same state. */
 const FIRST_COUNTERS: Counters = { nextStreamId: 1, nextObjectId: 1, commandVersion: 1, appliedAtMs: 0, gcHeldUntilMs: null };
 
-/** Maximum number of distinct settings objects that are interned. Further ones are not shared. */
-const SHARED_SETTINGS_MAX = 4096;
-
 export class MetadataState implements View {
   #appliedIndex = 0;
   /** Id of the last applied row. Empty before the first. */
   #appliedRowId = "";
   /** Null until the first row is applied: an empty state has no rows. */
   #counters: Counters | null = null;
-  readonly #streams = new PagedIdMap<StreamEntry>();
-  readonly #names = new NameIndex();
   readonly #nodes = new Map<number, NodeEntry>();
   readonly #registrations = new RegistrationTable();
-  readonly #objects = new Map<number, ObjectEntry>();
+  readonly #streams = new StreamTable((name) => this.#registrations.intern(name));
+  readonly #objects = new ObjectTable();
   readonly #payloadScopes = new Map<number, PayloadScopeEntry>();
   readonly #tokens = new Map<string, TokenEntry>();
-  readonly #preparedIds = new Set<number>();
-  readonly #liveObjects = new ObjectIndex();
-  readonly #objectCounts = new ObjectCounts();
-  readonly #streamCounts = new StreamCounts();
   readonly #shrunkStreams = new ShrunkStreams();
-  readonly #sharedSettings = new Map<string, StreamSettings>();
   readonly #hash = new StateHash();
   readonly topics = new TopicTable();
   readonly dirtyRows = new DirtyRows();
@@ -104,42 +92,32 @@ export class MetadataState implements View {
   }
 
   streamByName(name: string): StreamEntry | null {
-    const streamId = this.#names.get(name);
-    return streamId === null ? null : this.streamById(streamId);
+    return this.#streams.byName(name);
   }
 
   streamById(streamId: number): StreamEntry | null {
-    return this.#streams.get(streamId) ?? null;
+    return this.#streams.byId(streamId);
   }
 
   listStreams(prefix: string, after: string | null, limit: number): readonly StreamEntry[] {
-    const found: StreamEntry[] = [];
-    if (limit <= 0) return found;
-    for (const streamId of this.#names.idsFrom(prefix, after)) {
-      const entry = this.streamById(streamId);
-      assert(entry !== null, "an indexed name refers to a known stream");
-      if (entry.isDeleted || entry.segment !== undefined) continue;
-      found.push(entry);
-      if (found.length >= limit) break;
-    }
-    return found;
+    return this.#streams.list(prefix, after, limit);
   }
 
   streams(): Iterable<StreamEntry> {
-    return this.#streams.values();
+    return this.#streams.entriesOf(this.#streams.ids());
   }
 
-  *forksOf(streamId: number): Generator<StreamEntry> {
-    for (const forkId of this.#streamCounts.forksOf(streamId)) {
-      const entry = this.streamById(forkId);
-      assert(entry !== null, "a fork is known");
-      yield entry;
-    }
+  expiringStreams(): Iterable<StreamEntry> {
+    return this.#streams.entriesOf(this.#streams.counts.expiring());
+  }
+
+  forksOf(streamId: number): Iterable<StreamEntry> {
+    return this.#streams.entriesOf(this.#streams.counts.forksOf(streamId));
   }
 
   ownedCounts(): ReadonlyMap<RegistrationEntry, number> {
     const counts = new Map<RegistrationEntry, number>();
-    for (const [name, count] of this.#streamCounts.owned()) {
+    for (const [name, count] of this.#streams.counts.owned()) {
       const end = this.#registrations.chainEnd(name);
       if (end !== null && end.last.state !== "ended") counts.set(end.last, (counts.get(end.last) ?? 0) + count);
     }
@@ -147,23 +125,19 @@ export class MetadataState implements View {
   }
 
   get transferringCount(): number {
-    return this.#streamCounts.transferringCount;
+    return this.#streams.counts.transferringCount;
   }
 
-  *transferringStreams(): Generator<StreamEntry> {
-    for (const streamId of this.#streamCounts.transferring()) {
-      const entry = this.streamById(streamId);
-      assert(entry !== null, "a transferring stream is known");
-      yield entry;
-    }
+  transferringStreams(): Iterable<StreamEntry> {
+    return this.#streams.entriesOf(this.#streams.counts.transferring());
   }
 
   streamIdsWithFiles(): ReadonlySet<number> {
-    return this.#streamCounts.withFiles;
+    return this.#streams.counts.withFiles;
   }
 
   streamIdsWithRetention(): Iterable<number> {
-    return this.#streamCounts.withRetention();
+    return this.#streams.counts.withRetention();
   }
 
   shrunkStreams(): Iterable<number> {
@@ -240,7 +214,7 @@ export class MetadataState implements View {
   }
 
   object(objectId: number): ObjectEntry | null {
-    return this.#objects.get(objectId) ?? null;
+    return this.#objects.byId(objectId);
   }
 
   get nextObjectId(): number {
@@ -248,35 +222,27 @@ export class MetadataState implements View {
   }
 
   objects(): Iterable<ObjectEntry> {
-    return this.#objects.values();
+    return this.#objects.all();
   }
 
-  *preparedObjects(): Generator<ObjectEntry> {
-    for (const objectId of this.#preparedIds) {
-      const entry = this.object(objectId);
-      assert(entry !== null, "a prepared object is known");
-      yield entry;
-    }
+  preparedObjects(): Iterable<ObjectEntry> {
+    return this.#objects.prepared();
   }
 
-  *destroyedObjects(): Generator<ObjectEntry> {
-    for (const objectId of this.#objectCounts.destroyedIds()) {
-      const entry = this.object(objectId);
-      assert(entry !== null, "a destroyed object is known");
-      yield entry;
-    }
+  destroyedObjects(): Iterable<ObjectEntry> {
+    return this.#objects.destroyed();
   }
 
   objectStats(): ObjectStats {
-    return this.#objectCounts.stats();
+    return this.#objects.counts.stats();
   }
 
   liveObjectsOf(streamId: number, fromOffset = 0, toOffset = Number.MAX_SAFE_INTEGER): readonly ObjectEntry[] {
-    return this.#liveObjects.covering(streamId, fromOffset, toOffset);
+    return this.#objects.live.covering(streamId, fromOffset, toOffset);
   }
 
   liveObjectsAtTailOf(streamId: number): readonly ObjectEntry[] {
-    return this.#liveObjects.coveringTail(streamId);
+    return this.#objects.live.coveringTail(streamId);
   }
 
   // Rows, for the hash and snapshots.
@@ -309,8 +275,8 @@ export class MetadataState implements View {
     if (this.#counters !== null) yield COUNTERS_KEY;
     for (const nodeId of this.#nodes.keys()) yield nodeKey(nodeId);
     for (const registration of this.#registrations.all()) yield registrationKey(registration.name);
-    for (const { streamId } of this.#streams.values()) yield streamKey(streamId);
-    for (const objectId of this.#objects.keys()) yield objectRowKey(objectId);
+    for (const streamId of this.#streams.ids()) yield streamKey(streamId);
+    for (const { objectId } of this.#objects.all()) yield objectRowKey(objectId);
     for (const { topicId } of this.topics.all()) yield topicKey(topicId);
     for (const scopeId of this.#payloadScopes.keys()) yield payloadScopeKey(scopeId);
     for (const id of this.#tokens.keys()) yield tokenKey(id);
@@ -337,11 +303,10 @@ export class MetadataState implements View {
         this.#registrations.put(row.entry);
         break;
       case "stream":
-        this.#names.load(row.entry.name, row.entry.streamId);
-        this.#setStream(row.entry);
+        this.topics.noteStream(this.#streams.load(row.entry));
         break;
       case "object":
-        this.#setObject(row.entry);
+        this.#objects.put(row.entry);
         break;
       case "topic":
         this.topics.put(row.entry);
@@ -359,8 +324,8 @@ export class MetadataState implements View {
   loaded(index: number, rowId: string): void {
     this.#appliedIndex = index;
     this.#appliedRowId = rowId;
-    this.#names.loaded();
-    this.#objectCounts.loaded();
+    this.#streams.loaded();
+    this.#objects.counts.loaded();
   }
 
   // Mutations. Only `apply` may call these.
@@ -399,10 +364,8 @@ export class MetadataState implements View {
     assert(before === null || before.startOffset <= entry.startOffset, "a trim point never decreases");
     assert(entry.forkCount >= 0, "a fork count is not negative");
     this.#touch(streamKey(entry.streamId), rowOf("stream", before));
-    if (isRenamed) this.#names.remove(before.name);
-    if (before === null || isRenamed) this.#names.add(entry.name, entry.streamId);
     if (before !== null) this.#shrunkStreams.note(before, entry, (id) => this.streamById(id));
-    this.#setStream(entry);
+    this.topics.noteStream(this.#streams.put(before, entry));
   }
 
   removeStream(entry: StreamEntry): void {
@@ -411,9 +374,7 @@ export class MetadataState implements View {
     assert(before !== null, "a removed stream is known");
     this.#touch(streamKey(entry.streamId), rowOf("stream", before));
     this.#shrunkStreams.note(before, null, (id) => this.streamById(id));
-    this.#streamCounts.change(before, null);
-    this.#streams.delete(entry.streamId);
-    this.#names.remove(entry.name);
+    this.#streams.remove(before);
     this.topics.noteStreamRemoved(before);
   }
 
@@ -449,14 +410,13 @@ export class MetadataState implements View {
 
   putObject(entry: ObjectEntry): void {
     this.#touch(objectRowKey(entry.objectId), rowOf("object", this.object(entry.objectId)));
-    this.#setObject(entry);
+    this.#objects.put(entry);
   }
 
   removeObject(entry: ObjectEntry): void {
     assert(entry.state === "destroyed", "only a destroyed object is removed");
     this.#touch(objectRowKey(entry.objectId), rowOf("object", entry));
-    this.#objectCounts.change(this.object(entry.objectId), null);
-    this.#objects.delete(entry.objectId);
+    this.#objects.remove(entry.objectId);
   }
 
   #chainEndOf(entry: StreamEntry): ChainEnd | null {
@@ -464,36 +424,6 @@ export class MetadataState implements View {
     const end = this.#registrations.chainEnd(entry.owner);
     assert(end !== null, "the owner of a stream is a known registration");
     return end;
-  }
-
-  #setStream(entry: StreamEntry): void {
-    const before = this.#streams.get(entry.streamId);
-    const settings = before?.settings === entry.settings ? entry.settings : this.#internSettings(entry.settings);
-    const owner = entry.owner === null ? null : this.#registrations.intern(entry.owner);
-    const shared = settings === entry.settings && owner === entry.owner ? entry : { ...entry, settings, owner };
-    this.#streams.set(entry.streamId, shared);
-    this.#streamCounts.change(before ?? null, shared);
-    this.topics.noteStream(shared);
-  }
-
-  /** Interns settings, because most streams use one of a few combinations. */
-  #internSettings(settings: StreamSettings): StreamSettings {
-    const { ttlSeconds, expiresAtMs, retention, contentType } = settings;
-    const key = `${ttlSeconds} ${expiresAtMs} ${retention?.ms} ${retention?.bytes} ${contentType}`;
-    const shared = this.#sharedSettings.get(key);
-    if (shared !== undefined) return shared;
-    if (this.#sharedSettings.size < SHARED_SETTINGS_MAX) this.#sharedSettings.set(key, settings);
-    return settings;
-  }
-
-  #setObject(entry: ObjectEntry): void {
-    const before = this.#objects.get(entry.objectId);
-    this.#objectCounts.change(before ?? null, entry);
-    if (before?.state === "live") this.#liveObjects.remove(before);
-    if (before?.state === "prepared") this.#preparedIds.delete(entry.objectId);
-    this.#objects.set(entry.objectId, entry);
-    if (entry.state === "live") this.#liveObjects.add(entry);
-    if (entry.state === "prepared") this.#preparedIds.add(entry.objectId);
   }
 
   #touch(key: string, before: StateRow | null): void {

@@ -1,7 +1,8 @@
 /**
- * Incrementally maintained aggregates over all streams, so that admin queries stay cheap however many streams there are: the
- * number of streams per stored owner, the streams being transferred, those with retention or files, and the forks of each source.
+ * Incrementally maintained aggregates over all streams, so that queries and scans stay cheap however many streams there are: the
+ * number of streams per stored owner, the streams being transferred, those with a deadline, retention or files, and the forks of each source.
  */
+import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { StreamEntry } from "./entries.ts";
 
@@ -9,19 +10,23 @@ export class StreamCounts {
   /** Keyed by the interned name of the stored owner, including ended registrations. */
   readonly #owned = new Map<RegistrationName, number>();
   readonly #transferring = new Set<number>();
+  readonly #expiring = new PagedIdMap<true>();
   readonly #withRetention = new Set<number>();
   readonly #withFiles = new Set<number>();
   readonly #forks = new Map<number, Set<number>>();
 
   /** Records a change. `before` is null for a new stream, and `after` is null for a removed one. */
   change(before: StreamEntry | null, after: StreamEntry | null): void {
-    const [oldOwner, newOwner] = [countedOwner(before), countedOwner(after)];
+    const oldOwner = countedOwner(before);
+    const newOwner = countedOwner(after);
     if (oldOwner !== newOwner) {
       this.#count(oldOwner, -1);
       this.#count(newOwner, 1);
     }
     if (after !== null && after.transfer !== null) this.#transferring.add(after.streamId);
     else if (before !== null && before.transfer !== null) this.#transferring.delete(before.streamId);
+    if (after !== null && canExpire(after)) this.#expiring.set(after.streamId, true);
+    else if (before !== null) this.#expiring.delete(before.streamId);
     if (after?.settings.retention !== undefined && !after.isDeleted) this.#withRetention.add(after.streamId);
     else if (before?.settings.retention !== undefined) this.#withRetention.delete(before.streamId);
     if (after?.files?.format && !after.isDeleted) this.#withFiles.add(after.streamId);
@@ -40,6 +45,10 @@ export class StreamCounts {
 
   transferring(): Iterable<number> {
     return this.#transferring;
+  }
+
+  expiring(): Iterable<number> {
+    return this.#expiring.ids();
   }
 
   withRetention(): Iterable<number> {
@@ -78,4 +87,8 @@ export class StreamCounts {
 /** A deleted stream that is retained for its forks is neither served nor moved, so it is not counted. */
 function countedOwner(entry: StreamEntry | null): RegistrationName | null {
   return entry === null || entry.isDeleted ? null : entry.owner;
+}
+
+function canExpire({ isDeleted, settings }: StreamEntry): boolean {
+  return !isDeleted && (settings.ttlSeconds !== null || settings.expiresAtMs !== null);
 }

@@ -1,6 +1,6 @@
 /**
  * Read-only, in-memory queries over the metadata state, independent of its layout. The returned entries are immutable; the view
- * itself always reflects the latest applied row.
+ * itself always reflects the latest applied row. Two lookups of a stream may return equal but distinct entries.
  */
 
 import type { RegistrationName } from "../../lib/identity/registration.ts";
@@ -47,6 +47,8 @@ export interface View {
   streamIdsWithFiles(): ReadonlySet<number>;
   /** All streams, in no particular order. If the state changes during iteration, surviving streams appear once and new ones may appear. */
   streams(): Iterable<StreamEntry>;
+  /** The streams with a TTL or an expiry time. Excludes deleted ones. The state may change during iteration, as for `streams`. */
+  expiringStreams(): Iterable<StreamEntry>;
 
   /**
    * Returns the current owner, following the successors of ended registrations, or null if the stream is unowned. `recovering`

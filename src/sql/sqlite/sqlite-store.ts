@@ -25,6 +25,7 @@ import type {
 } from "../sql-store.ts";
 import { SQL_CALL_TIMEOUT_MS, SQL_CALLS_WAITING_MAX } from "./limits.ts";
 import { SQLITE_MEMORY_PATH } from "./open.ts";
+import { type PackedRows, unpackRows } from "./packed-rows.ts";
 import { isReadOnly, type SqliteCall, type SqliteRequest, type SqliteResponse } from "./worker-messages.ts";
 
 export interface SqliteStoreOptions {
@@ -103,9 +104,11 @@ export class SqliteStore implements SqlStore {
     const cursor = this.#lastCursor;
     try {
       const head = (await this.#call({ method: "snapshotBegin", cursor })) as SnapshotHead;
-      for (;;) {
-        const rows = (await this.#call({ method: "snapshotNext", cursor })) as readonly SnapshotRow[];
+      for (let page = this.#readPage(cursor); ; ) {
+        const rows = unpackRows(await page);
         if (rows.length === 0) return head;
+        // The worker reads the next page while this one is processed.
+        page = this.#readPage(cursor);
         await onRows(rows, head);
       }
     } finally {
@@ -113,6 +116,13 @@ export class SqliteStore implements SqlStore {
       // transaction is already gone.
       await this.#call({ method: "snapshotEnd", cursor }).catch(() => undefined);
     }
+  }
+
+  #readPage(cursor: number): Promise<PackedRows> {
+    const page = this.#call({ method: "snapshotNext", cursor }) as Promise<PackedRows>;
+    // The page is awaited later, or never if the read fails first.
+    page.catch(() => undefined);
+    return page;
   }
 
   async writeSnapshot(write: SnapshotWrite): Promise<boolean> {

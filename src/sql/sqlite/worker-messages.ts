@@ -16,7 +16,7 @@ export type SqliteCall =
   | { readonly method: "rowIdAt"; readonly index: number }
   /** Opens a snapshot cursor under a unique number that the store chooses. Returns the snapshot head. */
   | { readonly method: "snapshotBegin"; readonly cursor: number }
-  /** Returns the next page of rows, which is empty at the end. */
+  /** Returns the next page as `PackedRows`, which is empty at the end. */
   | { readonly method: "snapshotNext"; readonly cursor: number }
   | { readonly method: "snapshotEnd"; readonly cursor: number }
   | { readonly method: "writeSnapshot"; readonly write: SnapshotWrite }

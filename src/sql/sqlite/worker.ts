@@ -9,6 +9,7 @@ import { InvariantError } from "../../lib/assert.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import type { SnapshotHead, SnapshotRow } from "../sql-store.ts";
 import { openMemoryDatabase, openSqliteFile, openSqliteReader, SQLITE_MEMORY_PATH } from "./open.ts";
+import { packRows } from "./packed-rows.ts";
 import { SqliteSnapshotCursor } from "./snapshot.ts";
 import { SqliteStatements } from "./statements.ts";
 import type { SqliteCall, SqliteRequest, SqliteResponse } from "./worker-messages.ts";
@@ -69,7 +70,7 @@ function run(call: SqliteCall): unknown {
     case "snapshotBegin":
       return beginSnapshot(session, call.cursor);
     case "snapshotNext":
-      return openSnapshot(call.cursor).next();
+      return packRows(openSnapshot(call.cursor).next());
     case "snapshotEnd":
       return endSnapshot(call.cursor);
     case "writeSnapshot":

@@ -59,9 +59,8 @@ export class StreamDeadlines {
   start(): void {
     const { metadata, isOurs } = this.#deps;
     const { view } = metadata;
-    for (const entry of view.streams()) {
-      // Most streams have no deadline, and there may be a million of them.
-      const deadlineMs = entry.isDeleted ? null : view.unownedDeadlineMs(entry);
+    for (const entry of view.expiringStreams()) {
+      const deadlineMs = view.unownedDeadlineMs(entry);
       if (deadlineMs === null || !isOurs(entry)) continue;
       this.#expiry.watch(entry.streamId, deadlineMs);
       // The stream was acquired during startup, while appends were still rejected.
@@ -129,11 +128,11 @@ export class StreamDeadlines {
   async #watchInherited(): Promise<void> {
     const { clock, metadata } = this.#deps;
     const slices = new TimeSlicer(clock);
-    for (const { streamId, isDeleted } of metadata.view.streams()) {
+    for (const { streamId } of metadata.view.expiringStreams()) {
       const pause = slices.step(0);
       if (pause !== null) await pause;
       if (this.#isStopped) return;
-      if (!isDeleted) this.#watch(streamId);
+      this.#watch(streamId);
     }
   }
 

@@ -84,7 +84,7 @@ export class StreamReleaser {
     const giveUpAtMs = clock.monotonicMs() + STORE_DEADLINES_MS_MAX;
     const slices = new TimeSlicer(clock);
     let batch: Promise<Outcome>[] = [];
-    for (const { streamId, settings } of metadata.view.streams()) {
+    for (const { streamId, settings } of metadata.view.expiringStreams()) {
       const pause = slices.step(0);
       if (pause !== null) await pause;
       const entry = settings.ttlSeconds === null ? null : this.#ownEntry(streamId);

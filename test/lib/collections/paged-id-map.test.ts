@@ -14,7 +14,7 @@ test("behaves like a Map", () => {
     const id = drawId(random);
     if (random.below(2) === 0) for (const each of [map, model]) each.set(id, step);
     else for (const each of [map, model]) each.delete(id);
-    expect([map.size, map.get(id), [...map.values()].sort()]).toEqual([model.size, model.get(id), [...model.values()].sort()]);
+    expect([map.size, map.get(id), [...map.ids()].sort()]).toEqual([model.size, model.get(id), [...model.keys()].sort()]);
   }
 });
 
@@ -23,9 +23,9 @@ test("iteration during changes visits each remaining id once and skips deleted i
     const random = new SeededRandom(seed);
     const map = new PagedIdMap<number>();
     for (const id of Array.from({ length: 60 }, () => drawId(random))) map.set(id, id);
-    const staying = new Set(map.values());
+    const staying = new Set(map.ids());
     const met: number[] = [];
-    for (const id of map.values()) {
+    for (const id of map.ids()) {
       expect(map.get(id)).toBe(id);
       met.push(id);
       const [deleted, added] = [drawId(random), drawId(random)];

@@ -68,7 +68,7 @@ test("every command from an unknown, fenced or ended proposer is rejected and ch
   }
   f.run(nodeName(1), { type: "end", victim: nodeName(2), lastNumber: 0, successor: null });
   expect(resultOf(f.run(nodeName(2), { type: "reserve_ids" }))).toBe("proposer_dead");
-  expect(f.state.streamById(dead.firstStreamId)).toBe(before);
+  expect(f.state.streamById(dead.firstStreamId)).toEqual(before);
 });
 
 test("the rest of a batch is rejected after it ends its own proposer", () => {
@@ -127,7 +127,7 @@ test("ownership follows a chain of successors across restarts without changing s
     f.run(nodeName(1, epoch), { type: "end", victim: nodeName(1, epoch - 1), lastNumber: 0, successor: nodeName(1, epoch) });
     expect(f.state.ownerOf(entry)).toMatchObject({ recovering: false, owner: { name: nodeName(1, epoch) } });
   }
-  expect(f.state.streamById(firstStreamId)).toBe(entry);
+  expect(f.state.streamById(firstStreamId)).toEqual(entry);
   f.run(nodeName(1, 50), { type: "end", victim: nodeName(1, 50), lastNumber: 0, successor: null });
   expect(f.state.ownerOf(entry)).toBeNull();
   expect(f.state.lastOwnerOf(entry)?.name).toEqual(nodeName(1, 50));

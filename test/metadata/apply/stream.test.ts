@@ -26,7 +26,7 @@ test("the creator owns the stream as soon as it is created", () => {
   const entry = f.create(A, 1, "chat/1");
   expect(entry).toMatchObject({ streamEpoch: 1, startOffset: 0, createdAtMs: f.atMs, forkCount: 0, isDeleted: false });
   expect(f.state.ownerOf(entry)?.owner.name).toEqual(A);
-  expect(f.state.streamByName("chat/1")).toBe(entry);
+  expect(f.state.streamByName("chat/1")).toEqual(entry);
 });
 
 test("creating a taken name is rejected with the id of the existing stream", () => {
@@ -81,7 +81,7 @@ test("a stream cannot be changed between its owner's fence and end", () => {
   ] as const) {
     expect(resultOf(f.run(B, command))).toBe("owner_in_recovery");
   }
-  expect(f.stream(1)).toBe(entry);
+  expect(f.stream(1)).toEqual(entry);
 });
 
 test("after the owner ends, another node can acquire the stream with a higher stream epoch", () => {

@@ -95,11 +95,11 @@ test("a scan interrupted by losing the lease does not retain deleted streams in 
   let nextId = 1;
   const replace = (): void => {
     for (const streamId of [...streams.keys()]) streams.delete(streamId);
-    for (let count = 0; count <= MAINTENANCE_STREAMS_PER_ROUND; count++) streams.set(nextId++, { isDeleted: true });
+    for (let count = 0; count <= MAINTENANCE_STREAMS_PER_ROUND; count++) streams.set(nextId++, {});
   };
   replace();
   let isAllowed = true;
-  const state = { streams: () => streams.values(), preparedObjects: () => [] } as unknown as MetadataState;
+  const state = { expiringStreams: () => streams.values(), ownerOf: () => ({}), preparedObjects: () => [] } as unknown as MetadataState;
   const maintenance = new Maintenance({
     state,
     isAllowed: () => isAllowed,

@@ -132,7 +132,7 @@ test("a duplicate of any registration's last batch returns its outcomes and chan
     expect(run.fixture.batch(registration.name, [{ type: "reserve_ids" }], registration.lastBatch)).toEqual([...registration.lastOutcomes]);
     const after = new Map([...state.rowKeys()].map((key) => [key, state.row(key)?.entry]));
     expect(after.size).toBe(before.size);
-    for (const [key, entry] of before) if (key !== "c") expect(after.get(key)).toBe(entry);
+    for (const [key, entry] of before) if (key !== "c") expect(after.get(key)).toEqual(entry);
   }
 });
 

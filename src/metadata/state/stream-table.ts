@@ -1,0 +1,158 @@
+/**
+ * The streams of the metadata state, by id and by name. There may be millions, so they are stored compactly: most as a
+ * `PlainStream`, with their settings and owner shared. Two lookups of a stream may therefore return equal but distinct entries.
+ *
+ * Invariant: a name belongs to at most one stream, and the name index and the counts hold exactly the current entries.
+ */
+import { assert } from "../../lib/assert.ts";
+import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
+import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { StreamSettings } from "../commands/command.ts";
+import { sameRetention } from "../commands/retention.ts";
+import type { StreamEntry } from "./entries.ts";
+import { NameHints } from "./name-hints.ts";
+import { NameIndex } from "./name-index.ts";
+import { StreamCounts } from "./stream-counts.ts";
+
+/** Maximum number of distinct settings objects that are interned. Further ones are not shared. */
+const SHARED_SETTINGS_MAX = 4096;
+
+/** A stream whose other fields have the values that they had at its creation. Six fields take 64 bytes, half of an entry. */
+type PlainStream = Pick<StreamEntry, "name" | "settings" | "createdAtMs" | "streamEpoch" | "owner" | "isClosed">;
+
+export class StreamTable {
+  readonly counts = new StreamCounts();
+  readonly #streams = new PagedIdMap<StreamEntry | PlainStream>();
+  readonly #names = new NameIndex();
+  readonly #hints = new NameHints();
+  readonly #sharedSettings = new Map<string, StreamSettings>();
+  #lastSettings: StreamSettings | null = null;
+
+  /** `internOwner` returns the one object that stands for a registration's name. */
+  constructor(private readonly internOwner: (name: RegistrationName) => RegistrationName) {}
+
+  get size(): number {
+    return this.#streams.size;
+  }
+
+  byId(streamId: number): StreamEntry | null {
+    const stored = this.#streams.get(streamId);
+    return stored === undefined ? null : expand(streamId, stored);
+  }
+
+  byName(name: string): StreamEntry | null {
+    const hint = this.#hints.get(name);
+    const hinted = hint === null ? null : this.byId(hint);
+    if (hinted?.name === name) return hinted;
+    const streamId = this.#names.get(name);
+    return streamId === null ? null : this.byId(streamId);
+  }
+
+  /** See `View.listStreams`. */
+  list(prefix: string, after: string | null, limit: number): readonly StreamEntry[] {
+    const found: StreamEntry[] = [];
+    if (limit <= 0) return found;
+    for (const entry of this.entriesOf(this.#names.idsFrom(prefix, after))) {
+      if (entry.isDeleted || entry.segment !== undefined) continue;
+      found.push(entry);
+      if (found.length >= limit) break;
+    }
+    return found;
+  }
+
+  ids(): Iterable<number> {
+    return this.#streams.ids();
+  }
+
+  /** Looks up the ids of an index. */
+  *entriesOf(streamIds: Iterable<number>): Generator<StreamEntry> {
+    for (const streamId of streamIds) {
+      const entry = this.byId(streamId);
+      assert(entry !== null, "an indexed stream is known");
+      yield entry;
+    }
+  }
+
+  /** Like `put`, for a stream from a snapshot. It is not listed until `loaded` is called. */
+  load(entry: StreamEntry): StreamEntry {
+    this.#names.load(entry.name, entry.streamId);
+    this.#hints.add(entry.name, entry.streamId);
+    return this.#store(null, entry);
+  }
+
+  loaded(): void {
+    this.#names.loaded();
+  }
+
+  /** `before` is the stream's current entry, or null if it is new. Returns the entry with its shared parts. */
+  put(before: StreamEntry | null, entry: StreamEntry): StreamEntry {
+    if (before?.name !== entry.name) {
+      if (before !== null) this.#removeName(before);
+      this.#names.add(entry.name, entry.streamId);
+      this.#hints.add(entry.name, entry.streamId);
+    }
+    return this.#store(before, entry);
+  }
+
+  remove(entry: StreamEntry): void {
+    this.counts.change(entry, null);
+    this.#streams.delete(entry.streamId);
+    this.#removeName(entry);
+  }
+
+  #removeName({ name, streamId }: StreamEntry): void {
+    this.#names.remove(name);
+    this.#hints.remove(name, streamId);
+  }
+
+  #store(before: StreamEntry | null, entry: StreamEntry): StreamEntry {
+    const { streamId, name, createdAtMs, streamEpoch, isClosed } = entry;
+    const settings = before?.settings === entry.settings ? entry.settings : this.#internSettings(entry.settings);
+    const owner = entry.owner === null ? null : this.internOwner(entry.owner);
+    const stored = isPlain(entry) ? { name, settings, createdAtMs, streamEpoch, owner, isClosed } : { ...entry, settings, owner };
+    this.#streams.set(streamId, stored);
+    const after = expand(streamId, stored);
+    this.counts.change(before, after);
+    return after;
+  }
+
+  /** Interns settings, because most streams use one of a few combinations. */
+  #internSettings(settings: StreamSettings): StreamSettings {
+    if (this.#lastSettings !== null && sameSettings(this.#lastSettings, settings)) return this.#lastSettings;
+    const { ttlSeconds, expiresAtMs, retention, contentType } = settings;
+    const key = `${ttlSeconds} ${expiresAtMs} ${retention?.ms} ${retention?.bytes} ${contentType}`;
+    const shared = this.#sharedSettings.get(key);
+    if (shared === undefined && this.#sharedSettings.size < SHARED_SETTINGS_MAX) this.#sharedSettings.set(key, settings);
+    this.#lastSettings = shared ?? settings;
+    return this.#lastSettings;
+  }
+}
+
+function isPlain({ deadlineMs, startOffset, fork, forkCount, isDeleted, transfer, segment, files }: StreamEntry): boolean {
+  const isAlone = fork === null && forkCount === 0 && segment === undefined;
+  return isAlone && deadlineMs === null && startOffset === 0 && !isDeleted && transfer === null && files === undefined;
+}
+
+function expand(streamId: number, stored: StreamEntry | PlainStream): StreamEntry {
+  if ("streamId" in stored) return stored;
+  return {
+    streamId,
+    name: stored.name,
+    settings: stored.settings,
+    createdAtMs: stored.createdAtMs,
+    streamEpoch: stored.streamEpoch,
+    owner: stored.owner,
+    deadlineMs: null,
+    startOffset: 0,
+    isClosed: stored.isClosed,
+    fork: null,
+    forkCount: 0,
+    isDeleted: false,
+    transfer: null,
+  };
+}
+
+function sameSettings(left: StreamSettings, right: StreamSettings): boolean {
+  const isSameLifetime = left.ttlSeconds === right.ttlSeconds && left.expiresAtMs === right.expiresAtMs;
+  return isSameLifetime && left.contentType === right.contentType && sameRetention(left.retention, right.retention);
+}
