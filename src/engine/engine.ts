@@ -1,6 +1,6 @@
 /**
- * The storage engine of one registration. Appends go through the WAL and reads through the caches. `upload/loop.ts` copies
- * WAL entries into data objects, and `gc/wal-trimmer.ts` then deletes them from the WAL.
+ * The storage engine of one registration. Appends go through the WAL (`appender.ts`) and reads through the caches.
+ * `upload/loop.ts` copies WAL entries into data objects, and `gc/wal-trimmer.ts` then deletes them from the WAL.
  *
  * ```
  *  append ─▶ open WAL segment ─▶ durable ─▶ completion
@@ -19,19 +19,19 @@ import type { Clock } from "../lib/clock.ts";
 import { type ClockReading, NEVER_SENT } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
-import { STORE_QUIET_PERIOD_MS } from "../lib/limits.ts";
 import type { Random } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
-import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import type { StreamEntry } from "../metadata/state/entries.ts";
+import { Appender, notAccepting } from "./appender.ts";
 import type { DeleteGuard } from "./gc/delete-guard.ts";
 import { WalTrimmer } from "./gc/wal-trimmer.ts";
 import { Backlog } from "./log-cache/backlog.ts";
-import { type CachedSegment, type EntryCompletion, LogCache, LogEntry, type StreamLog } from "./log-cache/log-cache.ts";
-import { PendingSegments } from "./log-cache/pending-segments.ts";
+import { LogCache } from "./log-cache/log-cache.ts";
+import type { EntryCompletion } from "./log-cache/pending-appends.ts";
+import type { StreamLog } from "./log-cache/stream-log.ts";
 import { BlockCache } from "./read/block-cache.ts";
 import { SIZE_SEARCH_CACHE_BYTES } from "./read/limits.ts";
 import type { ObjectReader } from "./read/object-reader.ts";
@@ -47,9 +47,7 @@ import { type SizePosition, SizeSearch } from "./search/size-search.ts";
 import { searchByTime, type TimePosition } from "./search/time-search.ts";
 import { UploadLoop } from "./upload/loop.ts";
 import type { Uploader, UploadStats } from "./upload/uploader.ts";
-import { type EncodedEntry, encodeAppend, type StreamAppend, segmentVersionOf } from "./wal/append-entries.ts";
-import { WAL_STALL_MS } from "./wal/limits.ts";
-import type { WalSegment } from "./wal/segment.ts";
+import type { StreamAppend } from "./wal/append-entries.ts";
 import { ALL_NUMBERS, type WalStore } from "./wal/wal-store.ts";
 import { type WalStats, WalWriter } from "./wal/writer.ts";
 
@@ -114,18 +112,12 @@ export class Engine {
   readonly #reader: StreamReader;
   readonly #sizeSearch: SizeSearch;
   readonly #deps: EngineDeps;
-  #registration: RegistrationName | null = null;
   #writer: WalWriter | null = null;
   /** Monotonic time at which the engine started. */
   #startedMs = 0;
-  readonly #pending: PendingSegments;
-  #newest: CachedSegment | null = null;
+  #appender: Appender | null = null;
   readonly #backlog: Backlog;
   #uploads: UploadLoop | null = null;
-  /** Logs WAL outages. */
-  readonly #outage: OutageLog;
-  /** Logs periods in which the backlog is full. */
-  readonly #backlogOutage: OutageLog;
   #failure: PicoError | null = null;
   #isStopping = false;
   readonly #aborted = new AbortController();
@@ -137,21 +129,9 @@ export class Engine {
     const { clock, log, metadata, wal, deleteGuard, isCleaner, settings } = deps;
     const sizeReaders = deps.readers.withCache(new BlockCache(SIZE_SEARCH_CACHE_BYTES));
     this.#sizeSearch = new SizeSearch(new StreamReader(this.cache, metadata, sizeReaders), sizeReaders, clock);
-    this.#pending = new PendingSegments(log);
     this.#backlog = new Backlog(settings.backlogBytesMax, settings.uploadBytes);
     // A broken invariant or a marker from another database: the engine must stop.
     const onFatal = (error: unknown) => this.#fail(isPicoError(error) ? error : new PicoError("internal", messageOf(error), {}, error));
-    this.#outage = new OutageLog({
-      log,
-      startMessage: "WAL writes are failing; rejecting appends and retrying the pending writes",
-      fields: { wal: wal.description },
-      end: { message: "WAL writes recovered", clock, quietPeriodMs: 0 },
-    });
-    this.#backlogOutage = new OutageLog({
-      log,
-      startMessage: "upload backlog is full (`maxUnflushedBytes` of `--wal`); rejecting appends until an upload commits",
-      end: { message: "upload backlog is no longer full; accepting appends again", clock, quietPeriodMs: STORE_QUIET_PERIOD_MS },
-    });
     this.trimmer = new WalTrimmer({ clock, log, metadata, wal, guard: deleteGuard, isCleaner, onFatal });
   }
 
@@ -220,17 +200,16 @@ export class Engine {
 
   /** Refreshes `notFencedAt` by writing a WAL segment, regardless of the backlog limit. Rejects if the segment cannot be written. */
   verifyNotFenced(): Promise<void> {
-    return this.#writer?.verifyNotFenced() ?? Promise.reject(unavailable("the node is not accepting appends"));
+    return this.#writer?.verifyNotFenced() ?? Promise.reject(notAccepting());
   }
 
   /** Starts accepting appends under `registration`, whose WAL must be empty. */
   async start(registration: RegistrationName): Promise<void> {
-    const { wal, clock, random, uploader, metadata, settings } = this.#deps;
+    const { wal, clock, random, log, uploader, metadata, settings } = this.#deps;
     const entry = metadata.view.registration(registration);
     assert(entry !== null, "the WAL's writer is registered");
     await wal.begin(registration);
-    this.#registration = registration;
-    const writer = new WalWriter({
+    const writer: WalWriter = new WalWriter({
       store: wal,
       registration,
       clock,
@@ -239,17 +218,17 @@ export class Engine {
       lingerMs: settings.lingerMs,
       fenceableMs: entry.failoverTimeoutMs,
       lastHeartbeat: () => metadata.lastHeartbeat,
-      onDurable: (segment) => this.#segmentDurable(segment),
+      onDurable: (segment) => appender.noteDurable(segment.number),
       onRetry: (error) => {
-        this.#outage.failed(error);
-        if (wal.kind === "local" && isPicoError(error, "storage_full")) this.#uploads?.noteFull();
+        appender.noteRetry(error);
+        if (wal.kind === "local" && isPicoError(error, "storage_full")) uploads.noteFull();
       },
       onFenced: (error) => this.#fail(error),
       onFailed: (error) => this.#fail(error),
     });
     this.#writer = writer;
     this.#startedMs = clock.monotonicMs();
-    this.#uploads = new UploadLoop({
+    const uploads: UploadLoop = new UploadLoop({
       clock,
       registration,
       writer,
@@ -259,14 +238,23 @@ export class Engine {
       uploadSegments: settings.uploadSegments,
       uploadIntervalMs: settings.uploadIntervalMs,
       signal: this.#aborted.signal,
-      onPoll: () => this.#checkStall(),
-      onUploaded: (segments) => {
-        this.#backlog.remove(segments);
-        if (!this.#backlog.isFull) this.#backlogOutage.succeeded();
-      },
+      onPoll: () => appender.checkStall(),
+      onUploaded: (segments) => appender.noteUploaded(segments),
       onFailed: (error) => this.#fail(error),
     });
-    this.#uploads.start();
+    const appender = new Appender({
+      clock,
+      log,
+      walDescription: wal.description,
+      writer,
+      cache: this.cache,
+      backlog: this.#backlog,
+      uploads,
+      onFailed: (error) => this.#fail(error),
+    });
+    this.#uploads = uploads;
+    this.#appender = appender;
+    uploads.start();
     this.trimmer.start();
   }
 
@@ -290,7 +278,7 @@ export class Engine {
     await writer.stop();
     this.#isStopping = true;
     await this.#uploads?.stop();
-    this.#backlogOutage.stop();
+    this.#appender?.stop();
     if (this.#failure !== null) throw this.#failure;
     await this.trimmer.stop();
     return writer.sealedNumber;
@@ -330,7 +318,7 @@ export class Engine {
   }
 
   /**
-   * Writes one append after `tail` and advances `tail`.
+   * Writes one append after `tail` and advances `tail`. The upload reads `tail` too, so nothing else may change it.
    *
    * `completion` is called with null once the append is durable, or with an error if it never will be. While the WAL is
    * stalled it may also be called earlier with a `durability` error, to bound the client's wait; the outcome is then
@@ -340,36 +328,8 @@ export class Engine {
    * stream's cached entries breaks an invariant and stops the engine before it is written.
    */
   append(log: StreamLog, tail: TailFold, append: StreamAppend, completion: EntryCompletion): void {
-    const writer = this.#openWriter();
-    writer.formatVersion = Math.max(writer.formatVersion, segmentVersionOf(append, tail));
-    const needsBase = log.lastNumber <= (this.#uploads?.cutNumber ?? 0);
-    let encoded: readonly EncodedEntry[] = [];
-    // `at` may differ from where the entries were encoded: an append that overfills a segment moves into the next.
-    const { segment, start: at } = writer.append((out) => {
-      encoded = encodeAppend(out, log.streamId, tail, needsBase, append);
-    });
-    try {
-      const cached = this.#cachedSegment(segment);
-      const last = encoded.at(-1)?.head;
-      for (const { head, start, end, batchStart } of encoded) {
-        const { changeNumber, baseOffset, nextOffset } = head;
-        const batchAt = batchStart === null ? -1 : at + batchStart;
-        const onDurable = head === last ? completion : null;
-        const entry = new LogEntry(log, cached, at + start, at + end, changeNumber, baseOffset, nextOffset, batchAt, onDurable);
-        this.cache.addEntry(cached, entry);
-        tail.apply(head);
-        this.#backlog.add(entry);
-      }
-      log.lastNumber = segment.number;
-    } catch (error) {
-      // The WAL has an entry that the cache lacks, so the next entry would reuse its offsets. Stop writing.
-      this.#fail(
-        new PicoError("internal", `an entry of stream ${log.streamId} does not follow its cached entries: ${messageOf(error)}`, {}, error),
-      );
-      throw error;
-    }
-    this.#uploads?.noteEntry(append.closes);
-    if (this.#backlog.isUploadDue) this.#uploads?.request();
+    if (this.#failure !== null || this.#appender === null) throw notAccepting();
+    this.#appender.append(log, tail, append, completion);
   }
 
   /** Reads a page of a stream. Returns synchronously if the log cache holds the page. */
@@ -432,73 +392,13 @@ export class Engine {
     if (isCommitted === false && this.#failure !== null) throw this.#failure;
   }
 
-  #openWriter(): WalWriter {
-    const writer = this.#writer;
-    if (this.#failure !== null || writer === null) throw unavailable("the node is not accepting appends");
-    if (writer.isStalled) throw unavailable("the write-ahead log is not accepting writes");
-    if (this.#backlog.isFull) {
-      const { costBytes, costBytesMax } = this.#backlog;
-      const rejection = unavailable(`the upload backlog is full: it uses ${costBytes} bytes of memory, the limit is ${costBytesMax}`);
-      this.#backlogOutage.failed(rejection);
-      throw rejection;
-    }
-    return writer;
-  }
-
-  #cachedSegment(segment: WalSegment): CachedSegment {
-    if (this.#newest?.segment === segment) return this.#newest;
-    assert(this.#registration !== null, "a writer has a registration");
-    const cached = this.cache.addSegment(this.#registration, segment, this.#deps.clock.monotonicMs());
-    this.#newest = cached;
-    this.#pending.add(cached);
-    return cached;
-  }
-
-  #segmentDurable(segment: WalSegment): void {
-    this.#logRecovery();
-    this.#pending.settle(segment.number);
-    this.#uploads?.noteDurable(segment.number);
-  }
-
-  #checkStall(): void {
-    // The response that ends a stall arrives while the writer still reports the stall, and it may be the last response.
-    this.#logRecovery();
-    if (this.#writer?.isStalled !== true) return;
-    // No attempt has failed yet, so the first attempt is still waiting for a response.
-    if (this.#outage.failures === 0) this.#outage.failed(noResponse());
-    this.#pending.notifyOverdue(this.#deps.clock.monotonicMs() - WAL_STALL_MS, stalled());
-  }
-
-  #logRecovery(): void {
-    if (this.#outage.failures > 0 && !this.isStalled) this.#outage.succeeded();
-  }
-
   #fail(error: PicoError): void {
     if (this.#failure !== null) return;
     this.#failure = error;
-    this.#pending.fail(notDurable(error));
+    this.#appender?.fail(error);
     this.#aborted.abort();
-    this.#outage.stop();
-    this.#backlogOutage.stop();
     this.#writer?.abandon();
     void this.trimmer.stop();
     if (!this.#isStopping) this.#deps.onFatal(error);
   }
-}
-
-function stalled(): PicoError {
-  return new PicoError("durability", "the write-ahead log is not accepting writes; the append may or may not become durable");
-}
-
-function noResponse(): PicoError {
-  return new PicoError("unknown_outcome", `a WAL write has had no response for ${WAL_STALL_MS / 1000} s`);
-}
-
-/** The error for callers that wait for durability after `failure` has made it impossible. */
-export function notDurable(failure: PicoError): PicoError {
-  return new PicoError("durability", `the append could not be made durable: ${failure.message}`, {}, failure);
-}
-
-function unavailable(reason: string): PicoError {
-  return new PicoError("unavailable", `${reason}; try again`, { retryAfterSeconds: 1 });
 }

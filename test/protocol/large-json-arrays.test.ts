@@ -73,10 +73,13 @@ describe("a JSON array with more values than one record batch holds", () => {
     gated().hold();
     const response = send(url, "POST", digits(25_000));
     await eventually("the append is in the WAL", async () => node.engine.cache.entryCount > 0, 30_000);
-    const entries = [...(node.engine.cache.log(info.streamId)?.from(0) ?? [])];
-    expect(entries.at(-1)?.nextOffset).toBe(25_000);
-    for (const entry of entries) expect(entry.nextOffset - entry.baseOffset).toBeLessThanOrEqual(BATCH_RECORDS_MAX);
-    expect(new Set(entries.map((entry) => entry.segment)).size).toBe(1);
+    const { cache } = node.engine;
+    const batches = [...cache.logs()]
+      .filter(({ streamId }) => streamId === info.streamId)
+      .flatMap((log) => Array.from({ length: log.batchCount }, (_, at) => cache.batch(log, at)));
+    expect(batches.at(-1)?.endOffset).toBe(25_000);
+    for (const batch of batches) expect(batch.count).toBeLessThanOrEqual(BATCH_RECORDS_MAX);
+    expect(new Set(batches.map((batch) => batch.bytes)).size).toBe(1);
     expect(await readAll(url)).toBe("");
     gated().release();
     expect((await response).status).toBe(204);

@@ -1,8 +1,5 @@
-/**
- * Tracks the entries that are not in a data object yet: their size, and their memory use, which is several times larger
- * for small entries.
- */
-import type { CachedSegment, LogEntry } from "./log-cache.ts";
+/** Tracks the entries that are not in a data object yet: their size, and their memory use, which is larger. */
+import type { CachedSegment } from "./cached-segment.ts";
 
 export class Backlog {
   #bytes = 0;
@@ -31,18 +28,16 @@ export class Backlog {
     return this.#bytes >= this.uploadBytes || this.#costBytes >= this.costBytesMax / 2;
   }
 
-  add(entry: LogEntry): void {
-    this.#bytes += entry.end - entry.start;
-    this.#costBytes += entry.costBytes;
+  add(bytes: number, costBytes: number): void {
+    this.#bytes += bytes;
+    this.#costBytes += costBytes;
   }
 
   /** Subtracts the entries of segments that have been uploaded. */
   remove(segments: readonly CachedSegment[]): void {
-    for (const { entries } of segments) {
-      for (const entry of entries) {
-        this.#bytes -= entry.end - entry.start;
-        this.#costBytes -= entry.costBytes;
-      }
+    for (const { entryBytes, costBytes } of segments) {
+      this.#bytes -= entryBytes;
+      this.#costBytes -= costBytes;
     }
   }
 }

@@ -1,9 +1,9 @@
 /**
- * The log cache: WAL entries in memory, indexed by stream. It holds every entry that is not in a data object yet, plus as
+ * The log cache: WAL segments in memory, indexed by stream. It holds every entry that is not in a data object yet, plus as
  * many recent entries as its size allows, so that tail reads need no store request.
  *
- * An entry is a byte range in its WAL segment's buffer; nothing is copied. Entries are evicted in arrival order, a whole
- * segment at a time, and only after the segment is uploaded.
+ * The entries stay in their segments' buffers; nothing is copied. They are evicted in arrival order, a whole segment at a
+ * time, and only after the segment is uploaded.
  *
  * Invariants:
  * - A stream's entries are consecutive: each starts at the offset where the previous one ended. The only gaps are offsets
@@ -12,173 +12,34 @@
  * - `durableOffset` never decreases and never passes an entry whose segment is not durable.
  */
 import { assert } from "../../lib/assert.ts";
-import type { TimeSlicer } from "../../lib/async/time-slicer.ts";
-import { PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { TailFold } from "../records/tail-fold.ts";
+import type { RecordBatchView } from "../records/record-batch-view.ts";
+import type { TailChange, TailFold } from "../records/tail-fold.ts";
 import type { TailState } from "../records/tail-state.ts";
-import { countWalEntries, decodeWalEntry, hasBase, type WalEntry } from "../wal/entry.ts";
+import { entryEnd, entryStreamId, hasBase } from "../wal/entry.ts";
 import type { WalSegment } from "../wal/segment.ts";
-import { describeSegment } from "../wal/segment-format.ts";
+import { SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";
+import { batchAt, CachedSegment } from "./cached-segment.ts";
+import type { WalInterval } from "./interval.ts";
+import { StreamLog } from "./stream-log.ts";
 
-/**
- * Memory that an entry uses in addition to its bytes: the object, its slots in two arrays, a share of its stream's and
- * segment's objects, and allocator overhead. Measured from the resident memory of a million entries with small records.
- */
-const ENTRY_OVERHEAD_BYTES = 400;
+/** Memory that an entry uses in addition to its bytes: a slot in an array that has room to grow. */
+const ENTRY_OVERHEAD_BYTES = 16;
+/** The objects of a stream's log and of its changes. Charged to its first entry in each interval, which has a base. */
+const STREAM_OVERHEAD_BYTES = 400;
+/** The header and the objects of a segment. Charged to its first entry. */
+const SEGMENT_OVERHEAD_BYTES = 400;
+/** Entries that one call of `evictSome` evicts, rounded up to whole segments. They take well under a millisecond. */
+const EVICTED_ENTRIES_PER_STEP = 2048;
 
-/** Memory that the cache would take for all the entries of a segment's body. */
+/** Memory that the cache would take for all the entries of a segment's body. Reads only lengths and flags. */
 export function cacheCostBytes(body: Uint8Array): number {
-  return body.length + countWalEntries(body) * ENTRY_OVERHEAD_BYTES;
+  let costBytes = body.length === 0 ? 0 : SEGMENT_OVERHEAD_BYTES + body.length;
+  for (let at = 0; at < body.length; at = entryEnd(body, at)) costBytes += overheadOf(body, at);
+  return costBytes;
 }
 
-/** Called with null once the entry is durable, or with an error if it never will be. */
-export type EntryCompletion = (error: Error | null) => void;
-
-/** One WAL entry of one stream. */
-export class LogEntry {
-  constructor(
-    readonly log: StreamLog,
-    readonly cached: CachedSegment,
-    /** Byte range in `segment.bytes`. */
-    readonly start: number,
-    readonly end: number,
-    readonly changeNumber: number,
-    /** Records `[baseOffset, nextOffset)`; equal for an entry without records. */
-    readonly baseOffset: number,
-    readonly nextOffset: number,
-    /** Where its record batch begins in `segment.bytes`; -1 without records. */
-    readonly batchStart: number,
-    /** Cleared once called. */
-    public completion: EntryCompletion | null,
-  ) {}
-
-  get segment(): WalSegment {
-    return this.cached.segment;
-  }
-
-  /** Memory that the entry takes. */
-  get costBytes(): number {
-    return this.end - this.start + ENTRY_OVERHEAD_BYTES;
-  }
-}
-
-/** The cached entries of one stream, oldest first. */
-export class StreamLog {
-  /** First offset that is not durable. */
-  durableOffset: number;
-  /** Change number of the last durable entry. */
-  durableChangeNumber: number;
-  /** Segment number, in this registration's WAL, of the stream's last entry; 0 before the first. */
-  lastNumber = 0;
-  /** True while a session serves the stream, which keeps the log even if it is empty. */
-  isHeld = false;
-  /** Where the next entry begins. */
-  #nextOffset: number;
-  #entries: (LogEntry | undefined)[] = [];
-  /** Entries before this index are evicted. Their slots are cleared, because each would keep a whole segment in memory. */
-  #head = 0;
-
-  constructor(
-    readonly streamId: number,
-    tail: TailState,
-  ) {
-    this.durableOffset = tail.nextOffset;
-    this.durableChangeNumber = tail.changeNumber;
-    this.#nextOffset = tail.nextOffset;
-  }
-
-  get isEmpty(): boolean {
-    return this.#head === this.#entries.length;
-  }
-
-  get last(): LogEntry | undefined {
-    return this.#entries[this.#entries.length - 1];
-  }
-
-  get first(): LogEntry | undefined {
-    return this.#entries[this.#head];
-  }
-
-  /** First cached offset, or the durable offset if nothing is cached. */
-  get firstOffset(): number {
-    return this.first?.baseOffset ?? this.durableOffset;
-  }
-
-  push(entry: LogEntry): void {
-    assert(this.#nextOffset === entry.baseOffset, "entries of a stream are consecutive");
-    assert(this.last === undefined || this.last.changeNumber < entry.changeNumber, "change numbers of a stream increase");
-    this.#entries.push(entry);
-    this.#nextOffset = entry.nextOffset;
-  }
-
-  /** Continues the log at `offset`, skipping lost offsets. The last entry must be durable. */
-  skipTo(offset: number): void {
-    assert(
-      this.#nextOffset === this.durableOffset && offset >= this.durableOffset,
-      "a log skips only forward, and only when it is fully durable",
-    );
-    this.durableOffset = offset;
-    this.#nextOffset = offset;
-  }
-
-  /** Evicts the oldest entry, which must be `entry`. */
-  evict(entry: LogEntry): void {
-    assert(this.first === entry, "entries are evicted in order");
-    this.#entries[this.#head] = undefined;
-    this.#head += 1;
-    if (this.isEmpty) {
-      this.#entries = [];
-      this.#head = 0;
-    } else if (this.#head > 32 && this.#head * 2 > this.#entries.length) {
-      this.#entries = this.#entries.slice(this.#head);
-      this.#head = 0;
-    }
-  }
-
-  /** Cached entries up to `last`, oldest first. */
-  upTo(last: LogEntry): readonly LogEntry[] {
-    const entries: LogEntry[] = [];
-    for (let at = this.#head; at < this.#entries.length; at++) {
-      const entry = this.#entries[at];
-      if (entry !== undefined) entries.push(entry);
-      if (entry === last) break;
-    }
-    return entries;
-  }
-
-  /** Yields entries starting with the one that contains `offset`, which must be at least `firstOffset`. */
-  *from(offset: number): Generator<LogEntry> {
-    let low = this.#head;
-    let high = this.#entries.length;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      const entry = this.#entries[middle];
-      if (entry !== undefined && entry.nextOffset <= offset) low = middle + 1;
-      else high = middle;
-    }
-    for (let at = low; at < this.#entries.length; at++) {
-      const entry = this.#entries[at];
-      if (entry !== undefined) yield entry;
-    }
-  }
-}
-
-/** A cached WAL segment of any registration, with its entries in stored order. */
-export class CachedSegment {
-  readonly entries: LogEntry[] = [];
-  isUploaded = false;
-
-  constructor(
-    readonly wal: RegistrationName,
-    readonly segment: WalSegment,
-    /** Monotonic time of its first entry. */
-    readonly startedMs: number,
-  ) {}
-
-  get number(): number {
-    return this.segment.number;
-  }
+function overheadOf(bytes: Uint8Array, start: number): number {
+  return ENTRY_OVERHEAD_BYTES + (hasBase(bytes, start) ? STREAM_OVERHEAD_BYTES : 0);
 }
 
 export class LogCache {
@@ -187,6 +48,7 @@ export class LogCache {
   readonly #segments: (CachedSegment | undefined)[] = [];
   /** Segments before this index are evicted and their slots cleared. */
   #head = 0;
+  #endPosition = 0;
   #sizeBytes = 0;
   #entryCount = 0;
   /** Counters for metrics: pages served entirely from the cache, pages that needed data objects, and evicted entries. */
@@ -235,10 +97,32 @@ export class LogCache {
 
   /** Returns the tail state after the stream's cached entries, or null if they are all uploaded. */
   pendingTailState(streamId: number): TailState | null {
+    const changes = this.#logs.get(streamId)?.changes ?? null;
+    return changes === null || changes.last.isUploaded ? null : changes.tail.state();
+  }
+
+  /** Returns the offset of the stream's first cached record, or null if there is none. */
+  firstOffset(streamId: number): number | null {
     const log = this.#logs.get(streamId);
-    const last = log?.last;
-    if (log === undefined || last === undefined || last.cached.isUploaded) return null;
-    return foldEntries(log.upTo(last), last.cached.wal).state();
+    return log === undefined || log.batchCount === 0 ? null : this.batch(log, 0).baseOffset;
+  }
+
+  /** Returns a cached batch of the stream. Index 0 is the oldest, so an index is valid only until the next eviction. */
+  batch(log: StreamLog, index: number): RecordBatchView {
+    return batchAt(this.#segments, this.#head, log.positionAt(index));
+  }
+
+  /** Returns the index of the stream's first cached batch that ends after `offset`, or `log.batchCount` if there is none. */
+  findBatch(log: StreamLog, offset: number): number {
+    // Most readers are at the tail. Each batch has a record, so the distance from the tail bounds the search.
+    let low = Math.max(0, log.batchCount - Math.max(0, log.nextOffset - offset));
+    let high = log.batchCount;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (this.batch(log, middle).endOffset <= offset) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 
   /** Drops a log that has no session and no entries. */
@@ -253,7 +137,7 @@ export class LogCache {
   forgetLog(streamId: number): void {
     const log = this.#logs.get(streamId);
     if (log === undefined) return;
-    assert(log.last === undefined || log.last.cached.isUploaded, "a dropped log is fully uploaded");
+    assert(log.isUploaded, "a dropped log is fully uploaded");
     this.#remove(log);
   }
 
@@ -261,83 +145,75 @@ export class LogCache {
     if (this.#logs.get(log.streamId) === log) this.#logs.delete(log.streamId);
   }
 
-  /** Adds the next segment. Segments of one WAL must arrive in ascending order. */
-  addSegment(wal: RegistrationName, segment: WalSegment, nowMs: number): CachedSegment {
-    const cached = new CachedSegment(wal, segment, nowMs);
+  /** Adds the next segment, and makes room for it. Segments of one WAL must arrive in ascending order. */
+  addSegment(interval: WalInterval, segment: WalSegment): CachedSegment {
+    this.evictSome();
+    const cached = new CachedSegment(interval.wal, segment, this.#endPosition);
+    this.#endPosition = cached.endPosition;
     this.#segments.push(cached);
+    interval.segments.push(cached);
     return cached;
   }
 
-  addEntry(cached: CachedSegment, entry: LogEntry): void {
-    entry.log.push(entry);
-    cached.entries.push(entry);
+  /**
+   * Adds the next entry of the newest segment, which is in `interval`, and applies its `change` to `tail`. `batchStart` (null without records) and
+   * `end` count from the start of the segment. The cache keeps `tail` until the upload, so nothing else may change it.
+   */
+  addEntry(interval: WalInterval, log: StreamLog, tail: TailFold, change: TailChange, batchStart: number | null, end: number): void {
+    const cached = interval.segments[interval.segments.length - 1];
+    assert(cached?.endPosition === this.#endPosition, "entries are added to the newest segment");
+    interval.note(log, tail, cached);
+    tail.apply(change);
+    log.push(change, batchStart === null ? null : cached.position + batchStart, cached.position + end);
+    const start = cached.end;
+    const costBytes = end - start + overheadOf(cached.segment.bytes, start) + (cached.entryCount === 0 ? SEGMENT_OVERHEAD_BYTES : 0);
+    cached.end = end;
+    cached.entryCount += 1;
+    cached.costBytes += costBytes;
+    this.#endPosition = cached.endPosition;
     this.#entryCount += 1;
-    this.#sizeBytes += entry.costBytes;
+    this.#sizeBytes += costBytes;
   }
 
   /** Segments not yet uploaded, oldest first. */
   *pendingSegments(): Generator<CachedSegment> {
-    for (let at = this.#head; at < this.#segments.length; at++) {
-      const cached = this.#segments[at];
-      if (cached !== undefined && !cached.isUploaded) yield cached;
-    }
+    for (const cached of this.#segments) if (cached?.isUploaded === false) yield cached;
   }
 
   /** Evicts the oldest uploaded segments until the rest fits. */
   evict(): void {
+    while (this.evictSome());
+  }
+
+  /** Does a short part of `evict`. Returns true if there may be more to evict. */
+  evictSome(): boolean {
+    const goal = this.evictionCount + EVICTED_ENTRIES_PER_STEP;
     while (this.#sizeBytes > this.sizeBytesMax) {
       const oldest = this.#segments[this.#head];
       if (oldest === undefined || !oldest.isUploaded) break;
-      this.#segments[this.#head] = undefined;
-      this.#head += 1;
-      this.#entryCount -= oldest.entries.length;
-      this.evictionCount += oldest.entries.length;
-      for (const entry of oldest.entries) {
-        entry.log.evict(entry);
-        this.#sizeBytes -= entry.costBytes;
-        this.dropLogIfIdle(entry.log);
-      }
+      if (this.evictionCount >= goal) return true;
+      this.#evictOldest(oldest);
     }
+    return false;
+  }
+
+  #evictOldest(oldest: CachedSegment): void {
+    const { bytes } = oldest.segment;
+    for (let at = SEGMENT_HEADER_BYTES; at < oldest.end; ) {
+      const log = this.#logs.get(entryStreamId(bytes, at));
+      at = entryEnd(bytes, at);
+      if (log === undefined || log.isEmpty) continue;
+      log.evict(oldest.position + at);
+      this.dropLogIfIdle(log);
+    }
+    this.#entryCount -= oldest.entryCount;
+    this.evictionCount += oldest.entryCount;
+    this.#sizeBytes -= oldest.costBytes;
+    this.#segments[this.#head] = undefined;
+    this.#head += 1;
     if (this.#head > 64 && this.#head * 2 > this.#segments.length) {
       this.#segments.splice(0, this.#head);
       this.#head = 0;
     }
   }
-}
-
-/** Computes the tail state after consecutive entries of one stream, at least one of which must carry a base. */
-function foldEntries(entries: readonly LogEntry[], wal: RegistrationName): TailFold {
-  const { fold, rest } = startFold(entries, wal);
-  for (const entry of rest) fold.apply(decode(entry, wal));
-  return fold;
-}
-
-/** Like `foldEntries`, but yields to the event loop, since there may be hundreds of thousands of entries. */
-export async function foldEntriesInSlices(entries: readonly LogEntry[], wal: RegistrationName, slices: TimeSlicer): Promise<TailFold> {
-  const { fold, rest } = startFold(entries, wal);
-  for (const entry of rest) {
-    fold.apply(decode(entry, wal));
-    const pause = slices.step(0);
-    if (pause !== null) await pause;
-  }
-  return fold;
-}
-
-/** Returns a fold at the newest base, and the entries to apply, starting with the one that carries it. */
-function startFold(entries: readonly LogEntry[], wal: RegistrationName): { readonly fold: TailFold; readonly rest: readonly LogEntry[] } {
-  const from = entries.findLastIndex((entry) => hasBase(entry.segment.bytes, entry.start));
-  const first = entries[from];
-  if (first === undefined) {
-    const streamId = entries[0]?.log.streamId ?? -1;
-    throw new PicoError("corrupt", `WAL ${formatRegistration(wal)}: the first entry of stream ${streamId} has no tail state`, {
-      where: `WAL ${formatRegistration(wal)}, stream ${streamId}`,
-    });
-  }
-  const { base } = decode(first, wal);
-  assert(base !== null, "the entry has the base that its flags promise");
-  return { fold: new TailFold(base), rest: from === 0 ? entries : entries.slice(from) };
-}
-
-function decode(entry: LogEntry, wal: RegistrationName): WalEntry {
-  return decodeWalEntry(entry.segment.bytes, entry.start, describeSegment(wal, entry.segment.number));
 }

@@ -16,7 +16,7 @@ import { PicoError } from "../../lib/errors.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
-import { RecordBatchView } from "../records/record-batch-view.ts";
+import type { RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
 import { OBJECT_READS_MAX } from "./limits.ts";
 import { ObjectRangeCache } from "./object-range-cache.ts";
@@ -104,7 +104,7 @@ export class StreamReader {
 
   /** Returns the stream's first offset in the log cache, or null if the cache has none. */
   firstCachedOffset(streamId: number): number | null {
-    return this.cache.log(streamId)?.first?.baseOffset ?? null;
+    return this.cache.firstOffset(streamId);
   }
 
   /** Returns the stream's newest tail state in data objects, or null if nothing of the stream was ever uploaded. */
@@ -122,10 +122,11 @@ export class StreamReader {
   /** Adds records from the log cache to the page, if the cache has the record at `page.next`. */
   #takeCached(origin: Origin, page: PageBuilder): void {
     const log = this.cache.log(origin.streamId);
-    if (log === undefined || log.isEmpty || page.next < log.firstOffset) return;
-    for (const entry of log.from(page.next)) {
-      if (page.isFull || page.next >= origin.end || page.next < entry.baseOffset) return;
-      if (entry.batchStart >= 0) page.take(new RecordBatchView(entry.segment.bytes, entry.batchStart), origin.end);
+    if (log === undefined) return;
+    for (let at = this.cache.findBatch(log, page.next); at < log.batchCount && !page.isFull && page.next < origin.end; at++) {
+      const batch = this.cache.batch(log, at);
+      if (page.next < batch.baseOffset) return;
+      page.take(batch, origin.end);
     }
   }
 

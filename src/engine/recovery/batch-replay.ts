@@ -1,7 +1,7 @@
 /**
  * Replays a fenced WAL into data objects, uploading it in batches as it is read.
  *
- * It bypasses the log cache. A WAL of any length needs memory only for its streams' tail states and two batches: one is
+ * It bypasses the node's log cache. A WAL of any length needs memory only for its streams' tail states and two batches: one is
  * read while the other is uploaded. Long steps yield to appends and reads.
  *
  * It can be retried after a failure at any point. The replay starts at the position of the fence, where the tail states
@@ -13,11 +13,11 @@ import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { CachedSegment, LogEntry, StreamLog } from "../log-cache/log-cache.ts";
+import { WalInterval } from "../log-cache/interval.ts";
+import { LogCache } from "../log-cache/log-cache.ts";
 import { stopping } from "../objects/put.ts";
 import { TailFold } from "../records/tail-fold.ts";
 import type { TailState } from "../records/tail-state.ts";
-import { emptyTailState } from "../records/tail-state-format.ts";
 import { CLOSES_PER_COMMIT_MAX } from "../upload/limits.ts";
 import type { Uploader } from "../upload/uploader.ts";
 import { decodeWalEntry, type WalEntry } from "../wal/entry.ts";
@@ -81,18 +81,19 @@ class BatchReplay {
   readonly #signal: AbortSignal;
   readonly #slices: TimeSlicer;
   readonly #folds = new Map<number, TailFold>();
-  /** Segments that have been read but not uploaded. */
-  #batch: CachedSegment[] = [];
+  /** Indexes the segments until they are uploaded. */
+  readonly #cache = new LogCache(0);
+  /** Segments that have been read but are not being uploaded yet. */
+  #batch: WalInterval;
   #batchBytes = 0;
   /** Number of streams that the batch closes. */
   #batchCloses = 0;
-  /** Streams with entries in the batch. */
-  #batchLogs = new Map<number, StreamLog>();
 
   constructor(deps: BatchReplayDeps, registration: RegistrationName, signal: AbortSignal) {
     this.#deps = deps;
     this.#registration = registration;
     this.#signal = signal;
+    this.#batch = new WalInterval(registration);
     this.#slices = new TimeSlicer(deps.clock);
     const entry = deps.metadata.view.registration(registration);
     if (entry === null) throw new PicoError("internal", `registration ${formatRegistration(registration)} is not known`);
@@ -106,21 +107,19 @@ class BatchReplay {
   async take({ number, bytes }: ReplayedSegment): Promise<void> {
     this.segmentCount += 1;
     this.byteCount += bytes.length;
-    const cached = new CachedSegment(this.#registration, WalSegment.stored(number, bytes), 0);
+    const isCommitted = number <= this.uploadedNumber;
+    if (!isCommitted) this.#cache.addSegment(this.#batch, WalSegment.stored(number, bytes));
     const what = describeSegment(this.#registration, number);
     for (let at = SEGMENT_HEADER_BYTES; at < bytes.length; ) {
       const entry = decodeWalEntry(bytes, at, what);
-      this.#fold(entry, what);
-      if (number > this.uploadedNumber) {
-        cached.entries.push(this.#logEntry(cached, entry));
-        if (entry.closes) this.#batchCloses += 1;
-      }
+      const fold = this.#foldBefore(entry, what);
+      if (isCommitted) fold.apply(entry);
+      else this.#add(fold, entry);
       const pause = this.#slices.step(entry.end - at);
       at = entry.end;
       if (pause !== null) await pause;
     }
-    if (number <= this.uploadedNumber) return;
-    this.#batch.push(cached);
+    if (isCommitted) return;
     this.#batchBytes += bytes.length;
     if (this.#batchBytes >= this.#deps.batchBytes || this.#batchCloses >= CLOSES_PER_COMMIT_MAX) await this.#upload(number);
   }
@@ -136,7 +135,7 @@ class BatchReplay {
     await this.#uploading.catch(() => {});
   }
 
-  #fold(entry: WalEntry, what: string): void {
+  #foldBefore(entry: WalEntry, what: string): TailFold {
     let fold = this.#folds.get(entry.streamId);
     if (fold === undefined || resumesAfterGap(fold, entry.base)) {
       if (entry.base === null) {
@@ -145,35 +144,29 @@ class BatchReplay {
       fold = new TailFold(entry.base);
       this.#folds.set(entry.streamId, fold);
     }
-    fold.apply(entry);
+    return fold;
   }
 
-  #logEntry(cached: CachedSegment, entry: WalEntry): LogEntry {
-    const { streamId, start, end, changeNumber, baseOffset, nextOffset, batch } = entry;
-    let log = this.#batchLogs.get(streamId);
-    if (log === undefined) {
-      log = new StreamLog(streamId, emptyTailState(baseOffset));
-      this.#batchLogs.set(streamId, log);
-    }
-    return new LogEntry(log, cached, start, end, changeNumber, baseOffset, nextOffset, batch?.start ?? -1, null);
+  #add(fold: TailFold, entry: WalEntry): void {
+    const known = this.#cache.log(entry.streamId);
+    const log = known?.nextOffset === entry.baseOffset ? known : this.#cache.openLog(entry.streamId, fold.state());
+    this.#cache.addEntry(this.#batch, log, fold, entry, entry.batch?.start ?? null, entry.end);
+    log.durableOffset = entry.nextOffset;
+    log.durableChangeNumber = entry.changeNumber;
+    if (entry.closes) this.#batchCloses += 1;
   }
 
   async #upload(to: number): Promise<void> {
-    const tails = new Map<number, TailState>();
-    for (const streamId of this.#batchLogs.keys()) {
-      const fold = this.#folds.get(streamId);
-      if (fold !== undefined) tails.set(streamId, fold.state());
-    }
+    const batch = this.#batch;
     const before = this.#uploading;
-    const source = { wal: this.#registration, from: this.uploadedNumber, to, segments: this.#batch, tails, before };
-    this.#uploading = this.#deps.uploader.upload(source, this.#signal);
+    const source = { wal: this.#registration, from: this.uploadedNumber, to, segments: batch.segments, streams: batch.streams, before };
+    this.#uploading = this.#deps.uploader.upload(source, this.#signal).then(() => batch.markUploaded());
     // A failure is reported when the next upload, or `finish`, awaits this one.
     this.#uploading.catch(() => {});
     this.uploadedNumber = to;
-    this.#batch = [];
+    this.#batch = new WalInterval(this.#registration);
     this.#batchBytes = 0;
     this.#batchCloses = 0;
-    this.#batchLogs = new Map();
     await before;
   }
 }

@@ -16,8 +16,10 @@ import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { WalTrimmer } from "../gc/wal-trimmer.ts";
-import { type CachedSegment, type LogCache, LogEntry } from "../log-cache/log-cache.ts";
-import { emptyTailState } from "../records/tail-state-format.ts";
+import type { CachedSegment } from "../log-cache/cached-segment.ts";
+import { WalInterval } from "../log-cache/interval.ts";
+import type { LogCache } from "../log-cache/log-cache.ts";
+import { TailFold } from "../records/tail-fold.ts";
 import { CLOSES_PER_COMMIT_MAX } from "../upload/limits.ts";
 import { decodeWalEntry, type WalEntry } from "../wal/entry.ts";
 import { WalSegment } from "../wal/segment.ts";
@@ -61,8 +63,10 @@ export class SelfRecovery {
   readonly #victim: RegistrationName;
   /** Segments added to the log cache. An interrupted replay resumes after them, since none may be added twice. */
   readonly #replayed: CachedSegment[] = [];
-  /** Segment numbers at which a commit must end because it closes many streams, and the closes counted since the last one. */
-  readonly #cuts: number[] = [];
+  /** Intervals at whose end a commit must end because it closes many streams. */
+  readonly #fullIntervals: WalInterval[] = [];
+  /** The interval after those, and the streams that it closes. */
+  #interval: WalInterval;
   #closeCount = 0;
   /** True once the WAL's contents would survive a power cut, so that readers may see them. */
   #isPersisted = false;
@@ -76,6 +80,7 @@ export class SelfRecovery {
   constructor(deps: SelfRecoveryDeps, victim: RegistrationName) {
     this.#deps = deps;
     this.#victim = victim;
+    this.#interval = new WalInterval(victim);
     this.#progress = { victim, step: "survey", segments: 0, bytes: 0 };
   }
 
@@ -89,7 +94,7 @@ export class SelfRecovery {
     if (!this.#isPersisted) await wal.persist(this.#victim);
     this.#isPersisted = true;
     // A late commit may have overtaken an interrupted replay. The tail states then come from the data objects.
-    for (const cached of this.#replayed) cached.isUploaded ||= cached.number <= position;
+    this.#noteCommitted(position);
     if (this.#lastNumber !== null) return;
     const onScanned = this.#beginStep("survey");
     const seen = await inspectWal({ store: wal, clock, random, registration: this.#victim, position, onScanned, signal });
@@ -133,11 +138,11 @@ export class SelfRecovery {
   /** Call once any node has ended the registration. Its cached entries are then in data objects and no longer block eviction. */
   releaseCache(): void {
     const { cache, metadata } = this.#deps;
-    for (const cached of this.#replayed) cached.isUploaded = true;
+    for (const interval of [...this.#fullIntervals, this.#interval]) interval.markUploaded();
     // Entries of a stream that the view does not know are in no data object. A database that is older than the WAL will reuse the
     // stream's id, and the new stream must not find this log.
-    for (const { streamId, last } of cache.logs()) {
-      if (last?.cached.isUploaded === true && metadata.view.streamById(streamId) === null) cache.forgetLog(streamId);
+    for (const { streamId, isEmpty, isUploaded } of cache.logs()) {
+      if (!isEmpty && isUploaded && metadata.view.streamById(streamId) === null) cache.forgetLog(streamId);
     }
     cache.evict();
   }
@@ -160,18 +165,23 @@ export class SelfRecovery {
     if (this.#lastNumber === null) await this.#replay(taken);
     this.#assertSame(taken);
     const from = this.#entry().committedNumber;
-    for (const cached of this.#replayed) cached.isUploaded = cached.number <= from;
+    this.#noteCommitted(from);
     this.#reportReplayed("upload");
     // The WAL can end below the committed position if a power cut lost local segments that an earlier recovery had uploaded.
     const lastNumber = Math.max(taken.lastNumber, from);
-    for (const to of [...this.#cuts, lastNumber]) {
+    for (const interval of [...this.#fullIntervals, this.#interval]) {
+      const to = interval === this.#interval ? lastNumber : (interval.segments.at(-1)?.number ?? 0);
       const { committedNumber } = this.#entry();
       if (to <= committedNumber) continue;
-      const segments = this.#replayed.filter(({ number }) => number > committedNumber && number <= to);
-      const source = { wal: this.#victim, from: committedNumber, to, segments };
+      const segments = interval.segments.filter(({ number }) => number > committedNumber);
+      const source = { wal: this.#victim, from: committedNumber, to, segments, streams: interval.streams };
       await uploader.upload(onFailed === undefined ? source : { ...source, onFailed }, signal);
     }
     return lastNumber;
+  }
+
+  #noteCommitted(number: number): void {
+    for (const cached of this.#replayed) cached.isUploaded ||= cached.number <= number;
   }
 
   #entry(): RegistrationEntry {
@@ -200,6 +210,7 @@ export class SelfRecovery {
     this.#reportReplayed("replay");
     let position: number | null = null;
     for await (const segment of taken.segments()) {
+      if (position === null) this.#noteCommitted(segment.number - 1);
       position ??= segment.number - 1;
       if (segment.number <= (this.#replayed.at(-1)?.number ?? 0)) continue;
       this.#replayed.push(this.#cache(segment, position));
@@ -222,44 +233,44 @@ export class SelfRecovery {
 
   /** Adds a replayed segment's entries to the log cache as durable. The replay started after `position`. */
   #cache({ number, bytes }: ReplayedSegment, position: number): CachedSegment {
-    const { cache, clock } = this.#deps;
-    const cached = cache.addSegment(this.#victim, WalSegment.stored(number, bytes), clock.monotonicMs());
+    const cached = this.#deps.cache.addSegment(this.#interval, WalSegment.stored(number, bytes));
     const what = describeSegment(this.#victim, number);
     for (let at = SEGMENT_HEADER_BYTES; at < bytes.length; ) {
       const entry = decodeWalEntry(bytes, at, what);
-      this.#cacheEntry(cached, entry, position, what);
+      this.#cacheEntry(entry, position, what);
       if (entry.closes) this.#closeCount += 1;
       at = entry.end;
     }
     if (this.#closeCount >= CLOSES_PER_COMMIT_MAX) {
-      this.#cuts.push(number);
+      this.#fullIntervals.push(this.#interval);
+      this.#interval = new WalInterval(this.#victim);
       this.#closeCount = 0;
     }
     return cached;
   }
 
-  #cacheEntry(cached: CachedSegment, entry: WalEntry, position: number, what: string): void {
+  #cacheEntry(entry: WalEntry, position: number, what: string): void {
     const { cache } = this.#deps;
-    const cachedLog = cache.log(entry.streamId);
-    const last = cachedLog?.last?.cached;
+    const changes = cache.log(entry.streamId)?.changes;
     // A log from an earlier incarnation may end below this entry, which then carries a base. So may a log from a replay that was
     // interrupted before a late commit moved the position.
-    const known = last?.wal === this.#victim && last.number > position ? cachedLog : undefined;
-    if (known === undefined && entry.base === null) {
+    const known = changes?.last.wal === this.#victim && changes.last.number > position ? changes : undefined;
+    const { base } = entry;
+    const tail = base === null ? known?.tail : new TailFold(base);
+    if (tail === undefined) {
       throw new PicoError("corrupt", `${what}: stream ${entry.streamId} appears without its tail state`, { where: what });
     }
     // After `--accept-missing` has discarded a lost WAL, a stream can resume at a higher offset. The entry's base shows this.
-    const isContinued = known !== undefined && known.durableChangeNumber !== entry.base?.changeNumber;
-    const log = isContinued ? known : cache.openLog(entry.streamId, entry.base ?? emptyTailState());
+    const isContinued = known !== undefined && known.log.durableChangeNumber !== base?.changeNumber;
+    const log = isContinued ? known.log : cache.openLog(entry.streamId, tail.state());
     if (log.durableOffset !== entry.baseOffset || log.durableChangeNumber + 1 !== entry.changeNumber) {
       const found = `offset ${entry.baseOffset}, change ${entry.changeNumber}`;
       const expected = `offset ${log.durableOffset}, change ${log.durableChangeNumber + 1}`;
       throw new PicoError("corrupt", `${what}: stream ${entry.streamId} continues at ${found} instead of ${expected}`, { where: what });
     }
-    const { start, end, changeNumber, baseOffset, nextOffset, batch } = entry;
-    cache.addEntry(cached, new LogEntry(log, cached, start, end, changeNumber, baseOffset, nextOffset, batch?.start ?? -1, null));
-    log.durableOffset = nextOffset;
-    log.durableChangeNumber = changeNumber;
+    cache.addEntry(this.#interval, log, tail, entry, entry.batch?.start ?? null, entry.end);
+    log.durableOffset = entry.nextOffset;
+    log.durableChangeNumber = entry.changeNumber;
   }
 
   async #end(lastNumber: number, successor: RegistrationName): Promise<void> {

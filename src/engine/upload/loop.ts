@@ -16,10 +16,12 @@ import type { Clock } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { WalTrimmer } from "../gc/wal-trimmer.ts";
-import type { CachedSegment, LogCache } from "../log-cache/log-cache.ts";
+import type { CachedSegment } from "../log-cache/cached-segment.ts";
+import { WalInterval } from "../log-cache/interval.ts";
+import type { LogCache } from "../log-cache/log-cache.ts";
 import type { WalWriter } from "../wal/writer.ts";
 import { CLOSES_PER_COMMIT_MAX } from "./limits.ts";
-import { UPLOAD_POLL_MS, type Uploader, type UploadSource } from "./uploader.ts";
+import { UPLOAD_POLL_MS, type Uploader } from "./uploader.ts";
 
 export interface UploadLoopOptions {
   readonly clock: Clock;
@@ -41,11 +43,18 @@ export interface UploadLoopOptions {
   readonly onFailed: (error: PicoError) => void;
 }
 
+/** An interval that has ended with the segment `to`. */
+interface Cut {
+  readonly to: number;
+  readonly interval: WalInterval;
+}
+
 export class UploadLoop {
   readonly #options: UploadLoopOptions;
+  #interval: WalInterval;
   #cutNumber = 0;
   /** Cuts that no round has taken yet. */
-  #cuts: number[] = [];
+  #cuts: Cut[] = [];
   /** Streams closed since the last cut. */
   #closeCount = 0;
   #committedNumber = 0;
@@ -63,6 +72,12 @@ export class UploadLoop {
 
   constructor(options: UploadLoopOptions) {
     this.#options = options;
+    this.#interval = new WalInterval(options.registration);
+  }
+
+  /** The interval since the last cut, which new segments join. */
+  get interval(): WalInterval {
+    return this.#interval;
   }
 
   /** Number of the last segment before the last cut. */
@@ -193,7 +208,8 @@ export class UploadLoop {
     this.#oldestPendingMs = null;
     if (to === this.#cutNumber) return;
     this.#cutNumber = to;
-    this.#cuts.push(to);
+    this.#cuts.push({ to, interval: this.#interval });
+    this.#interval = new WalInterval(this.#options.registration);
   }
 
   /** Uploads everything that is in the WAL now. */
@@ -201,40 +217,31 @@ export class UploadLoop {
     this.#cut();
     const cuts = this.#cuts;
     this.#cuts = [];
-    for (const to of cuts) await this.#uploadUpTo(to);
+    for (const cut of cuts) await this.#upload(cut);
   }
 
-  async #uploadUpTo(to: number): Promise<void> {
-    const { writer, registration, uploader, trimmer, cache, signal, onUploaded } = this.#options;
+  async #upload({ to, interval }: Cut): Promise<void> {
+    const { clock, writer, registration, uploader, trimmer, cache, signal, onUploaded } = this.#options;
     const { promise: full, resolve } = Promise.withResolvers<void>();
     this.#endDurableWait = resolve;
     await Promise.race([writer.whenDurable(to), full]);
-    const source: UploadSource = { wal: registration, from: this.#committedNumber, to, segments: this.#segmentsUpTo(to) };
-    await uploader.upload(source, signal);
+    const { segments, streams } = interval;
+    await uploader.upload({ wal: registration, from: this.#committedNumber, to, segments, streams }, signal);
     assert(to > this.#committedNumber, "the committed position grows");
     this.#uploadedNumber = to;
     if (writer.durableNumber < to) this.#trimDurable();
     await writer.whenDurable(to);
     this.#committedNumber = to;
-    for (const cached of source.segments) cached.isUploaded = true;
-    onUploaded(source.segments);
-    cache.evict();
+    interval.markUploaded();
+    onUploaded(segments);
     writer.setTrimPoint(to);
     trimmer.requestTrim(registration, to);
+    while (cache.evictSome()) await new Promise<void>((resolve) => clock.soon(resolve));
   }
 
   /** Frees WAL space for the remaining segments of a cut that is already uploaded. */
   #trimDurable(): void {
     const { writer, trimmer, registration } = this.#options;
     trimmer.requestTrim(registration, Math.min(writer.durableNumber, this.#uploadedNumber));
-  }
-
-  #segmentsUpTo(to: number): readonly CachedSegment[] {
-    const { cache, registration } = this.#options;
-    const segments: CachedSegment[] = [];
-    for (const cached of cache.pendingSegments()) {
-      if (cached.wal === registration && cached.number <= to) segments.push(cached);
-    }
-    return segments;
   }
 }

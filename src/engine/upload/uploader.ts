@@ -8,12 +8,11 @@
  * - A commit names only objects that the store has confirmed.
  * - Streams that the view does not know were deleted or never created, and are left out. An upload therefore first waits
  *   for the outcome of any pending create among its streams.
- * - Each stream's tail state is included, computed from its entries, the first of which carries the base.
+ * - Each stream's tail state is included, as of the end of the interval.
  * - A finished object is stored before building continues, so that few bytes are in memory twice.
  * - The objects of a failed attempt are abandoned, unless its commit may have been applied.
  */
 
-import { assert } from "../../lib/assert.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -26,13 +25,12 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
-import { type CachedSegment, foldEntriesInSlices, type LogEntry } from "../log-cache/log-cache.ts";
+import { batchAt, type CachedSegment } from "../log-cache/cached-segment.ts";
+import type { StreamChanges } from "../log-cache/stream-log.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "../objects/limits.ts";
 import { isRetryable, lostRegistration, type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
 import { retainedRangeOf } from "../objects/retained-range.ts";
 import { DataObjectWriter, type OffsetRange, workBytesOf } from "../objects/writer.ts";
-import { RecordBatchView } from "../records/record-batch-view.ts";
-import type { TailState } from "../records/tail-state.ts";
 
 /** A node whose uploads have failed for this long accepts no streams from other nodes, since it could not hand them off again. */
 export const UPLOADS_FAILING_MS = 5_000;
@@ -43,8 +41,8 @@ export interface UploadSource {
   readonly from: number;
   readonly to: number;
   readonly segments: readonly CachedSegment[];
-  /** Tail state of each stream at the end of the interval. @default computed from the stream's cached entries */
-  readonly tails?: ReadonlyMap<number, TailState>;
+  /** The changes up to `to`, by stream id. Streams whose last entry is at or below `from` are ignored. */
+  readonly streams: ReadonlyMap<number, StreamChanges>;
   /** The previous interval's commit, if it is still in flight. This commit waits for it and fails if it fails. */
   readonly before?: Promise<void>;
   /** Called after each failed attempt and awaited before the next. */
@@ -130,7 +128,7 @@ export class Uploader {
 
   /**
    * Uploads and commits the interval, retrying store and database failures without limit. Throws `fenced_node` if this
-   * node may no longer commit the interval, `corrupt` if its entries are inconsistent, and `unavailable` once `signal`
+   * node may no longer commit the interval, `corrupt` if an object reads back differently, and `unavailable` once `signal`
    * aborts.
    */
   async upload(source: UploadSource, signal: AbortSignal): Promise<void> {
@@ -168,9 +166,8 @@ export class Uploader {
     const { promise: aborted, resolve: onAbort } = Promise.withResolvers<unknown>();
     signal.addEventListener("abort", onAbort, { once: true });
     try {
-      const streamIds = new Set(entriesOf(source).map((entry) => entry.log.streamId));
       for (const [streamId, decided] of [...this.#undecided]) {
-        if (!streamIds.has(streamId)) continue;
+        if (!source.streams.has(streamId)) continue;
         await Promise.race([decided, aborted]);
         if (signal.aborted) throw stopping();
       }
@@ -196,40 +193,40 @@ export class Uploader {
   /** Returns the streams that the interval closes. */
   async #storeObjects(source: UploadSource, objects: ObjectBatch): Promise<readonly number[]> {
     const { metadata, clusterId, clock } = this.#deps;
-    const byStream = Map.groupBy(entriesOf(source), (entry) => entry.log.streamId);
+    const { streams } = source;
     const writer = new DataObjectWriter({ clusterId, level: 0, bytesExpected: bytesOf(source) });
     // Appends and reads run between slices.
     const attempt: Attempt = { source, writer, slices: new TimeSlicer(clock), objects };
     const closedStreams: number[] = [];
-    for (const streamId of [...byStream.keys()].sort((left, right) => left - right)) {
-      const entries = byStream.get(streamId) ?? [];
+    for (const streamId of Float64Array.from(streams.keys()).sort()) {
+      const changes = streams.get(streamId);
+      if (changes === undefined || changes.last.number <= source.from) continue;
       const retained = retainedRangeOf(metadata.view, streamId);
       if (retained === null) continue;
-      if ((await this.#write(attempt, streamId, retained, entries)).isClosed) closedStreams.push(streamId);
+      await this.#write(attempt, changes, retained);
+      if (changes.tail.isClosed) closedStreams.push(streamId);
     }
     writer.finish();
     await this.#storeFinished(attempt);
     return closedStreams;
   }
 
-  /** Writes one stream's retained records and its tail state to the objects, and returns that state. */
-  async #write(attempt: Attempt, streamId: number, retained: OffsetRange, entries: readonly LogEntry[]): Promise<TailState> {
+  /** Writes one stream's retained records and its tail state to the objects. */
+  async #write(attempt: Attempt, { log, last, tail }: StreamChanges, retained: OffsetRange): Promise<void> {
     const { source, writer, slices } = attempt;
-    const last = entries.at(-1);
-    assert(last !== undefined, "a stream of an interval has entries in it");
-    // Use all cached entries: a replay may start before the interval, and the base may be there.
-    const tail = source.tails?.get(streamId) ?? (await foldEntriesInSlices(last.log.upTo(last), source.wal, slices)).state();
-    writer.startStream(streamId, tail, retained);
-    for (const entry of entries) {
-      const batch = entry.batchStart < 0 ? null : new RecordBatchView(entry.segment.bytes, entry.batchStart);
-      if (batch !== null) writer.add(batch);
+    const { segments } = source;
+    writer.startStream(log.streamId, tail.state(), retained);
+    for (const position of log.positionsBetween(segments[0]?.position ?? 0, last.endPosition)) {
+      const batch = batchAt(segments, 0, position);
+      writer.add(batch);
       if (writer.hasFinished) await this.#storeFinished(attempt);
-      const pause = slices.step(batch === null ? 0 : workBytesOf(batch));
+      const pause = slices.step(workBytesOf(batch));
       if (pause !== null) await pause;
     }
     writer.finishStream();
     if (writer.hasFinished) await this.#storeFinished(attempt);
-    return tail;
+    const pause = slices.step(0);
+    if (pause !== null) await pause;
   }
 
   async #storeFinished({ writer, objects }: Attempt): Promise<void> {
@@ -251,8 +248,4 @@ export class Uploader {
 
 function bytesOf(source: UploadSource): number {
   return source.segments.reduce((sum, { segment }) => sum + segment.length, 0);
-}
-
-function entriesOf(source: UploadSource): LogEntry[] {
-  return source.segments.flatMap((cached) => cached.entries);
 }

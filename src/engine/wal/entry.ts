@@ -134,15 +134,15 @@ export function hasBase(body: Uint8Array, start: number): boolean {
   return ((body[start + LENGTH_BYTES] ?? 0) & FLAG_BASE) !== 0;
 }
 
-/** Counts the entries in `body` from their length fields alone. Stops at an impossible length. */
-export function countWalEntries(body: Uint8Array): number {
-  let count = 0;
-  for (let at = 0; at < body.length; count++) {
-    const byteLength = readU32(body, at);
-    if (byteLength < ENTRY_PREFIX_BYTES) break;
-    at += byteLength;
-  }
-  return count;
+/** Where the entry at `start` ends, from its length field alone. An impossible length counts as the rest of `body`. */
+export function entryEnd(body: Uint8Array, start: number): number {
+  const byteLength = readU32(body, start);
+  return byteLength < ENTRY_PREFIX_BYTES ? body.length : start + byteLength;
+}
+
+/** The stream of the entry at `start`. Decodes nothing else. */
+export function entryStreamId(body: Uint8Array, start: number): number {
+  return new ByteReader(body, start + ENTRY_PREFIX_BYTES).varint();
 }
 
 /** Decodes the entry that begins at `start` in `body`. */

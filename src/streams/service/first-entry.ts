@@ -1,6 +1,6 @@
 /** Writes a stream's first WAL entry before the command that creates the stream is proposed. */
 import type { Engine } from "../../engine/engine.ts";
-import type { EntryCompletion } from "../../engine/log-cache/log-cache.ts";
+import type { EntryCompletion } from "../../engine/log-cache/pending-appends.ts";
 import type { NewRecords } from "../../engine/records/packed-records.ts";
 import { TailFold } from "../../engine/records/tail-fold.ts";
 import type { TailState } from "../../engine/records/tail-state.ts";

@@ -8,8 +8,10 @@
  * - A response that depends on assigned state waits until that state is durable.
  */
 
-import { type Engine, notDurable } from "../../engine/engine.ts";
-import type { EntryCompletion, StreamLog } from "../../engine/log-cache/log-cache.ts";
+import { notDurable } from "../../engine/appender.ts";
+import type { Engine } from "../../engine/engine.ts";
+import type { EntryCompletion } from "../../engine/log-cache/pending-appends.ts";
+import type { StreamLog } from "../../engine/log-cache/stream-log.ts";
 import type { PageBuilder } from "../../engine/read/page-builder.ts";
 import type { TailFold } from "../../engine/records/tail-fold.ts";
 import type { ProducerStamp, ProducerState } from "../../engine/records/tail-state.ts";

@@ -1,5 +1,7 @@
 /** Fills a log cache as a WAL would: with durable entries, and a tail state on each stream's first entry after a cut. */
-import { type CachedSegment, type LogCache, LogEntry } from "../../../src/engine/log-cache/log-cache.ts";
+import type { CachedSegment } from "../../../src/engine/log-cache/cached-segment.ts";
+import { WalInterval } from "../../../src/engine/log-cache/interval.ts";
+import type { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
 import { TailFold } from "../../../src/engine/records/tail-fold.ts";
 import type { ProducerStamp, TailState } from "../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
@@ -25,11 +27,14 @@ export class CachedWal {
   /** Streams that have an entry since the last cut. */
   readonly #begun = new Set<number>();
   #number = 0;
+  #interval: WalInterval;
 
   constructor(
     readonly cache: LogCache,
     readonly registration: RegistrationName,
-  ) {}
+  ) {
+    this.#interval = new WalInterval(registration);
+  }
 
   /** The number of the last segment. */
   get number(): number {
@@ -41,9 +46,12 @@ export class CachedWal {
     this.#folds.set(streamId, new TailFold(tail));
   }
 
-  /** The next entry of every stream carries its tail state. */
-  cut(): void {
+  /** Ends the interval and returns it. The next entry of every stream carries its tail state. */
+  cut(): WalInterval {
+    const ended = this.#interval;
+    this.#interval = new WalInterval(this.registration);
     this.#begun.clear();
+    return ended;
   }
 
   tail(streamId: number): TailState {
@@ -54,9 +62,11 @@ export class CachedWal {
   segment(...changes: readonly CachedChange[]): CachedSegment {
     const out = new ByteWriter(1024);
     reserveSegmentHeader(out);
+    // The streams' own folds advance only when the cache takes the entries.
+    const ahead = new Map(changes.map(({ streamId }) => [streamId, new TailFold(this.tail(streamId))]));
     const placed = changes.map((change) => {
       const { streamId, count, closes = false, producer = null, bodyBytes = 0 } = change;
-      const fold = this.#fold(streamId);
+      const fold = ahead.get(streamId) as TailFold;
       const baseOffset = fold.nextOffset;
       const head = {
         streamId,
@@ -73,15 +83,14 @@ export class CachedWal {
       const before = fold.state();
       fold.apply(head);
       const records = Array.from({ length: count }, (_, at) => plainRecord(bodyName(streamId, baseOffset + at).padEnd(bodyBytes, ".")));
-      const start = out.length;
       const batchStart = encodeWalEntry(out, head, records.length === 0 ? null : records);
-      return { head, before, start, end: out.length, batchStart };
+      return { head, before, end: out.length, batchStart: batchStart < 0 ? null : batchStart };
     });
-    const cached = this.cache.addSegment(this.registration, WalSegment.stored(++this.#number, out.copy()), 0);
-    for (const { head, before, start, end, batchStart } of placed) {
+    const cached = this.cache.addSegment(this.#interval, WalSegment.stored(++this.#number, out.copy()));
+    for (const { head, before, end, batchStart } of placed) {
       const log = this.cache.openLog(head.streamId, before);
-      const { changeNumber, baseOffset, nextOffset } = head;
-      this.cache.addEntry(cached, new LogEntry(log, cached, start, end, changeNumber, baseOffset, nextOffset, batchStart, null));
+      const { changeNumber, nextOffset } = head;
+      this.cache.addEntry(this.#interval, log, this.#fold(head.streamId), head, batchStart, end);
       log.durableOffset = nextOffset;
       log.durableChangeNumber = changeNumber;
       log.lastNumber = cached.number;

@@ -1,50 +1,62 @@
+import { heapStats } from "bun:jsc";
 import { describe, expect, test } from "bun:test";
-import { LogCache, LogEntry, type StreamLog } from "../../../src/engine/log-cache/log-cache.ts";
+import { cacheCostBytes, LogCache } from "../../../src/engine/log-cache/log-cache.ts";
+import type { StreamLog } from "../../../src/engine/log-cache/stream-log.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
-import { WalSegment } from "../../../src/engine/wal/segment.ts";
+import type { WalSegment } from "../../../src/engine/wal/segment.ts";
+import { SEGMENT_HEADER_BYTES } from "../../../src/engine/wal/segment-format.ts";
+import { CachedWal } from "./cached-wal.ts";
 
 const WAL = { nodeId: 1, nodeEpoch: 1 };
 
-/** A durable segment with one entry of one record for each log. */
-function addSegment(cache: LogCache, number: number, logs: readonly StreamLog[], bytes = 100) {
-  const cached = cache.addSegment(WAL, WalSegment.stored(number, new Uint8Array(bytes)), 0);
-  for (const log of logs) {
-    const { durableOffset: offset, durableChangeNumber: change } = log;
-    cache.addEntry(cached, new LogEntry(log, cached, 0, bytes, change + 1, offset, offset + 1, 0, null));
-    log.durableOffset += 1;
-    log.durableChangeNumber += 1;
-  }
-  return cached;
+function setUp(sizeBytesMax = 0) {
+  const cache = new LogCache(sizeBytesMax);
+  const wal = new CachedWal(cache, WAL);
+  /** Adds a segment with one entry of one record for each stream. */
+  const addSegment = (...streamIds: number[]) => wal.segment(...streamIds.map((streamId) => ({ streamId, count: 1 })));
+  return { cache, wal, addSegment };
+}
+
+/** The base offsets of the stream's cached batches, starting with the first that ends after `offset`. */
+function batchesFrom(cache: LogCache, streamId: number, offset: number): number[] {
+  const log = cache.openLog(streamId, emptyTailState());
+  const first = cache.findBatch(log, offset);
+  return Array.from({ length: log.batchCount - first }, (_, at) => cache.batch(log, first + at).baseOffset);
 }
 
 describe("the log cache", () => {
   test("evicts only uploaded segments, oldest first, until it fits its size", () => {
-    const probe = new LogCache(0);
-    addSegment(probe, 1, [probe.openLog(1, emptyTailState())]);
-    const cache = new LogCache(2 * probe.sizeBytes);
-    const log = cache.openLog(1, emptyTailState());
-    const segments = [1, 2, 3, 4].map((number) => addSegment(cache, number, [log]));
+    const probe = setUp();
+    probe.addSegment(1);
+    const { cache, addSegment } = setUp(2 * probe.addSegment(1).costBytes);
+    const segments = [1, 2, 3, 4].map(() => addSegment(1));
     cache.evict();
-    expect(log.firstOffset).toBe(0);
+    expect(cache.firstOffset(1)).toBe(0);
     for (const cached of segments.slice(0, 3)) cached.isUploaded = true;
     cache.evict();
-    expect(log.firstOffset).toBe(2);
+    expect(cache.firstOffset(1)).toBe(2);
     expect(cache.sizeBytes).toBe(cache.sizeBytesMax);
   });
 
+  test("new segments displace uploaded ones without waiting for the next upload", () => {
+    const { cache, wal, addSegment } = setUp(10_000);
+    while (cache.sizeBytes < 9000) addSegment(1);
+    wal.cut().markUploaded();
+    while (cache.firstOffset(1) === 0) addSegment(1);
+    expect(cache.sizeBytes).toBeLessThan(11_000);
+  });
+
   test("a segment that is not uploaded blocks the eviction of later ones", () => {
-    const cache = new LogCache(0);
-    const log = cache.openLog(1, emptyTailState());
-    addSegment(cache, 1, [log]);
-    addSegment(cache, 2, [log]).isUploaded = true;
+    const { cache, addSegment } = setUp();
+    addSegment(1);
+    addSegment(1).isUploaded = true;
     cache.evict();
-    expect(log.firstOffset).toBe(0);
+    expect(cache.firstOffset(1)).toBe(0);
   });
 
   test("a forgotten log is recreated on open, and its old entries are evicted with their segments", () => {
-    const cache = new LogCache(0);
-    const log = cache.openLog(1, emptyTailState());
-    const cached = addSegment(cache, 1, [log]);
+    const { cache, addSegment } = setUp();
+    const cached = addSegment(1);
     expect(() => cache.forgetLog(1)).toThrow();
     cached.isUploaded = true;
     cache.forgetLog(1);
@@ -56,42 +68,79 @@ describe("the log cache", () => {
   });
 
   test("an empty log is dropped unless a session holds it", () => {
-    const cache = new LogCache(0);
+    const { cache, addSegment } = setUp();
     const held = cache.openLog(1, emptyTailState());
     held.isHeld = true;
-    const free = cache.openLog(2, emptyTailState());
-    addSegment(cache, 1, [held, free]).isUploaded = true;
+    addSegment(1, 2).isUploaded = true;
     cache.evict();
     expect(cache.log(1)).toBe(held);
     expect(cache.log(2)).toBeUndefined();
     expect(cache.streamCount).toBe(1);
   });
 
-  test("reads start at the entry that contains the offset, even after evictions", () => {
-    const cache = new LogCache(0);
-    const log = cache.openLog(1, emptyTailState(5));
-    log.isHeld = true;
-    for (let number = 1; number <= 100; number++) addSegment(cache, number, [log]).isUploaded = number <= 70;
+  test("a log whose only pending entry has no records is kept, with its tail state", () => {
+    const { cache, wal, addSegment } = setUp();
+    addSegment(1);
+    const uploaded = wal.cut();
+    wal.segment({ streamId: 1, count: 0, closes: true });
+    uploaded.markUploaded();
     cache.evict();
-    expect(log.firstOffset).toBe(75);
-    expect([...log.from(103)].map((entry) => entry.baseOffset)).toEqual([103, 104]);
-    const last = log.last;
-    expect(last?.baseOffset).toBe(104);
-    if (last !== undefined) expect(log.upTo(last).map((entry) => entry.baseOffset)[0]).toBe(75);
+    expect(cache.firstOffset(1)).toBeNull();
+    expect(cache.pendingTailState(1)).toMatchObject({ nextOffset: 1, isClosed: true });
+    wal.cut().markUploaded();
+    expect(cache.pendingTailState(1)).toBeNull();
+  });
+
+  test("an interval keeps each stream's tail state as of its end", () => {
+    const { wal, addSegment } = setUp();
+    const producer = { producerId: "p", producerEpoch: 1n, seq: 0n };
+    wal.segment({ streamId: 1, count: 2, producer }, { streamId: 2, count: 1 });
+    const tails = [wal.tail(1), wal.tail(2)];
+    const { streams } = wal.cut();
+    wal.segment({ streamId: 1, count: 1, producer: { ...producer, seq: 1n } });
+    addSegment(1, 3);
+    expect([...streams.values()].map(({ tail }) => tail.state())).toEqual(tails);
+  });
+
+  test("reads start at the batch that contains the offset, even after evictions", () => {
+    const { cache, wal } = setUp();
+    wal.begin(1, emptyTailState(5));
+    const segments = Array.from({ length: 100 }, () => wal.segment({ streamId: 1, count: 2 }, { streamId: 2, count: 1 }));
+    for (const cached of segments.slice(0, 70)) cached.isUploaded = true;
+    cache.evict();
+    expect(cache.firstOffset(1)).toBe(145);
+    expect([201, 202, 204, 205].map((offset) => batchesFrom(cache, 1, offset))).toEqual([[201, 203], [201, 203], [203], []]);
+    expect([0, 70, 98].map((offset) => batchesFrom(cache, 2, offset)[0])).toEqual([70, 70, 98]);
+  });
+
+  test("the cost of a segment can be computed from its bytes", () => {
+    const { addSegment } = setUp();
+    const { segment, costBytes } = addSegment(1, 2, 1, 1);
+    expect(cacheCostBytes(segment.bytes.subarray(SEGMENT_HEADER_BYTES))).toBe(costBytes);
+  });
+
+  test("holds no object per entry", () => {
+    const { cache, addSegment } = setUp();
+    const countObjects = () => {
+      Bun.gc(true);
+      return heapStats().objectCount;
+    };
+    const before = countObjects();
+    for (let count = 0; count < 50; count++) addSegment(...Array<number>(1000).fill(1));
+    expect(countObjects() - before).toBeLessThan(cache.entryCount / 2);
   });
 
   test("evicted segments are garbage collected although their streams stay cached", async () => {
-    const cache = new LogCache(0);
+    const { cache, wal, addSegment } = setUp();
     const evicted: WeakRef<WalSegment>[] = [];
     const fill = () => {
-      for (let number = 1; number <= 60; number++) {
-        const log = cache.openLog(number, emptyTailState());
-        log.isHeld = true;
-        const cached = addSegment(cache, number, [log]);
-        cached.isUploaded = true;
-        evicted.push(new WeakRef(cached.segment));
+      for (let streamId = 1; streamId <= 60; streamId++) {
+        cache.openLog(streamId, emptyTailState()).isHeld = true;
+        evicted.push(new WeakRef(addSegment(streamId).segment));
       }
-      addSegment(cache, 61, [cache.openLog(1, emptyTailState())]);
+      const uploaded = wal.cut();
+      addSegment(1);
+      uploaded.markUploaded();
     };
     fill();
     cache.evict();
@@ -104,14 +153,17 @@ describe("the log cache", () => {
   });
 
   test("the log of a stream that another node has owned since is replaced, and evicted with its segments", () => {
-    const cache = new LogCache(0);
-    const previous = cache.openLog(1, emptyTailState());
-    addSegment(cache, 1, [previous]).isUploaded = true;
-    expect(cache.openLog(1, { ...emptyTailState(1), changeNumber: 1 })).toBe(previous);
-    const log = cache.openLog(1, { ...emptyTailState(5), changeNumber: 5 });
-    expect([log.isEmpty, log.firstOffset, log.durableChangeNumber]).toEqual([true, 5, 5]);
-    addSegment(cache, 2, [log]);
+    const { cache, wal, addSegment } = setUp(Number.POSITIVE_INFINITY);
+    addSegment(1);
+    const previous = cache.log(1);
+    wal.cut().markUploaded();
+    expect(cache.openLog(1, { ...emptyTailState(1), changeNumber: 1 })).toBe(previous as StreamLog);
+    wal.begin(1, { ...emptyTailState(5), changeNumber: 5 });
+    const log = cache.openLog(1, wal.tail(1));
+    expect([log.isEmpty, log.durableOffset, log.durableChangeNumber]).toEqual([true, 5, 5]);
+    addSegment(1);
+    Object.assign(cache, { sizeBytesMax: 0 });
     cache.evict();
-    expect([cache.log(1), cache.entryCount]).toEqual([log, 1]);
+    expect([cache.log(1), cache.entryCount, cache.firstOffset(1)]).toEqual([log, 1, 5]);
   });
 });

@@ -221,9 +221,9 @@ test.each([
   const next = node.successor();
   const { cache } = next.engine;
   const add = cache.addSegment.bind(cache);
-  const adds = spyOn(cache, "addSegment").mockImplementation((wal, segment, nowMs) => {
+  const adds = spyOn(cache, "addSegment").mockImplementation((interval, segment) => {
     if (segment.number === 2) throw new PicoError("storage_failed", "the disk does not respond");
-    return add(wal, segment, nowMs);
+    return add(interval, segment);
   });
   const recovery = next.recovery(SELF);
   expect(await codeOf(() => recovery.inspect(0))).toBe("storage_failed");

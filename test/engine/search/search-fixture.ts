@@ -1,12 +1,16 @@
 /** Streams laid out over data objects and the log cache as a test chooses, with a plain list of their records as the model. */
-import { LogCache, LogEntry } from "../../../src/engine/log-cache/log-cache.ts";
+import { WalInterval } from "../../../src/engine/log-cache/interval.ts";
+import { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
 import type { DataObjectWriterOptions } from "../../../src/engine/objects/writer.ts";
 import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import type { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
+import { TailFold } from "../../../src/engine/records/tail-fold.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { SizeSearch } from "../../../src/engine/search/size-search.ts";
 import { WalSegment } from "../../../src/engine/wal/segment.ts";
+import { SEGMENT_HEADER_BYTES } from "../../../src/engine/wal/segment-format.ts";
+import { concatBytes } from "../../../src/lib/bytes.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import type { StreamEntry } from "../../../src/metadata/state/entries.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
@@ -40,11 +44,23 @@ export class SearchFixture {
   /** A node with an empty block cache, whose log cache holds the batches that are not uploaded. */
   node(blockCacheBytes = 1 << 22) {
     const logCache = new LogCache(0);
+    const interval = new WalInterval(SELF);
     for (const { streamId, pending } of this.streams) {
       for (const { baseOffset, endOffset, bytes, start, end } of pending) {
         const log = logCache.log(streamId) ?? logCache.openLog(streamId, emptyTailState(baseOffset));
-        const segment = logCache.addSegment(SELF, WalSegment.stored(1, bytes), 0);
-        logCache.addEntry(segment, new LogEntry(log, segment, start, end, endOffset, baseOffset, endOffset, start, null));
+        const stored = concatBytes([new Uint8Array(SEGMENT_HEADER_BYTES), bytes.subarray(start, end)]);
+        logCache.addSegment(interval, WalSegment.stored(1, stored));
+        const change = {
+          streamId,
+          changeNumber: 1,
+          baseOffset,
+          nextOffset: endOffset,
+          timestampMs: 0,
+          producer: null,
+          streamSeq: null,
+          closes: false,
+        };
+        logCache.addEntry(interval, log, new TailFold(emptyTailState(baseOffset)), change, SEGMENT_HEADER_BYTES, stored.length);
       }
     }
     const { readers, cache } = readersOf(this.store, blockCacheBytes);

@@ -1,5 +1,6 @@
 import { describe, expect, spyOn, test } from "bun:test";
-import { type CachedSegment, LogCache } from "../../../src/engine/log-cache/log-cache.ts";
+import type { CachedSegment } from "../../../src/engine/log-cache/cached-segment.ts";
+import { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX } from "../../../src/engine/objects/limits.ts";
 import { OBJECT_ABANDON_TIMEOUT_MS } from "../../../src/engine/objects/put.ts";
 import { DataObjectWriter } from "../../../src/engine/objects/writer.ts";
@@ -63,6 +64,7 @@ class FaultyStore extends MemoryObjectStore {
 
 /** An uploader over a log cache that the test fills. Streams are created before they are written. */
 class Harness {
+  #streams: UploadSource["streams"] = new Map();
   readonly clock = new ManualClock();
   readonly metadata = new DirectMetadata(this.clock);
   readonly store = new FaultyStore(this.clock);
@@ -106,7 +108,10 @@ class Harness {
   }
 
   source(segments: readonly CachedSegment[], changes: Partial<UploadSource> = {}): UploadSource {
-    return { wal: SELF, from: this.committed(), to: this.wal.number, segments, ...changes };
+    const { streams } = this.wal.cut();
+    // Without new entries, this is another upload of the same interval.
+    if (streams.size > 0) this.#streams = streams;
+    return { wal: SELF, from: this.committed(), to: this.wal.number, segments, streams: this.#streams, ...changes };
   }
 
   upload(segments: readonly CachedSegment[], changes: Partial<UploadSource> = {}): Promise<void> {
@@ -243,15 +248,16 @@ describe("an upload", () => {
     expect(await harness.storedTail(streamId)).toEqual(harness.wal.tail(streamId));
   });
 
-  test("fails as corrupt and commits nothing if a stream has no base", async () => {
+  test("leaves out the records and streams of segments that are committed already", async () => {
     const harness = new Harness();
-    const streamId = await harness.create();
-    const first = harness.wal.segment({ streamId, count: 1 });
-    const segment = harness.wal.segment({ streamId, count: 1 });
-    first.isUploaded = true;
-    harness.cache.evict();
-    expect(await codeOf(() => harness.upload([segment]))).toBe("corrupt");
-    expect(harness.commits()).toBe(0);
+    const [streamId, earlier] = [await harness.create(), await harness.create()];
+    harness.wal.segment({ streamId, count: 1 }, { streamId: earlier, count: 1 });
+    const segment = harness.wal.segment({ streamId, count: 2 });
+    await harness.run({ type: "commit", wal: SELF, from: 0, to: 1, objects: [], closedStreams: [] });
+    await harness.upload([segment]);
+    expect(harness.live().map(({ summary }) => [summary?.streamCount, summary?.recordCount])).toEqual([[1, 2]]);
+    expect(await harness.stored(streamId, 1, 3)).toEqual(named(streamId, 1, 3));
+    expect(await harness.storedTail(streamId)).toEqual(harness.wal.tail(streamId));
   });
 
   test("yields to concurrent appends and stores the tail state as of the end of the interval", async () => {
@@ -262,8 +268,8 @@ describe("an upload", () => {
     const source = harness.source(segments);
     const tail = harness.wal.tail(streamId);
     const upload = harness.uploader.upload(source, harness.aborted.signal);
-    // Each entry is visited twice, for the tail state and for its records, with four pauses per pass.
-    for (let turn = 0; turn < 7; turn++) {
+    // The upload pauses four times.
+    for (let turn = 0; turn < 3; turn++) {
       harness.wal.segment({ streamId, count: 1 });
       await quiet();
     }
@@ -277,7 +283,7 @@ describe("an upload", () => {
     const harness = new Harness();
     const streamId = await harness.create();
     const upload = harness.upload(Array.from({ length: 8 }, () => harness.wal.segment({ streamId, count: 10_000 })));
-    for (let turn = 0; turn < 7; turn++) await quiet();
+    for (let turn = 0; turn < 3; turn++) await quiet();
     expect(harness.store.creates).toEqual([]);
     await upload;
     expect(harness.live()[0]?.summary?.recordCount).toBe(80_000);

@@ -1,0 +1,173 @@
+/**
+ * The engine's write path: puts appends into the WAL and the log cache, completes them once they are durable, and rejects
+ * them while the WAL is stalled or the upload backlog is full.
+ */
+import type { Clock } from "../lib/clock.ts";
+import { messageOf, PicoError } from "../lib/errors.ts";
+import { STORE_QUIET_PERIOD_MS } from "../lib/limits.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
+import { OutageLog } from "../lib/telemetry/outage-log.ts";
+import type { Backlog } from "./log-cache/backlog.ts";
+import type { CachedSegment } from "./log-cache/cached-segment.ts";
+import type { LogCache } from "./log-cache/log-cache.ts";
+import { type EntryCompletion, PendingAppends } from "./log-cache/pending-appends.ts";
+import type { StreamLog } from "./log-cache/stream-log.ts";
+import type { TailFold } from "./records/tail-fold.ts";
+import type { UploadLoop } from "./upload/loop.ts";
+import { type EncodedEntry, encodeAppend, type StreamAppend, segmentVersionOf } from "./wal/append-entries.ts";
+import { WAL_STALL_MS } from "./wal/limits.ts";
+import type { WalSegment } from "./wal/segment.ts";
+import type { WalWriter } from "./wal/writer.ts";
+
+export interface AppenderDeps {
+  readonly clock: Clock;
+  readonly log: Logger;
+  /** Names the WAL in log lines. */
+  readonly walDescription: string;
+  readonly writer: WalWriter;
+  readonly cache: LogCache;
+  readonly backlog: Backlog;
+  readonly uploads: UploadLoop;
+  /** Called if an invariant is broken, so that nothing more may be written. */
+  readonly onFailed: (error: PicoError) => void;
+}
+
+export class Appender {
+  readonly #deps: AppenderDeps;
+  readonly #pending: PendingAppends;
+  #newest: CachedSegment | null = null;
+  /** Logs WAL outages. */
+  readonly #outage: OutageLog;
+  /** Logs periods in which the backlog is full. */
+  readonly #backlogOutage: OutageLog;
+
+  constructor(deps: AppenderDeps) {
+    const { clock, log } = deps;
+    this.#deps = deps;
+    this.#pending = new PendingAppends(clock, log);
+    this.#outage = new OutageLog({
+      log,
+      startMessage: "WAL writes are failing; rejecting appends and retrying the pending writes",
+      fields: { wal: deps.walDescription },
+      end: { message: "WAL writes recovered", clock, quietPeriodMs: 0 },
+    });
+    this.#backlogOutage = new OutageLog({
+      log,
+      startMessage: "upload backlog is full (`maxUnflushedBytes` of `--wal`); rejecting appends until an upload commits",
+      end: { message: "upload backlog is no longer full; accepting appends again", clock, quietPeriodMs: STORE_QUIET_PERIOD_MS },
+    });
+  }
+
+  /** See `Engine.append`. */
+  append(log: StreamLog, tail: TailFold, append: StreamAppend, completion: EntryCompletion): void {
+    const { writer, cache, backlog, uploads } = this.#deps;
+    this.#checkCapacity();
+    writer.formatVersion = Math.max(writer.formatVersion, segmentVersionOf(append, tail));
+    const needsBase = log.lastNumber <= uploads.cutNumber;
+    let encoded: readonly EncodedEntry[] = [];
+    // `at` may differ from where the entries were encoded: an append that overfills a segment moves into the next.
+    const { segment, start: at } = writer.append((out) => {
+      encoded = encodeAppend(out, log.streamId, tail, needsBase, append);
+    });
+    try {
+      const cached = this.#cachedSegment(segment);
+      const { entryBytes, costBytes } = cached;
+      for (const { head, end, batchStart } of encoded) {
+        cache.addEntry(uploads.interval, log, tail, head, batchStart === null ? null : at + batchStart, at + end);
+      }
+      backlog.add(cached.entryBytes - entryBytes, cached.costBytes - costBytes);
+    } catch (error) {
+      // The WAL has an entry that the cache lacks, so the next entry would reuse its offsets. Stop writing.
+      const message = `an entry of stream ${log.streamId} does not follow its cached entries: ${messageOf(error)}`;
+      this.#deps.onFailed(new PicoError("internal", message, {}, error));
+      throw error;
+    }
+    log.lastNumber = segment.number;
+    this.#pending.add(segment.number, { log, nextOffset: tail.nextOffset, changeNumber: tail.changeNumber, completion });
+    uploads.noteEntry(append.closes);
+    if (backlog.isUploadDue) uploads.request();
+  }
+
+  /** Call when the segment and all earlier ones are durable. */
+  noteDurable(number: number): void {
+    this.#logRecovery();
+    this.#pending.settle(number);
+    this.#deps.uploads.noteDurable(number);
+  }
+
+  /** Call when a segment write failed and will be retried. */
+  noteRetry(error: PicoError): void {
+    this.#outage.failed(error);
+  }
+
+  /** Call when the segments' entries are in committed data objects. */
+  noteUploaded(segments: readonly CachedSegment[]): void {
+    const { backlog } = this.#deps;
+    backlog.remove(segments);
+    if (!backlog.isFull) this.#backlogOutage.succeeded();
+  }
+
+  /** Call regularly. Ends the clients' wait for appends that a stalled WAL has held for too long. */
+  checkStall(): void {
+    const { writer, clock } = this.#deps;
+    // The response that ends a stall arrives while the writer still reports the stall, and it may be the last response.
+    this.#logRecovery();
+    if (!writer.isStalled) return;
+    // No attempt has failed yet, so the first attempt is still waiting for a response.
+    if (this.#outage.failures === 0) this.#outage.failed(noResponse());
+    this.#pending.notifyOverdue(clock.monotonicMs() - WAL_STALL_MS, stalled());
+  }
+
+  /** Call once the WAL writer has stopped with everything durable. */
+  stop(): void {
+    this.#backlogOutage.stop();
+  }
+
+  /** Fails all appends that are not durable yet. */
+  fail(failure: PicoError): void {
+    this.#pending.fail(notDurable(failure));
+    this.#outage.stop();
+    this.#backlogOutage.stop();
+  }
+
+  #checkCapacity(): void {
+    const { writer, backlog } = this.#deps;
+    if (writer.isStalled) throw unavailable("the write-ahead log is not accepting writes");
+    if (!backlog.isFull) return;
+    const { costBytes, costBytesMax } = backlog;
+    const rejection = unavailable(`the upload backlog is full: it uses ${costBytes} bytes of memory, the limit is ${costBytesMax}`);
+    this.#backlogOutage.failed(rejection);
+    throw rejection;
+  }
+
+  #cachedSegment(segment: WalSegment): CachedSegment {
+    if (this.#newest?.segment !== segment) this.#newest = this.#deps.cache.addSegment(this.#deps.uploads.interval, segment);
+    return this.#newest;
+  }
+
+  #logRecovery(): void {
+    if (this.#outage.failures > 0 && !this.#deps.writer.isStalled) this.#outage.succeeded();
+  }
+}
+
+/** The error for callers that wait for durability after `failure` has made it impossible. */
+export function notDurable(failure: PicoError): PicoError {
+  return new PicoError("durability", `the append could not be made durable: ${failure.message}`, {}, failure);
+}
+
+/** The error for appends before the engine has started and after it has failed. */
+export function notAccepting(): PicoError {
+  return unavailable("the node is not accepting appends");
+}
+
+function stalled(): PicoError {
+  return new PicoError("durability", "the write-ahead log is not accepting writes; the append may or may not become durable");
+}
+
+function noResponse(): PicoError {
+  return new PicoError("unknown_outcome", `a WAL write has had no response for ${WAL_STALL_MS / 1000} s`);
+}
+
+function unavailable(reason: string): PicoError {
+  return new PicoError("unavailable", `${reason}; try again`, { retryAfterSeconds: 1 });
+}

@@ -1,0 +1,48 @@
+/** WAL segments in the log cache, and the positions by which the cache's index refers to their bytes. */
+import { assert } from "../../lib/assert.ts";
+import type { RegistrationName } from "../../lib/identity/registration.ts";
+import { RecordBatchView } from "../records/record-batch-view.ts";
+import type { WalSegment } from "../wal/segment.ts";
+import { SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";
+
+export class CachedSegment {
+  isUploaded = false;
+  entryCount = 0;
+  /** Where its last entry ends in `segment.bytes`. */
+  end = SEGMENT_HEADER_BYTES;
+  /** Memory that it takes in the cache. */
+  costBytes = 0;
+
+  constructor(
+    readonly wal: RegistrationName,
+    readonly segment: WalSegment,
+    /** The cache position of its first byte. Positions count the bytes of all segments that the cache has ever held. */
+    readonly position: number,
+  ) {}
+
+  get number(): number {
+    return this.segment.number;
+  }
+
+  get entryBytes(): number {
+    return this.end - SEGMENT_HEADER_BYTES;
+  }
+
+  get endPosition(): number {
+    return this.position + this.end;
+  }
+}
+
+/** Returns the record batch at a cache position. One of the segments from the index `first` on must hold it. */
+export function batchAt(segments: readonly (CachedSegment | undefined)[], first: number, position: number): RecordBatchView {
+  let low = first;
+  let high = segments.length - 1;
+  while (low < high) {
+    const middle = (low + high + 1) >>> 1;
+    if ((segments[middle]?.position ?? 0) <= position) low = middle;
+    else high = middle - 1;
+  }
+  const cached = segments[low];
+  assert(cached !== undefined && cached.position <= position && position < cached.endPosition, "a segment holds the position");
+  return new RecordBatchView(cached.segment.bytes, position - cached.position);
+}
