@@ -1,7 +1,7 @@
 -- The wrk script of the HTTP benchmark. It cycles through a list of paths. Requests are built before the
 -- clock starts, so that the load generator uses little CPU.
 --
---   wrk ... URL -- METHOD PATHS_FILE BODY_BYTES
+--   wrk ... URL -- METHOD PATHS_FILE BODY_BYTES [BODY_FILE]
 --
 -- PATHS_FILE has one path per line. Prints one line of JSON at the end; latencies are in microseconds.
 
@@ -15,6 +15,9 @@ function init(args)
   if body_bytes > 0 then
     wrk.headers["Content-Type"] = "application/octet-stream"
     body = string.rep("x", body_bytes)
+  end
+  if args[4] then
+    body = assert(io.open(args[4], "rb")):read("*a")
   end
   for path in io.lines(file) do
     count = count + 1

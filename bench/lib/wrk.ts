@@ -14,6 +14,8 @@ export interface WrkLoad {
   /** Each as `Name: value`. */
   readonly headers?: readonly string[];
   readonly bodyBytes: number;
+  /** A file to send as the body instead. */
+  readonly bodyFile?: string;
   readonly connections: number;
   readonly seconds: number;
   /** Where the list of paths is written. */
@@ -33,7 +35,8 @@ export async function runWrk(load: WrkLoad): Promise<WrkResult> {
   writeFileSync(pathsFile, `${load.paths.join("\n")}\n`);
   const options = ["--threads", "1", "--connections", String(load.connections), "--duration", `${load.seconds}s`, "--timeout", "10s"];
   for (const header of load.headers ?? []) options.push("--header", header);
-  const child = Bun.spawn(["wrk", ...options, "--script", SCRIPT, load.url, "--", load.method, pathsFile, String(load.bodyBytes)], {
+  const scriptArguments = [load.method, pathsFile, String(load.bodyBytes), ...(load.bodyFile === undefined ? [] : [load.bodyFile])];
+  const child = Bun.spawn(["wrk", ...options, "--script", SCRIPT, load.url, "--", ...scriptArguments], {
     stdout: "pipe",
     stderr: "pipe",
     timeout: load.seconds * 1000 + GRACE_MS,
