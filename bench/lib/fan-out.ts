@@ -8,6 +8,8 @@ import { append, type StreamTarget } from "./stream-client.ts";
 const MARK = 0x7e;
 const RECORD_BYTES = 100;
 const WRITERS = 4;
+/** One reader in this many records its delays. A prime, so that the sample does not follow the server's batches of readers. */
+const TIMED_READER_STRIDE = 23;
 const CONNECT_MS_MAX = 20_000;
 /** How long to wait after the last append for deliveries still in flight. */
 const DRAIN_MS_MAX = 20_000;
@@ -17,42 +19,57 @@ export interface FanOutLoad {
   readonly path: string;
   readonly readers: number;
   readonly seconds: number;
+  /** If set, a single writer pauses this long after each append. Otherwise several append as fast as they can. */
+  readonly pauseMs?: number;
 }
 
 export interface FanOutResult {
   readonly records: number;
   readonly deliveries: number;
   readonly seconds: number;
+  /** From sending an append until its record arrived, for a sample of the readers. */
+  readonly delaysMs: readonly number[];
+}
+
+interface Reader {
+  isHeadSeen: boolean;
+  received: number;
+  readonly isTimed: boolean;
 }
 
 /** Rejects if a reader fails to connect or misses a record. */
-export async function runFanOut({ target, path, readers, seconds }: FanOutLoad): Promise<FanOutResult> {
+export async function runFanOut({ target, path, readers, seconds, pauseMs }: FanOutLoad): Promise<FanOutResult> {
   const { hostname, port } = new URL(target.url);
   let headsSeen = 0;
   let deliveries = 0;
   let lastMs = 0;
+  const sentMs: number[] = [];
+  const delaysMs: number[] = [];
   const live = target.protocol === "pico" ? "offset=now" : "offset=now&live=sse";
   const request = `GET ${path}?${live} HTTP/1.1\r\nHost: ${hostname}:${port}\r\nAccept: text/event-stream\r\n\r\n`;
-  const openSocket = () =>
-    Bun.connect<{ isHeadSeen: boolean }>({
+  const openSocket = (index: number) =>
+    Bun.connect<Reader>({
       hostname,
       port: Number(port),
-      data: { isHeadSeen: false },
+      data: { isHeadSeen: false, received: 0, isTimed: index % TIMED_READER_STRIDE === 0 },
       socket: {
         open: (socket) => void socket.write(request),
-        data(socket, chunk) {
-          if (!socket.data.isHeadSeen) {
-            socket.data.isHeadSeen = true;
+        data({ data: reader }, chunk) {
+          if (!reader.isHeadSeen) {
+            reader.isHeadSeen = true;
             headsSeen += 1;
           }
-          for (let at = chunk.indexOf(MARK); at >= 0; at = chunk.indexOf(MARK, at + 1)) deliveries += 1;
           lastMs = performance.now();
+          for (let at = chunk.indexOf(MARK); at >= 0; at = chunk.indexOf(MARK, at + 1)) {
+            deliveries += 1;
+            if (reader.isTimed) delaysMs.push(lastMs - (sentMs[reader.received++] ?? lastMs));
+          }
         },
       },
     });
   const sockets = [];
   try {
-    for (let i = 0; i < readers; i++) sockets.push(await openSocket());
+    for (let i = 0; i < readers; i++) sockets.push(await openSocket(i));
     await until(
       () => headsSeen === readers,
       CONNECT_MS_MAX,
@@ -66,14 +83,16 @@ export async function runFanOut({ target, path, readers, seconds }: FanOutLoad):
     let records = 0;
     const write = async () => {
       while (performance.now() - startedMs < seconds * 1000) {
+        sentMs.push(performance.now());
         await append(target, path, "text/plain", body);
         records += 1;
+        if (pauseMs !== undefined) await Bun.sleep(pauseMs);
       }
     };
-    await Promise.all(Array.from({ length: WRITERS }, write));
+    await Promise.all(Array.from({ length: pauseMs === undefined ? WRITERS : 1 }, write));
     const isAllDelivered = () => deliveries >= records * readers;
     await until(isAllDelivered, DRAIN_MS_MAX, () => `${deliveries} of ${records * readers} deliveries arrived`);
-    return { records, deliveries, seconds: (lastMs - startedMs) / 1000 };
+    return { records, deliveries, seconds: (lastMs - startedMs) / 1000, delaysMs };
   } finally {
     for (const socket of sockets) socket.terminate();
   }
