@@ -31,7 +31,6 @@ for (const event of ["unhandledRejection", "uncaughtException"] as const) {
   });
 }
 
-// Not awaited: a top-level await would prevent compiling to bytecode, which halves the startup time.
 void runProgram(process.argv.slice(2), {
   environment: process.env,
   workingDirectory: process.cwd(),

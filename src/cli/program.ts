@@ -6,14 +6,8 @@ import { Argument, Command, CommanderError, type Help } from "commander";
 import { hidePostgresUrl } from "../config/postgres-uri.ts";
 import { utf8Encoder } from "../lib/bytes.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
-import { ADMIN_GROUP } from "./admin/admin.ts";
-import { APPEND_COMMAND } from "./append/append.ts";
-import { AUTH_GROUP } from "./auth/auth.ts";
-import { BENCH_COMMAND } from "./bench/bench.ts";
 import { completionCommand } from "./completion/completion.ts";
-import { CONFIG_GROUP } from "./config/config.ts";
 import { GLOBAL_FLAGS } from "./connection/client-flags.ts";
-import { EXPORT_COMMAND } from "./export/export.ts";
 import type { CommandDefinition } from "./framework/command-definition.ts";
 import type { CommandGroup } from "./framework/command-group.ts";
 import { type FlagDefinition, toOption, variablesOf } from "./framework/flag-definition.ts";
@@ -22,50 +16,11 @@ import { formatError } from "./framework/format-error.ts";
 import { hideTokens } from "./framework/hide-tokens.ts";
 import { OutputClosed, type ProgramProcess } from "./framework/program-process.ts";
 import { hasColors, paint } from "./framework/terminal-colors.ts";
-import { GROUP_COMMANDS } from "./group/group.ts";
-import { IMPORT_COMMAND } from "./import/import.ts";
-import { BACKUP_COMMAND } from "./server/backup.ts";
-import { DOCTOR_COMMAND } from "./server/doctor.ts";
-import { RESTORE_COMMAND } from "./server/restore.ts";
 import { SERVE_COMMAND } from "./server/serve-command.ts";
-import { CLOSE_COMMAND } from "./streams/close.ts";
-import { CREATE_COMMAND } from "./streams/create.ts";
-import { DELETE_COMMAND } from "./streams/delete.ts";
-import { HEAD_COMMAND } from "./streams/head.ts";
-import { LS_COMMAND } from "./streams/ls.ts";
-import { READ_COMMAND } from "./streams/read.ts";
-import { TAIL_COMMAND } from "./streams/tail.ts";
-import { TRIM_COMMAND } from "./streams/trim.ts";
-import { TOPIC_GROUP } from "./topic/topic.ts";
 import { PROGRAM_COMMIT, PROGRAM_VERSION } from "./version.ts";
 
 const EXIT_CODE_FAILURE = 1;
 const EXIT_CODE_USAGE = 2;
-
-/** In help order. */
-const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
-  SERVE_COMMAND,
-  CREATE_COMMAND,
-  HEAD_COMMAND,
-  APPEND_COMMAND,
-  READ_COMMAND,
-  TAIL_COMMAND,
-  LS_COMMAND,
-  CLOSE_COMMAND,
-  DELETE_COMMAND,
-  TRIM_COMMAND,
-  EXPORT_COMMAND,
-  IMPORT_COMMAND,
-  TOPIC_GROUP,
-  GROUP_COMMANDS,
-  AUTH_GROUP,
-  CONFIG_GROUP,
-  ADMIN_GROUP,
-  BACKUP_COMMAND,
-  RESTORE_COMMAND,
-  DOCTOR_COMMAND,
-  BENCH_COMMAND,
-];
 
 /** The state of one invocation. */
 interface ProgramRun {
@@ -79,7 +34,7 @@ interface ProgramRun {
 export async function runProgram(words: readonly string[], self: ProgramProcess): Promise<number> {
   const run: ProgramRun = { self, helpText: "", exitCode: 0 };
   try {
-    await parse(createProgram(run), words, run);
+    await parse(createProgram(await loadCommands(words), run), words, run);
     if (run.helpText !== "") await self.output.write(utf8Encoder.encode(run.helpText));
     return run.exitCode;
   } catch (error) {
@@ -101,7 +56,12 @@ async function parse(program: Command, words: readonly string[], run: ProgramRun
   }
 }
 
-function createProgram(run: ProgramRun): Command {
+/** A node does not load the other commands, which would stay in its memory. */
+async function loadCommands([first]: readonly string[]): Promise<readonly (CommandDefinition | CommandGroup)[]> {
+  return first === SERVE_COMMAND.name ? [SERVE_COMMAND] : (await import("./commands.ts")).COMMANDS;
+}
+
+function createProgram(commands: readonly (CommandDefinition | CommandGroup)[], run: ProgramRun): Command {
   const program = new Command("pico")
     .description("Durable stream server: append-only streams at URLs, in one executable.")
     .usage("COMMAND [FLAGS]")
@@ -111,7 +71,7 @@ function createProgram(run: ProgramRun): Command {
     .exitOverride();
   configure(program, run, "pico");
   for (const definition of GLOBAL_FLAGS) program.addOption(toOption(definition));
-  for (const definition of [...COMMANDS, completionCommand(program)]) add(program, definition, [], run);
+  for (const definition of [...commands, completionCommand(program)]) add(program, definition, [], run);
   program.addHelpText("after", "\nRun pico COMMAND --help for details and examples.");
   return program;
 }

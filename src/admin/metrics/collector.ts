@@ -12,11 +12,10 @@ import { StreamStats } from "../../streams/service/stream-stats.ts";
 import type { Activity } from "../schemas/activity.ts";
 import { describeActivity } from "./activity.ts";
 import { ActivitySampler } from "./activity-sampler.ts";
-import { METRICS } from "./definitions.ts";
 import { GroupSampler } from "./group-sampler.ts";
 import type { CacheStats, CoreStats, NodeStats, TopicCounts } from "./node-stats.ts";
 import { countOpenFiles } from "./open-files.ts";
-import { PrometheusRenderer } from "./prometheus.ts";
+import type { PrometheusRenderer } from "./prometheus.ts";
 import type { RecentErrorLogger } from "./recent-errors.ts";
 
 export interface MetricsCollectorDeps {
@@ -42,12 +41,12 @@ export class MetricsCollector {
   readonly #sampler: ActivitySampler;
   readonly #groupSampler: GroupSampler;
   readonly #startedAtMs: number;
-  readonly #metrics: PrometheusRenderer;
+  /** Loaded by the first scrape, so that a node that is never scraped does without the memory. */
+  #renderer: Promise<PrometheusRenderer> | null = null;
 
   constructor(deps: MetricsCollectorDeps) {
     this.#deps = deps;
     this.#startedAtMs = deps.clock.nowMs();
-    this.#metrics = new PrometheusRenderer(METRICS, deps.clock, async () => this.stats(await countOpenFiles()));
     this.#sampler = new ActivitySampler(deps.clock, this.streams, Object.values(this.traffic));
     this.#groupSampler = new GroupSampler(deps.clock, deps.log, deps.core);
   }
@@ -70,8 +69,14 @@ export class MetricsCollector {
     });
   }
 
-  metrics(): Promise<string> {
-    return this.#metrics.text();
+  async metrics(): Promise<string> {
+    this.#renderer ??= this.#loadRenderer();
+    return (await this.#renderer).text();
+  }
+
+  async #loadRenderer(): Promise<PrometheusRenderer> {
+    const [{ PrometheusRenderer }, { METRICS }] = await Promise.all([import("./prometheus.ts"), import("./definitions.ts")]);
+    return new PrometheusRenderer(METRICS, this.#deps.clock, async () => this.stats(await countOpenFiles()));
   }
 
   stats(openFileDescriptors: number | null = null): NodeStats {

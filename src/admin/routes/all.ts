@@ -1,6 +1,5 @@
 /** All routes of the admin API, one Elysia plugin per resource. */
 import { type AnyElysia, Elysia } from "elysia";
-import { openApiDocument } from "../openapi/document.ts";
 import { COMMON_FAILURES } from "../openapi/error-responses.ts";
 import type { AdminService } from "../service/admin-service.ts";
 import { activityRoutes } from "./activity.ts";
@@ -31,6 +30,6 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(gcRoutes(source))
     .use(activityRoutes(source))
     .use(metricsRoutes(source))
-    .use(documentRoutes(source, (durableStreamsUrl) => openApiDocument(app, durableStreamsUrl)));
+    .use(documentRoutes(source, async (url) => (await import("../openapi/document.ts")).openApiDocument(app, url)));
   return app;
 }

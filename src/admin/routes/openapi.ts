@@ -13,19 +13,19 @@ const OpenApi = t.Object(
 
 export function documentRoutes(
   source: Pick<AdminService, "durableStreamsUrl">,
-  buildDocument: (durableStreamsUrl: string | null) => unknown,
+  buildDocument: (durableStreamsUrl: string | null) => Promise<unknown>,
 ) {
   // Building the document blocks the event loop for milliseconds. The cache keeps a burst of requests from delaying appends.
-  let cached: { readonly url: string | null; readonly text: string } | null = null;
-  function documentText(): string {
+  let cached: { readonly url: string | null; readonly text: Promise<string> } | null = null;
+  function documentText(): Promise<string> {
     const url = source.durableStreamsUrl();
-    if (cached === null || cached.url !== url) cached = { url, text: JSON.stringify(buildDocument(url)) };
+    if (cached === null || cached.url !== url) cached = { url, text: buildDocument(url).then((document) => JSON.stringify(document)) };
     return cached.text;
   }
 
   return new Elysia({ tags: ["Description"] }).get(
     "/openapi.json",
-    ({ request }) => adminResponse(exchangeOf(request), 200, documentText(), { "content-type": "application/json" }),
+    async ({ request }) => adminResponse(exchangeOf(request), 200, await documentText(), { "content-type": "application/json" }),
     {
       response: {
         200: response(OpenApi, "An OpenAPI document", { openapi: "3.1.0", info: { title: "PicoMQ", version: "0.1.0" }, paths: {} }),

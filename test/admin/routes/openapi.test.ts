@@ -6,7 +6,7 @@ import { openExchange } from "../../../src/protocol/http/exchange.ts";
 test("the document is cached, and rebuilt when the URL of the Durable Streams listener changes", async () => {
   let builds = 0;
   let url: string | null = null;
-  const app = documentRoutes({ durableStreamsUrl: () => url }, (durableStreamsUrl) => {
+  const app = documentRoutes({ durableStreamsUrl: () => url }, async (durableStreamsUrl) => {
     builds += 1;
     return { durableStreamsUrl };
   });
