@@ -17,19 +17,66 @@ export interface Clock {
   nowMs(): number;
   /** Monotonic clock: fractional milliseconds since an arbitrary origin. Never decreases. */
   monotonicMs(): number;
-  /** Calls `run` once, no sooner than `delayMs` from now. The delay is capped at about 24 days. */
-  schedule(delayMs: number, run: () => void): Timer;
+  /**
+   * Calls `run` once, no sooner than `delayMs` from now. The delay is capped at about 24 days.
+   *
+   * A `poll` is the pause of periodic work, for which only the upper bound matters. It may end up to `POLL_TICK_MS` early.
+   */
+  schedule(delayMs: number, run: () => void, kind?: "poll"): Timer;
   /** Calls `run` once, at the end of this event loop turn, after pending I/O has been handled. */
   soon(run: () => void): void;
 }
 
+/** Polls end on multiples of this, so that they share a wake-up. On an idle node, waking costs more than the polls themselves. */
+export const POLL_TICK_MS = 250;
+
 /** `setTimeout` fires immediately for longer delays. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
+
+/** Runs all polls that end on the same tick from one timer. */
+export class SharedTicks {
+  /** The calls that wait for each tick, by its time. */
+  readonly #waiting = new Map<number, { readonly timer: Timer; readonly calls: Set<() => void> }>();
+  #lastTickMs = Number.NEGATIVE_INFINITY;
+
+  constructor(private readonly clock: Pick<Clock, "monotonicMs" | "schedule">) {}
+
+  /** Calls `run` on the last tick within `delayMs`, which must be at least `POLL_TICK_MS`. */
+  schedule(delayMs: number, run: () => void): Timer {
+    const nowMs = this.clock.monotonicMs();
+    // A timer may fire a fraction of a millisecond early, and its tick must not be used twice.
+    const tickMs = Math.floor((Math.max(nowMs, this.#lastTickMs) + delayMs) / POLL_TICK_MS) * POLL_TICK_MS;
+    const tick = this.#waiting.get(tickMs) ?? {
+      timer: this.clock.schedule(Math.ceil(tickMs - nowMs), () => this.#fire(tickMs)),
+      calls: new Set<() => void>(),
+    };
+    this.#waiting.set(tickMs, tick);
+    // The same function may be scheduled twice.
+    const call = () => run();
+    tick.calls.add(call);
+    return {
+      cancel: () => {
+        if (!tick.calls.delete(call) || tick.calls.size > 0) return;
+        // A pending timer would keep the process alive.
+        tick.timer.cancel();
+        this.#waiting.delete(tickMs);
+      },
+    };
+  }
+
+  #fire(tickMs: number): void {
+    const calls = this.#waiting.get(tickMs)?.calls ?? [];
+    this.#waiting.delete(tickMs);
+    this.#lastTickMs = tickMs;
+    for (const call of calls) call();
+  }
+}
 
 export const systemClock: Clock = {
   nowMs: () => Date.now(),
   monotonicMs: () => performance.now(),
-  schedule(delayMs, run) {
+  schedule(delayMs, run, kind) {
+    if (kind === "poll" && delayMs >= POLL_TICK_MS) return systemTicks.schedule(delayMs, run);
     const handle = setTimeout(run, Math.min(Math.max(0, delayMs), DELAY_MS_MAX));
     return { cancel: () => clearTimeout(handle) };
   },
@@ -37,6 +84,8 @@ export const systemClock: Clock = {
     setImmediate(run);
   },
 };
+
+const systemTicks = new SharedTicks(systemClock);
 
 /** Resolves after `delayMs`, or as soon as `signal` aborts; never rejects. */
 export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {

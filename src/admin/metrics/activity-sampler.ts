@@ -5,7 +5,7 @@
  * Samples carry monotonic times, converted to wall-clock times on request. A clock step therefore shifts them all and leaves no
  * gap.
  */
-import type { Clock, Timer } from "../../lib/clock.ts";
+import { type Clock, POLL_TICK_MS, type Timer } from "../../lib/clock.ts";
 import { DurationHistogram, DurationWindow } from "../../lib/telemetry/duration-histogram.ts";
 import type { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StreamStats } from "../../streams/service/stream-stats.ts";
@@ -13,7 +13,7 @@ import { ACTIVITY_SAMPLE_MS } from "./limits.ts";
 
 /** The number of samples retained: ten minutes' worth. */
 export const ACTIVITY_SAMPLES_MAX = 300;
-/** How often the event loop delay is measured. */
+/** How often the event loop delay is measured while there are appends or reads. Without any, it shares the wake-ups of the polls. */
 const EVENT_LOOP_PROBE_MS = 100;
 
 /** Monotonically increasing counters. */
@@ -105,16 +105,25 @@ export class ActivitySampler {
   }
 
   #schedule(): void {
-    const dueMs = this.#clock.monotonicMs() + EVENT_LOOP_PROBE_MS;
-    this.#timer = this.#clock.schedule(EVENT_LOOP_PROBE_MS, () => {
+    const probeMs = this.#isIdle() ? POLL_TICK_MS : EVENT_LOOP_PROBE_MS;
+    const dueMs = this.#clock.monotonicMs() + probeMs;
+    const probe = () => {
       const nowMs = this.#clock.monotonicMs();
       const delayMs = Math.max(0, nowMs - dueMs);
       this.eventLoopDelays.record(delayMs);
       this.#delayMaxMs = Math.max(this.#delayMaxMs, delayMs);
       // A probe that fires slightly early must not delay the sample by a whole probe interval.
-      if (nowMs - this.#sampledMs >= ACTIVITY_SAMPLE_MS - EVENT_LOOP_PROBE_MS / 2) this.#sample(nowMs);
+      if (nowMs - this.#sampledMs >= ACTIVITY_SAMPLE_MS - probeMs / 2) this.#sample(nowMs);
       this.#schedule();
-    });
+    };
+    this.#timer = this.#clock.schedule(probeMs, probe, "poll");
+  }
+
+  /** True if the last sample had no appends or reads, and there has been none since. */
+  #isIdle(): boolean {
+    const sample = this.#samples.at(-1);
+    const { appendCount, readCount } = this.#streams;
+    return sample?.appends === 0 && sample.reads === 0 && appendCount === this.#last.appends && readCount === this.#last.reads;
   }
 
   #sample(nowMs: number): void {

@@ -189,14 +189,14 @@ export class UploadLoop {
         uploader.loopStats.succeeded();
         const ageMs = this.#oldestPendingMs === null ? 0 : clock.monotonicMs() - this.#oldestPendingMs;
         if (uploadIntervalMs > 0 && ageMs >= uploadIntervalMs) finish();
-        else timer = clock.schedule(waitMs, poll);
+        else timer = clock.schedule(waitMs, poll, "poll");
       };
       const finish = () => {
         timer.cancel();
         this.#endWait = null;
         resolve();
       };
-      let timer = clock.schedule(waitMs, poll);
+      let timer = clock.schedule(waitMs, poll, "poll");
       this.#endWait = finish;
     });
   }

@@ -76,7 +76,7 @@ export class BackgroundLoop {
   #pause(): Promise<void> {
     const { clock, intervalMs } = this.#options;
     return new Promise((resolve) => {
-      const timer = clock.schedule(intervalMs, resolve);
+      const timer = clock.schedule(intervalMs, resolve, "poll");
       this.#endPause = () => {
         timer.cancel();
         resolve();

@@ -6,7 +6,7 @@
  * object stays in the store.
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
+import { type Clock, POLL_TICK_MS } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { OBJECT_DELETE_KEYS_MAX } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
@@ -69,7 +69,8 @@ export class WriteProbe {
   /** Starts a probe, unless one was sent recently. */
   send(): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    if (nowMs - this.#sentMs < PROBE_INTERVAL_MS || this.#inFlightCount >= PROBES_IN_FLIGHT_MAX) return;
+    // The caller's polls may come a little early, which must not postpone the probe to the next one.
+    if (nowMs - this.#sentMs <= PROBE_INTERVAL_MS - POLL_TICK_MS || this.#inFlightCount >= PROBES_IN_FLIGHT_MAX) return;
     this.#sentMs = nowMs;
     this.#unconfirmedSinceMs ??= nowMs;
     void this.#probe(nowMs);

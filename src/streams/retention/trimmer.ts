@@ -170,7 +170,7 @@ export class RetentionTrimmer {
 
   #tickIn(delayMs: number): void {
     if (this.#isStopped) return;
-    this.#timer = this.#deps.clock.schedule(delayMs, () => {
+    const check = () => {
       void this.#round().then(
         (hasMore) => this.#tickIn(hasMore ? 0 : TICK_MS),
         (error: unknown) => {
@@ -179,7 +179,8 @@ export class RetentionTrimmer {
           this.#tickIn(TICK_MS);
         },
       );
-    });
+    };
+    this.#timer = this.#deps.clock.schedule(delayMs, check, "poll");
   }
 
   /** Checks as many streams as fit in one batch of commands. Returns whether more may be due. */

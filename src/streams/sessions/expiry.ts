@@ -93,14 +93,15 @@ export class StreamExpiry {
 
   #schedule(): void {
     if (this.#isStopped) return;
-    this.#timer = this.clock.schedule(TICK_MS, () => {
+    const check = () => {
       void this.#expireDue()
         .catch((error) => {
           this.loopStats.failed(error);
           this.target.failed(error);
         })
         .finally(() => this.#schedule());
-    });
+    };
+    this.#timer = this.clock.schedule(TICK_MS, check, "poll");
   }
 
   /** Runs batches back to back, so that streams expire as fast as they can be created. Yields to the event loop between batches. */

@@ -57,13 +57,28 @@ describe("ActivitySampler", () => {
   });
 
   test("an event loop stall appears as the delay of one sample", async () => {
-    const { clock, sampler } = startSampler();
+    const { clock, streams, sampler } = startSampler();
+    streams.appendCount = 1;
     await clock.advance(ACTIVITY_SAMPLE_MS);
     clock.stall(1500);
     await clock.advance(ACTIVITY_SAMPLE_MS * 2);
     const delays = sampler.samples(null).map(({ eventLoopDelayMs }) => eventLoopDelayMs);
     expect(delays.filter((delay) => delay > 0)).toEqual([1400]);
     expect(sampler.eventLoopDelays.sumMs).toBe(1400);
+  });
+
+  test("the event loop is probed less often while there are no appends or reads", async () => {
+    const { clock, streams, sampler } = startSampler();
+    const probesInOneSecond = async () => {
+      const before = sampler.eventLoopDelays.count;
+      await clock.advance(1000);
+      return sampler.eventLoopDelays.count - before;
+    };
+    await clock.advance(ACTIVITY_SAMPLE_MS);
+    expect(await probesInOneSecond()).toBe(4);
+    streams.readCount = 1;
+    await clock.advance(250);
+    expect(await probesInOneSecond()).toBe(10);
   });
 
   test("stopping cancels the timer", async () => {
