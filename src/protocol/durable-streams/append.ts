@@ -7,17 +7,16 @@ import { isJsonMime, mimeOf } from "../../lib/mime.ts";
 import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/stream-service.ts";
 import { splitJsonBody } from "../codec/json-split.ts";
 import { parseBody } from "../codec/work-queue.ts";
-import type { Exchange, HeaderRecord, ResponseHeaders } from "../http/exchange.ts";
+import type { Exchange, HeaderRecord } from "../http/exchange.ts";
 import { readProducer } from "../http/header-values.ts";
 import { preconditionOf } from "../http/preconditions.ts";
-import { NO_STORE } from "../http/response.ts";
-import { appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.ts";
+import { appendInOrder, type UndecodedAppend, withRecords } from "../pipeline/ordered-append.ts";
 import { padOffset } from "../wire/etag.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
 import { checkFields } from "../wire/schema-check.ts";
 import type { DurableStreamsContext } from "./context.ts";
-import { durableStreamsResponse } from "./responses.ts";
+import { durableStreamsAck } from "./responses.ts";
 import { durableStreamsAppendHeaders } from "./schemas.ts";
 
 const NO_HEADERS: NewRecord["headers"] = [];
@@ -27,9 +26,7 @@ const PRODUCER_NUMBER_MAX = BigInt(Number.MAX_SAFE_INTEGER);
 const UNKNOWN_PRODUCER_DELAY_MS = 100;
 
 export function appendToDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): MaybePromise<Response> {
-  const body = context.bodies.read(exchange);
-  if (body instanceof Promise) return body.then((bytes) => append(context, exchange, name, bytes));
-  return append(context, exchange, name, body);
+  return context.bodies.readThen(exchange, (body) => append(context, exchange, name, body));
 }
 
 /** A body as records: one per JSON value for JSON types, else one. A large JSON body is split in the work queue. */
@@ -53,7 +50,7 @@ function append(context: DurableStreamsContext, exchange: Exchange, name: string
 
 function submit({ service, clock }: DurableStreamsContext, request: UndecodedAppend, records: NewRecords): Promise<AppendResult> {
   if (request.mimeType !== null && records.length === 0) throw emptyArray();
-  const result = service.append({ ...request, records });
+  const result = service.append(withRecords(request, records));
   return request.producer === null ? result : result.catch((error: unknown) => rethrowUnknownProducerAsGap(clock, error));
 }
 
@@ -95,12 +92,15 @@ export function readAppendRequest(headers: HeaderRecord, name: string, body: Uin
 }
 
 function appendResponse(exchange: Exchange, producer: AppendRequest["producer"], result: AppendResult): Response {
-  const head: ResponseHeaders = { "cache-control": NO_STORE, "Stream-Next-Offset": padOffset(result.nextOffset) };
-  if (result.isClosed) head["Stream-Closed"] = "true";
-  if (producer === null) return durableStreamsResponse(exchange, 204, null, head);
-  head["Producer-Epoch"] = String(producer.producerEpoch);
-  head["Producer-Seq"] = String(result.producerSeq ?? producer.seq);
-  // The status distinguishes newly appended data (200) from a duplicate (204); see section 5.2.1.
-  const isData = result.kind === "appended" && result.startOffset !== null;
-  return durableStreamsResponse(exchange, isData ? 200 : 204, null, head);
+  // For a producer, the status distinguishes newly appended data (200) from a duplicate (204); see section 5.2.1.
+  const isNewData = producer !== null && result.kind === "appended" && result.startOffset !== null;
+  const response = durableStreamsAck(exchange, isNewData ? 200 : 204);
+  const { headers } = response;
+  headers.set("Stream-Next-Offset", padOffset(result.nextOffset));
+  if (result.isClosed) headers.set("Stream-Closed", "true");
+  if (producer !== null) {
+    headers.set("Producer-Epoch", String(producer.producerEpoch));
+    headers.set("Producer-Seq", String(result.producerSeq ?? producer.seq));
+  }
+  return response;
 }

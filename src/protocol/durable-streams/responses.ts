@@ -2,7 +2,7 @@
 import { closedAt } from "../../lib/errors.ts";
 import type { StreamInfo } from "../../streams/stream-service.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
-import { addCorsHeaders, type Body, buildResponse, NO_STORE } from "../http/response.ts";
+import { addCorsHeaders, type Body, buildAck, buildResponse, NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { allowedMethods, preflightHeaders } from "../pipeline/preflight.ts";
 import { addRetentionHeaders } from "../pipeline/retention-headers.ts";
@@ -18,6 +18,10 @@ const EXPOSED_HEADERS =
 
 export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
   return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
+}
+
+export function durableStreamsAck(exchange: Exchange, status: 200 | 204): Response {
+  return buildAck(exchange, status, EXPOSED_HEADERS);
 }
 
 export function durableStreamsRedirect(exchange: Exchange, location: string): Response {

@@ -14,7 +14,7 @@ import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { KIB, REQUEST_BODIES_BYTES_MAX } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
-import { parseStrictU64 } from "../wire/integers.ts";
+import { parseStrictSize } from "../wire/integers.ts";
 import type { Exchange } from "./exchange.ts";
 import { IDLE_SECONDS } from "./listener.ts";
 
@@ -70,14 +70,19 @@ export class RequestBodies {
    * token has ended meanwhile. The body may exceed the size limit by `extraBytes`.
    */
   read(exchange: Exchange, extraBytes = 0): MaybePromise<Uint8Array> {
-    if (exchange.body !== null) return exchange.body;
+    return this.readThen(exchange, (body) => body, extraBytes);
+  }
+
+  /** Like `read`, but passes the body to `use`, which saves the caller a promise. */
+  readThen<T>(exchange: Exchange, use: (body: Uint8Array) => MaybePromise<T>, extraBytes = 0): MaybePromise<T> {
+    if (exchange.body !== null) return use(exchange.body);
     const bytesMax = this.#bytesMax + extraBytes;
     const length = this.#checkedLength(exchange, bytesMax);
-    if (length === 0) return EMPTY_BYTES;
-    if (length !== null && this.#canReserveUpFront(length)) return this.#readWhole(exchange, length);
+    if (length === 0) return use(EMPTY_BYTES);
+    if (length !== null && this.#canReserveUpFront(length)) return this.#readWhole(exchange, length, use);
     // Accessing `body` creates a stream, which costs more than reading most bodies, so the paths above avoid it.
     const { body } = exchange.request;
-    return body === null ? EMPTY_BYTES : this.#readCounted(exchange, body, length, bytesMax);
+    return body === null ? use(EMPTY_BYTES) : this.#readCounted(exchange, body, length, bytesMax).then(use);
   }
 
   /**
@@ -126,13 +131,13 @@ export class RequestBodies {
   /** Parses `Content-Length`. Returns null if it is absent. */
   #lengthOf(text: string | undefined, bytesMax: number): number | null {
     if (text === undefined) return null;
-    const length = parseStrictU64(text);
+    const length = parseStrictSize(text);
     if (length === null) throw new PicoError("bad_request", "header Content-Length is not a number", { what: "content-length" });
-    if (length > BigInt(bytesMax)) throw tooLarge(bytesMax, Number(length));
-    return Number(length);
+    if (length > bytesMax) throw tooLarge(bytesMax, length);
+    return length;
   }
 
-  #readWhole(exchange: Exchange, length: number): Promise<Uint8Array> {
+  #readWhole<T>(exchange: Exchange, length: number, use: (body: Uint8Array) => MaybePromise<T>): Promise<T> {
     this.#reserve(length);
     this.#bytesDeclared += length;
     exchange.releaseBody = () => {
@@ -144,7 +149,7 @@ export class RequestBodies {
         this.#bytesDeclared -= length;
         exchange.grant?.checkValid();
         exchange.body = bytes;
-        return bytes;
+        return use(bytes);
       },
       (error: unknown) => {
         this.#bytesDeclared -= length;
@@ -154,7 +159,7 @@ export class RequestBodies {
   }
 
   async *#singleChunk(exchange: Exchange, length: number): AsyncGenerator<Uint8Array> {
-    yield await this.#readWhole(exchange, length);
+    yield await this.#readWhole(exchange, length, (body) => body);
   }
 
   async *#countedChunks(exchange: Exchange, body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {

@@ -13,6 +13,8 @@ export const NO_STORE = "no-store";
 /** For event streams. Without `no-transform`, a compressing proxy would hold back events until its buffer is full. */
 export const EVENT_STREAM_CACHING = "no-cache, no-transform";
 
+const SECURITY_HEADERS = { "x-content-type-options": "nosniff", "cross-origin-resource-policy": "same-origin" } as const;
+
 export type Body = string | Uint8Array<ArrayBuffer> | Blob | ReadableStream<Uint8Array> | null;
 
 /** A shared body of at least this size becomes a `Blob`, which the runtime does not copy for each response. */
@@ -23,14 +25,22 @@ const SHARED_BODY_BYTES_MIN = 8 * KIB;
  * `unavailable` for a large body if the response budget is exhausted.
  */
 export function buildResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders, exposed: string): Response {
-  head["x-content-type-options"] = "nosniff";
-  head["cross-origin-resource-policy"] = "same-origin";
+  Object.assign(head, SECURITY_HEADERS);
   if (exchange.allowOrigin !== null) addCorsHeaders(exchange, head, exposed);
   if (exchange.grant !== null) keepPrivate(head);
   if (status === 401) head["www-authenticate"] = "Bearer";
   // The runtime sets `Content-Length` only for a non-streamed body, and an HTTP/1.0 proxy needs it to detect truncation.
   reserveUntilSent(exchange, sizeOf(body));
   return new Response(body, { status, headers: head });
+}
+
+/** The runtime copies these several times faster than it converts a record. Never modified. */
+const ACK_HEADERS = new Headers({ "cache-control": NO_STORE, ...SECURITY_HEADERS });
+
+/** Like `buildResponse`, for the most frequent response: a success without a body, never cached. The caller adds its own headers. */
+export function buildAck(exchange: Exchange, status: 200 | 204, exposed: string): Response {
+  if (exchange.allowOrigin === null) return new Response(null, { status, headers: ACK_HEADERS });
+  return buildResponse(exchange, status, null, { "cache-control": NO_STORE }, exposed);
 }
 
 /** A shared cache must not store what only some tokens may read. */

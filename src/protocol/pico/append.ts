@@ -8,27 +8,25 @@ import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/st
 import { picoBinaryBatchSteps } from "../codec/pico-binary-batch.ts";
 import { picoJsonBatchSteps } from "../codec/pico-json-batch.ts";
 import { parseBody, type WorkQueue } from "../codec/work-queue.ts";
-import type { Exchange, HeaderRecord, ResponseHeaders } from "../http/exchange.ts";
+import type { Exchange, HeaderRecord } from "../http/exchange.ts";
 import { headerBytes, readProducer, readU64 } from "../http/header-values.ts";
 import { preconditionOf } from "../http/preconditions.ts";
 import { NO_STORE } from "../http/response.ts";
-import { appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.ts";
+import { appendInOrder, type UndecodedAppend, withRecords } from "../pipeline/ordered-append.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../wire/header-names.ts";
 import { U64_MAX } from "../wire/integers.ts";
 import { checkFields } from "../wire/schema-check.ts";
 import type { PicoContext } from "./context.ts";
 import { checkTickets, hasTickets } from "./payload-records.ts";
-import { picoResponse } from "./responses.ts";
+import { picoAck, picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
 import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.ts";
 
 const NO_HEADERS: NewRecord["headers"] = [];
 
 export function appendToPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
-  const body = context.bodies.read(exchange);
-  if (body instanceof Promise) return body.then((bytes) => append(context, exchange, name, bytes));
-  return append(context, exchange, name, body);
+  return context.bodies.readThen(exchange, (body) => append(context, exchange, name, body));
 }
 
 /** Decodes a body into records according to its content type. An empty body has no records, unless it stands for a payload. */
@@ -39,13 +37,9 @@ export function decodePicoBody(work: WorkQueue, headers: HeaderRecord, body: Uin
     return [{ key: keyOf(headers), headers: NO_HEADERS, body: null, ticket }];
   }
   if (body.length === 0) return [];
-  const contentType = headers["content-type"];
-  // Check the prefix first, so that an ordinary append does not have to parse its content type.
-  if (contentType?.slice(0, 28).toLowerCase().trimStart().startsWith("application/vnd.picomq.") === true) {
-    const mime = mimeOf(contentType);
-    if (mime === PICO_JSON_BATCH_TYPE) return parseBody(work, body, picoJsonBatchSteps);
-    if (mime === PICO_BINARY_BATCH_TYPE) return parseBody(work, body, picoBinaryBatchSteps);
-  }
+  const mime = mimeOf(headers["content-type"] ?? "");
+  if (mime === PICO_JSON_BATCH_TYPE) return parseBody(work, body, picoJsonBatchSteps);
+  if (mime === PICO_BINARY_BATCH_TYPE) return parseBody(work, body, picoBinaryBatchSteps);
   return [{ key: keyOf(headers), headers: NO_HEADERS, body }];
 }
 
@@ -76,7 +70,9 @@ function submit(context: PicoContext, exchange: Exchange, request: UndecodedAppe
   if (records.length === 0 && !request.close) {
     throw new PicoError("bad_request", "body holds no record; send one, or Pico-Closed: true to close the stream", { what: "body" });
   }
-  return hasTickets(records) ? submitWithPayloads(context, exchange, request, records) : context.service.append({ ...request, records });
+  return hasTickets(records)
+    ? submitWithPayloads(context, exchange, request, records)
+    : context.service.append(withRecords(request, records));
 }
 
 async function submitWithPayloads(
@@ -101,15 +97,17 @@ function readAppendRequest(headers: HeaderRecord, name: string): UndecodedAppend
 }
 
 function appendResponse(exchange: Exchange, producer: AppendRequest["producer"], result: AppendResult): Response {
-  const head: ResponseHeaders = { "cache-control": NO_STORE, "Pico-Next-Seq": String(result.nextOffset) };
-  if (result.startOffset !== null) head["Pico-Start-Seq"] = String(result.startOffset);
-  if (result.timestampMs !== null && result.startOffset !== null) head["Pico-Timestamp"] = String(result.timestampMs);
+  const response = picoAck(exchange);
+  const { headers } = response;
+  headers.set("Pico-Next-Seq", String(result.nextOffset));
+  if (result.startOffset !== null) headers.set("Pico-Start-Seq", String(result.startOffset));
+  if (result.timestampMs !== null && result.startOffset !== null) headers.set("Pico-Timestamp", String(result.timestampMs));
   if (producer !== null) {
-    head["Pico-Producer-Epoch"] = String(producer.producerEpoch);
-    head["Pico-Producer-Seq"] = String(result.producerSeq ?? producer.seq);
+    headers.set("Pico-Producer-Epoch", String(producer.producerEpoch));
+    headers.set("Pico-Producer-Seq", String(result.producerSeq ?? producer.seq));
   }
-  if (result.isClosed) head["Pico-Closed"] = "true";
-  return picoResponse(exchange, 200, null, head);
+  if (result.isClosed) headers.set("Pico-Closed", "true");
+  return response;
 }
 
 function trim(context: PicoContext, exchange: Exchange, name: string, offset: bigint, body: Uint8Array): Promise<Response> {

@@ -2,7 +2,7 @@
 import { PicoError } from "../../lib/errors.ts";
 import type { StreamInfo } from "../../streams/stream-service.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
-import { addCorsHeaders, type Body, buildResponse, NO_STORE } from "../http/response.ts";
+import { addCorsHeaders, type Body, buildAck, buildResponse, NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { isGroupsPath } from "../pipeline/groups-path.ts";
 import { allowedMethods, preflightHeaders } from "../pipeline/preflight.ts";
@@ -18,6 +18,10 @@ const EXPOSED_HEADERS =
 
 export function picoResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
   return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
+}
+
+export function picoAck(exchange: Exchange): Response {
+  return buildAck(exchange, 200, EXPOSED_HEADERS);
 }
 
 export function picoRedirect(exchange: Exchange, location: string): Response {

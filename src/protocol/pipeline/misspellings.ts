@@ -10,8 +10,8 @@ import type { QueryParameters } from "../wire/query.ts";
 import { quoteInput } from "../wire/quote-input.ts";
 import { titleCase } from "../wire/schema-check.ts";
 
-/** A header that this listener would ignore, and its equivalent here; null if only the other listener has the feature. */
-type HeaderSpellings = readonly (readonly [wrong: string, right: string | null])[];
+/** Maps a header that this listener would ignore to its equivalent here, or to null if only the other listener has the feature. */
+type HeaderSpellings = ReadonlyMap<string, string | null>;
 
 /** Matches a name in any letter case, with or without `_` and `-`. */
 const POSITION_NAME = /^(?:(?:start|next|from)?[_-]?(?:seq|offset)|from|start|position|after|since|last[_-]?event[_-]?id)$/i;
@@ -31,21 +31,21 @@ const SHARED_HEADERS = [
   "producerSeq",
 ] as const;
 
-export const IGNORED_BY_PICO: HeaderSpellings = [
+export const IGNORED_BY_PICO: HeaderSpellings = new Map<string, string | null>([
   ...SHARED_HEADERS.map((key) => [DS[key], PICO[key]] as const),
   [DS.partitions, PICO.partitions],
   [DS.forkedFrom, null],
   [DS.seq, null],
-];
+]);
 
-export const IGNORED_BY_DURABLE_STREAMS: HeaderSpellings = [
+export const IGNORED_BY_DURABLE_STREAMS: HeaderSpellings = new Map<string, string | null>([
   ...SHARED_HEADERS.map((key) => [PICO[key], DS[key]] as const),
   [PICO.partitions, DS.partitions],
   [PICO.key, null],
   [PICO.payload, null],
   [PICO.matchSeq, null],
   [PICO.trimSeq, null],
-];
+]);
 
 /** Throws `bad_request` if the query gives its position under another name than `right`, `since` or `last`. */
 export function rejectMisspelledPosition(query: QueryParameters, right: "seq" | "offset" | "position"): void {
@@ -65,8 +65,9 @@ export function rejectMisspelledPosition(query: QueryParameters, right: "seq" | 
 
 /** Throws `bad_request` for a header of the other protocol. */
 export function rejectMisspelledHeaders(headers: HeaderRecord, spellings: HeaderSpellings): void {
-  for (const [wrong, right] of spellings) {
-    if (!headers[wrong] || (right !== null && headers[right] !== undefined)) continue;
+  for (const wrong in headers) {
+    const right = spellings.get(wrong);
+    if (right === undefined || !headers[wrong] || (right !== null && headers[right] !== undefined)) continue;
     // One partition is what a plain stream has anyway.
     if (wrong.endsWith("-partitions") && headers[wrong] === "1") continue;
     const otherListener = wrong.startsWith("pico-") ? "Pico listener (--listen)" : "Durable Streams listener (--ds-listen)";

@@ -5,6 +5,7 @@
  * `sequence_gap`, which clients resolve by retrying. At the start of an epoch the protocols prescribe 400, and clients drop the
  * batch. Such a request therefore waits a moment for its predecessor before it is rejected.
  */
+import type { NewRecords } from "../../engine/records/packed-records.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import type { AppendRequest, AppendResult, Precondition } from "../../streams/stream-service.ts";
@@ -12,7 +13,7 @@ import type { Exchange } from "../http/exchange.ts";
 import type { ProtocolContext } from "./context.ts";
 
 /** An append whose body is not decoded yet. Decoded records can take 100 times its memory, so each attempt decodes it again. */
-export type UndecodedAppend = Omit<AppendRequest, "records">;
+export type UndecodedAppend = Omit<AppendRequest, "records" | "routed" | "payloads" | "kafka">;
 
 type Attempt = (request: UndecodedAppend) => Promise<AppendResult>;
 type Deps = Pick<ProtocolContext, "clock" | "service">;
@@ -22,6 +23,12 @@ const RETRY_PAUSES_MS = [20, 80, 300, 600, 1000] as const;
 
 /** Clients keep only a few requests in flight, so a higher sequence has not overtaken sequence 0. */
 const OVERTAKING_SEQ_MAX = 64n;
+
+/** Lists the fields, because spreading an object is several times slower. */
+export function withRecords(request: UndecodedAppend, records: NewRecords): AppendRequest {
+  const { name, close, producer, precondition, matchTail, streamSeq, mimeType } = request;
+  return { name, close, producer, precondition, matchTail, streamSeq, mimeType, records };
+}
 
 export function appendInOrder(deps: Deps, exchange: Exchange, request: UndecodedAppend, attempt: Attempt): Promise<AppendResult> {
   const seq = request.producer?.seq ?? 0n;

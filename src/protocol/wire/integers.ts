@@ -19,6 +19,14 @@ export function parseStrictU64(text: string): bigint | null {
   return value > U64_MAX ? null : value;
 }
 
+/** Like `parseStrictU64`, but much faster for the usual sizes. A value above 2^53 is rounded, so use it only to compare with a limit. */
+export function parseStrictSize(text: string): number | null {
+  const small = Number(text) | 0;
+  if (small >= 0 && String(small) === text) return small;
+  const value = parseStrictU64(text);
+  return value === null ? null : Number(value);
+}
+
 /**
  * Parses a read position: a signed 64-bit decimal, which may have leading zeros and a plus sign. Returns 0 for a negative
  * value, `Infinity` for a value above `OFFSET_MAX`, and null for invalid text.

@@ -11,7 +11,7 @@ import fsPromises, { type FileHandle } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { assert } from "../../lib/assert.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/limits.ts";
 import { isKeySegment } from "../object-key.ts";
 import { durableMkdir, syncDirectory } from "./durable-mkdir.ts";
 import { errnoOf, fileError } from "./errors.ts";
@@ -22,8 +22,10 @@ const RESERVED_PREFIX = "~";
 const LOCK_NAME = "~lock";
 const INCOMPLETE_PREFIX = "~new-";
 
-/** Chunk size for zero-filling a new file. */
-const FILL_BYTES = MIB;
+/** Size of the writes that zero-fill a new file. Linux caches a file in pieces as large as the writes, and visits a whole piece for each later write. */
+const FILL_BYTES = 128 * KIB;
+/** A new file is synced after this many bytes. One sync of all of it would keep the disk busy, and delay the WAL's syncs. */
+const FILL_SYNC_BYTES = 2 * MIB;
 
 export class FsWalDirectory implements WalDirectory {
   readonly path: string;
@@ -140,10 +142,10 @@ class FsWalFile implements WalFile {
   readonly sizeBytes: number;
   readonly #path: string;
   readonly #handle: FileHandle;
-  /** Calls that are using the handle. It stays open until they finish, or its descriptor could be reused for another file. */
-  readonly #inFlight = new Set<Promise<unknown>>();
-  /** Settles with the most recently requested sync. Never rejects. */
-  #lastSync: Promise<void> = Promise.resolve();
+  /** The handle stays open until these reads and the last sync finish, or its descriptor could be reused for another file. */
+  readonly #reads = new Set<Promise<unknown>>();
+  /** The most recently requested sync, until it has finished. */
+  #lastSync: Promise<void> | null = null;
   #syncFailure: unknown = null;
   #isClosed = false;
 
@@ -155,17 +157,15 @@ class FsWalFile implements WalFile {
   }
 
   write(parts: readonly Uint8Array[], position: number): void {
-    let rest = parts.filter((part) => part.length > 0);
-    const size = rest.reduce((sum, part) => sum + part.length, 0);
-    assert(position >= 0 && position + size <= this.sizeBytes, "a write stays inside its file");
+    let end = position;
+    for (const part of parts) end += part.length;
+    assert(position >= 0 && end <= this.sizeBytes, "a write stays inside its file");
     try {
       this.#checkWritable();
-      let at = position;
-      while (rest.length > 0) {
-        const written = fs.writevSync(this.#handle.fd, rest, at);
+      for (let at = position; at < end; ) {
+        const written = fs.writevSync(this.#handle.fd, at === position ? parts : skipBytes(parts, at - position), at);
         if (written <= 0) throw new Error(`write made no progress at byte ${at}`);
         at += written;
-        rest = skipBytes(rest, written);
       }
     } catch (error) {
       throw fileError("write", this.#path, null, error);
@@ -174,12 +174,14 @@ class FsWalFile implements WalFile {
 
   async sync(): Promise<void> {
     // Serialize syncs. If two overlap, the kernel reports a failure that affects both to only one of them.
-    const turn = this.#lastSync.then(() => this.#syncOnce());
-    this.#lastSync = turn.catch(() => undefined);
+    const turn = this.#syncAfter(this.#lastSync);
+    this.#lastSync = turn;
     try {
-      await this.#track(turn);
+      await turn;
     } catch (error) {
       throw fileError("sync", this.#path, null, error);
+    } finally {
+      if (this.#lastSync === turn) this.#lastSync = null;
     }
   }
 
@@ -187,23 +189,27 @@ class FsWalFile implements WalFile {
     const start = Math.min(Math.max(0, position), this.sizeBytes);
     const size = Math.min(Math.max(0, length), this.sizeBytes - start);
     const bytes = buffer !== undefined && buffer.length >= size ? buffer.subarray(0, size) : new Uint8Array(size);
+    const reading = this.#fill(bytes, start);
+    this.#reads.add(reading);
     try {
-      this.#checkOpen();
-      await this.#track(this.#fill(bytes, start));
+      await reading;
       return bytes;
     } catch (error) {
       throw fileError("read", this.#path, null, error);
+    } finally {
+      this.#reads.delete(reading);
     }
   }
 
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    await Promise.allSettled(this.#inFlight);
+    await Promise.allSettled([...this.#reads, this.#lastSync]);
     await mapErrors("close", this.#path, () => this.#handle.close());
   }
 
-  async #syncOnce(): Promise<void> {
+  async #syncAfter(previous: Promise<void> | null): Promise<void> {
+    if (previous !== null) await Promise.allSettled([previous]);
     this.#checkWritable();
     try {
       await this.#handle.datasync();
@@ -214,20 +220,12 @@ class FsWalFile implements WalFile {
   }
 
   async #fill(bytes: Uint8Array, position: number): Promise<void> {
+    this.#checkOpen();
     let filled = 0;
     while (filled < bytes.length) {
       const { bytesRead } = await this.#handle.read(bytes, filled, bytes.length - filled, position + filled);
       if (bytesRead === 0) throw new Error(`the file ends at byte ${position + filled}, but its size was ${this.sizeBytes}`);
       filled += bytesRead;
-    }
-  }
-
-  async #track<T>(work: Promise<T>): Promise<T> {
-    this.#inFlight.add(work);
-    try {
-      return await work;
-    } finally {
-      this.#inFlight.delete(work);
     }
   }
 
@@ -249,6 +247,7 @@ async function fillWithZeros(handle: FileHandle, sizeBytes: number): Promise<voi
     const { bytesWritten } = await handle.write(zeros, 0, Math.min(zeros.length, sizeBytes - at), at);
     if (bytesWritten === 0) throw new Error(`write made no progress at byte ${at} of ${sizeBytes}`);
     at += bytesWritten;
+    if (at % FILL_SYNC_BYTES === 0 && at < sizeBytes) await handle.datasync();
   }
 }
 

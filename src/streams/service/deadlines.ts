@@ -154,7 +154,7 @@ export class StreamDeadlines {
 
   /** An append or a read renews a sliding deadline. */
   touch(session: StreamSession): void {
-    session.renew(this.#deps.metadata.databaseNowMs());
+    if (session.entry.settings.ttlSeconds !== null) session.renew(this.#deps.metadata.databaseNowMs());
   }
 
   /** Keeps a TTL stream alive until the append is acknowledged or rejected, and renews it then. */

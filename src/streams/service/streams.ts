@@ -4,9 +4,8 @@ import type { Engine } from "../../engine/engine.ts";
 import type { ProducerState } from "../../engine/records/tail-state.ts";
 import type { CreateTimePosition, CreateTimeQuery } from "../../engine/search/create-time-search.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import { isPicoError, type PicoError, unavailable } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { WAITERS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { type LoopStats, LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
 import type { Outcome, StreamSettings } from "../../metadata/commands/command.ts";
@@ -40,12 +39,15 @@ import type {
 } from "../stream-service.ts";
 import { StreamCreator } from "./create.ts";
 import { StreamDeadlines } from "./deadlines.ts";
+import { StreamExpirer } from "./expirer.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
 import { StreamLister } from "./list.ts";
+import { LiveWaits } from "./live-waits.ts";
 import { scanPayloads } from "./payload-scan.ts";
 import { peekTail, type TailSummary } from "./peek.ts";
 import { StreamReleaser } from "./release.ts";
 import { SegmentChanges } from "./segment-changes.ts";
+import { SessionAccess } from "./session-access.ts";
 import { SessionChanges } from "./session-changes.ts";
 import { measureRecords, type RecordsSize, StreamStats } from "./stream-stats.ts";
 import { TailFeed } from "./tail-feed.ts";
@@ -104,12 +106,11 @@ export class Streams implements StreamService {
   readonly #releaser: StreamReleaser;
   readonly #sweeps: LoopStatsRecorder;
   readonly #isOwn: (registration: RegistrationName, streamId: number) => boolean;
-  readonly #gate: OwnershipGate;
-  #waiterCount = 0;
+  readonly #access: SessionAccess;
+  readonly #waits: LiveWaits;
   #sweepTimer: Timer | null = null;
   #unsubscribe: () => void;
   #isStopped = false;
-  #isAbandoned = false;
 
   constructor(deps: StreamsDeps) {
     const { clock, log, metadata, engine, ids, isOwn, gate = OPEN_GATE, takesStreams = () => true, whenMirrored } = deps;
@@ -121,26 +122,32 @@ export class Streams implements StreamService {
     this.#metadata = metadata;
     this.#engine = engine;
     this.#isOwn = isOwn;
-    this.#gate = gate;
     const isOurs = (entry: StreamEntry) => this.#isOurs(entry);
     const table = new SessionTable(clock, metadata, engine, isOwn, takesStreams, gate, {
       // A restore that knows a topic promises all its records, so it must know a new segment before that takes any.
       opening: ({ segment }) => (segment === undefined || segment.addedIndex === 0 ? null : (whenMirrored?.(segment.addedIndex) ?? null)),
       opened: (session) => this.#deadlines.opened(session),
-      waitEnded: (session) => this.#waitEnded(session),
+      waitEnded: (session) => {
+        this.#waits.noteEnded(session);
+        this.#deadlines.touch(session);
+      },
       appended: (session) => this.tailFeed.note(session.streamId, session.log.durableOffset),
       dropped: (session) => this.#deadlines.dropped(session),
-      expire: (session) => this.#expire(session),
+      expire: (session) => expirer.expire(session),
     });
     this.#table = table;
+    this.#access = new SessionAccess(table, gate);
+    this.#waits = new LiveWaits({ clock, metadata, table, access: this.#access });
     const changes = new SessionChanges({ clock, metadata, engine, table, isOurs, forget: (streamId) => this.#deadlines.forget(streamId) });
     this.#changes = changes;
-    this.segments = new SegmentChanges({ clock, metadata, engine, table, ids, changes, use: (name, run) => this.#use(name, run) });
+    const deadlineMs = (streamId: number): number | null => this.#deadlines.current(streamId);
+    const expirer: StreamExpirer = new StreamExpirer({ log, metadata, table, changes, deadlineMs });
+    this.segments = new SegmentChanges({ clock, metadata, engine, table, ids, changes, use: (name, run) => this.#access.use(name, run) });
     this.#lister = new StreamLister({ clock, metadata, table, gate, isExpired: (entry) => this.#deadlines.isExpired(entry) });
-    this.#deadlines = new StreamDeadlines({ clock, log, metadata, table, isOurs, expire: (streamId) => this.#expireById(streamId) });
+    this.#deadlines = new StreamDeadlines({ clock, log, metadata, table, isOurs, expire: (streamId) => expirer.expireById(streamId) });
     this.#retention = new RetentionTrimmer({ clock, log, metadata, engine, table, isOurs });
     this.#sweeps = new LoopStatsRecorder("session_sweep", SWEEP_MS, clock);
-    this.#creator = new StreamCreator({ clock, metadata, engine, table, ids, gated: (operation) => this.#gated(operation) });
+    this.#creator = new StreamCreator({ clock, metadata, engine, table, ids, gated: (operation) => this.#access.gated(operation) });
     this.#releaser = new StreamReleaser({
       clock,
       log,
@@ -148,7 +155,7 @@ export class Streams implements StreamService {
       engine,
       table,
       takesStreams,
-      deadlineMs: (streamId) => this.#deadlines.current(streamId),
+      deadlineMs,
       change: (session, command) => this.#changes.change(session, command),
     });
     this.#unsubscribe = metadata.onApplied((commands) => this.#changes.noteLateCommands(commands));
@@ -175,7 +182,7 @@ export class Streams implements StreamService {
   }
 
   get waiterCount(): number {
-    return this.#waiterCount;
+    return this.#waits.count;
   }
 
   /** The number of streams whose deadlines this node watches. */
@@ -197,10 +204,10 @@ export class Streams implements StreamService {
 
   /** Returns the tail of a stream that no other node owns. Never opens the stream or counts as a use. */
   async peek(entry: StreamEntry): Promise<TailSummary> {
-    this.#assertServing();
+    this.#access.assertServing();
     // The WAL of a previous incarnation may have records that are not replayed yet.
     if (!this.#engine.isStarted) throw unavailable("this node is still starting");
-    return this.#gated(() => peekTail(this.#engine, entry, this.#table.byId(entry.streamId)));
+    return this.#access.gated(() => peekTail(this.#engine, entry, this.#table.byId(entry.streamId)));
   }
 
   /** Whether the stream is past its deadline, as far as this node knows. */
@@ -243,7 +250,7 @@ export class Streams implements StreamService {
   /** Stops serving, and ends waiting reads, because this node's state may already be stale. */
   abandon(): void {
     this.stop();
-    this.#isAbandoned = true;
+    this.#access.isAbandoned = true;
     this.endWaits();
   }
 
@@ -263,7 +270,7 @@ export class Streams implements StreamService {
   }
 
   create(request: CreateRequest): Promise<CreateResult> {
-    this.#assertServing();
+    this.#access.assertServing();
     const size = measureRecords(request.records);
     return this.#creator.create(request).then((result) => {
       if (result.isNew) this.stats.countRecords(size);
@@ -272,40 +279,35 @@ export class Streams implements StreamService {
   }
 
   append(request: AppendRequest): Promise<AppendResult> {
-    const size = measureRecords(request.records);
-    const count = this.#appendCounter(request.name, size);
-    return this.#use(request.name, (session) => this.#append(session, request, size)).then(count);
+    const startedMs = this.#clock.monotonicMs();
+    return this.#access.use(request.name, (session) => this.#append(session, request, startedMs));
   }
 
   submit(request: AppendRequest): MaybePromise<SubmittedAppend> {
-    const size = measureRecords(request.records);
-    const count = this.#appendCounter(request.name, size);
-    return this.#use(request.name, (session) => ({ result: this.#append(session, request, size).then(count) }));
-  }
-
-  /** The callback must not share a scope with one that uses the request, or the records would stay in memory. */
-  #appendCounter(name: string, size: RecordsSize): (result: AppendResult) => AppendResult {
     const startedMs = this.#clock.monotonicMs();
-    return (result) => {
-      if (result.kind === "appended") this.stats.countAppend(name, size, this.#clock.monotonicMs() - startedMs);
-      return result;
-    };
+    return this.#access.use(request.name, (session) => ({ result: this.#append(session, request, startedMs) }));
   }
 
-  #append(session: StreamSession, request: AppendRequest, size: RecordsSize): Promise<AppendResult> {
+  #append(session: StreamSession, request: AppendRequest, startedMs: number): Promise<AppendResult> {
     if (request.routed !== undefined && request.routed.streamId !== session.streamId) throw notFound(request.name);
     // A rejected append renews the TTL too.
     this.#deadlines.touch(session);
     // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
     if (!this.#engine.isStarted) throw unavailable("this node cannot accept appends yet");
     const scope = request.payloads === undefined ? null : this.#metadata.view.payloadScope(scopeIdOf(session.entry));
-    const ack = session.append(request, scope?.closedBelow ?? 0);
+    const size = measureRecords(request.records);
+    const ack = session.append(request, scope?.closedBelow ?? 0, this.#appendCounter(session, size, startedMs));
     if (session.entry.settings.retention !== undefined) this.#retention.noteAppend(session.entry, size, ack);
     return this.#deadlines.touchUntilAcked(session, ack);
   }
 
+  /** The callback must not share a scope with the request, or the records would stay in memory. */
+  #appendCounter(session: StreamSession, size: RecordsSize, startedMs: number): () => void {
+    return () => this.stats.countAppend(session.entry.name, size, this.#clock.monotonicMs() - startedMs);
+  }
+
   async trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }> {
-    const { session, change } = await this.#use(name, (session) => {
+    const { session, change } = await this.#access.use(name, (session) => {
       this.#deadlines.touch(session);
       const rejection = checkPrecondition(session, precondition);
       if (rejection !== null) return session.reject(rejection);
@@ -314,7 +316,7 @@ export class Streams implements StreamService {
       if (startOffset <= session.entry.startOffset) return { session, change: null };
       return { session, change: this.#changes.change(session, { type: "trim_stream", streamId: session.streamId, startOffset }) };
     });
-    if (change === null) return this.#gated(() => ({ startOffset: session.entry.startOffset }));
+    if (change === null) return this.#access.gated(() => ({ startOffset: session.entry.startOffset }));
     const outcome = await change;
     if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`stream ${name} cannot be trimmed now`);
     return { startOffset: outcome.details.startOffset ?? session.entry.startOffset };
@@ -322,7 +324,7 @@ export class Streams implements StreamService {
 
   /** The stream is not frozen: until the change is applied, the old settings hold. */
   async setRetention(name: string, change: RetentionChange): Promise<StreamSettings> {
-    const { streamId, outcome } = await this.#use(name, async ({ streamId }) => {
+    const { streamId, outcome } = await this.#access.use(name, async ({ streamId }) => {
       const proposal = this.#metadata.propose({ type: "set_retention", streamId, change });
       return { streamId, outcome: await settle(this.#clock, proposal, name) };
     });
@@ -335,7 +337,7 @@ export class Streams implements StreamService {
   async delete(name: string, precondition?: Precondition): Promise<void> {
     let outcome: Outcome;
     try {
-      outcome = await this.#use(name, (session) => {
+      outcome = await this.#access.use(name, (session) => {
         const rejection = checkPrecondition(session, precondition);
         if (rejection !== null) return session.reject(rejection);
         return this.#changes.change(session, { type: "delete_stream", streamId: session.streamId });
@@ -359,17 +361,19 @@ export class Streams implements StreamService {
   }
 
   head(name: string): MaybePromise<StreamInfo> {
-    return this.#gated(() => this.#use(name, (session) => session.info()));
+    return this.#access.gated(() => this.#access.use(name, (session) => session.info()));
   }
 
   async findByCreateTime(name: string, query: CreateTimeQuery): Promise<CreateTimePosition | null> {
-    return this.#gated(() => this.#use(name, ({ entry, log }) => this.#engine.findByCreateTime(entry, log.durableOffset, query)));
+    return this.#access.gated(() =>
+      this.#access.use(name, ({ entry, log }) => this.#engine.findByCreateTime(entry, log.durableOffset, query)),
+    );
   }
 
   read(request: ReadRequest): MaybePromise<ReadPage> {
     const startedMs = this.#clock.monotonicMs();
-    const page = this.#gated(() =>
-      this.#use(request.name, (session) => {
+    const page = this.#access.gated(() =>
+      this.#access.use(request.name, (session) => {
         this.#deadlines.touch(session);
         return session.read(request);
       }),
@@ -387,8 +391,8 @@ export class Streams implements StreamService {
 
   scanPayloads(request: PayloadScanRequest): Promise<PayloadScanPage> {
     const settledTail = async ({ name, streamId }: StreamEntry): Promise<number> =>
-      this.#gated(() =>
-        this.#use(name, async (session) => {
+      this.#access.gated(() =>
+        this.#access.use(name, async (session) => {
           if (session.streamId !== streamId) throw notFound(name);
           // Until this node can write, a commit of its previous incarnation may still add records.
           if (!this.#engine.isStarted) throw unavailable("this node is still starting");
@@ -404,129 +408,25 @@ export class Streams implements StreamService {
     return page;
   }
 
-  /** Runs `operation` and holds its result or error until the ownership gate is open. */
-  #gated<T>(operation: () => MaybePromise<T>): MaybePromise<T> {
-    try {
-      const result = operation();
-      if (result instanceof Promise)
-        return result.then(
-          (ready) => this.#gated(() => ready),
-          (error) => this.#gatedError(error),
-        );
-      return this.#gate.isOpen ? result : this.#gate.whenOpen().then(() => result);
-    } catch (error) {
-      return this.#gatedError(error);
-    }
-  }
-
-  #gatedError(error: unknown): Promise<never> {
-    if (this.#gate.isOpen || isPicoError(error, "unavailable")) throw error;
-    return this.#gate.whenOpen().then(() => {
-      throw error;
-    });
-  }
-
-  #assertServing(): void {
-    if (this.#isAbandoned) throw unavailable("this node is stopping");
-  }
-
-  /** Calls `run` with the stream's session once it is not frozen. The call is synchronous if the session is ready. */
-  #use<T>(name: string, run: (session: StreamSession) => T): T | Promise<Awaited<T>>;
-  #use<T>(name: string, run: (session: StreamSession) => T): unknown {
-    this.#assertServing();
-    const ready = this.#table.ready(name);
-    if (!(ready instanceof Promise)) return run(ready);
-    return ready.then((session) => {
-      const isUsable = !this.#isAbandoned && session.frozen === null && this.#table.byId(session.streamId) === session;
-      return isUsable ? run(session) : this.#use(name, run);
-    });
-  }
-
-  async wait(streamId: number, offset: number, timeoutMs: number, signal: AbortSignal | null): Promise<WaitOutcome> {
-    if (this.#isAbandoned) return "moved";
-    const session = this.#table.byId(streamId) ?? (await this.#reopened(streamId));
-    if (session === null) return this.#metadata.view.streamById(streamId)?.isDeleted === false ? "moved" : "deleted";
-    // The node may have been abandoned while the session was opening, and nothing would wake a waiter that is added now.
-    if (this.#isAbandoned) return "moved";
-    const outcome = session.outcomeAt(offset);
-    if (outcome !== null) return outcome;
-    this.#countWaiter();
-    return session.waiters.wait(offset, timeoutMs, signal, this.#clock);
+  wait(streamId: number, offset: number, timeoutMs: number, signal: AbortSignal | null): Promise<WaitOutcome> {
+    return this.#waits.wait(streamId, offset, timeoutMs, signal);
   }
 
   park(streamId: number, waiter: Waiter): boolean {
-    const session = this.#isAbandoned ? undefined : this.#table.byId(streamId);
-    if (session === undefined || session.outcomeAt(waiter.offset) !== null) return false;
-    this.#countWaiter();
-    session.waiters.add(waiter);
-    return true;
+    return this.#waits.park(streamId, waiter);
   }
 
   unpark(streamId: number, waiter: Waiter): void {
-    this.#table.byId(streamId)?.waiters.remove(waiter);
-  }
-
-  #countWaiter(): void {
-    if (this.#waiterCount >= WAITERS_MAX) throw unavailable(`this node has reached its limit of ${WAITERS_MAX} waiting live reads`);
-    this.#waiterCount += 1;
-  }
-
-  #waitEnded(session: StreamSession): void {
-    this.#waiterCount -= 1;
-    session.lastUsedMs = this.#clock.monotonicMs();
-    this.#deadlines.touch(session);
+    this.#waits.unpark(streamId, waiter);
   }
 
   list(request: ListRequest): MaybePromise<ListResult> {
     return this.#lister.list(request);
   }
 
-  /** Reopens a stream whose session was dropped after the reader got its last page. */
-  async #reopened(streamId: number): Promise<StreamSession | null> {
-    const entry = this.#metadata.view.streamById(streamId);
-    if (entry === null || entry.isDeleted) return null;
-    const session = await this.#table.ready(entry.name);
-    return session.streamId === streamId ? session : null;
-  }
-
   #isOurs(entry: StreamEntry): boolean {
     const ownership = this.#metadata.view.ownerOf(entry);
     return ownership !== null && this.#isOwn(ownership.owner.name, entry.streamId);
-  }
-
-  async #expireById(streamId: number): Promise<void> {
-    const session = this.#table.byId(streamId);
-    if (session !== undefined) {
-      await this.#expire(session);
-      return;
-    }
-    const deadlineMs = this.#deadlines.current(streamId);
-    // A stream that is being opened is checked once it is open, and one that may be leaving this node once the outcome is known.
-    if (deadlineMs === null || this.#table.isNeeded(streamId) || this.#table.isWithheld(streamId)) return;
-    const { outcome } = this.#metadata.propose({ type: "expire_stream", streamId, deadlineMs });
-    this.#table.withhold(streamId, outcome);
-    await outcome.catch((error) => this.#log.debug("failed to delete an expired stream", { streamId, error }));
-  }
-
-  /** Proposes to expire the stream. Returns true if it has not expired according to the database's clock. */
-  async #expire(session: StreamSession): Promise<boolean> {
-    if (session.frozen !== null) {
-      await session.frozen;
-      return false;
-    }
-    const { deadlineMs } = session;
-    if (deadlineMs === null) return true;
-    try {
-      const outcome = await this.#changes.change(session, { type: "expire_stream", streamId: session.streamId, deadlineMs });
-      if (outcome.applied || outcome.code !== "not_due") return false;
-      // `apply` may use a later deadline than the session started with, if the previous owner's registration has ended since.
-      session.deadlineMs = Math.max(deadlineMs, this.#metadata.view.unownedDeadlineMs(session.entry) ?? 0);
-      return true;
-    } catch (error) {
-      if (!(error instanceof PicoError)) throw error;
-      this.#log.debug("failed to delete an expired stream", { stream: session.entry.name, error });
-      return false;
-    }
   }
 
   #scheduleSweep(): void {

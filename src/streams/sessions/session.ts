@@ -195,8 +195,11 @@ export class StreamSession implements AppendState {
     };
   }
 
-  /** `closedBelow` is the lowest period whose payloads the stream still accepts. Throws at once if the WAL refuses the append. */
-  append(request: AppendRequest, closedBelow = 0): Promise<AppendResult> {
+  /**
+   * `closedBelow` is the lowest period whose payloads the stream still accepts. `onWritten` is called once the append is durable, unless
+   * it wrote nothing. Throws at once if the WAL refuses the append.
+   */
+  append(request: AppendRequest, closedBelow = 0, onWritten?: () => void): Promise<AppendResult> {
     const { routed, payloads, kafka } = request;
     const unwritten = kafka === undefined ? null : this.#checkKafkaProducer(kafka);
     if (unwritten !== null) return unwritten;
@@ -211,12 +214,12 @@ export class StreamSession implements AppendState {
         const rejection = payloads === undefined ? null : checkPayloads(payloads, this.entry, timestampMs, closedBelow);
         if (rejection !== null) return this.reject(rejection);
         if (!this.#hasProducerCapacity(request.producer, timestampMs)) return this.reject(tooManyProducers());
-        return this.#write(decision.records === undefined ? request : { ...request, records: decision.records }, timestampMs);
+        return this.#write(decision.records === undefined ? request : { ...request, records: decision.records }, timestampMs, onWritten);
       }
       case "duplicate":
-        return this.#whenSafeToRespond().then(() => this.#resultWithoutWrite("duplicate", decision.lastSeq));
+        return this.#respondWithoutWrite("duplicate", decision.lastSeq);
       case "closed_before":
-        return this.#whenSafeToRespond().then(() => this.#resultWithoutWrite("closed_before", request.producer?.seq ?? null));
+        return this.#respondWithoutWrite("closed_before", request.producer?.seq ?? null);
       case "reject":
         return this.reject(decision.error);
     }
@@ -229,7 +232,7 @@ export class StreamSession implements AppendState {
       case "write":
         return null;
       case "duplicate":
-        return this.#whenSafeToRespond().then(() => ({ ...this.#resultWithoutWrite("duplicate", null), startOffset: decision.baseOffset }));
+        return this.#respondWithoutWrite("duplicate", null, decision.baseOffset);
       case "reject":
         return this.reject(decision.error);
       case "unknown":
@@ -246,10 +249,15 @@ export class StreamSession implements AppendState {
     throw error;
   }
 
-  #resultWithoutWrite(kind: "duplicate" | "closed_before", producerSeq: bigint | null): AppendResult {
+  async #respondWithoutWrite(
+    kind: "duplicate" | "closed_before",
+    producerSeq: bigint | null,
+    startOffset: number | null = null,
+  ): Promise<AppendResult> {
+    await this.#whenSafeToRespond();
     return {
       kind,
-      startOffset: null,
+      startOffset,
       nextOffset: this.log.durableOffset,
       timestampMs: null,
       isClosed: this.#isDurablyClosed,
@@ -257,7 +265,7 @@ export class StreamSession implements AppendState {
     };
   }
 
-  #write(request: AppendRequest, timestampMs: number): Promise<AppendResult> {
+  #write(request: AppendRequest, timestampMs: number, onWritten: (() => void) | undefined): Promise<AppendResult> {
     const { producer, records, streamSeq, close: closes } = request;
     const startOffset = this.tail.nextOffset;
     const hasRecords = records.length > 0;
@@ -270,24 +278,25 @@ export class StreamSession implements AppendState {
       isClosed: closes,
       producerSeq: producer?.seq ?? null,
     };
-    const { promise, resolve, reject } = Promise.withResolvers<AppendResult>();
+    const ack = Promise.withResolvers<AppendResult>();
     const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp: request.kafka?.stamp };
-    this.engine.append(this.log, this.tail, append, this.#completionOf(result, resolve, reject));
-    return promise;
+    this.engine.append(this.log, this.tail, append, this.#completionOf(result, ack, onWritten));
+    return ack.promise;
   }
 
   /** Separate from `#write`, where a closure would keep the records in memory until the entry is durable. */
-  #completionOf(result: AppendResult, resolve: (result: AppendResult) => void, reject: (error: Error) => void): EntryCompletion {
+  #completionOf(result: AppendResult, ack: PromiseWithResolvers<AppendResult>, onWritten: (() => void) | undefined): EntryCompletion {
     return (error) => {
       if (error !== null) {
-        reject(error);
+        ack.reject(error);
         this.#failWaits(error);
         return;
       }
       if (result.isClosed) this.#isDurablyClosed = true;
-      resolve(result);
+      ack.resolve(result);
       this.#wake();
       this.events.appended(this);
+      onWritten?.();
     };
   }
 
