@@ -9,7 +9,8 @@
  *
  * 1. starts, and lists some pages of streams;
  * 2. takes a fixed number of appends, is killed before it uploads them, and restarts;
- * 3. takes appends of 100 B to random streams from 64 connections.
+ * 3. takes appends of 100 B to random streams from 64 connections;
+ * 4. stops gracefully, starts, and takes such appends again. It then owns no stream, so most of them have to acquire one.
  *
  * The rate of step 3 is compared with that of a node with 1,000 streams, measured before and after it.
  */
@@ -44,7 +45,7 @@ interface Load {
 
 interface Result {
   readonly description: string;
-  readonly readyAfterStopSeconds: number;
+  readonly readyWithoutBacklogSeconds: number;
   readonly startedMiB: number;
   readonly listPageMs: number;
   readonly readyAfterKillSeconds: number;
@@ -56,6 +57,8 @@ interface Result {
   readonly manyCpuMicroseconds: number;
   readonly manyP99Ms: number;
   readonly peakMiB: number;
+  readonly acquiringAppendsPerSecond: number;
+  readonly acquiringCpuMicroseconds: number;
 }
 
 const { values } = parseArgs({
@@ -106,8 +109,10 @@ async function prepare(subject: Subject, template: string): Promise<number> {
     const cost = `${Math.round((server.cpuSeconds() * 1e6) / streams)} µs of CPU each, peak ${Math.round(peakMiB(server))} MiB`;
     console.log(`${subject.id} created ${streams} streams: ${Math.round(rate)} /s, ${cost}`);
   } finally {
-    await server.stop();
+    await server.kill();
   }
+  // A graceful stop would leave the streams unowned. This start uploads the WAL and inherits them.
+  await (await ServerProcess.start(command, log)).kill();
   renameSync(partial, template);
   return rate;
 }
@@ -120,7 +125,7 @@ async function measure(subject: Subject, template: string): Promise<Result> {
   const few = [await loadFewStreams(subject)];
   let server = await ServerProcess.start(command, log);
   try {
-    const started = { readyAfterStopSeconds: server.readyMs / 1000, startedMiB: server.residentBytes() / 2 ** 20 };
+    const started = { readyWithoutBacklogSeconds: server.readyMs / 1000, startedMiB: server.residentBytes() / 2 ** 20 };
     const listPageMs = await timeListPage(pico ?? durableStreams);
     await sendAll(portOf(durableStreams), Math.ceil(streams * BACKLOG_SHARE), () => requestOf("POST", randomBelow(streams)));
     const firstPeakMiB = peakMiB(server);
@@ -129,8 +134,10 @@ async function measure(subject: Subject, template: string): Promise<Result> {
     const restarted = { readyAfterKillSeconds: server.readyMs / 1000, cpuUntilReadySeconds: server.cpuSeconds() };
     const many = await load(server, durableStreams, streams, seconds);
     const peak = Math.max(firstPeakMiB, peakMiB(server));
-    await server.kill();
+    await server.stop();
     few.push(await loadFewStreams(subject));
+    server = await ServerProcess.start(command, log);
+    const acquiring = await load(server, durableStreams, streams, Math.ceil(seconds / 6));
     return {
       description: subject.description,
       ...started,
@@ -143,6 +150,8 @@ async function measure(subject: Subject, template: string): Promise<Result> {
       manyCpuMicroseconds: cpuMicrosecondsOf([many]),
       manyP99Ms: many.p99Ms,
       peakMiB: peak,
+      acquiringAppendsPerSecond: rateOf([acquiring]),
+      acquiringCpuMicroseconds: cpuMicrosecondsOf([acquiring]),
     };
   } finally {
     await server.kill();
@@ -150,7 +159,7 @@ async function measure(subject: Subject, template: string): Promise<Result> {
   }
 }
 
-/** Measures a new node with few streams, for a quarter of the time. */
+/** Measures a new node with few streams, for a sixth of the time. */
 async function loadFewStreams(subject: Subject): Promise<Load> {
   const data = join(directory, "few");
   const command = await subject.prepare(data);
@@ -159,7 +168,7 @@ async function loadFewStreams(subject: Subject): Promise<Load> {
   try {
     await sendAll(portOf(url), FEW_STREAMS, (at) => requestOf("PUT", at));
     await load(server, url, FEW_STREAMS, WARM_UP_SECONDS);
-    return await load(server, url, FEW_STREAMS, Math.ceil(seconds / 4));
+    return await load(server, url, FEW_STREAMS, Math.ceil(seconds / 6));
   } finally {
     await server.kill();
     removeDirectory(data);
@@ -203,7 +212,7 @@ function report(results: readonly Result[]): void {
   for (const [at, { description }] of results.entries()) console.log(`${names[at]}: ${description}`);
   const table = renderTable([
     [`${streams} streams`, ...names],
-    row("ready after a graceful stop, s", "readyAfterStopSeconds", 2),
+    row("ready with an empty WAL, s", "readyWithoutBacklogSeconds", 2),
     row("memory after that start, MiB", "startedMiB", 0),
     row("a list page of 100, ms", "listPageMs", 1),
     row("ready after kill -9, s", "readyAfterKillSeconds", 2),
@@ -215,6 +224,8 @@ function report(results: readonly Result[]): void {
     row("CPU µs per append, all streams", "manyCpuMicroseconds", 1),
     row("append p99, all streams, ms", "manyP99Ms", 1),
     row("peak memory, MiB", "peakMiB", 0),
+    row("appends/s after a graceful restart", "acquiringAppendsPerSecond", 0),
+    row("CPU µs per append after it", "acquiringCpuMicroseconds", 1),
   ]);
   console.log(`\n${table}`);
 }

@@ -171,6 +171,7 @@ export class NodeCore {
       isOwn,
       stats: context.streamStats,
       isRetentionPaused: settings.isRetentionPaused,
+      sessionsMax: settings.sessionsMax,
       gate: this.gate,
       takesStreams: this.liveness.takesStreams,
       whenMirrored: awaitMirror,

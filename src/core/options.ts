@@ -48,6 +48,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly recoveryBatchBytes?: number;
   /** The size at which an exported file ends. @default FILE_BYTES_TARGET */
   readonly fileBytes?: number;
+  /** Open sessions above which briefly idle ones are dropped. @default SESSIONS_MAX */
+  readonly sessionsMax?: number;
 }
 
 export interface NodeDeps extends Backends {

@@ -345,6 +345,11 @@ export class Engine {
     return this.cache.pendingTailState(streamId) ?? (await this.#reader.readTailState(streamId));
   }
 
+  /** Like `tailState`, but uses only what is in memory. */
+  cachedTailState(streamId: number): TailState | null | "not_cached" {
+    return this.cache.pendingTailState(streamId) ?? this.#reader.cachedTailState(streamId);
+  }
+
   /** Returns the newest tail state in a data object, whichever node owns the stream. Returns null if nothing was uploaded. */
   committedTailState(streamId: number): Promise<TailState | null> {
     return this.#reader.readTailState(streamId);

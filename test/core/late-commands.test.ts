@@ -161,6 +161,7 @@ test("a tail state read before a late commit is read again if it arrives after s
   const stale = await settled(core.engine.tailState(1));
   expect(stale?.nextOffset).toBe(1);
   const slow = Promise.withResolvers<typeof stale>();
+  spyOn(core.engine, "cachedTailState").mockReturnValueOnce("not_cached");
   spyOn(core.engine, "tailState").mockReturnValueOnce(slow.promise);
   const reading = codeOf(async () => core.streams.head(NAME));
   await arrive();

@@ -86,18 +86,24 @@ export class BlockCache {
     return this.#fetches.size;
   }
 
+  /** Returns the cached bytes, or null if they are missing or still being fetched. */
+  get(key: string): Uint8Array | null {
+    const entry = this.#entries.get(key);
+    if (entry === undefined) return null;
+    this.#forgetPrefetched(key);
+    this.#groups.set(entry.group, null);
+    this.hitCount += 1;
+    return entry.block;
+  }
+
   /**
    * Returns the cached bytes, a promise if they are being fetched, or null if the caller must `fetch` them. The promise
    * resolves to null if a prefetch fails, and the caller should then call `find` again.
    */
   find(key: string): Uint8Array | Promise<Uint8Array | null> | null {
+    const cached = this.get(key);
+    if (cached !== null) return cached;
     this.#forgetPrefetched(key);
-    const entry = this.#entries.get(key);
-    if (entry !== undefined) {
-      this.#groups.set(entry.group, null);
-      this.hitCount += 1;
-      return entry.block;
-    }
     const fetch = this.#fetches.get(key);
     if (fetch === undefined) return null;
     this.hitCount += 1;

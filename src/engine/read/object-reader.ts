@@ -104,17 +104,25 @@ export class ObjectReader {
   readTailState(object: ReadableObject, streamId: number): Promise<TailState | null | "object_missing"> {
     return orMissing(async () => {
       const target = this.#target(object);
-      const head = await this.#head(target);
-      const leafAt = head.mayContain(streamId) ? head.stateLeaves.lastAtOrBelow(streamId, 0) : -1;
-      if (leafAt < 0) return null;
-      const leaf = IndexEntries.ofLeaf(await this.#block(target, head.stateLeaves.at(leafAt)));
-      const entry = leaf.at(leaf.lastAtOrBelow(streamId, 0));
-      const block = await this.#block(target, entry);
-      return checked(target, entry.position, entry.position + entry.length, (what) => {
-        const part = findPart(block, streamId, what);
-        return part === null ? null : decodeTailState(new ByteReader(block, part.start, part.end, what));
-      });
+      const leaf = stateLeafOf(await this.#head(target), streamId);
+      if (leaf === null) return null;
+      const entry = stateBlockOf(await this.#block(target, leaf), streamId);
+      return tailStateIn(target, entry, await this.#block(target, entry), streamId);
     });
+  }
+
+  /** Like `readTailState`, but uses only the block cache. */
+  cachedTailState(object: ReadableObject, streamId: number): TailState | null | "not_cached" {
+    const target = this.#target(object);
+    const headBytes = this.cache.get(target.headKey);
+    if (headBytes === null) return "not_cached";
+    const leaf = stateLeafOf(this.#headOf(target, headBytes), streamId);
+    if (leaf === null) return null;
+    const leafBytes = this.cache.get(blockKey(target, leaf.position));
+    if (leafBytes === null) return "not_cached";
+    const entry = stateBlockOf(leafBytes, streamId);
+    const block = this.cache.get(blockKey(target, entry.position));
+    return block === null ? "not_cached" : tailStateIn(target, entry, block, streamId);
   }
 
   /**
@@ -371,6 +379,24 @@ function checked<Result>(target: Target, start: number, end: number, check: (wha
     if (!isPicoError(error)) throw error;
     throw new PicoError(error.code, error.message, { ...error.details, objectKey: target.key, start, end }, error.cause);
   }
+}
+
+/** Returns the index leaf that may lead to the stream's tail state, or null if the object has none. */
+function stateLeafOf(head: DataObjectHead, streamId: number): IndexEntry | null {
+  const at = head.mayContain(streamId) ? head.stateLeaves.lastAtOrBelow(streamId, 0) : -1;
+  return at < 0 ? null : head.stateLeaves.at(at);
+}
+
+function stateBlockOf(leafBytes: Uint8Array, streamId: number): IndexEntry {
+  const leaf = IndexEntries.ofLeaf(leafBytes);
+  return leaf.at(leaf.lastAtOrBelow(streamId, 0));
+}
+
+function tailStateIn(target: Target, { position, length }: IndexEntry, block: Uint8Array, streamId: number): TailState | null {
+  return checked(target, position, position + length, (what) => {
+    const part = findPart(block, streamId, what);
+    return part === null ? null : decodeTailState(new ByteReader(block, part.start, part.end, what));
+  });
 }
 
 /** Estimates the stream's bytes in a block from an offset onwards, using the next block, which starts with the same stream. */

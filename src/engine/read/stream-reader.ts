@@ -119,6 +119,17 @@ export class StreamReader {
     }
   }
 
+  /** Like `readTailState`, but uses only the block cache. */
+  cachedTailState(streamId: number): TailState | null | "not_cached" {
+    let best: TailState | null = null;
+    for (const object of this.metadata.view.liveObjectsAtTailOf(streamId)) {
+      const state = this.objects.cachedTailState(object, streamId);
+      if (state === "not_cached") return state;
+      best = newer(best, state);
+    }
+    return best;
+  }
+
   /** Adds records from the log cache to the page, if the cache has the record at `page.next`. */
   #takeCached(origin: Origin, page: PageBuilder): void {
     const log = this.cache.log(origin.streamId);
@@ -326,9 +337,10 @@ function missingFromStore(object: string): string {
 
 function newest(states: readonly (TailState | null | "object_missing")[]): TailState | null {
   let best: TailState | null = null;
-  for (const state of states) {
-    if (state === null || state === "object_missing") continue;
-    if (best === null || state.changeNumber > best.changeNumber) best = state;
-  }
+  for (const state of states) if (state !== "object_missing") best = newer(best, state);
   return best;
+}
+
+function newer(best: TailState | null, other: TailState | null): TailState | null {
+  return other !== null && (best === null || other.changeNumber > best.changeNumber) ? other : best;
 }

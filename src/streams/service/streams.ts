@@ -17,7 +17,7 @@ import { OPEN_GATE, type OwnershipGate } from "../ownership-gate.ts";
 import { type RetentionStats, RetentionTrimmer } from "../retention/trimmer.ts";
 import { checkPrecondition } from "../sessions/append-decision.ts";
 import type { StreamSession } from "../sessions/session.ts";
-import { notFound, SessionTable, settle } from "../sessions/session-table.ts";
+import { notFound, SessionTable, type SessionTableEvents, settle } from "../sessions/session-table.ts";
 import type {
   AppendRequest,
   AppendResult,
@@ -67,6 +67,8 @@ export interface StreamsDeps {
   readonly stats?: StreamStats | undefined;
   /** This node trims nothing by retention. @default false */
   readonly isRetentionPaused?: boolean | undefined;
+  /** @default SESSIONS_MAX */
+  readonly sessionsMax?: number | undefined;
   /** Holds back responses until ownership is verified. @default OPEN_GATE */
   readonly gate?: OwnershipGate;
   /** Whether a live node, this one or a peer, can take on an unowned stream. @default always true */
@@ -123,7 +125,7 @@ export class Streams implements StreamService {
     this.#engine = engine;
     this.#isOwn = isOwn;
     const isOurs = (entry: StreamEntry) => this.#isOurs(entry);
-    const table = new SessionTable(clock, metadata, engine, isOwn, takesStreams, gate, {
+    const events: SessionTableEvents = {
       // A restore that knows a topic promises all its records, so it must know a new segment before that takes any.
       opening: ({ segment }) => (segment === undefined || segment.addedIndex === 0 ? null : (whenMirrored?.(segment.addedIndex) ?? null)),
       opened: (session) => this.#deadlines.opened(session),
@@ -134,7 +136,8 @@ export class Streams implements StreamService {
       appended: (session) => this.tailFeed.note(session.streamId, session.log.durableOffset),
       dropped: (session) => this.#deadlines.dropped(session),
       expire: (session) => expirer.expire(session),
-    });
+    };
+    const table = new SessionTable(clock, metadata, engine, isOwn, takesStreams, gate, events, deps.sessionsMax);
     this.#table = table;
     this.#access = new SessionAccess(table, gate);
     this.#waits = new LiveWaits({ clock, metadata, table, access: this.#access });

@@ -5,8 +5,8 @@
  * Invariants:
  * - A stream has at most one session, and only while this node owns it: through its own registration, or through one that it
  *   recovers and whose WAL no other node can write.
- * - A session is dropped only when the committed WAL position covers its last entry, so the tail state is in a data object
- *   before it leaves memory.
+ * - A session is dropped only when its last entry is durable. The tail state is then in a data object, or in the log cache,
+ *   which keeps it until it is.
  * - No session that accepts appends has a tail that was loaded before the engine started (`dropProvisional`).
  *
  * Known limit: an acquire that is rejected with an unknown code is proposed again immediately, for up to 10 s.
@@ -15,7 +15,7 @@ import type { Engine } from "../../engine/engine.ts";
 import { TailFold } from "../../engine/records/tail-fold.ts";
 import type { TailState } from "../../engine/records/tail-state.ts";
 import { emptyTailState, withKafkaState } from "../../engine/records/tail-state-format.ts";
-import { type Clock, settlesWithin, sleep } from "../../lib/clock.ts";
+import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import { PROPOSAL_WAIT_MS } from "../../lib/limits.ts";
@@ -36,6 +36,9 @@ export const SESSION_IDLE_MS = 60_000;
 export const SESSION_PRODUCERS_MAX = 1_000_000;
 const SESSION_PRODUCERS_MANY = 100;
 export const SESSION_IDLE_MS_MIN = 1000;
+/** Above this many sessions, of about 500 bytes each, opening one drops others that are briefly idle. Busy ones are never dropped. */
+export const SESSIONS_MAX = 50_000;
+const EVICTION_CHECKS_MAX = 4;
 
 /** Callbacks to the table's owner. */
 export interface SessionTableEvents extends SessionEvents {
@@ -61,6 +64,8 @@ export class SessionTable {
   readonly #opening = new Map<number, Promise<void>>();
   /** Streams without a session that a pending command may remove from this node. */
   readonly #removals = new Map<number, Promise<void>>();
+  /** Where `#makeRoom` continues. */
+  #cursor: Iterator<StreamSession, undefined> | null = null;
 
   constructor(
     private readonly clock: Clock,
@@ -70,6 +75,7 @@ export class SessionTable {
     private readonly takesStreams: (registration: RegistrationName) => boolean,
     private readonly gate: OwnershipGate,
     private readonly events: SessionTableEvents,
+    private readonly sessionsMax = SESSIONS_MAX,
   ) {}
 
   get size(): number {
@@ -90,7 +96,7 @@ export class SessionTable {
 
   /** Returns the stream's session. Waits for a freeze to end, and acquires and opens the stream if needed. */
   ready(name: string): MaybePromise<StreamSession> {
-    const session = this.#byName.get(name);
+    const session = this.#byName.get(name) ?? this.#openFromMemory(name);
     if (session !== undefined && session.frozen === null && !this.isDue(session)) {
       session.lastUsedMs = this.clock.monotonicMs();
       return session;
@@ -146,6 +152,24 @@ export class SessionTable {
     const { metadata, engine } = this;
     if (engine.isStarted && owner !== null && sameRegistration(owner, metadata.registration)) return metadata.databaseSteppedAtMs;
     return Math.max(metadata.databaseSteppedAtMs, Math.floor(metadata.databaseNowMs() - engine.uptimeMs));
+  }
+
+  /** Opens a session if that needs no wait: this node owns the stream, no command is pending, and its tail state is cached. */
+  #openFromMemory(name: string): StreamSession | undefined {
+    const { view } = this.metadata;
+    const entry = view.streamByName(name);
+    // A topic segment may have to wait for `events.opening`.
+    if (entry === null || entry.isDeleted || entry.segment !== undefined) return undefined;
+    const { streamId } = entry;
+    if (this.isNeeded(streamId) || this.isWithheld(streamId) || !this.#isOwned(entry)) return undefined;
+    const stored = this.engine.cachedTailState(streamId);
+    if (stored === "not_cached" || (stored === null && entry.fork !== null)) return undefined;
+    return this.#adopt(entry, stored ?? emptyTailState());
+  }
+
+  #isOwned(entry: StreamEntry): boolean {
+    const ownership = this.metadata.view.ownerOf(entry);
+    return ownership !== null && this.isOwn(ownership.owner.name, entry.streamId);
   }
 
   async #waitUntilReady(name: string): Promise<StreamSession> {
@@ -241,26 +265,26 @@ export class SessionTable {
     // The tail is provisional, and `dropProvisional` has already run.
     if (this.engine.isStarted !== wasStarted) return;
     // Check after the last await. If the stream was deleted or moved in the meantime, nothing would ever close its session.
-    const { view } = this.metadata;
-    const current = view.streamById(entry.streamId);
-    if (current === null || current.isDeleted) return;
-    const ownership = view.ownerOf(current);
-    if (ownership !== null && this.isOwn(ownership.owner.name, entry.streamId))
-      this.#adopt(current, skipLostOffsets(view, current, stored));
+    const current = this.metadata.view.streamById(entry.streamId);
+    if (current !== null && !current.isDeleted && this.#isOwned(current)) this.#adopt(current, stored);
   }
 
-  #adopt(entry: StreamEntry, tailState: TailState): void {
+  #adopt(entry: StreamEntry, stored: TailState): StreamSession {
+    this.#makeRoom();
+    const tailState = skipLostOffsets(this.metadata.view, entry, stored);
     const log = this.engine.openLog(entry.streamId, tailState);
     // A log that is still cached may have skipped ahead to the offset of a fork that has since been deleted.
-    const tail = { ...tailState, nextOffset: Math.max(tailState.nextOffset, log.durableOffset) };
+    const tail = log.durableOffset > tailState.nextOffset ? { ...tailState, nextOffset: log.durableOffset } : tailState;
     const session = new StreamSession(entry, log, new TailFold(tail), this.engine, this.gate, this.events);
     session.lastUsedMs = this.clock.monotonicMs();
     this.#byName.set(entry.name, session);
     this.#byId.set(entry.streamId, session);
     this.events.opened(session);
-    if (session.tail.producerSlots < SESSION_PRODUCERS_MANY) return;
-    this.#large.add(session);
-    this.#evictLargeSessions();
+    if (session.tail.producerSlots >= SESSION_PRODUCERS_MANY) {
+      this.#large.add(session);
+      this.#evictLargeSessions();
+    }
+    return session;
   }
 
   /** Removes the session of a stream that is deleted, expired or moved. If it is frozen, no new session opens until the freeze ends. */
@@ -287,11 +311,28 @@ export class SessionTable {
 
   /** Drops idle sessions. */
   sweep(): void {
+    // An idle iterator retains the old contents of its map.
+    this.#cursor = null;
     for (const session of this.#byId.values()) {
       session.releasePage();
       if (!this.#dropIfIdle(session, SESSION_IDLE_MS) && session.tail.producerSlots >= SESSION_PRODUCERS_MANY) this.#large.add(session);
     }
     this.#evictLargeSessions();
+  }
+
+  /**
+   * Drops a few briefly idle sessions if the table is full. A cursor goes round the table, oldest first, so this takes constant
+   * time however many sessions are busy. Sessions with many producers are costly to open, and have their own budget.
+   */
+  #makeRoom(): void {
+    for (let checks = 0; checks < EVICTION_CHECKS_MAX && this.size >= this.sessionsMax; checks++) {
+      this.#cursor ??= this.#byId.values();
+      const session = this.#cursor.next().value;
+      if (session === undefined) this.#cursor = null;
+      else if (session.isSettled && session.tail.producerSlots < SESSION_PRODUCERS_MANY && this.#isIdle(session, SESSION_IDLE_MS_MIN)) {
+        this.#drop(session);
+      }
+    }
   }
 
   /** Drops idle sessions that have many producers until the total is within `SESSION_PRODUCERS_MAX`. */
@@ -305,11 +346,18 @@ export class SessionTable {
   }
 
   #dropIfIdle(session: StreamSession, idleMs: number): boolean {
-    if (session.lastUsedMs > this.clock.monotonicMs() - idleMs || this.isRenewed(session) || session.frozen !== null) return false;
-    if (!this.canDrop(session)) return false;
+    if (!this.#isIdle(session, idleMs) || !this.canDrop(session)) return false;
+    this.#drop(session);
+    return true;
+  }
+
+  #isIdle(session: StreamSession, idleMs: number): boolean {
+    return session.lastUsedMs <= this.clock.monotonicMs() - idleMs && !this.isRenewed(session) && session.frozen === null;
+  }
+
+  #drop(session: StreamSession): void {
     this.#forget(session);
     this.events.dropped(session);
-    return true;
   }
 
   #forget(session: StreamSession): void {
@@ -363,14 +411,12 @@ export async function forkTailState(engine: Engine, entry: StreamEntry, offset: 
  * `unavailable`: nothing was changed. A sent one may still take effect, so this throws `unknown_outcome`.
  */
 export async function settle(clock: Clock, proposal: Proposal, name: string): Promise<Outcome> {
-  const done = new AbortController();
-  const timedOut = sleep(clock, PROPOSAL_WAIT_MS, done.signal).then(() => null);
-  const outcome = await Promise.race([proposal.outcome, timedOut]).finally(() => done.abort());
+  const { promise, resolve, reject } = Promise.withResolvers<Outcome | null>();
+  const timer = clock.schedule(PROPOSAL_WAIT_MS, () => resolve(null));
+  proposal.outcome.then(resolve, reject);
+  const outcome = await promise.finally(() => timer.cancel());
   if (outcome !== null) return outcome;
-  if (proposal.withdraw()) {
-    proposal.outcome.catch(() => {});
-    throw unavailable(`stream ${name} is waiting for the database; nothing was changed`);
-  }
+  if (proposal.withdraw()) throw unavailable(`stream ${name} is waiting for the database; nothing was changed`);
   throw new PicoError("unknown_outcome", `stream ${name} is waiting for the database; the change may or may not take effect`, {
     name,
   });

@@ -177,6 +177,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       clusterId: CLUSTER_ID,
       slots: 1,
       failoverTimeoutMs: options.cluster?.failoverTimeoutMs ?? 5000,
+      sessionsMax: options.sessionsMax,
       recoveryBatchBytes: options.cluster?.recoveryBatchBytes[nodeId - 1] ?? RECOVERY_BATCH_BYTES,
       scrubIntervalMs: 0,
       ...(options.files === null ? {} : { fileBytes: options.files.fileBytes }),

@@ -87,6 +87,7 @@ export interface SimulationOptions {
   readonly lingerMs: number;
   readonly logCacheBytes: number;
   readonly blockCacheBytes: number;
+  readonly sessionsMax: number;
   readonly snapshotEveryCommands: number;
   readonly walFileBytes: number;
   /** The command log is mirrored into the bucket, and the database is lost at the end. */
@@ -155,6 +156,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     settling: prng.pick(["early", "late", "never", "never", "never"]),
     keepsPace: prng.chance(0.05),
     retentionChance: prng.chance(0.5) ? 0 : 0.5,
+    sessionsMax: prng.pick([1, 3, 1000]),
   };
   // The stand-in peer leaves before a late settling would begin.
   return { ...drawn, settling: drawn.hasLaggingPeer && drawn.settling === "late" ? "early" : drawn.settling, ...fixed };

@@ -1,5 +1,6 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { TailFold } from "../../../src/engine/records/tail-fold.ts";
+import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
@@ -20,6 +21,7 @@ import { gate } from "../../support/gated-wal.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
 import { record, TestNode, type TestNodeOptions } from "../../support/test-node.ts";
 
+const FIXTURE_SESSIONS_MAX = 300;
 const OTHER: RegistrationName = { nodeId: 2, nodeEpoch: 1 };
 
 /** A store whose reads can be held back, or made to fail. */
@@ -55,16 +57,25 @@ class TableFixture {
     readonly store: SlowStore,
   ) {
     const isOwn = ({ nodeId }: RegistrationName) => nodeId === 1;
-    this.table = new SessionTable(clock, node.metadata, node.engine, isOwn, () => true, OPEN_GATE, {
-      opening: () => null,
-      opened: (session) => void this.opened.push(session),
-      waitEnded: (session) => void this.waitsEnded.push(session),
-      dropped: (session) => void this.dropped.push(session),
-      expire: async (session) => {
-        this.expired.push(session);
-        return this.onExpire(session);
+    this.table = new SessionTable(
+      clock,
+      node.metadata,
+      node.engine,
+      isOwn,
+      () => true,
+      OPEN_GATE,
+      {
+        opening: () => null,
+        opened: (session) => void this.opened.push(session),
+        waitEnded: (session) => void this.waitsEnded.push(session),
+        dropped: (session) => void this.dropped.push(session),
+        expire: async (session) => {
+          this.expired.push(session);
+          return this.onExpire(session);
+        },
       },
-    });
+      FIXTURE_SESSIONS_MAX,
+    );
     const { metadata } = node;
     const { propose } = metadata;
     metadata.propose = (command) => {
@@ -578,6 +589,77 @@ describe("a sweep", () => {
   });
 });
 
+describe("opening a session", () => {
+  test("needs no wait once the tail state is in the block cache", async () => {
+    const fixture = await TableFixture.open();
+    for (const name of ["/a", "/b"]) {
+      await fixture.create(name);
+      await settled(fixture.append(await fixture.ready(name), "x"));
+    }
+    await settled(fixture.node.engine.uploadNow());
+    await fixture.clock.advance(SESSION_IDLE_MS);
+    fixture.table.sweep();
+    const first = fixture.table.ready("/a");
+    expect(first).toBeInstanceOf(Promise);
+    await settled(first);
+    expect(fixture.table.ready("/b")).toMatchObject({ nextOffset: 1 });
+  });
+});
+
+describe("a full table", () => {
+  /** Creates and opens `count` streams. */
+  async function openMore(fixture: TableFixture, count: number): Promise<void> {
+    for (let opened = 0; opened < count; opened++) {
+      const name = `/more/${fixture.opened.length}`;
+      await fixture.create(name);
+      await fixture.ready(name);
+    }
+  }
+
+  test("grows while its sessions are busy, and shrinks to its limit when they are idle", async () => {
+    const fixture = await TableFixture.open();
+    await openMore(fixture, FIXTURE_SESSIONS_MAX + 30);
+    expect(fixture.dropped).toEqual([]);
+    await fixture.clock.advance(SESSION_IDLE_MS_MIN);
+    await openMore(fixture, 30);
+    expect(fixture.table.size).toBe(FIXTURE_SESSIONS_MAX);
+  });
+
+  test("drops a session that is not uploaded, and reopens it with its tail and producers", async () => {
+    const fixture = await TableFixture.open();
+    await fixture.create("/a");
+    await settled(fixture.append(await fixture.ready("/a"), "x"));
+    await fixture.clock.advance(SESSION_IDLE_MS_MIN);
+    await openMore(fixture, FIXTURE_SESSIONS_MAX);
+    expect([fixture.table.byName("/a"), fixture.node.engine.committedNumber]).toEqual([undefined, 0]);
+    const session = await fixture.ready("/a");
+    expect(await settled(fixture.append(session, "x"))).toMatchObject({ kind: "duplicate", nextOffset: 1 });
+    const request = { name: "/a", close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
+    await settled(session.append({ ...request, records: [record("y")] }));
+    await settled(fixture.node.engine.uploadNow());
+    const stored = await settled(fixture.node.engine.committedTailState(session.streamId));
+    expect([stored?.nextOffset, stored?.producers.size]).toEqual([2, 1]);
+  });
+
+  test("keeps sessions that have a waiter, are frozen or have an append in flight", async () => {
+    const gated = gate();
+    const fixture = await TableFixture.open({ wal: gated.wal });
+    for (const name of ["/waited", "/frozen", "/writing", "/idle"]) await fixture.create(name);
+    const stop = new AbortController();
+    const waiting = (await fixture.ready("/waited")).waiters.wait(0, 1_000_000, stop.signal, fixture.clock);
+    (await fixture.ready("/frozen")).frozen = Promise.resolve();
+    gated.gated().hold();
+    const appended = fixture.append(await fixture.ready("/writing"), "x");
+    await fixture.ready("/idle");
+    await fixture.clock.advance(SESSION_IDLE_MS_MIN);
+    await openMore(fixture, FIXTURE_SESSIONS_MAX);
+    expect(fixture.dropped.map(({ entry }) => entry.name)).toEqual(["/idle"]);
+    stop.abort();
+    gated.gated().release();
+    await settled(Promise.all([waiting, appended]));
+  });
+});
+
 describe("a stream's initial tail state", () => {
   test("is empty, except that a fork has its offset and the timestamp of its last inherited record", async () => {
     const fixture = await TableFixture.open();
@@ -615,7 +697,7 @@ describe("sessions with many producers", () => {
       Array.from({ length: PRODUCERS_MAX }, (_, i) => [`p${i}`, { producerEpoch: 0n, lastSeq: 0n, lastUsedMs: 0 }]),
     );
     for (let at = 0; at < count; at++) await fixture.create(`/${at}`);
-    const tailState = spyOn(fixture.node.engine, "tailState").mockResolvedValue({ ...emptyTailState(), producers });
+    const tailState = spyOn(fixture.node.engine, "cachedTailState").mockReturnValue({ ...emptyTailState(), producers });
     return { fixture, small, tailState };
   }
 
@@ -646,9 +728,9 @@ describe("sessions with many producers", () => {
 
   test("count towards the budget even if they gained their producers after opening", async () => {
     const { fixture, tailState } = await filled(fitting + 1);
-    const { producers } = (await tailState(0)) ?? emptyTailState();
+    const { producers } = tailState(0) as TailState;
     for (let at = 0; at <= fitting; at++) {
-      tailState.mockResolvedValueOnce(emptyTailState());
+      tailState.mockReturnValueOnce(emptyTailState());
       const session = await fixture.ready(`/${at}`);
       Object.defineProperty(session, "tail", { value: new TailFold({ ...emptyTailState(), producers }) });
     }
