@@ -1,9 +1,9 @@
 /** Encodes the pages of one Durable Streams event stream: a `data` event, then a `control` event. Both have the next offset as id. */
-import { ByteWriter, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
+import { ByteWriter, concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import type { ReadPage } from "../../streams/stream-service.ts";
 import { base64Chunks, type Chunks } from "../codec/chunks.ts";
-import { PageCache } from "../codec/page-encoding.ts";
+import { joinParts, PageCache } from "../codec/page-encoding.ts";
 import { sseEventChunksIdLast } from "../codec/sse-encoder.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
 import type { PageEvents } from "../live/live-pages.ts";
@@ -72,7 +72,7 @@ export class DurableStreamsEvents implements PageEvents {
     const events = this.#shared(page);
     const cursor = this.#cursor();
     if (events.cursor !== cursor) {
-      events.chunk = collect([events.data, ...controlEvent(page, events.nextCarry, cursor)]);
+      events.chunk = concatBytes([events.data, controlEvent(page, events.nextCarry, cursor)]);
       events.cursor = cursor;
     }
     return events.chunk;
@@ -85,7 +85,7 @@ export class DurableStreamsEvents implements PageEvents {
   *chunks(page: ReadPage): Chunks {
     const payload = this.#payload(page);
     yield* this.#dataEvent(page, payload);
-    yield* controlEvent(page, payload.carry, this.#cursor());
+    yield controlEvent(page, payload.carry, this.#cursor());
   }
 
   onSent(page: ReadPage): void {
@@ -103,8 +103,10 @@ export class DurableStreamsEvents implements PageEvents {
     const events = sharedEvents.get(page);
     const variant = this.#variant();
     if (events.variant === variant) return events;
-    const payload = this.#payload(page);
-    return Object.assign(events, { variant, data: collect(this.#dataEvent(page, payload)), nextCarry: payload.carry, cursor: null });
+    const { parts, carry } = this.#payload(page);
+    // Each part has a fixed cost in the encoder, and at the tail there is one for every append.
+    const data = collect(this.#dataEvent(page, { parts: [joinParts(parts)], carry }));
+    return Object.assign(events, { variant, data, nextCarry: carry, cursor: null });
   }
 
   #payload(page: ReadPage): CarriedText {
@@ -118,12 +120,12 @@ export class DurableStreamsEvents implements PageEvents {
   }
 }
 
-function controlEvent(page: ReadPage, carry: Uint8Array, cursor: bigint): Chunks {
+function controlEvent(page: ReadPage, carry: Uint8Array, cursor: bigint): Uint8Array {
   const offset = formatOffset(page.next, carry);
   const state = page.isEnd
     ? `"upToDate":true,"streamClosed":true`
     : `"streamCursor":"${cursor}"${page.isUpToDate ? ',"upToDate":true' : ""}`;
-  return sseEventChunksIdLast("control", offset, [utf8Encoder.encode(`{"streamNextOffset":"${offset}",${state}}`)]);
+  return utf8Encoder.encode(`event: control\ndata:{"streamNextOffset":"${offset}",${state}}\nid: ${offset}\n\n`);
 }
 
 /** Copies each chunk before requesting the next, because a chunk may reuse the buffer of the previous one. */

@@ -5,9 +5,6 @@
  * Nothing is queued for a reader. An event stream produces its next chunk only after the previous one was sent, so a stalled
  * reader costs only its position. If a large chunk does not fit the budget, the stream waits instead of ending, because clients
  * may take repeated short responses for the end of the data.
- *
- * Woken readers are served in FIFO order, a few per turn of the event loop. A record with very many readers therefore does not
- * delay appends, and the readers served last also get the records appended in the meantime.
  */
 import type { Grant } from "../../auth/grant.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
@@ -17,11 +14,10 @@ import type { MaybePromise } from "../../streams/stream-service.ts";
 import { SSE_COMMENT } from "../codec/sse-encoder.ts";
 import type { LiveReadObserver } from "../http/request-stats.ts";
 import { pacedBody, type Release, type ResponseBudget } from "../http/response-budget.ts";
+import { READS_PER_TURN_MIN, TurnQueue } from "./turn-queue.ts";
 
 /** How long an event stream waits before it retries a page that did not fit the budget. */
 export const BUDGET_RETRY_MS = 1000;
-/** The live reads that a listener serves per turn of the event loop. New requests are handled between turns. */
-export const LIVE_READS_PER_TURN = 32;
 
 /**
  * Complete events, each data event together with its control event, because a forwarding node may end the stream between any
@@ -63,25 +59,19 @@ interface LiveRead {
   end(): void;
 }
 
-/** A live read that was woken. */
-interface Woken {
-  /** Called when it is this reader's turn. */
-  serve(): void;
-}
-
 export class LiveReads {
   readonly #reads = new Set<LiveRead>();
-  /** The readers that are waiting for their turn, in the order in which they were woken. */
-  readonly #woken: Woken[] = [];
+  readonly #turns: TurnQueue;
   #isStopping = false;
 
   constructor(
     /** Further live reads are rejected with `unavailable`. */
     readonly countMax: number,
     stopping: AbortSignal,
-    private readonly clock: Clock,
+    clock: Clock,
     private readonly observer: LiveReadObserver = NO_OBSERVER,
   ) {
+    this.#turns = new TurnQueue(clock);
     if (stopping.aborted) this.#isStopping = true;
     else stopping.addEventListener("abort", () => this.endAll(), { once: true });
   }
@@ -119,7 +109,7 @@ export class LiveReads {
       if (clientSignal.aborted) end();
       const outcome = await run(abort.signal);
       // No need to queue if all readers fit into one turn.
-      if (this.#reads.size > LIVE_READS_PER_TURN) await new Promise<void>((serve) => this.#takeTurn({ serve }));
+      if (this.#reads.size > READS_PER_TURN_MIN) await new Promise<void>((serve) => this.#turns.add({ serve }));
       return outcome;
     } finally {
       this.#reads.delete(read);
@@ -136,24 +126,12 @@ export class LiveReads {
       ended: (ended) => {
         if (this.#reads.delete(ended)) this.observer.eventStreamEnded();
       },
-      woken: (woken) => this.#takeTurn(woken),
+      woken: (woken) => this.#turns.add(woken),
     });
     this.#reads.add(stream);
     this.observer.eventStreamBegan();
     if (this.#isStopping) stream.end();
     return stream.body;
-  }
-
-  #takeTurn(woken: Woken): void {
-    this.#woken.push(woken);
-    if (this.#woken.length === 1) this.clock.soon(() => this.#serveTurn());
-  }
-
-  /** Readers that are woken during the turn join the end of the queue. */
-  #serveTurn(): void {
-    const turn = this.#woken.splice(0, LIVE_READS_PER_TURN);
-    if (this.#woken.length > 0) this.clock.soon(() => this.#serveTurn());
-    for (const woken of turn) woken.serve();
   }
 
   /** Throws `unavailable` if the limit on live reads is reached. */

@@ -5,14 +5,8 @@ import { MIB, PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../src/lib/limits.t
 import { SSE_COMMENT } from "../../../src/protocol/codec/sse-encoder.ts";
 import { ResponseBudget } from "../../../src/protocol/http/response-budget.ts";
 import { makePageSource, type PageEvents } from "../../../src/protocol/live/live-pages.ts";
-import {
-  BUDGET_RETRY_MS,
-  type EventSource,
-  LIVE_READS_PER_TURN,
-  LiveReads,
-  type NextChunk,
-  type ReserveBytes,
-} from "../../../src/protocol/live/live-reads.ts";
+import { BUDGET_RETRY_MS, type EventSource, LiveReads, type NextChunk, type ReserveBytes } from "../../../src/protocol/live/live-reads.ts";
+import { READS_PER_TURN_MIN } from "../../../src/protocol/live/turn-queue.ts";
 import type { ReadRequest } from "../../../src/streams/stream-service.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { ManualClock, quiet } from "../../support/manual-clock.ts";
@@ -360,7 +354,7 @@ describe("event streams", () => {
   test("streams woken together are all served, a limited number per turn", async () => {
     const clock = new TriggeredClock();
     const liveReads = new LiveReads(1000, new AbortController().signal, clock);
-    const sources = Array.from({ length: LIVE_READS_PER_TURN * 2 + 1 }, () => new CountingSource(0));
+    const sources = Array.from({ length: READS_PER_TURN_MIN * 2 + 1 }, () => new CountingSource(0));
     const bodies = sources.map((source) => liveReads.stream(source, { clock, durationMs: 1000, onEnd: () => {} }).getReader());
     const reads = bodies.map((body) => body.read());
     while (sources.some(({ wake }) => wake === null)) await quiet();
@@ -374,7 +368,7 @@ describe("event streams", () => {
       clock.turn();
       counts.push(served());
     }
-    expect(counts).toEqual([0, LIVE_READS_PER_TURN, LIVE_READS_PER_TURN * 2, sources.length]);
+    expect(counts).toEqual([0, READS_PER_TURN_MIN, READS_PER_TURN_MIN * 2, sources.length]);
     for (const read of await Promise.all(reads)) expect(read.value?.length).toBe(64 * 1024);
     await Promise.all(bodies.map((body) => body.cancel()));
     expect(liveReads.count).toBe(0);
@@ -431,7 +425,7 @@ describe("waits", () => {
     expect(liveReads.count).toBe(0);
   });
 
-  test.each([1, LIVE_READS_PER_TURN, 1000])("%d waits woken together resume a limited number per turn", async (count) => {
+  test.each([1, READS_PER_TURN_MIN, 1000])("%d waits woken together resume a limited number per turn", async (count) => {
     const clock = new TriggeredClock();
     const liveReads = new LiveReads(count, new AbortController().signal, clock);
     const woken = Promise.withResolvers<void>();
@@ -440,12 +434,12 @@ describe("waits", () => {
     woken.resolve();
     await quiet();
     // Waits that fit into one turn are not queued.
-    expect(served).toBe(count > LIVE_READS_PER_TURN ? 0 : count);
+    expect(served).toBe(count > READS_PER_TURN_MIN ? 0 : count);
     while (clock.turns.length > 0) {
       const before = served;
       clock.turn();
       await quiet();
-      expect(served - before).toBeWithin(1, LIVE_READS_PER_TURN + 1);
+      expect(served - before).toBeWithin(1, READS_PER_TURN_MIN + 1);
     }
     expect(served).toBe(count);
     expect(liveReads.count).toBe(0);
