@@ -100,14 +100,27 @@ const TIME_PREFIX_BYTES = 16;
 const OBJECT_FIXED_BYTES = 256;
 const FILTER_BYTES_PER_STREAM = 2;
 
-/** The cost of one record, expressed in copied bytes: in a small batch, which is copied whole, and in a large one, which is split. */
-const WHOLE_RECORD_WORK_BYTES = 12;
+/**
+ * A batch of at least this share of a block is copied unchanged, if it fits into one. Merging it with its neighbours would
+ * save only its header, and would have to visit each record.
+ */
+const COPIED_BATCH_SHARE_MIN = 1 / 16;
+const BLOCK_FRAMING_BYTES = DIRECTORY_ENTRY_BYTES + PART_COUNT_BYTES;
+
+/** The cost of one record, expressed in copied bytes: in a small batch, which is merged, and in a huge one, which is split. */
+const MERGED_RECORD_WORK_BYTES = 12;
 const SPLIT_RECORD_WORK_BYTES = 128;
 
 /** What `add` costs for a batch, in bytes of a work slice. Tiny records cost far more than their size suggests. */
 export function workBytesOf(batch: RecordBatchView): number {
-  const isSmall = batch.byteLength + 2 * batch.count < BLOCK_BYTES_TARGET / 2;
-  return batch.byteLength + batch.count * (isSmall ? WHOLE_RECORD_WORK_BYTES : SPLIT_RECORD_WORK_BYTES);
+  if (isCopied(batch, BLOCK_BYTES_TARGET)) return batch.byteLength;
+  return batch.byteLength + batch.count * (batch.byteLength < BLOCK_BYTES_TARGET / 2 ? MERGED_RECORD_WORK_BYTES : SPLIT_RECORD_WORK_BYTES);
+}
+
+function isCopied({ byteLength }: RecordBatchView, blockBytes: number): boolean {
+  return (
+    byteLength >= Math.max(blockBytes * COPIED_BATCH_SHARE_MIN, 8 * BATCH_HEADER_BYTES) && byteLength + BLOCK_FRAMING_BYTES <= blockBytes
+  );
 }
 
 function objectVersionOf({ timeFlags, mayHaveReferences }: RecordBatchView): number {
@@ -230,9 +243,13 @@ export class DataObjectWriter {
     assert(batch.baseOffset >= stream.offset, "the batches of a stream come in order");
     assert(!stream.isWhole || batch.endOffset <= (stream.tail?.nextOffset ?? 0), "the tail state covers the records");
     stream.offset = batch.endOffset;
+    const isRetainedWhole = batch.baseOffset >= retained.start && batch.endOffset <= retained.end;
+    if (isRetainedWhole && isCopied(batch, this.#blockBytesTarget)) {
+      this.#copy(stream, batch);
+      return;
+    }
     let growthBytes = batch.timeFlags === 0 ? TIMESTAMP_GROWTH_BYTES : 2 * TIMESTAMP_GROWTH_BYTES;
     const wholeBytes = batch.byteLength - BATCH_HEADER_BYTES + growthBytes + (batch.isPlain ? 2 * batch.count : 0);
-    const isRetainedWhole = batch.baseOffset >= retained.start && batch.endOffset <= retained.end;
     if (isRetainedWhole && BATCH_HEADER_BYTES + wholeBytes <= this.#blockBytesTarget / 2) {
       this.#take(stream, batch, batch.baseOffset, batch.endOffset, wholeBytes);
       return;
@@ -279,23 +296,36 @@ export class DataObjectWriter {
     return this.#finished.shift() ?? null;
   }
 
-  /** Appends records to the pending ones, starting a new block or object if they do not fit. */
-  #take(stream: OpenStream, batch: RecordBatchView, from: number, to: number, bytes: number): void {
-    if (from !== this.#pendingTo || batch.timeFlags !== this.#pending[0]?.timeFlags) this.#writePending(stream);
-    let object = this.#openObject();
-    const partBytes = BATCH_HEADER_BYTES + DIRECTORY_ENTRY_BYTES + PART_COUNT_BYTES + (batch.timeFlags === 0 ? 0 : TIME_PREFIX_BYTES);
+  /** Writes the batch as it is. */
+  #copy(stream: OpenStream, batch: RecordBatchView): void {
+    this.#writePending(stream);
+    const object = this.#makeRoom(stream, batch.byteLength, BLOCK_FRAMING_BYTES);
+    object.records.startPart(stream.streamId, batch.baseOffset);
+    object.out.bytes(batch.bytes.subarray(batch.start, batch.end));
+    object.version = Math.max(object.version, objectVersionOf(batch));
+    object.recordCount += batch.count;
+    object.extendRange(stream.streamId, batch.baseOffset, batch.endOffset - 1);
+  }
+
+  /** Starts a new block or object unless `bytes` fit. They need `partBytes` more if no records are pending. Returns the open object. */
+  #makeRoom(stream: OpenStream, bytes: number, partBytes: number): ObjectInProgress {
+    const object = this.#openObject();
     const blockBytes = object.records.blockBytes + this.#pendingBytes;
-    if (blockBytes > 0 && blockBytes + bytes + (this.#pending.length === 0 ? partBytes : 0) > this.#blockBytesTarget) {
+    if (blockBytes > 0) {
+      if (blockBytes + bytes + (this.#pending.length === 0 ? partBytes : 0) <= this.#blockBytesTarget) return object;
       this.#writePending(stream);
       object.records.endBlock();
     }
-    if (object.records.blockBytes + this.#pendingBytes === 0) {
-      const beyondBlock = Math.max(0, bytes + partBytes - this.#blockBytesTarget);
-      if (!object.isEmpty && this.#bytesBound(object) + beyondBlock > this.#objectBytesTarget) {
-        this.#finishObject(object);
-        object = this.#openObject();
-      }
-    }
+    const beyondBlock = Math.max(0, bytes + partBytes - this.#blockBytesTarget);
+    if (!object.isEmpty && this.#bytesBound(object) + beyondBlock > this.#objectBytesTarget) this.#finishObject(object);
+    return this.#openObject();
+  }
+
+  /** Appends records to the pending ones. */
+  #take(stream: OpenStream, batch: RecordBatchView, from: number, to: number, bytes: number): void {
+    if (from !== this.#pendingTo || batch.timeFlags !== this.#pending[0]?.timeFlags) this.#writePending(stream);
+    const partBytes = BATCH_HEADER_BYTES + BLOCK_FRAMING_BYTES + (batch.timeFlags === 0 ? 0 : TIME_PREFIX_BYTES);
+    this.#makeRoom(stream, bytes, partBytes);
     if (this.#pending.length === 0) {
       this.#pendingFrom = from;
       this.#pendingBytes = partBytes;

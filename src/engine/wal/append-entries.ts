@@ -6,7 +6,7 @@
 
 import type { ByteWriter } from "../../lib/bytes.ts";
 import type { KafkaStamp } from "../records/kafka-producers.ts";
-import { type NewRecords, PackedBatch, PackedRecords } from "../records/packed-records.ts";
+import { BATCH_BYTES_TARGET, type NewRecords, PackedBatch, PackedRecords, RECORD_FRAMING_BYTES } from "../records/packed-records.ts";
 import type { NewRecord } from "../records/record.ts";
 import { isPlainRecord } from "../records/record-batch.ts";
 import type { TailFold } from "../records/tail-fold.ts";
@@ -82,8 +82,26 @@ export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, 
 
 /** Never empty: an append without records still needs an entry. */
 function batchesOf(records: NewRecords): readonly (readonly NewRecord[] | PackedBatch)[] {
-  if (!(records instanceof PackedRecords)) return [records];
+  if (!(records instanceof PackedRecords)) return records.length > 1 ? splitRecords(records) : [records];
   return records.length === 0 ? [[]] : records.batches;
+}
+
+/** Splits at `BATCH_BYTES_TARGET`, as packing does. */
+function splitRecords(records: readonly NewRecord[]): (readonly NewRecord[])[] {
+  const batches: (readonly NewRecord[])[] = [];
+  let start = 0;
+  let bytes = 0;
+  for (let at = 0; at < records.length - 1; at++) {
+    const { key, headers, body } = records[at] as NewRecord;
+    bytes += RECORD_FRAMING_BYTES + (key?.length ?? 0) + (body?.length ?? 0);
+    for (const { name, value } of headers) bytes += 2 + name.length + (value?.length ?? 0);
+    if (bytes < BATCH_BYTES_TARGET) continue;
+    batches.push(records.slice(start, at + 1));
+    start = at + 1;
+    bytes = 0;
+  }
+  batches.push(start === 0 ? records : records.slice(start));
+  return batches;
 }
 
 function storedForm(records: readonly NewRecord[] | PackedBatch, needsRunningMax: boolean): EntryRecords {
