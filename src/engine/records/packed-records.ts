@@ -1,6 +1,7 @@
 /**
  * The records of an append, packed as a record batch stores them, with no object per record: one request may hold millions.
- * Those from HTTP have a body, but no key and no headers. Those from Kafka have create times, and are never routed by key.
+ * Those from HTTP have a body and no headers, and those from Kafka have create times. Packed records are never routed by key,
+ * so keyed records for a topic must not be packed.
  */
 import { ByteWriter } from "../../lib/bytes.ts";
 import { KIB } from "../../lib/limits.ts";
@@ -13,6 +14,11 @@ import type { NewRecord } from "./record.ts";
 export const BATCH_BYTES_TARGET = 16 * KIB;
 /** Bytes that an upload reserves per record in addition to its body. */
 export const RECORD_FRAMING_BYTES = 4;
+
+/** A longer run of bytes is moved with `copyWithin`, a shorter one with a loop. */
+const LOOP_COPY_BYTES_MAX = 24;
+/** How much of its source a packer copies ahead. */
+const MIRROR_BYTES = 64 * KIB;
 
 /** The records of one append. `length` is their number in both forms. */
 export type NewRecords = readonly NewRecord[] | PackedRecords;
@@ -52,35 +58,101 @@ export class PackedRecords {
   }
 }
 
-/** Packs records whose bodies the caller writes back to back into `bodies`. The result shares that memory. */
+/**
+ * Packs records whose bodies and keys are ranges of `source`, given in ascending order. The source is not changed.
+ *
+ * Copying a range between two arrays needs a view object, which costs more than the copy. So the source is copied in large
+ * chunks to the same positions of the packer's array, and the bodies are moved together within that.
+ */
 export class RecordPacker {
+  /** Records ended so far. */
+  count = 0;
+  readonly #bodies: Uint8Array;
   readonly #batches: PackedBatch[] = [];
-  readonly #meta = new ByteWriter(32);
-  #count = 0;
+  readonly #meta: ByteWriter;
+  #length = 0;
+  /** The source is copied up to here. */
+  #mirroredTo = 0;
+  #keyBytes = 0;
+  /** The plain form is used until a record has a key. */
+  #isPlain = true;
+  #batchCount = 0;
   #batchStart = 0;
   #recordStart = 0;
 
-  constructor(private readonly bodies: Uint8Array) {}
+  constructor(private readonly source: Uint8Array) {
+    this.#bodies = new Uint8Array(source.length);
+    this.#meta = new ByteWriter(source.length < KIB ? 32 : 512);
+  }
 
-  /** Adds the record whose body runs from the end of the previous one to `end`. */
-  add(end: number): void {
+  /** Bytes in the body of the record that has not been ended yet. */
+  get openBytes(): number {
+    return this.#length - this.#recordStart;
+  }
+
+  /** Adds the source's bytes `[from, to)` to the open record's body. */
+  copy(from: number, to: number): void {
+    const { source } = this;
+    const bodies = this.#bodies;
+    const length = this.#length;
+    this.#length += to - from;
+    if (to - from <= LOOP_COPY_BYTES_MAX) {
+      for (let i = 0; i < to - from; i++) bodies[length + i] = source[from + i] ?? 0;
+      return;
+    }
+    if (to > this.#mirroredTo) {
+      const start = Math.max(from, this.#mirroredTo);
+      this.#mirroredTo = Math.max(to, start + MIRROR_BYTES);
+      bodies.set(source.subarray(start, this.#mirroredTo), start);
+    }
+    bodies.copyWithin(length, from, to);
+  }
+
+  /** Adds a byte to the open record's body, in place of at least one byte of the source. */
+  put(byte: number): void {
+    this.#bodies[this.#length++] = byte;
+  }
+
+  /** Ends the open record. Its key is a range of the source; a length of -1 means none. */
+  endRecord(keyStart = 0, keyLength = -1): void {
+    const meta = this.#meta;
+    if (keyLength >= 0 && this.#isPlain) {
+      this.#endBatch();
+      this.#isPlain = false;
+    }
     // The records of an append share a timestamp, so each delta is 0.
-    this.#meta.u8(0);
-    this.#meta.varint(end - this.#recordStart + 1);
-    this.#recordStart = end;
-    this.#count += 1;
-    if (end - this.#batchStart + this.#count * RECORD_FRAMING_BYTES >= BATCH_BYTES_TARGET) this.#endBatch();
+    meta.u8(0);
+    meta.varint(this.openBytes + 1);
+    if (!this.#isPlain) this.#writeExtras(keyStart, keyLength);
+    this.#recordStart = this.#length;
+    this.#batchCount += 1;
+    this.count += 1;
+    const metaBytes = this.#isPlain ? this.#batchCount * RECORD_FRAMING_BYTES : meta.length;
+    if (this.#length - this.#batchStart + metaBytes >= BATCH_BYTES_TARGET) this.#endBatch();
   }
 
   finish(): PackedRecords {
-    if (this.#count > 0) this.#endBatch();
-    return new PackedRecords(this.#batches);
+    this.#endBatch();
+    return new PackedRecords(this.#batches, this.#keyBytes);
+  }
+
+  #writeExtras(keyStart: number, keyLength: number): void {
+    const { source } = this;
+    const meta = this.#meta;
+    meta.varint(keyLength + 1);
+    if (keyLength > LOOP_COPY_BYTES_MAX) meta.bytes(source.subarray(keyStart, keyStart + keyLength));
+    else for (let i = 0; i < keyLength; i++) meta.u8(source[keyStart + i] ?? 0);
+    // No headers.
+    meta.u8(0);
+    this.#keyBytes += Math.max(0, keyLength);
   }
 
   #endBatch(): void {
-    this.#batches.push(new PackedBatch(this.#count, this.#meta.copy(), this.bodies.subarray(this.#batchStart, this.#recordStart)));
+    if (this.#batchCount === 0) return;
+    const bodies = this.#bodies.subarray(this.#batchStart, this.#recordStart);
+    this.#batches.push(new PackedBatch(this.#batchCount, this.#meta.copy(), bodies, this.#isPlain));
     this.#meta.length = 0;
-    this.#count = 0;
+    this.#batchCount = 0;
     this.#batchStart = this.#recordStart;
   }
 }

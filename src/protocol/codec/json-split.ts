@@ -7,12 +7,11 @@ import { type PackedRecords, RecordPacker } from "../../engine/records/packed-re
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { KIB } from "../../lib/limits.ts";
+import { JsonText } from "./json-text.ts";
 import type { Steps } from "./work-queue.ts";
 
 /** Bytes scanned per step. */
 const STEP_BYTES = 4 * KIB;
-/** A longer run of bytes is copied with `set`, a shorter one with a loop. */
-const LOOP_COPY_BYTES_MAX = 64;
 export const BYTE_ORDER_MARK = [0xef, 0xbb, 0xbf];
 
 const SPACE = 0x20;
@@ -50,25 +49,16 @@ type Expected = "value" | "firstValue" | "key" | "firstKey" | "colon" | "commaOr
  */
 export function* splitJsonBody(body: Uint8Array, allowsSequence = false): Steps<PackedRecords> {
   const start = startOfJson(body);
-  const bodies = new Uint8Array(body.length);
-  const packer = new RecordPacker(bodies);
-  let length = 0;
-  let recordStart = 0;
+  const packer = new RecordPacker(body);
   let copiedTo = start;
   /** Copies everything before `at` that is not copied yet, and skips the byte at `at`. */
   const drop = (at: number) => {
-    if (at - copiedTo > LOOP_COPY_BYTES_MAX) {
-      bodies.set(body.subarray(copiedTo, at), length);
-      length += at - copiedTo;
-    } else {
-      while (copiedTo < at) bodies[length++] = body[copiedTo++] ?? 0;
-    }
+    if (at > copiedTo) packer.copy(copiedTo, at);
     copiedTo = at + 1;
   };
   const endRecord = (at: number) => {
     drop(at);
-    if (length > recordStart) packer.add(length);
-    recordStart = length;
+    if (packer.openBytes > 0) packer.endRecord();
   };
   const onNextValue = (at: number) => {
     endRecord(at);
@@ -161,12 +151,15 @@ class JsonScanner {
   /** The previous step ended inside a string. */
   #isInString = false;
   #firstValueAt = -1;
+  readonly #text: JsonText;
 
   constructor(
     private readonly body: Uint8Array,
     private at: number,
     private readonly options: ScanOptions,
-  ) {}
+  ) {
+    this.#text = new JsonText(body);
+  }
 
   /** Scans the next few KiB. Returns true at the end of the body. */
   step(): boolean {
@@ -247,13 +240,14 @@ class JsonScanner {
     const { body } = this;
     let at = from;
     for (; at < stop; at++) {
+      at = this.#text.skip(at, stop);
+      if (at === stop) break;
       const byte = body[at] ?? 0;
       if (byte === QUOTE) {
         this.#isInString = false;
         return at + 1;
       }
-      if (byte < SPACE) throw unexpected(body, at);
-      if (byte !== BACKSLASH) continue;
+      if (byte !== BACKSLASH) throw unexpected(body, at);
       at += 1;
       const escaped = body[at] ?? 0;
       if (escaped === SMALL_U) {

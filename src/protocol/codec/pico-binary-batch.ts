@@ -14,8 +14,8 @@ import { ByteReader, ByteWriter, decodeUtf8, utf8Encoder } from "../../lib/bytes
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 
-const VERSION = 1;
-const HEADER_BYTES = 5;
+export const PICO_BINARY_VERSION = 1;
+export const PICO_BINARY_HEADER_BYTES = 5;
 /** Records and headers decoded per step. */
 const STEP_ITEMS = 256;
 
@@ -44,7 +44,7 @@ export function* picoBinaryBatchSteps(body: Uint8Array): Generator<undefined, Ne
 
 /** Writes the version and record count of a read batch. Call `encodePicoBinaryRecord` `count` times afterwards. */
 export function encodePicoBinaryHeader(out: ByteWriter, count: number): void {
-  out.u8(VERSION);
+  out.u8(PICO_BINARY_VERSION);
   out.u32(count);
 }
 
@@ -71,11 +71,11 @@ export function encodePicoNewRecord(record: NewRecord): Uint8Array {
 
 /** Builds an append batch from records encoded by `encodePicoNewRecord`. */
 export function joinPicoBinaryAppend(encoded: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
-  const size = encoded.reduce((sum, bytes) => sum + bytes.length, HEADER_BYTES);
+  const size = encoded.reduce((sum, bytes) => sum + bytes.length, PICO_BINARY_HEADER_BYTES);
   const batch = new Uint8Array(size);
-  batch[0] = VERSION;
+  batch[0] = PICO_BINARY_VERSION;
   new DataView(batch.buffer).setUint32(1, encoded.length);
-  let at = HEADER_BYTES;
+  let at = PICO_BINARY_HEADER_BYTES;
   for (const bytes of encoded) {
     batch.set(bytes, at);
     at += bytes.length;
@@ -90,7 +90,8 @@ export function joinPicoBinaryAppend(encoded: readonly Uint8Array[]): Uint8Array
 export function decodePicoBinaryPage(body: Uint8Array): StoredRecord[] {
   const reader = new ByteReader(body, 0, body.length, "binary page");
   const version = reader.u8();
-  if (version !== VERSION) throw badRequest(`binary page: version ${version} at byte 0, only ${VERSION} is supported`);
+  if (version !== PICO_BINARY_VERSION)
+    throw badRequest(`binary page: version ${version} at byte 0, only ${PICO_BINARY_VERSION} is supported`);
   const count = reader.u32();
   const records: StoredRecord[] = [];
   for (let i = 0; i < count; i++) {
@@ -106,7 +107,8 @@ export function decodePicoBinaryPage(body: Uint8Array): StoredRecord[] {
 
 function* decodeRecords(reader: ByteReader): Generator<undefined, NewRecord[], void> {
   const version = reader.u8();
-  if (version !== VERSION) throw badRequest(`binary batch: version ${version} at byte 0, only ${VERSION} is supported`);
+  if (version !== PICO_BINARY_VERSION)
+    throw badRequest(`binary batch: version ${version} at byte 0, only ${PICO_BINARY_VERSION} is supported`);
   const count = reader.u32();
   if (count > BATCH_RECORDS_MAX) throw badRequest(`binary batch: ${count} records, the limit is ${BATCH_RECORDS_MAX} per request`);
   const records: NewRecord[] = [];

@@ -1,5 +1,6 @@
 /** `POST /{name}`: append, close and trim. */
 
+import { PackedRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { mimeOf } from "../../lib/mime.ts";
@@ -7,7 +8,8 @@ import type { SentRecord } from "../../payloads/payload-service.ts";
 import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/stream-service.ts";
 import { picoBinaryBatchSteps } from "../codec/pico-binary-batch.ts";
 import { picoJsonBatchSteps } from "../codec/pico-json-batch.ts";
-import { parseBody, type WorkQueue } from "../codec/work-queue.ts";
+import { packPicoBinaryBatch, packPicoJsonBatch } from "../codec/pico-packed-batch.ts";
+import { parseBody, type Steps, type WorkQueue } from "../codec/work-queue.ts";
 import type { Exchange, HeaderRecord } from "../http/exchange.ts";
 import { headerBytes, readProducer, readU64 } from "../http/header-values.ts";
 import { preconditionOf } from "../http/preconditions.ts";
@@ -29,8 +31,36 @@ export function appendToPico(context: PicoContext, exchange: Exchange, name: str
   return context.bodies.readThen(exchange, (body) => append(context, exchange, name, body));
 }
 
+type SentRecords = readonly SentRecord[] | PackedRecords;
+
+/** A parser for each batch format. */
+interface BatchParsers<Records> {
+  readonly json: (body: Uint8Array) => Steps<Records>;
+  readonly binary: (body: Uint8Array) => Steps<Records>;
+}
+
+const DECODERS: BatchParsers<readonly SentRecord[]> = { json: picoJsonBatchSteps, binary: picoBinaryBatchSteps };
+/** Cheaper, but only for an append to one stream: packed records cannot be routed by key. */
+const PACKERS: BatchParsers<SentRecords> = {
+  *json(body) {
+    return (yield* packPicoJsonBatch(body)) ?? (yield* picoJsonBatchSteps(body));
+  },
+  *binary(body) {
+    return (yield* packPicoBinaryBatch(body)) ?? (yield* picoBinaryBatchSteps(body));
+  },
+};
+
 /** Decodes a body into records according to its content type. An empty body has no records, unless it stands for a payload. */
 export function decodePicoBody(work: WorkQueue, headers: HeaderRecord, body: Uint8Array): MaybePromise<readonly SentRecord[]> {
+  return decodeWith(DECODERS, work, headers, body);
+}
+
+function decodeWith<Records>(
+  parsers: BatchParsers<Records>,
+  work: WorkQueue,
+  headers: HeaderRecord,
+  body: Uint8Array,
+): Promise<Records> | Records | readonly SentRecord[] {
   const ticket = headers[PICO_HEADERS.payload];
   if (ticket !== undefined && ticket !== "") {
     if (body.length > 0) throw new PicoError("bad_request", "body must be empty with Pico-Payload", { what: "body" });
@@ -38,8 +68,8 @@ export function decodePicoBody(work: WorkQueue, headers: HeaderRecord, body: Uin
   }
   if (body.length === 0) return [];
   const mime = mimeOf(headers["content-type"] ?? "");
-  if (mime === PICO_JSON_BATCH_TYPE) return parseBody(work, body, picoJsonBatchSteps);
-  if (mime === PICO_BINARY_BATCH_TYPE) return parseBody(work, body, picoBinaryBatchSteps);
+  if (mime === PICO_JSON_BATCH_TYPE) return parseBody(work, body, parsers.json);
+  if (mime === PICO_BINARY_BATCH_TYPE) return parseBody(work, body, parsers.binary);
   return [{ key: keyOf(headers), headers: NO_HEADERS, body }];
 }
 
@@ -57,7 +87,7 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   rejectRetentionHeaders(headers);
   const request = readAppendRequest(headers, name);
   const attempt = (next: UndecodedAppend) => {
-    const records = decodePicoBody(context.work, headers, body);
+    const records = decodeWith(PACKERS, context.work, headers, body);
     return records instanceof Promise
       ? records.then((ready) => submit(context, exchange, next, ready))
       : submit(context, exchange, next, records);
@@ -66,11 +96,11 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   return appendInOrder(context, exchange, request, attempt).then((result) => appendResponse(exchange, request.producer, result));
 }
 
-function submit(context: PicoContext, exchange: Exchange, request: UndecodedAppend, records: readonly SentRecord[]): Promise<AppendResult> {
+function submit(context: PicoContext, exchange: Exchange, request: UndecodedAppend, records: SentRecords): Promise<AppendResult> {
   if (records.length === 0 && !request.close) {
     throw new PicoError("bad_request", "body holds no record; send one, or Pico-Closed: true to close the stream", { what: "body" });
   }
-  return hasTickets(records)
+  return !(records instanceof PackedRecords) && hasTickets(records)
     ? submitWithPayloads(context, exchange, request, records)
     : context.service.append(withRecords(request, records));
 }
