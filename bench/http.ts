@@ -1,31 +1,35 @@
 /**
  * The HTTP benchmark: PicoMQ and other Durable Streams servers on the same machine under the same load.
  *
- *   bun run bench [--rounds 5] [--seconds 3] [--only append-64,sse-500] [--without node]
- *                 [--source] [--baseline CHECKOUT] [--flags "--wal-cache-size 1000"]
+ *   bun run bench [--rounds 5] [--seconds 3] [--only append-64,sse-500] [--without node] [--minimal]
+ *                 [--source] [--baseline CHECKOUT] [--flags "--wal-cache-size 1000"] [--json FILE]
  *
  * For each workload, all servers run on fresh directories and take turns: a round measures each server once. A reported ratio
  * is the median of the per-round ratios, so a temporary slowdown of the disk or machine affects all servers alike.
- * `--baseline` adds another checkout of PicoMQ to the same rounds.
+ * `--baseline` adds another checkout of PicoMQ to the same rounds, and `--minimal` adds the minimal servers to those of appends.
  */
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { describeMachine } from "./lib/machine.ts";
-import { type MeasuredTarget, renderWorkload } from "./lib/report.ts";
+import { MINIMAL_STAGES } from "./lib/minimal-server.ts";
+import { type HttpResults, type MeasuredTarget, renderWorkload } from "./lib/report.ts";
 import { makeTempDirectory, removeDirectory, ServerProcess } from "./lib/server-process.ts";
 import type { Protocol } from "./lib/stream-client.ts";
-import { nodePeer, ourServer, rustPeer, type Subject } from "./lib/subjects.ts";
+import { minimalServer, nodePeer, ourServer, rustPeer, type Subject } from "./lib/subjects.ts";
 import { type LoadTarget, WORKLOADS, type Workload } from "./lib/workloads.ts";
 
 /** An unmeasured run before the rounds, to warm up JIT compilers and caches. */
-const WARM_UP_SECONDS = 2;
+const WARM_UP_SECONDS = 6;
 
 interface Options {
   readonly rounds: number;
   readonly seconds: number;
   readonly workloads: readonly Workload[];
   readonly subjects: readonly Subject[];
+  /** Measured only in workloads that do nothing but append. */
+  readonly minimalSubjects: readonly Subject[];
+  readonly jsonFile: string | undefined;
 }
 
 /** A running server, prepared for a workload. */
@@ -44,7 +48,9 @@ function readOptions(): Options {
       only: { type: "string", default: "" },
       without: { type: "string", default: "" },
       source: { type: "boolean", default: false },
+      minimal: { type: "boolean", default: false },
       baseline: { type: "string" },
+      json: { type: "string" },
       flags: { type: "string", default: "" },
     },
   });
@@ -62,10 +68,14 @@ function readOptions(): Options {
     seconds: Number(values.seconds),
     workloads: WORKLOADS.filter(({ id }) => only.length === 0 || only.includes(id)),
     subjects: subjects.filter((subject) => subject !== null).filter(({ id }) => !without.includes(id)),
+    minimalSubjects: MINIMAL_STAGES.filter((stage) => values.minimal && !without.includes(stage)).map(minimalServer),
+    jsonFile: values.json,
   };
 }
 
-async function runWorkload(workload: Workload, { subjects, rounds, seconds }: Options): Promise<readonly MeasuredTarget[]> {
+async function runWorkload(workload: Workload, options: Options): Promise<readonly MeasuredTarget[]> {
+  const { rounds, seconds } = options;
+  const subjects = workload.isAppendOnly === true ? [...options.subjects, ...options.minimalSubjects] : options.subjects;
   const directories: string[] = [];
   const processes = new Set<ServerProcess>();
   try {
@@ -136,4 +146,10 @@ const options = readOptions();
 for (const line of describeMachine()) console.log(line);
 for (const { id, description } of options.subjects) console.log(`${id}: ${description}`);
 console.log(`rounds: ${options.rounds} of ${options.seconds} s, in turn, after ${WARM_UP_SECONDS} s of warm-up each\n`);
-for (const workload of options.workloads) console.log(`${renderWorkload(workload, await runWorkload(workload, options))}\n`);
+const results: HttpResults = {};
+for (const workload of options.workloads) {
+  const targets = await runWorkload(workload, options);
+  results[workload.id] = targets;
+  console.log(`${renderWorkload(workload, targets)}\n`);
+}
+if (options.jsonFile !== undefined) await Bun.write(options.jsonFile, `${JSON.stringify(results, null, 2)}\n`);

@@ -16,11 +16,20 @@ export interface MeasuredTarget {
   failure: string | null;
 }
 
+/** What `--json` writes, by the id of the workload. */
+export type HttpResults = Record<string, readonly MeasuredTarget[]>;
+
 /** Renders the workload's title and a Markdown table. */
 export function renderWorkload(workload: Workload, targets: readonly MeasuredTarget[]): string {
   const reference = targets.find(({ subject, failure }) => subject === REFERENCE && failure === null);
+  const bare = targets.find(({ subject, failure }) => subject === "bare" && failure === null);
   const names = workload.stats.map(({ name, unit }) => `${name} ${unit}`);
-  const columns = ["server", ...names.flatMap((name) => [name, "±", `x ${REFERENCE}`]), "cpu µs/op"];
+  const columns = [
+    "server",
+    ...names.flatMap((name) => [name, "±", `x ${REFERENCE}`]),
+    "cpu µs/op",
+    ...(bare === undefined ? [] : ["x bare"]),
+  ];
   const rows = targets
     .filter(({ failure }) => failure === null)
     .map((target) => {
@@ -31,7 +40,8 @@ export function renderWorkload(workload: Workload, targets: readonly MeasuredTar
         const share = references.length === 0 ? "-" : ratio(values, references).toFixed(2);
         return [formatValue(median(values)), `${Math.round(spread(values) * 100)} %`, share];
       });
-      return [label, ...cells, median(valuesOf(target, "cpu")).toFixed(1)];
+      const cpu = valuesOf(target, "cpu");
+      return [label, ...cells, median(cpu).toFixed(1), ...(bare === undefined ? [] : [ratio(cpu, valuesOf(bare, "cpu")).toFixed(2)])];
     });
   const failures = targets.filter(({ failure }) => failure !== null).map((target) => `\n${labelOf(target)} failed: ${target.failure}`);
   return `${workload.title} [${workload.id}]\n\n${renderTable([columns, ...rows])}${failures.join("")}`;
@@ -48,7 +58,7 @@ function labelOf({ subject, protocol }: MeasuredTarget): string {
   return `${subject}${protocol === "pico" ? " (Pico)" : ""}`;
 }
 
-function valuesOf(target: MeasuredTarget, name: string): readonly number[] {
+export function valuesOf(target: MeasuredTarget, name: string): readonly number[] {
   return target.rounds.map((stats) => stats[name] ?? Number.NaN);
 }
 

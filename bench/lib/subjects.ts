@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
+import type { MinimalStage } from "./minimal-server.ts";
 import type { ServerCommand } from "./server-process.ts";
 
 const ROOT = join(import.meta.dir, "../..");
@@ -12,7 +13,7 @@ export const NODE_VERSION = "0.3.7";
 export const RUST_BINARY = join(PEERS_DIRECTORY, "rust/bin/durable-streams-server");
 export const NODE_PACKAGE = join(PEERS_DIRECTORY, "node/node_modules/@durable-streams/server");
 
-export type SubjectId = "pico" | "baseline" | "rust" | "node";
+export type SubjectId = "pico" | "baseline" | "rust" | "node" | MinimalStage;
 
 /** Base URLs of a started server, without a trailing slash; null if it does not speak the protocol. */
 export interface Endpoints {
@@ -91,6 +92,20 @@ export function nodePeer(): Subject | null {
       const url = `http://127.0.0.1:${port}`;
       const command = ["node", join(ROOT, "bench/peers/node-server.mjs"), NODE_PACKAGE, directory, String(port)];
       return { command, probe: { url: `${url}/ready`, expects: "any" }, endpoints: { durableStreams: url, pico: null } };
+    },
+  };
+}
+
+/** Accepts appends, and nothing else. */
+export function minimalServer(stage: MinimalStage): Subject {
+  return {
+    id: stage,
+    description: `a stage of bench/lib/minimal-server.ts on Bun ${Bun.version}`,
+    async prepare(directory) {
+      const port = await freePort();
+      const url = `http://127.0.0.1:${port}`;
+      const command = [process.execPath, join(import.meta.dir, "minimal-server.ts"), stage, String(port), directory];
+      return { command, probe: { url, expects: "any" }, endpoints: { durableStreams: url, pico: null } };
     },
   };
 }

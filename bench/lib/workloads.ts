@@ -22,6 +22,8 @@ export interface Workload {
   readonly stats: readonly { readonly name: string; readonly unit: string; readonly isHigherBetter: boolean }[];
   /** If true, the Pico protocol is measured too. */
   readonly overPico: boolean;
+  /** If true, a server needs to accept appends only. */
+  readonly isAppendOnly?: boolean;
   /** If true, the server restarts between setup and measurement, so that its caches are cold. */
   readonly restarts: boolean;
   /** Runs once per server and protocol. Returns the paths for `measure`. */
@@ -64,6 +66,7 @@ function appends(id: string, title: string, connections: number, stats: Workload
     title,
     stats,
     overPico: true,
+    isAppendOnly: true,
     restarts: false,
     async prepare(target) {
       const paths = Array.from({ length: connections }, (_, at) => `/bench-${target.protocol}-${at}`);

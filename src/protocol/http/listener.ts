@@ -66,20 +66,22 @@ export function createHttpListener(
   const pendingRequests = (): number => (running?.servers ?? []).reduce((sum, server) => sum + server.pendingRequests, 0);
 
   const bind = (hostname: string, port: number, handler: ExchangeHandler, pair: CertificatePair | null): Server<unknown> => {
+    let server: Server<unknown> | null = null;
     const app = new Elysia({
       serve: { idleTimeout: idleSeconds, maxRequestBodySize: BUN_BODY_BYTES_MAX, development: false, http2: true },
     })
       .onError(({ error }) => onFailure(error))
-      // A catch-all route would cost two router lookups and two more promises per request.
-      .onRequest(({ request, server }) => handler(openExchange(request, server)));
+      // A catch-all route would cost two router lookups and two more promises per request, and asking Elysia for the server a getter.
+      .onRequest(({ request }) => handler(openExchange(request, server)));
     try {
       // With Elysia's default, a second server on this port would start and take half of the connections.
       app.listen({ hostname, port, reusePort: false, ...(pair === null ? {} : { tls: { cert: pair.cert, key: pair.key } }) });
     } catch (error) {
       throw bindError(hostname, port, error);
     }
-    if (app.server === null) throw new PicoError("settings", `cannot listen on ${hostname}:${port}`, { hostname, port, isStartup: true });
-    return app.server;
+    server = app.server;
+    if (server === null) throw new PicoError("settings", `cannot listen on ${hostname}:${port}`, { hostname, port, isStartup: true });
+    return server;
   };
 
   return {

@@ -47,7 +47,11 @@ export function isCurrentEtag(tag: string, info: StreamInfo): boolean {
   return tag === durableStreamsTailEtag(info, from) || PICO_FORMATS.some((format) => tag === picoTailEtag(info, from, format));
 }
 
+/** The zeros that go before a number with as many digits as the index. `padStart` would build them on every call. */
+const PADDINGS = Array.from({ length: 20 }, (_, digits) => "0".repeat(20 - digits));
+
 /** A position in 20 digits, so that texts sort as numbers do. */
 export function padOffset(offset: number): string {
-  return String(offset).padStart(20, "0");
+  const digits = String(offset);
+  return (PADDINGS[digits.length] ?? "") + digits;
 }
