@@ -248,7 +248,8 @@ async function idsOfStates({ states }: ObjectScan, named: readonly number[], pac
   for (let streamId = states.streamId; streamId !== null; streamId = states.streamId) {
     takeNamed(streamId);
     ids.push(streamId);
-    nextOffsets.push((await states.take()).nextOffset);
+    if (!states.isOpen) await states.open();
+    nextOffsets.push(states.take().nextOffset);
     await pace.step(STREAM_BYTES);
   }
   takeNamed(Number.POSITIVE_INFINITY);

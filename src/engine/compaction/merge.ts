@@ -78,15 +78,17 @@ async function skipStream(scans: readonly ObjectScan[], streamId: number): Promi
 
 async function mergeStream({ scans, writer, pace, check, drain }: MergeDeps, streamId: number, kept: OffsetRange): Promise<void> {
   const sources = scans.filter(({ records }) => records.streamId === streamId);
-  const tail = await newestTail(scans, streamId);
-  for (const { records } of sources) await records.skipBelow(streamId, kept.start);
+  for (const { states } of scans) if (states.streamId === streamId && !states.isOpen) await states.open();
+  const tail = newestTail(scans, streamId);
+  if (kept.start > 0) for (const { records } of sources) await records.skipBelow(streamId, kept.start);
   const guard = <Result>(step: () => Result): Result => blameInputs(step, sources, streamId);
   guard(() => writer.startPart(streamId, tail, kept));
   let last: { readonly source: ObjectScan; readonly endOffset: number } | null = null;
   for (;;) {
-    const source = await lowestOffset(sources, streamId);
+    const source = lowestOffset(sources, streamId);
     if (source === null) break;
-    const batch = await source.records.batch();
+    if (!source.records.isOpen) await source.records.open();
+    const batch = source.records.batch();
     if (last !== null && batch.baseOffset < last.endOffset) {
       const reason = `stream ${streamId} has offset ${batch.baseOffset} in both`;
       throw new InconsistentInputs([last.source.entry.objectId, source.entry.objectId], reason);
@@ -94,35 +96,35 @@ async function mergeStream({ scans, writer, pace, check, drain }: MergeDeps, str
     if (batch.baseOffset >= kept.end) break;
     guard(() => writer.add(batch));
     last = { source, endOffset: batch.endOffset };
-    await source.records.next();
+    source.records.next();
     if (writer.hasFinished) await drain();
     const pause = pace.step(workBytesOf(batch));
     if (pause === null) continue;
     await pause;
     check();
   }
-  for (const { records } of sources) await records.skipStream(streamId);
+  for (const { records } of sources) if (records.streamId === streamId) await records.skipStream(streamId);
   guard(() => writer.finishStream());
   if (writer.hasFinished) await drain();
 }
 
-async function newestTail(scans: readonly ObjectScan[], streamId: number): Promise<TailState | null> {
+function newestTail(scans: readonly ObjectScan[], streamId: number): TailState | null {
   let newest: TailState | null = null;
   for (const { states } of scans) {
     if (states.streamId !== streamId) continue;
-    const state = await states.take();
+    const state = states.take();
     if (newest === null || state.changeNumber > newest.changeNumber) newest = state;
   }
   return newest;
 }
 
 /** Returns the source with the lowest next offset of the stream, or null if no source has more of its records. */
-async function lowestOffset(sources: readonly ObjectScan[], streamId: number): Promise<ObjectScan | null> {
+function lowestOffset(sources: readonly ObjectScan[], streamId: number): ObjectScan | null {
   let lowest: ObjectScan | null = null;
   let lowestAt = 0;
   for (const source of sources) {
     if (source.records.streamId !== streamId) continue;
-    const offset = await source.records.offset();
+    const offset = source.records.offset();
     if (lowest !== null && offset >= lowestAt) continue;
     lowest = source;
     lowestAt = offset;

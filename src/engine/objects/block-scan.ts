@@ -20,8 +20,9 @@ interface BlockPart {
 interface OpenBlock {
   readonly bytes: Uint8Array;
   readonly parts: readonly BlockPart[];
-  /** For errors. */
   readonly entry: IndexEntry;
+  /** Names the block in errors. */
+  readonly what: string;
   partAt: number;
 }
 
@@ -69,25 +70,44 @@ export class BlockScan {
     return next !== undefined && next.streamId === this.unread?.streamId ? next.offset : null;
   }
 
-  /** Returns the current block and part, reading the block if necessary. */
-  async part(): Promise<{ readonly block: OpenBlock; readonly part: BlockPart }> {
-    this.#block ??= await this.#open();
-    const part = this.#block.parts[this.#block.partAt];
+  get isOpen(): boolean {
+    return this.#block !== null;
+  }
+
+  /** Reads the next block, unless one is open. */
+  async open(): Promise<void> {
+    this.#block ??= await this.#read();
+  }
+
+  get block(): OpenBlock {
+    assert(this.#block !== null, "the block is read");
+    return this.#block;
+  }
+
+  /** The current part of the open block. */
+  get part(): BlockPart {
+    const { parts, partAt } = this.block;
+    const part = parts[partAt];
     assert(part !== undefined, "the scan is on a part");
-    return { block: this.#block, part };
+    return part;
+  }
+
+  /** Runs a check on the open block, and names the block in any error. */
+  checked<Result>(check: (what: string) => Result): Result {
+    const { entry, what } = this.block;
+    return this.object.checked(entry.position, entry.position + entry.length, check, what);
   }
 
   /** Advances past the current part. */
   next(): void {
-    const block = this.#block;
-    assert(block !== null, "the block is read");
+    const { block } = this;
     block.partAt += 1;
     if (block.partAt < block.parts.length) return;
     this.#block = null;
     this.#at += 1;
   }
 
-  async #open(): Promise<OpenBlock> {
+  async #read(): Promise<OpenBlock> {
     const entry = this.entries[this.#at];
     assert(entry !== undefined, "a scan is not at its end");
     const { position, length, checksum } = entry;
@@ -100,7 +120,7 @@ export class BlockScan {
       if (parts[0]?.streamId !== entry.streamId) throw corrupt(what, "a block's first stream does not match its index entry");
       const following = this.entries[this.#at + 1]?.streamId ?? this.lastStreamId;
       if ((parts.at(-1)?.streamId ?? 0) > following) throw corrupt(what, "a block's last stream is out of order");
-      return { bytes, parts, entry, partAt: 0 };
+      return { bytes, parts, entry, what, partAt: 0 };
     });
   }
 

@@ -18,18 +18,27 @@ export class RecordScan {
     return this.blocks.streamId;
   }
 
-  /** Returns the offset of the next batch, without reading an unread block. */
-  async offset(): Promise<number> {
-    return this.blocks.unread?.offset ?? (await this.batch()).baseOffset;
+  /** False if `open` must be awaited before `batch`. An await for each batch would cost more than merging a small one. */
+  get isOpen(): boolean {
+    return this.blocks.isOpen;
   }
 
-  /** Returns the next batch without consuming it. */
-  async batch(): Promise<RecordBatchView> {
+  open(): Promise<void> {
+    return this.blocks.open();
+  }
+
+  /** Returns the offset of the next batch, without reading an unread block. */
+  offset(): number {
+    return this.blocks.unread?.offset ?? this.batch().baseOffset;
+  }
+
+  /** Returns the next batch without consuming it. Its block must be open. */
+  batch(): RecordBatchView {
     if (this.#batch !== null) return this.#batch;
-    const isFirstOfBlock = this.blocks.unread !== null;
-    const { block, part } = await this.blocks.part();
+    const { block, part } = this.blocks;
     const { entry } = block;
-    this.#batch = this.blocks.object.checked(entry.position, entry.position + entry.length, (what) => {
+    const isFirstOfBlock = block.partAt === 0 && this.#batchAt === 0;
+    this.#batch = this.blocks.checked((what) => {
       const batch = new RecordBatchView(block.bytes, part.start + this.#batchAt);
       if (batch.end > part.end) throw corrupt(what, "a batch extends past its part");
       if (isFirstOfBlock && batch.baseOffset !== entry.offset) throw corrupt(what, "a block's first offset does not match its index entry");
@@ -43,10 +52,10 @@ export class RecordScan {
   }
 
   /** Advances past the batch that `batch` returned. */
-  async next(): Promise<void> {
+  next(): void {
     const batch = this.#batch;
     assert(batch !== null, "the batch has been read");
-    const { part } = await this.blocks.part();
+    const { part } = this.blocks;
     this.#consumed = { streamId: part.streamId, offset: batch.endOffset };
     this.#batch = null;
     this.#batchAt = batch.end - part.start;
@@ -66,8 +75,9 @@ export class RecordScan {
           continue;
         }
       }
-      if ((await this.batch()).endOffset > offset) return;
-      await this.next();
+      if (!this.isOpen) await this.open();
+      if (this.batch().endOffset > offset) return;
+      this.next();
     }
   }
 

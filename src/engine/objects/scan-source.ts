@@ -61,9 +61,14 @@ export class ScanSource {
   }
 
   /** Runs a check on a byte range, and names the object in the message and details of any error. */
-  checked<Result>(start: number, end: number, check: (what: string) => Result): Result {
+  checked<Result>(
+    start: number,
+    end: number,
+    check: (what: string) => Result,
+    what = `data object ${this.key}, bytes ${start} to ${end}`,
+  ): Result {
     try {
-      return check(`data object ${this.key}, bytes ${start} to ${end}`);
+      return check(what);
     } catch (error) {
       if (!isPicoError(error)) throw error;
       throw new PicoError(error.code, error.message, { ...error.details, objectKey: this.key, objectId: this.objectId, start, end }, error);

@@ -15,11 +15,19 @@ export class StateScan {
     return this.blocks.streamId;
   }
 
-  /** Reads and consumes the next tail state. */
-  async take(): Promise<TailState> {
-    const { block, part } = await this.blocks.part();
-    const { position, length } = block.entry;
-    const state = this.blocks.object.checked(position, position + length, (what) => {
+  /** False if `open` must be awaited before `take`. */
+  get isOpen(): boolean {
+    return this.blocks.isOpen;
+  }
+
+  open(): Promise<void> {
+    return this.blocks.open();
+  }
+
+  /** Consumes the next tail state. Its block must be open. */
+  take(): TailState {
+    const { block, part } = this.blocks;
+    const state = this.blocks.checked((what) => {
       if (part.streamId <= this.#lastStreamId) throw corrupt(what, `the tail state of stream ${part.streamId} is out of order`);
       return decodeTailState(new ByteReader(block.bytes, part.start, part.end, what));
     });
@@ -34,7 +42,7 @@ export class StateScan {
       this.blocks.skipUnread();
       return;
     }
-    await this.blocks.part();
+    await this.open();
     this.blocks.next();
   }
 }
