@@ -77,7 +77,7 @@ test.each(["HTTP/1.1", "HTTP/2"] as const)(
   60_000,
 );
 
-test("an event stream is rejected if its record fits the budget as stored but not as encoded", async () => {
+test("an event stream needs budget for its record as stored, not as encoded", async () => {
   const stream = new FakeStream("/a", "application/octet-stream");
   stream.push("x".repeat(55 * MIB));
   stream.push("x".repeat(30 * MIB));
@@ -88,15 +88,15 @@ test("an event stream is rejected if its record fits the budget as stored but no
   while (stream.reads < SLOW) await fetch(url, { method: "HEAD" });
   const second = `${url}?offset=00000000000000000001`;
   expect((await (await fetch(second)).bytes()).length).toBe(30 * MIB);
-  const rejected = await fetch(`${second}&live=sse`);
-  await rejected.body?.cancel();
-  expect([rejected.status, rejected.headers.get("retry-after")]).toEqual([503, "1"]);
-  for (const socket of sockets) socket.destroy();
-  await eventually("the budget is released", async () => {
-    const response = await fetch(`${second}&live=sse`);
+  const statusOf = async (from: string) => {
+    const response = await fetch(`${from}&live=sse`);
     await response.body?.cancel();
-    return response.status === 200;
-  });
+    return [response.status, response.headers.get("retry-after")];
+  };
+  expect(await statusOf(`${url}?offset=-1`)).toEqual([503, "1"]);
+  expect(await statusOf(second)).toEqual([200, null]);
+  for (const socket of sockets) socket.destroy();
+  await eventually("the budget is released", async () => (await statusOf(`${url}?offset=-1`))[0] === 200);
   await listeners.stop();
 }, 60_000);
 
@@ -139,6 +139,43 @@ test("a large record is sent whole over Pico SSE, and yields to other work", asy
   expect(JSON.parse(data.slice(head.length))[0].body === body).toBe(true);
   expect(control).toBe('event: control\nid: 1\ndata:{"next_seq":1,"up_to_date":true,"closed":true}');
   expect(turns).toBeGreaterThanOrEqual((2 * PAGE_BYTES_MAX) / WORK_SLICE_BYTES);
+  await listeners.stop();
+});
+
+test("a large record is streamed as JSON, unless the client needs a length", async () => {
+  const stream = new FakeStream("/a");
+  const body = "\0é€😀".repeat(PAGE_BYTES_MAX / 8);
+  stream.push(body);
+  stream.push("small");
+  const listeners = listenTo(stream);
+  const read = async (query: string, headers: Record<string, string>) => {
+    const response = await fetch(`${listeners.pico}/a?seq=0&${query}`, { headers });
+    const text = await response.text();
+    const bodies = (JSON.parse(text) as { body: string }[]).map((record) => (record.body === body ? "large" : record.body.slice(0, 9)));
+    const length = response.headers.get("content-length");
+    return { bodies, length: length === String(Buffer.byteLength(text)) ? "exact" : length };
+  };
+  expect(await read("count=1", {})).toEqual({ bodies: ["large"], length: null });
+  expect(await read("count=1", { connection: "close" })).toEqual({ bodies: ["large"], length: "exact" });
+  expect(await read("bytes=0", {})).toEqual({ bodies: ["large", "small"], length: null });
+  await listeners.stop();
+});
+
+test("a streamed JSON record holds its reservation until its client disconnects", async () => {
+  const stream = new FakeStream("/a");
+  stream.push("x".repeat(LARGE_RESPONSES_BYTES_MAX / SLOW));
+  const listeners = listenTo(stream);
+  const url = new URL(`${listeners.pico}/a`);
+  const sockets = await Promise.all(Array.from({ length: SLOW }, () => SLOW_CLIENTS["HTTP/1.1"](url, "/a")));
+  await eventually("every record has been read", async () => stream.reads >= SLOW);
+  const statusOfNext = async () => {
+    const response = await fetch(url);
+    await response.body?.cancel();
+    return response.status;
+  };
+  expect(await statusOfNext()).toBe(503);
+  for (const socket of sockets) socket.destroy();
+  await eventually("the budget is released", async () => (await statusOfNext()) === 200);
   await listeners.stop();
 });
 

@@ -10,7 +10,9 @@
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { ReadPage } from "../../streams/stream-service.ts";
+import { CHUNK_BYTES, collectPieces } from "./chunks.ts";
 import { BYTE_ORDER_MARK, isJsonValue } from "./json-split.ts";
+import { jsonStringChunks, validUtf8Chunks } from "./json-string.ts";
 import { visitRecords } from "./page-encoding.ts";
 import type { Steps } from "./work-queue.ts";
 
@@ -36,9 +38,11 @@ export class JsonArrayEncoder {
   *#add(parts: Uint8Array[], body: Uint8Array | null): Steps<void> {
     const text = body === null ? NULL_JSON : withoutByteOrderMark(body);
     if (text.every(isWhiteSpace)) return;
-    const element = (yield* isJsonValue(text)) ? text : utf8Encoder.encode(JSON.stringify(lossyDecoder.decode(text)));
-    parts.push(this.#isStarted ? COMMA : ARRAY_START, element);
+    parts.push(this.#isStarted ? COMMA : ARRAY_START);
     this.#isStarted = true;
+    if (yield* isJsonValue(text)) parts.push(text);
+    else if (text.length <= CHUNK_BYTES) parts.push(utf8Encoder.encode(JSON.stringify(lossyDecoder.decode(text))));
+    else for (const piece of yield* collectPieces(jsonStringChunks(validUtf8Chunks(text)))) parts.push(piece);
   }
 }
 

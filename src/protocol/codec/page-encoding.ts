@@ -6,12 +6,13 @@
 import type { PageSlice } from "../../engine/read/page-builder.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
-import { ByteWriter, concatBytes, utf8Encoder } from "../../lib/bytes.ts";
-import { KIB } from "../../lib/limits.ts";
+import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
+import { KIB, PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { MaybePromise, ReadPage } from "../../streams/stream-service.ts";
 import type { Chunks } from "./chunks.ts";
+import { picoBinaryRecordParts, picoJsonRecordChunks } from "./large-records.ts";
 import { encodePicoBinaryHeader, encodePicoBinaryRecord } from "./pico-binary-batch.ts";
-import { encodePicoJsonRecord, picoJsonRecordChunks } from "./pico-json-batch.ts";
+import { encodePicoJsonRecord } from "./pico-json-batch.ts";
 import { runInline, type Steps, type WorkQueue } from "./work-queue.ts";
 
 const ARRAY_START = utf8Encoder.encode("[");
@@ -32,6 +33,11 @@ export function runEncoder<T>(work: WorkQueue, page: ReadPage, steps: Steps<T>):
 
 export function isSmallPage(recordCount: number, sizeBytes: number): boolean {
   return recordCount <= INLINE_RECORDS_MAX && sizeBytes <= INLINE_BYTES_MAX;
+}
+
+/** Only a record of its own size makes a page this large. Its encoding is produced in chunks, and is not cached. */
+export function isOversized({ sizeBytes }: Pick<ReadPage, "sizeBytes">): boolean {
+  return sizeBytes > PAGE_BYTES_MAX;
 }
 
 /** Calls `visit` for each record, and runs the steps that it returns, if any. */
@@ -58,15 +64,19 @@ export function* encodePicoJsonPage(page: ReadPage): Steps<string> {
   return `[${yield* encodePicoJsonItems(page)}]`;
 }
 
-/** Like `encodePicoJsonPage`, but in chunks, for a page with a large record. */
-export function* picoJsonChunks(page: ReadPage): Chunks {
-  const records: StoredRecord[] = [];
-  runInline(visitRecords(page, (cursor) => void records.push(cursor.record())));
-  for (const [index, record] of records.entries()) {
-    yield index === 0 ? ARRAY_START : COMMA;
+/** Like `encodePicoJsonPage`, for an oversized page. It may be one of several that form the array. */
+export function* picoJsonChunks(page: ReadPage, { isFirst = true, isLast = true } = {}): Chunks {
+  for (const [index, record] of recordsOf(page).entries()) {
+    yield isFirst && index === 0 ? ARRAY_START : COMMA;
     yield* picoJsonRecordChunks(record);
   }
-  yield ARRAY_END;
+  if (isLast) yield ARRAY_END;
+}
+
+function recordsOf(page: ReadPage): readonly StoredRecord[] {
+  const records: StoredRecord[] = [];
+  runInline(visitRecords(page, (cursor) => void records.push(cursor.record())));
+  return records;
 }
 
 /** The records without the brackets, so that pages can be joined; "" for an empty page. */
@@ -77,17 +87,12 @@ export function* encodePicoJsonItems(page: ReadPage): Steps<string> {
 }
 
 /** The records as part of a binary batch. `count` is given for the first part, which starts with the batch's header. */
-export function* encodePicoBinaryItems(page: ReadPage, count: number | null): Steps<Uint8Array> {
+export function* encodePicoBinaryItems(page: ReadPage, count: number | null): Steps<readonly Uint8Array[]> {
   const out = new ByteWriter(1024);
   if (count !== null) encodePicoBinaryHeader(out, count);
+  if (isOversized(page)) return [out.written(), ...recordsOf(page).flatMap(picoBinaryRecordParts)];
   yield* visitRecords(page, (cursor) => void encodePicoBinaryRecord(out, cursor.record()));
-  return out.copy();
-}
-
-/** Concatenates the parts. A single part is returned without copying. */
-export function joinParts(parts: readonly Uint8Array[]): Uint8Array {
-  const [only] = parts;
-  return parts.length === 1 && only !== undefined ? only : concatBytes(parts);
+  return [out.copy()];
 }
 
 /** Returns the record bodies in order, treating null bodies as empty. Shares memory with the page. */

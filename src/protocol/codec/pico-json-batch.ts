@@ -9,7 +9,6 @@ import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { TICKET_PREFIX } from "../../lib/claim-check.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
-import { base64Chunks, type Chunks, splitBytes } from "./chunks.ts";
 import { BYTE_ORDER_MARK, findMemberArrays } from "./json-split.ts";
 import { checkBatchMembers, checkHeaderMembers, checkRecordMembers } from "./pico-json-members.ts";
 import { runInline, type Steps } from "./work-queue.ts";
@@ -70,27 +69,6 @@ function* parseOutline(body: Uint8Array, arrays: readonly (readonly number[])[])
 /** One record as a JSON object. */
 export function encodePicoJsonRecord(record: StoredRecord): string {
   return `${encodeBodyless(record)}${encodeBytes("body", record.body)}}`;
-}
-
-/** Like `encodePicoJsonRecord`, but produces the body in chunks. */
-export function* picoJsonRecordChunks(record: StoredRecord): Chunks {
-  const { body } = record;
-  yield utf8Encoder.encode(encodeBodyless(record));
-  if (body === null) {
-    yield utf8Encoder.encode('"body":null}');
-  } else if (isUtf8(body)) {
-    yield utf8Encoder.encode('"body":"');
-    // The decoder buffers a character that is split across two chunks.
-    const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
-    for (const chunk of splitBytes(body)) {
-      yield utf8Encoder.encode(JSON.stringify(decoder.decode(chunk, { stream: true })).slice(1, -1));
-    }
-    yield utf8Encoder.encode('"}');
-  } else {
-    yield utf8Encoder.encode('"body_b64":"');
-    yield* base64Chunks([body]);
-    yield utf8Encoder.encode('"}');
-  }
 }
 
 /** Encodes the part of a record that precedes its body. */

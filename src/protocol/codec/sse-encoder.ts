@@ -53,7 +53,7 @@ function* dataLines(payload: Chunks): Chunks {
       const isVerbatim = (chunk[0] !== SPACE || !isLineEnd(before)) && !chunk.includes(LF) && !chunk.includes(CR);
       if (!isVerbatim) writeLines(lines, chunk, before);
       before = chunk.at(-1) ?? before;
-      yield isVerbatim ? chunk : lines.written();
+      yield isVerbatim ? chunk : lines.copy();
     }
   }
 }

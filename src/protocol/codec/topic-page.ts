@@ -1,7 +1,9 @@
 /** Encodes the records of a topic-wide read. They look like a stream's, and also name their segment. */
 import type { StoredRecord } from "../../engine/records/record.ts";
-import { ByteWriter } from "../../lib/bytes.ts";
+import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import { KIB } from "../../lib/limits.ts";
+import { CHUNK_BYTES, type Chunks } from "./chunks.ts";
+import { picoBinaryRecordParts, picoJsonRecordChunks } from "./large-records.ts";
 import { encodePicoBinaryRecord } from "./pico-binary-batch.ts";
 import { encodePicoJsonRecord } from "./pico-json-batch.ts";
 import type { Steps } from "./work-queue.ts";
@@ -20,22 +22,34 @@ export function* encodeTopicJson(records: Records): Steps<string> {
   return `[${items.join(",")}]`;
 }
 
-export function* encodeTopicBinary(records: Records): Steps<Uint8Array> {
-  const out = new ByteWriter(1024);
+/** Like `encodeTopicJson`, for an oversized page. */
+export function* topicJsonChunks(records: Records): Chunks {
+  for (const [index, { segmentId, record }] of records.entries()) {
+    yield* picoJsonRecordChunks(record, `${index === 0 ? "[" : ","}{"segment":${segmentId},`);
+  }
+  yield utf8Encoder.encode("]");
+}
+
+/** The parts share the memory of large bodies. */
+export function* encodeTopicBinary(records: Records): Steps<readonly Uint8Array[]> {
+  const parts: Uint8Array[] = [];
+  let out = new ByteWriter(1024);
   out.u8(BINARY_VERSION);
   out.u32(records.length);
   yield* visit(records, (segmentId, record) => {
     out.u32(segmentId);
-    encodePicoBinaryRecord(out, record);
+    if ((record.body?.length ?? 0) <= CHUNK_BYTES) return encodePicoBinaryRecord(out, record);
+    parts.push(out.written(), ...picoBinaryRecordParts(record));
+    out = new ByteWriter();
   });
-  return out.written();
+  return [...parts, out.written()];
 }
 
 /** The bodies, one after another. */
-export function* encodeTopicRaw(records: Records): Steps<Uint8Array> {
-  const out = new ByteWriter(1024);
-  yield* visit(records, (_, { body }) => body !== null && out.bytes(body));
-  return out.written();
+export function* encodeTopicRaw(records: Records): Steps<readonly Uint8Array[]> {
+  const parts: Uint8Array[] = [];
+  yield* visit(records, (_, { body }) => body !== null && parts.push(body));
+  return parts;
 }
 
 function* visit(records: Records, add: (segmentId: number, record: StoredRecord) => unknown): Steps<void> {

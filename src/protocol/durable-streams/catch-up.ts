@@ -9,7 +9,7 @@ import { unavailable } from "../../lib/errors.ts";
 import { isRelativePosition } from "../../streams/read-position.ts";
 import type { MaybePromise, ReadPage } from "../../streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
-import { joinParts, partsOf } from "../codec/page-encoding.ts";
+import { partsOf } from "../codec/page-encoding.ts";
 import { takeTurn } from "../codec/work-queue.ts";
 import { type Exchange, needsContentLength, type ResponseHeaders } from "../http/exchange.ts";
 import { isNotModified } from "../http/preconditions.ts";
@@ -100,16 +100,14 @@ function weightOf(page: ReadPage): number {
 function partEncoder(first: ReadPage, firstCarry: Uint8Array): EncodePart {
   if (isJson(first)) {
     const array = new JsonArrayEncoder();
-    return function* (page, isLast) {
-      return joinParts(yield* array.encode(page, isLast));
-    };
+    return (page, isLast) => array.encode(page, isLast);
   }
   let carry = firstCarry;
   return function* (page) {
     const resumed = resumeBytes(carry, partsOf(page));
     carry = resumed.carry;
     yield;
-    return joinParts(resumed.parts);
+    return resumed.parts;
   };
 }
 

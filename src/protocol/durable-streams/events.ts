@@ -1,9 +1,9 @@
 /** Encodes the pages of one Durable Streams event stream: a `data` event, then a `control` event. Both have the next offset as id. */
-import { ByteWriter, concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
+import { concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import type { ReadPage } from "../../streams/stream-service.ts";
-import { base64Chunks, type Chunks } from "../codec/chunks.ts";
-import { joinParts, PageCache } from "../codec/page-encoding.ts";
+import { base64Chunks, type Chunks, joinParts } from "../codec/chunks.ts";
+import { PageCache } from "../codec/page-encoding.ts";
 import { sseEventChunksIdLast } from "../codec/sse-encoder.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
 import type { PageEvents } from "../live/live-pages.ts";
@@ -78,12 +78,16 @@ export class DurableStreamsEvents implements PageEvents {
     return events.chunk;
   }
 
-  prepare(page: ReadPage): Promise<void> {
+  prepare(page: ReadPage): Promise<number> {
     return prepareDataParts(this.#work, page);
   }
 
-  *chunks(page: ReadPage): Chunks {
-    const payload = this.#payload(page);
+  chunks(page: ReadPage): Chunks {
+    // Not deferred with the chunks, because `onSent` changes the carry.
+    return this.#eventChunks(page, this.#payload(page));
+  }
+
+  *#eventChunks(page: ReadPage, payload: CarriedText): Chunks {
     yield* this.#dataEvent(page, payload);
     yield controlEvent(page, payload.carry, this.#cursor());
   }
@@ -105,7 +109,7 @@ export class DurableStreamsEvents implements PageEvents {
     if (events.variant === variant) return events;
     const { parts, carry } = this.#payload(page);
     // Each part has a fixed cost in the encoder, and at the tail there is one for every append.
-    const data = collect(this.#dataEvent(page, { parts: [joinParts(parts)], carry }));
+    const data = concatBytes([...this.#dataEvent(page, { parts: [joinParts(parts)], carry })]);
     return Object.assign(events, { variant, data, nextCarry: carry, cursor: null });
   }
 
@@ -126,11 +130,4 @@ function controlEvent(page: ReadPage, carry: Uint8Array, cursor: bigint): Uint8A
     ? `"upToDate":true,"streamClosed":true`
     : `"streamCursor":"${cursor}"${page.isUpToDate ? ',"upToDate":true' : ""}`;
   return utf8Encoder.encode(`event: control\ndata:{"streamNextOffset":"${offset}",${state}}\nid: ${offset}\n\n`);
-}
-
-/** Copies each chunk before requesting the next, because a chunk may reuse the buffer of the previous one. */
-function collect(chunks: Chunks): Uint8Array {
-  const out = new ByteWriter();
-  for (const chunk of chunks) out.bytes(chunk);
-  return out.copy();
 }

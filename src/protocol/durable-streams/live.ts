@@ -2,11 +2,12 @@
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { isRelativePosition } from "../../streams/read-position.ts";
 import type { ReadPage, ReadRequest } from "../../streams/stream-service.ts";
+import { isOversized } from "../codec/page-encoding.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
 import { EVENT_STREAM_CACHING } from "../http/response.ts";
 import { budgetOf } from "../http/response-budget.ts";
-import { makePageSource, measureEvents } from "../live/live-pages.ts";
+import { makePageSource } from "../live/live-pages.ts";
 import { cursorFor, DURABLE_STREAMS_CURSOR } from "../wire/cursor.ts";
 import { durableStreamsEtag } from "../wire/etag.ts";
 import type { DurableStreamsContext } from "./context.ts";
@@ -74,11 +75,10 @@ export async function followDurableStream(context: DurableStreamsContext, exchan
   // Check the budget now: a request cannot be rejected after its headers are sent, and clients may take an event stream that ends
   // immediately for the end of the data.
   const budget = budgetOf(exchange);
-  const release = budget.reserve(first.sizeBytes);
-  const firstBytes = await measureEvents(events, first, clock).finally(() => release?.());
-  budget.check(firstBytes);
+  budget.check(first.sizeBytes);
+  if (!isOversized(first)) budget.check(events.encode(first).length);
   liveReads.checkOpen();
-  const source = makePageSource(context, first, request, events, firstBytes);
+  const source = makePageSource(context, first, request, events);
   const head: ResponseHeaders = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
   if (events.isBase64) head["Stream-SSE-Data-Encoding"] = "base64";
   liveReads.checkCapacity();

@@ -3,7 +3,7 @@ import { concatBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { isJsonMime, mimeOf } from "../../lib/mime.ts";
 import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
-import { PageCache, partsOf, runEncoder, SteppedPageCache } from "../codec/page-encoding.ts";
+import { isOversized, PageCache, partsOf, runEncoder, SteppedPageCache } from "../codec/page-encoding.ts";
 import { runInline, type Steps, type WorkQueue } from "../codec/work-queue.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import { type Body, NO_STORE, sharedBody } from "../http/response.ts";
@@ -27,7 +27,9 @@ export type PageEnd = Pick<ReadPage, "next" | "isUpToDate" | "isEnd">;
 /** Encoded once for all readers of a page. */
 const jsonParts = new WeakMap<ReadPage, readonly Uint8Array[]>();
 const jsonBodies = new SteppedPageCache(function* (page) {
-  return sharedBody([concatBytes(yield* new JsonArrayEncoder().encode(page, true))]);
+  const parts = yield* new JsonArrayEncoder().encode(page, true);
+  // A `Blob` is slow to build from many small parts.
+  return sharedBody(isOversized(page) ? parts : [concatBytes(parts)]);
 });
 const rawBodies = new PageCache((page) => sharedBody(partsOf(page)));
 
@@ -49,9 +51,10 @@ export function dataParts(page: ReadPage): readonly Uint8Array[] {
   return isJson(page) ? (jsonParts.get(page) ?? runInline(encodeJsonParts(page))) : partsOf(page);
 }
 
-/** Does the work of `dataParts` for a large page in the queue. */
-export async function prepareDataParts(work: WorkQueue, page: ReadPage): Promise<void> {
+/** Does the work of `dataParts` for a large page in the queue. Returns the size of the parts. */
+export async function prepareDataParts(work: WorkQueue, page: ReadPage): Promise<number> {
   if (isJson(page) && !jsonParts.has(page)) await runEncoder(work, page, encodeJsonParts(page));
+  return dataParts(page).reduce((sum, part) => sum + part.length, 0);
 }
 
 function* encodeJsonParts(page: ReadPage): Steps<readonly Uint8Array[]> {

@@ -9,7 +9,8 @@ import { assert } from "../../lib/assert.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { KIB } from "../../lib/limits.ts";
 import type { ReadPage, ReadRequest, StreamService } from "../../streams/stream-service.ts";
-import { runEncoder } from "../codec/page-encoding.ts";
+import { type Chunks, joinParts, type NextPiece, piecesOf } from "../codec/chunks.ts";
+import { isOversized, runEncoder } from "../codec/page-encoding.ts";
 import type { Steps, WorkQueue } from "../codec/work-queue.ts";
 import { toRejection } from "../wire/error-table.ts";
 import { pacedBody, type Release, type ResponseBudget } from "./response-budget.ts";
@@ -30,8 +31,8 @@ export interface PagedRead {
   readonly last: number;
 }
 
-/** Encodes the next part of the body. Called once per page, in order. */
-export type EncodePart = (page: ReadPage, isLast: boolean) => Steps<Uint8Array>;
+/** Encodes the next part of the body. Called once per page, in order. An array counts against the budget; lazy chunks hold only the page. */
+export type EncodePart = (page: ReadPage, isLast: boolean) => Steps<Chunks>;
 
 /** Larger pages are not faster, and many readers at once would exhaust the budget. */
 const STREAMED_PAGE_BYTES_MAX = 512 * KIB;
@@ -54,26 +55,41 @@ export function streamPages(
   let next = page.from;
   /** Releases the memory of the previous part, which has been sent when the next one is pulled. */
   let release: Release = null;
+  /** The rest of an oversized page. */
+  let nextPiece: NextPiece | null = null;
+  let isCancelled = false;
+
+  async function nextPart(): Promise<Uint8Array | null> {
+    const piece = nextPiece === null ? null : await nextPiece();
+    if (piece !== null) return piece;
+    nextPiece = null;
+    release?.();
+    if (next >= last || isCancelled) return null;
+    const read =
+      current ??
+      (await readNextPage(sources, streamId, { name, from: next, recordsMax: last - next, bytesMax: streamedPageBytes(budget) }));
+    current = null;
+    // A page of several records was cut to the share, which may have shrunk since. Only a single record can be of any size.
+    const reserve = read.next - read.from > 1 ? budget.reserveRegardless.bind(budget) : budget.reserve.bind(budget);
+    release = reserve(read.sizeBytes);
+    next = read.next;
+    const chunks = await runEncoder(sources.work, read, encode(read, next >= last));
+    if (Array.isArray(chunks)) {
+      release?.();
+      release = reserve(chunks.reduce((sum, { length }) => sum + length, 0));
+    }
+    if (!isOversized(read)) return joinParts([...chunks]);
+    nextPiece = piecesOf(sources.work, chunks);
+    return nextPart();
+  }
+
   return pacedBody({
     async pull(controller) {
-      release?.();
-      if (next >= last) return controller.close();
       try {
-        current ??= await readNextPage(sources, streamId, {
-          name,
-          from: next,
-          recordsMax: last - next,
-          bytesMax: streamedPageBytes(budget),
-        });
-        // A page of several records was cut to the share, which may have shrunk since. Only a single record can be of any size.
-        const reserve = current.next - current.from > 1 ? budget.reserveRegardless.bind(budget) : budget.reserve.bind(budget);
-        release = reserve(current.sizeBytes);
-        next = current.next;
-        const part = await runEncoder(sources.work, current, encode(current, next >= last));
-        current = null;
-        release?.();
-        release = reserve(part.length);
-        controller.enqueue(part);
+        const part = await nextPart();
+        if (isCancelled) release?.();
+        else if (part === null) controller.close();
+        else controller.enqueue(part);
       } catch (error) {
         release?.();
         // The runtime prints the error it is given, and an expected rejection concerns only the client.
@@ -81,6 +97,7 @@ export function streamPages(
       }
     },
     cancel() {
+      isCancelled = true;
       release?.();
     },
   });

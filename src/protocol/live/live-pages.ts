@@ -3,12 +3,10 @@
  * stream is closed and drained, deleted, or moved to another node. Records appended with a close are sent before the close is
  * reported.
  */
-import { ByteWriter } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { MaybePromise, ReadPage, ReadRequest, StreamService, Waiter, WaitOutcome } from "../../streams/stream-service.ts";
-import { type Chunks, forEachChunk } from "../codec/chunks.ts";
+import { type Chunks, type NextPiece, piecesOf } from "../codec/chunks.ts";
+import { isOversized } from "../codec/page-encoding.ts";
 import { takeTurn, type WorkQueue } from "../codec/work-queue.ts";
 import type { EventSource, NextChunk, ReserveBytes } from "./live-reads.ts";
 
@@ -16,10 +14,10 @@ import type { EventSource, NextChunk, ReserveBytes } from "./live-reads.ts";
 export interface PageEvents {
   /** Encodes a page for all readers at the tail. The result stays in memory as long as the page. */
   encode(page: ReadPage): Uint8Array;
-  /** Encodes a page above `PAGE_BYTES_MAX`, which has a single record, in chunks. The result is not cached. */
+  /** Encodes an oversized page in chunks, which are produced after `onSent`. */
   chunks(page: ReadPage): Chunks;
-  /** Called before `chunks`, for work that takes too long to do synchronously. */
-  prepare?(page: ReadPage): Promise<void>;
+  /** Called before `chunks`, for work that takes too long to do synchronously. Resolves with the bytes that the chunks will hold. */
+  prepare?(page: ReadPage): Promise<number>;
   /** True ends the response before `page`, and the client reconnects. */
   needsNewResponse?(page: ReadPage): boolean;
   /** Called once per page, after its last encoding. */
@@ -28,38 +26,13 @@ export interface PageEvents {
 
 export interface PageSourceDeps {
   readonly service: StreamService;
-  readonly clock: Clock;
-  /** Paces readers that are catching up, so that they do not hold up appends. @default no pacing */
-  readonly work?: WorkQueue;
+  /** Paces readers that are catching up, so that they do not hold up appends. */
+  readonly work: WorkQueue;
 }
 
-/**
- * `first` is the result of `request`, and `firstBytes` is the size of its events, if already measured. It is sent even if it is
- * empty, because it reports the reader's position.
- */
-export function makePageSource(
-  deps: PageSourceDeps,
-  first: ReadPage,
-  request: ReadRequest,
-  events: PageEvents,
-  firstBytes = 0,
-): EventSource {
-  return new PageSource(deps, first, request, events, firstBytes);
-}
-
-/** Returns the encoded size of a page's events. A large page is measured without holding its encoding in memory. */
-export async function measureEvents(events: PageEvents, page: ReadPage, clock: Clock): Promise<number> {
-  if (!isLarge(page)) return events.encode(page).length;
-  await events.prepare?.(page);
-  let sizeBytes = 0;
-  await forEachChunk(events.chunks(page), clock, (part) => {
-    sizeBytes += part.length;
-  });
-  return sizeBytes;
-}
-
-function isLarge(page: ReadPage): boolean {
-  return page.sizeBytes > PAGE_BYTES_MAX;
+/** `first` is the result of `request`. It is sent even if it is empty, because it reports the reader's position. */
+export function makePageSource(deps: PageSourceDeps, first: ReadPage, request: ReadRequest, events: PageEvents): EventSource {
+  return new PageSource(deps, first, request, events);
 }
 
 class PageSource implements EventSource, Waiter {
@@ -70,9 +43,7 @@ class PageSource implements EventSource, Waiter {
   #isUpToDate = false;
   #isEnd = false;
   readonly #streamId: number;
-  /** The encoded size of the page at `#next`, or 0 if it has not been measured. */
-  #eventsBytes: number;
-  /** The size of the failed reservation for that page, or 0 if none failed. */
+  /** The size of the failed reservation for the page at `#next`, or 0 if none failed. */
   #rejectedBytes = 0;
   /** True after a wake-up, until the next read. */
   #isWoken = false;
@@ -85,12 +56,10 @@ class PageSource implements EventSource, Waiter {
     first: ReadPage,
     private readonly request: ReadRequest,
     private readonly events: PageEvents,
-    firstBytes: number,
   ) {
     this.#first = first;
     this.#next = first.from;
     this.#streamId = first.info.streamId;
-    this.#eventsBytes = firstBytes;
   }
 
   get offset(): number {
@@ -105,9 +74,8 @@ class PageSource implements EventSource, Waiter {
 
   next(wake: () => void, reserve: ReserveBytes): MaybePromise<NextChunk> {
     this.#wakeReader = wake;
-    const { work } = this.deps;
-    const isCatchingUp = work !== undefined && this.#first === null && !this.#isUpToDate;
-    return isCatchingUp ? takeTurn(work).then(() => this.#nextChunk(reserve)) : this.#nextChunk(reserve);
+    const isCatchingUp = this.#first === null && !this.#isUpToDate;
+    return isCatchingUp ? takeTurn(this.deps.work).then(() => this.#nextChunk(reserve)) : this.#nextChunk(reserve);
   }
 
   #nextChunk(reserve: ReserveBytes): MaybePromise<NextChunk> {
@@ -164,7 +132,7 @@ class PageSource implements EventSource, Waiter {
   #encode(page: ReadPage | "wait" | null, reserve: ReserveBytes): MaybePromise<NextChunk> {
     if (page === null || page === "wait") return page;
     if (this.events.needsNewResponse?.(page)) return null;
-    if (isLarge(page)) return this.#encodeLarge(page, reserve);
+    if (isOversized(page)) return this.#encodeInPieces(page, reserve);
     const chunk = this.events.encode(page);
     this.#reserve(chunk.length, reserve);
     this.events.onSent?.(page);
@@ -172,20 +140,14 @@ class PageSource implements EventSource, Waiter {
     return chunk;
   }
 
-  async #encodeLarge(page: ReadPage, reserve: ReserveBytes): Promise<Uint8Array> {
+  async #encodeInPieces(page: ReadPage, reserve: ReserveBytes): Promise<NextPiece> {
     const { events, deps } = this;
-    if (this.#eventsBytes === 0) {
-      // Reserve the stored size first. That limits how many large records are held in memory while they are measured.
-      this.#reserve(page.sizeBytes, reserve);
-      this.#eventsBytes = await measureEvents(events, page, deps.clock);
-    }
-    this.#reserve(this.#eventsBytes, reserve);
-    await events.prepare?.(page);
-    const chunk = new ByteWriter(this.#eventsBytes);
-    await forEachChunk(events.chunks(page), deps.clock, (part) => chunk.bytes(part));
+    this.#reserve(page.sizeBytes, reserve);
+    if (events.prepare !== undefined) this.#reserve(await events.prepare(page), reserve);
+    const pieces = piecesOf(deps.work, events.chunks(page));
     events.onSent?.(page);
     this.#advance(page);
-    return chunk.written();
+    return pieces;
   }
 
   #reserve(bytes: number, reserve: ReserveBytes): void {
@@ -198,7 +160,6 @@ class PageSource implements EventSource, Waiter {
     this.#next = next;
     this.#isUpToDate = isUpToDate;
     this.#isEnd = isEnd;
-    this.#eventsBytes = 0;
   }
 }
 

@@ -11,6 +11,7 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { SSE_HEARTBEAT_MS } from "../../lib/limits.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
+import type { NextPiece } from "../codec/chunks.ts";
 import { SSE_COMMENT } from "../codec/sse-encoder.ts";
 import type { LiveReadObserver } from "../http/request-stats.ts";
 import { pacedBody, type Release, type ResponseBudget } from "../http/response-budget.ts";
@@ -21,9 +22,10 @@ export const BUDGET_RETRY_MS = 1000;
 
 /**
  * Complete events, each data event together with its control event, because a forwarding node may end the stream between any
- * two chunks. Null ends the stream. `wait` means that no chunk is available yet.
+ * two chunks. A large chunk comes in pieces, and nothing else is sent between them. Null ends the stream. `wait` means that no chunk
+ * is available yet.
  */
-export type NextChunk = Uint8Array | null | "wait";
+export type NextChunk = Uint8Array | NextPiece | null | "wait";
 
 /**
  * Ensures that `bytes` are reserved for a chunk until it has been sent. Throws `unavailable` if the budget is exhausted; the
@@ -166,6 +168,9 @@ class EventStream implements LiveRead {
    * `waiting`: the source has no data and will wake the stream, or the budget is exhausted.
    */
   #state: "sent" | "producing" | "waiting" | "ended" = "sent";
+  /** The rest of the chunk that is in flight, if it comes in pieces. They are sent even after the stream has ended. */
+  #nextPiece: NextPiece | null = null;
+  #isProducingPiece = false;
   /** True if the stream ends after the chunk that is being produced. */
   #isEnding = false;
   /** When the last chunk finished sending. */
@@ -204,21 +209,43 @@ class EventStream implements LiveRead {
       start: (controller) => {
         this.#controller = controller;
       },
-      pull: () => {
-        // The next chunk has already been requested.
-        if (this.#state === "producing" || this.#state === "waiting") return;
-        this.#releaseChunk();
-        this.#sentMs = clock.monotonicMs();
-        if (this.#state === "ended") this.#controller?.close();
-        else if (!this.#isEnding) this.serve();
-      },
+      pull: () => this.#pull(),
       cancel: () => {
         const isProducing = this.#state === "producing";
+        this.#nextPiece = null;
         this.#finish();
         // A chunk that is being produced uses memory until it is complete, so `#send` releases it.
         if (!isProducing) this.#releaseChunk();
       },
     });
+  }
+
+  #pull(): void {
+    // The next chunk or piece has already been requested.
+    if (this.#state === "producing" || this.#state === "waiting" || this.#isProducingPiece) return;
+    if (this.#nextPiece !== null) {
+      void this.#sendPiece(this.#nextPiece);
+      return;
+    }
+    this.#releaseChunk();
+    this.#sentMs = this.#clock.monotonicMs();
+    if (this.#state === "ended") this.#controller?.close();
+    else if (!this.#isEnding) this.serve();
+  }
+
+  async #sendPiece(nextPiece: NextPiece): Promise<void> {
+    this.#isProducingPiece = true;
+    try {
+      const piece = await nextPiece();
+      this.#isProducingPiece = false;
+      // The client disconnected.
+      if (this.#nextPiece === null) return;
+      if (piece !== null) return this.#controller?.enqueue(piece);
+      this.#nextPiece = null;
+      this.#pull();
+    } catch (error) {
+      this.#abort(error);
+    }
   }
 
   /** Ends the stream immediately, or after the chunk that is being produced. */
@@ -227,7 +254,7 @@ class EventStream implements LiveRead {
     if (this.#state === "producing" || this.#state === "ended") return;
     this.#finish();
     // A closed body does not report when its last chunk is sent. If that chunk holds a reservation, the next pull closes the body.
-    if (this.#release === null) this.#controller?.close();
+    if (this.#release === null && this.#nextPiece === null) this.#controller?.close();
   }
 
   /** Requests the next chunk from the source. Called only when the body can accept one. */
@@ -261,8 +288,13 @@ class EventStream implements LiveRead {
       return;
     }
     this.#state = "sent";
-    // If the reader is keeping up, this immediately pulls the next chunk.
-    if (chunk !== null) this.#controller?.enqueue(chunk);
+    if (typeof chunk === "function") {
+      this.#nextPiece = chunk;
+      this.#pull();
+    } else if (chunk !== null) {
+      // If the reader is keeping up, this immediately pulls the next chunk.
+      this.#controller?.enqueue(chunk);
+    }
     if (chunk === null || this.#isEnding) this.end();
   }
 
@@ -289,8 +321,12 @@ class EventStream implements LiveRead {
       this.#send("wait");
       return;
     }
+    if (this.#state === "ended") this.#releaseChunk();
+    else this.#abort(error);
+  }
+
+  #abort(error: unknown): void {
     this.#releaseChunk();
-    if (this.#state === "ended") return;
     this.#finish();
     this.#controller?.error(error);
   }

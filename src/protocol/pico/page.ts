@@ -1,9 +1,18 @@
 /** Requests and encodes one page of a Pico read. Shared by catch-up and live reads. */
 import { PicoError } from "../../lib/errors.ts";
 import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
-import { encodePicoBinaryItems, encodePicoJsonPage, PageCache, partsOf, SteppedPageCache } from "../codec/page-encoding.ts";
+import {
+  encodePicoBinaryItems,
+  encodePicoJsonPage,
+  isOversized,
+  PageCache,
+  partsOf,
+  picoJsonChunks,
+  SteppedPageCache,
+} from "../codec/page-encoding.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
+import { respondInPieces } from "../http/large-body.ts";
 import { type Body, sharedBody } from "../http/response.ts";
 import { respondWhenEncoded } from "../http/response-budget.ts";
 import { quoteInput } from "../wire/quote-input.ts";
@@ -13,7 +22,7 @@ import type { PicoFormat } from "./unbounded-read.ts";
 /** Response bodies, encoded once for all readers of a page. */
 const jsonBodies = new SteppedPageCache(encodePicoJsonPage);
 const binaryBodies = new SteppedPageCache(function* (page) {
-  return sharedBody([yield* encodePicoBinaryItems(page, page.next - page.from)]);
+  return sharedBody(yield* encodePicoBinaryItems(page, page.next - page.from));
 });
 const rawBodies = new PageCache((page) => sharedBody(partsOf(page)));
 
@@ -70,9 +79,11 @@ export function pageResponse(
 ): MaybePromise<Response> {
   const format = checkFormat(formatName);
   addContentHeaders(head, page, format);
+  const respond = (body: Body) => picoResponse(exchange, 200, body, head);
+  if (format === "json" && isOversized(page)) return respondInPieces(work, exchange, page.sizeBytes, picoJsonChunks(page), respond);
   const encode = (): MaybePromise<Body> =>
     format === "raw" ? rawBodies.get(page) : (format === "json" ? jsonBodies : binaryBodies).get(work, page);
-  return respondWhenEncoded(exchange, page.sizeBytes, encode, (body) => picoResponse(exchange, 200, body, head));
+  return respondWhenEncoded(exchange, page.sizeBytes, encode, respond);
 }
 
 export function addContentHeaders(head: ResponseHeaders, page: ReadPage, format: PicoFormat): void {

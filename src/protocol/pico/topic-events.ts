@@ -4,9 +4,10 @@ import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { TopicPage, TopicReadRequest, TopicService } from "../../topics/topic-service.ts";
-import { isSmallPage } from "../codec/page-encoding.ts";
-import { writeSseEvent } from "../codec/sse-encoder.ts";
-import { encodeTopicJson } from "../codec/topic-page.ts";
+import { type Chunks, piecesOf } from "../codec/chunks.ts";
+import { isOversized, isSmallPage } from "../codec/page-encoding.ts";
+import { encodeSseEvent, sseEventChunks, writeSseEvent } from "../codec/sse-encoder.ts";
+import { encodeTopicJson, topicJsonChunks } from "../codec/topic-page.ts";
 import { runInline, type Steps, takeTurn, type WorkQueue } from "../codec/work-queue.ts";
 import type { EventSource, NextChunk, ReserveBytes } from "../live/live-reads.ts";
 
@@ -83,22 +84,37 @@ export class TopicEvents implements EventSource {
     return this.#wait(wake);
   }
 
-  async #send(page: TopicPage, reserve: ReserveBytes): Promise<Uint8Array> {
+  async #send(page: TopicPage, reserve: ReserveBytes): Promise<NextChunk> {
     reserve(page.sizeBytes);
-    const encoding = encodedPages.get(page) ?? encodePage(this.deps.work, page, encodeEvents(page));
-    encodedPages.set(page, encoding);
-    const events = await encoding;
-    reserve(events.length);
+    const events = isOversized(page) ? piecesOf(this.deps.work, eventChunks(page)) : await this.#encodeShared(page, reserve);
     this.#last = { ...page, records: [] };
     this.#isWoken = false;
     return events;
   }
+
+  async #encodeShared(page: TopicPage, reserve: ReserveBytes): Promise<Uint8Array> {
+    const encoding = encodedPages.get(page) ?? encodePage(this.deps.work, page, encodeEvents(page));
+    encodedPages.set(page, encoding);
+    const events = await encoding;
+    reserve(events.length);
+    return events;
+  }
 }
 
-function* encodeEvents({ records, position, isUpToDate, isEnd }: TopicPage): Steps<Uint8Array> {
+function* encodeEvents(page: TopicPage): Steps<Uint8Array> {
+  const { records, position } = page;
   const out = new ByteWriter(1024);
   if (records.length > 0) writeSseEvent(out, "data", position, utf8Encoder.encode(yield* encodeTopicJson(records)));
-  const control = { position, up_to_date: isUpToDate, ...(isEnd ? { closed: true } : {}) };
-  writeSseEvent(out, "control", position, utf8Encoder.encode(JSON.stringify(control)));
+  out.bytes(encodeControl(page));
   return out.written();
+}
+
+function* eventChunks(page: TopicPage): Chunks {
+  yield* sseEventChunks("data", page.position, topicJsonChunks(page.records));
+  yield encodeControl(page);
+}
+
+function encodeControl({ position, isUpToDate, isEnd }: TopicPage): Uint8Array {
+  const control = { position, up_to_date: isUpToDate, ...(isEnd ? { closed: true } : {}) };
+  return encodeSseEvent("control", position, utf8Encoder.encode(JSON.stringify(control)));
 }

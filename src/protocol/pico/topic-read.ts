@@ -4,11 +4,14 @@ import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import { segmentNoun, type TopicEntry } from "../../metadata/state/topic-entries.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { TopicPage, TopicReadRequest, TopicStart } from "../../topics/topic-service.ts";
-import { encodeTopicBinary, encodeTopicJson, encodeTopicRaw } from "../codec/topic-page.ts";
+import { isOversized } from "../codec/page-encoding.ts";
+import { encodeTopicBinary, encodeTopicJson, encodeTopicRaw, topicJsonChunks } from "../codec/topic-page.ts";
+import type { Steps } from "../codec/work-queue.ts";
 import { type Exchange, queryOf, type ResponseHeaders } from "../http/exchange.ts";
 import { readU64 } from "../http/header-values.ts";
+import { respondInPieces } from "../http/large-body.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
-import { bodyOf, EVENT_STREAM_CACHING, NO_STORE } from "../http/response.ts";
+import { type Body, EVENT_STREAM_CACHING, NO_STORE, sharedBody } from "../http/response.ts";
 import { budgetOf, respondWhenEncoded } from "../http/response-budget.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
 import { parseRelativePosition } from "../pipeline/relative-position.ts";
@@ -143,9 +146,13 @@ function pageResponse(
 ): MaybePromise<Response> {
   head["content-type"] = format === "raw" ? page.topic.settings.contentType : FORMAT_TYPES[format];
   if (format === "raw") head["content-security-policy"] = "sandbox";
-  const encoder = format === "json" ? encodeTopicJson : format === "binary" ? encodeTopicBinary : encodeTopicRaw;
-  const encode = () => encodePage<string | Uint8Array>(work, page, encoder(page.records));
-  return respondWhenEncoded(exchange, page.sizeBytes, encode, (body) =>
-    picoResponse(exchange, 200, typeof body === "string" ? body : bodyOf(body), head),
-  );
+  const respond = (body: Body) => picoResponse(exchange, 200, body, head);
+  if (format === "json" && isOversized(page))
+    return respondInPieces(work, exchange, page.sizeBytes, topicJsonChunks(page.records), respond);
+  return respondWhenEncoded(exchange, page.sizeBytes, () => encodePage(work, page, encodeBody(page, format)), respond);
+}
+
+function* encodeBody({ records }: TopicPage, format: PicoFormat): Steps<Body> {
+  if (format === "json") return yield* encodeTopicJson(records);
+  return sharedBody(yield* (format === "binary" ? encodeTopicBinary : encodeTopicRaw)(records));
 }

@@ -4,7 +4,7 @@
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { ReadPage } from "../../streams/stream-service.ts";
-import { encodePicoBinaryItems, encodePicoJsonItems, joinParts, partsOf } from "../codec/page-encoding.ts";
+import { encodePicoBinaryItems, encodePicoJsonItems, isOversized, partsOf, picoJsonChunks } from "../codec/page-encoding.ts";
 import type { EncodePart } from "../http/streamed-pages.ts";
 
 export type PicoFormat = "json" | "binary" | "raw";
@@ -24,11 +24,12 @@ export function picoPartEncoder(format: PicoFormat, from: number, last: number):
     const isFirst = page.from === from;
     switch (format) {
       case "json":
-        return utf8Encoder.encode(`${isFirst ? "[" : ","}${yield* encodePicoJsonItems(page)}${isLast ? "]" : ""}`);
+        if (isOversized(page)) return picoJsonChunks(page, { isFirst, isLast });
+        return [utf8Encoder.encode(`${isFirst ? "[" : ","}${yield* encodePicoJsonItems(page)}${isLast ? "]" : ""}`)];
       case "binary":
         return yield* encodePicoBinaryItems(page, isFirst ? last - from : null);
       case "raw":
-        return joinParts(partsOf(page));
+        return partsOf(page);
     }
   };
 }

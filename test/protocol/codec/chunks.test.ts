@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { KIB } from "../../../src/lib/limits.ts";
-import { base64Chunks } from "../../../src/protocol/codec/chunks.ts";
+import { base64Chunks, collectPieces } from "../../../src/protocol/codec/chunks.ts";
+import { runInline } from "../../../src/protocol/codec/work-queue.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 test("parts encode to one base64 value, wherever they are split", () => {
@@ -12,4 +13,14 @@ test("parts encode to one base64 value, wherever they are split", () => {
     const text = Array.from(base64Chunks(parts), (chunk) => Buffer.from(chunk).toString("latin1")).join("");
     expect(text === bytes.toBase64()).toBe(true);
   }
+});
+
+test("pieces join small chunks, and split large ones without copying them", () => {
+  const random = new SeededRandom(4);
+  const large = random.bytes(1100 * KIB);
+  const chunks = [...Array.from({ length: 50 }, () => random.bytes(KIB)), new Uint8Array(0), large, random.bytes(1)];
+  const pieces = runInline(collectPieces(chunks));
+  expect(pieces.map(({ length }) => length)).toEqual([48 * KIB, 514 * KIB, 512 * KIB, 76 * KIB, 1]);
+  expect(pieces[2]?.buffer).toBe(large.buffer);
+  expect(Buffer.concat(pieces).equals(Buffer.concat(chunks))).toBe(true);
 });

@@ -3,12 +3,7 @@ import type { StoredRecord } from "../../../src/engine/records/record.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX } from "../../../src/lib/limits.ts";
-import {
-  decodePicoJsonBatch,
-  encodePicoJsonRecord,
-  picoJsonBatchSteps,
-  picoJsonRecordChunks,
-} from "../../../src/protocol/codec/pico-json-batch.ts";
+import { decodePicoJsonBatch, encodePicoJsonRecord, picoJsonBatchSteps } from "../../../src/protocol/codec/pico-json-batch.ts";
 
 const bytes = (text: string) => new TextEncoder().encode(text);
 const decode = (value: unknown) => decodePicoJsonBatch(bytes(typeof value === "string" ? value : JSON.stringify(value)));
@@ -164,22 +159,6 @@ describe("encoding JSON records", () => {
     encodePicoJsonRecord({ ...base, key: Uint8Array.of(0x80), body: Uint8Array.of(0xff) });
     encodePicoJsonRecord(base);
     expect(decode.mock.results.map(({ type }) => type)).toEqual(["return"]);
-  });
-
-  test("chunked encoding produces the same text, wherever characters are split", () => {
-    const key = Uint8Array.of(0xff);
-    const headers = [{ name: "n", value: null }];
-    const text = '\uFEFF"\0é€😀\\\n'.repeat(10_000);
-    const bodies = [null, "", "hi", text, `a${text}`, `ab${text}`, `abc${text}`].map((body) => (body === null ? null : bytes(body)));
-    for (const body of [...bodies, new Uint8Array(100_000).fill(0xff)]) {
-      for (const record of [
-        { ...base, body },
-        { ...base, key, headers, body },
-      ]) {
-        const chunks = Array.from(picoJsonRecordChunks(record), (chunk) => Uint8Array.from(chunk));
-        expect(Buffer.concat(chunks).equals(bytes(encodePicoJsonRecord(record)))).toBe(true);
-      }
-    }
   });
 
   test("a record round-trips through decoding and encoding", () => {

@@ -1,9 +1,10 @@
 import { expect, test } from "bun:test";
+import { systemClock } from "../../../src/lib/clock.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
+import { WorkQueue } from "../../../src/protocol/codec/work-queue.ts";
 import { makePageSource, type PageEvents } from "../../../src/protocol/live/live-pages.ts";
 import type { ReadRequest } from "../../../src/streams/stream-service.ts";
 import { codeOf } from "../../support/code-of.ts";
-import { ManualClock } from "../../support/manual-clock.ts";
 import { FakeStream } from "../fake-streams.ts";
 
 const REQUEST: ReadRequest = { name: "/s", from: 0, recordsMax: 0, bytesMax: 1 };
@@ -13,12 +14,12 @@ const EVENTS: PageEvents = {
 };
 
 function follow(stream: FakeStream) {
-  const source = makePageSource({ service: stream, clock: new ManualClock() }, stream.read(REQUEST), REQUEST, EVENTS);
+  const source = makePageSource({ service: stream, work: new WorkQueue(systemClock) }, stream.read(REQUEST), REQUEST, EVENTS);
   /** Returns the next chunk, waiting for it as an event stream does. */
   const next = async (): Promise<string | null> => {
     const woken = Promise.withResolvers<void>();
     const chunk = await source.next(woken.resolve, () => {});
-    if (chunk !== "wait") return chunk === null ? null : new TextDecoder().decode(chunk);
+    if (chunk !== "wait") return chunk instanceof Uint8Array ? new TextDecoder().decode(chunk) : null;
     await woken.promise;
     return next();
   };

@@ -3,6 +3,7 @@ import type { Clock } from "../../../src/lib/clock.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import { MIB, PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../src/lib/limits.ts";
 import { SSE_COMMENT } from "../../../src/protocol/codec/sse-encoder.ts";
+import { WorkQueue } from "../../../src/protocol/codec/work-queue.ts";
 import { ResponseBudget } from "../../../src/protocol/http/response-budget.ts";
 import { makePageSource, type PageEvents } from "../../../src/protocol/live/live-pages.ts";
 import { BUDGET_RETRY_MS, type EventSource, LiveReads, type NextChunk, type ReserveBytes } from "../../../src/protocol/live/live-reads.ts";
@@ -49,6 +50,25 @@ class CountingSource implements EventSource {
   }
 }
 
+/** Reserves 1 MiB for a chunk that comes in the given pieces. */
+function sourceInPieces(pieces: readonly string[]) {
+  const produced: string[] = [];
+  const nextPiece = async () => {
+    const piece = pieces[produced.length];
+    if (piece === undefined) return null;
+    produced.push(piece);
+    return Buffer.from(piece);
+  };
+  const source: EventSource = {
+    next(_, reserveBytes) {
+      reserveBytes(MIB);
+      return nextPiece;
+    },
+    stopWaiting() {},
+  };
+  return { source, produced };
+}
+
 function lost(): never {
   throw new Error("lost");
 }
@@ -81,6 +101,39 @@ describe("event streams", () => {
     expect(liveReads.count).toBe(0);
     expect(ends()).toBe(1);
     expect(clock.timers.size).toBe(0);
+  });
+
+  test("a chunk in pieces is produced as it is read, and is completed after the time limit", async () => {
+    const { source, produced } = sourceInPieces(["a", "b", "c"]);
+    const { body, clock, ends } = open(source);
+    const reader = body.getReader();
+    await reader.read();
+    await quiet();
+    expect(produced).toEqual(["a"]);
+    clock.monotonicMs = () => 2 * SSE_HEARTBEAT_MS;
+    clock.fire();
+    expect(ends()).toBe(1);
+    let rest = "";
+    for (let read = await reader.read(); !read.done; read = await reader.read()) rest += Buffer.from(read.value).toString();
+    expect(rest).toBe("bc");
+  });
+
+  test.each(["reads them all", "leaves"])("pieces keep their reservation until the client %s", async (what) => {
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, MIB);
+    const { body, clock } = open(sourceInPieces(["a", "b"]).source, undefined, budget);
+    const reader = body.getReader();
+    await reader.read();
+    clock.fire();
+    expect(await codeOf(async () => budget.check(MIB))).toBe("unavailable");
+    if (what === "leaves") await reader.cancel();
+    else while (!(await reader.read()).done);
+    budget.check(MIB);
+  });
+
+  test("a piece that fails aborts the stream", async () => {
+    const { body, ends } = open({ next: () => async () => lost(), stopWaiting() {} });
+    await expect(body.getReader().read()).rejects.toThrow("lost");
+    expect(ends()).toBe(1);
   });
 
   test.each(["reads it", "leaves"])("a large chunk keeps its reservation after the time limit until the client %s", async (what) => {
@@ -120,7 +173,7 @@ describe("event streams", () => {
       encoded += 1;
       return new Uint8Array(2 * MIB + 1);
     };
-    const source = makePageSource({ service: stream, clock }, first, request, { encode, chunks: () => [] });
+    const source = makePageSource({ service: stream, work: new WorkQueue(clock) }, first, request, { encode, chunks: () => [] });
     const liveReads = new LiveReads(10, new AbortController().signal, clock);
     const reader = liveReads.stream(source, { clock, durationMs: 60_000, budget, onEnd: () => {} }).getReader();
     const comment = reader.read();
@@ -154,7 +207,10 @@ describe("event streams", () => {
       return stream.read(again);
     };
     const service = Object.assign(Object.create(stream), { read });
-    const source = makePageSource({ service, clock }, first, request, { encode: () => new Uint8Array(MIB), chunks: () => [] });
+    const source = makePageSource({ service, work: new WorkQueue({ monotonicMs: () => 0, soon: queueMicrotask }) }, first, request, {
+      encode: () => new Uint8Array(MIB),
+      chunks: () => [],
+    });
     const liveReads = new LiveReads(10, new AbortController().signal, clock);
     const reader = liveReads.stream(source, { clock, durationMs: 60_000, budget, onEnd: () => {} }).getReader();
     const chunk = reader.read();
@@ -166,7 +222,7 @@ describe("event streams", () => {
     release?.();
   });
 
-  test("a large record is measured once, and holds a reservation while it is encoded", async () => {
+  test("a large record is encoded only once what it holds fits the budget", async () => {
     const clock = new ManualClock();
     const budget = new ResponseBudget({ pendingRequests: 10_000 }, 3 * PAGE_BYTES_MAX);
     const release = budget.reserve(PAGE_BYTES_MAX);
@@ -176,22 +232,22 @@ describe("event streams", () => {
     let passes = 0;
     const events: PageEvents = {
       encode: () => new Uint8Array(0),
+      prepare: async () => 2.5 * PAGE_BYTES_MAX,
       *chunks() {
         passes += 1;
-        // The second pass must hold a new reservation, because the first attempt released its own.
-        if (passes > 1) expect(() => budget.check(PAGE_BYTES_MAX)).toThrow();
-        yield new Uint8Array(2.5 * PAGE_BYTES_MAX);
+        expect(() => budget.check(PAGE_BYTES_MAX)).toThrow();
+        yield new Uint8Array(7);
       },
     };
-    const source = makePageSource({ service: stream, clock }, stream.read(request), request, events);
+    const source = makePageSource({ service: stream, work: new WorkQueue(clock) }, stream.read(request), request, events);
     const liveReads = new LiveReads(10, new AbortController().signal, clock);
     const reader = liveReads.stream(source, { clock, durationMs: 60_000, budget, onEnd: () => {} }).getReader();
     const chunk = reader.read();
     await clock.advance(2 * BUDGET_RETRY_MS);
-    expect([Bun.peek.status(chunk), passes]).toEqual(["pending", 1]);
+    expect([Bun.peek.status(chunk), passes]).toEqual(["pending", 0]);
     release?.();
     await clock.advance(BUDGET_RETRY_MS);
-    expect([(await chunk).value?.length, passes]).toEqual([2.5 * PAGE_BYTES_MAX, 2]);
+    expect([(await chunk).value?.length, passes]).toEqual([7, 1]);
     await reader.cancel();
   });
 
