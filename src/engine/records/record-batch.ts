@@ -84,6 +84,11 @@ export function mergeRecordBatches(
   fromOffset = batches[0]?.baseOffset ?? 0,
   toOffset = batches.at(-1)?.endOffset ?? 0,
 ): void {
+  const only = batches.length === 1 ? batches[0] : undefined;
+  if (only?.baseOffset === fromOffset && only.endOffset === toOffset) {
+    out.bytes(only.bytes.subarray(only.start, only.end));
+    return;
+  }
   const parts = batches.filter((batch) => batch.endOffset > fromOffset && batch.baseOffset < toOffset);
   const [first] = parts;
   assert(first !== undefined && first.baseOffset <= fromOffset, "the batches hold the first offset");
