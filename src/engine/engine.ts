@@ -299,6 +299,15 @@ export class Engine {
     this.cache.dropLogIfIdle(log);
   }
 
+  /** Call periodically. Evicts uploaded records that nobody has read during the last few calls, a slice at a time. */
+  sweepCache(): void {
+    this.cache.expireUnused();
+    const evict = () => {
+      if (this.cache.evictSome()) this.#deps.clock.soon(evict);
+    };
+    evict();
+  }
+
   /** Returns the WAL segment number of the stream's last cached entry in this registration, or 0 if there is none. */
   lastNumberOf(streamId: number): number {
     return this.cache.log(streamId)?.lastNumber ?? 0;

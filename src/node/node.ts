@@ -57,6 +57,7 @@ import { WebhookPolicy } from "../protocol/webhooks/policy.ts";
 import { findEmbeddedAssets } from "../storage/file/embedded-assets.ts";
 import { openTlsSources, type TlsSettings, type TlsSources } from "../tls/sources.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
+import { HeapTrimmer, systemHeap } from "./heap-trimmer.ts";
 import { startKafka } from "./kafka.ts";
 
 const UPLOAD_SEGMENTS_DEFAULT = 1000;
@@ -164,6 +165,10 @@ class Node implements RunningNode {
       () => this.#startCore(deps),
       () => this.#discardCore(),
     );
+    this.#assertNotStopping();
+    const heapTrimmer = new HeapTrimmer(systemClock, systemHeap, () => this.#core?.streams.cachedBytes ?? 0);
+    heapTrimmer.start();
+    this.#stopping.signal.addEventListener("abort", () => heapTrimmer.stop(), { once: true });
     this.#log.info("node ready", { ...metadata.registration, streams: metadata.view.streamCount });
     if (this.#access !== null && metadata.view.tokenCount === 0) {
       this.#log.warn("auth is required, but no token exists; create the first one with pico auth init");

@@ -1,6 +1,7 @@
 /**
  * The log cache: WAL segments in memory, indexed by stream. It holds every entry that is not in a data object yet, plus as
- * many recent entries as its size allows, so that tail reads need no store request.
+ * many recent entries as its size allows, so that tail reads need no store request. Uploaded entries that nobody reads
+ * expire.
  *
  * The entries stay in their segments' buffers; nothing is copied. They are evicted in arrival order, a whole segment at a
  * time, and only after the segment is uploaded.
@@ -30,6 +31,8 @@ const STREAM_OVERHEAD_BYTES = 400;
 const SEGMENT_OVERHEAD_BYTES = 400;
 /** Entries that one call of `evictSome` evicts, rounded up to whole segments. They take well under a millisecond. */
 const EVICTED_ENTRIES_PER_STEP = 2048;
+/** An uploaded segment expires once no reader has needed it, or an older one, for this many periods. */
+export const UNUSED_PERIODS_MAX = 3;
 
 /** Memory that the cache would take for all the entries of a segment's body. Reads only lengths and flags. */
 export function cacheCostBytes(body: Uint8Array): number {
@@ -49,6 +52,11 @@ export class LogCache {
   /** Segments before this index are evicted and their slots cleared. */
   #head = 0;
   #endPosition = 0;
+  /** The lowest position that was read or not yet uploaded in the current period, and in each of the last ones. */
+  #usedFrom = 0;
+  readonly #usedFromBefore = Array.from({ length: UNUSED_PERIODS_MAX }, () => 0);
+  /** Segments that end at or before this position are expired. */
+  #expiredUpTo = 0;
   #sizeBytes = 0;
   #entryCount = 0;
   /** Counters for metrics: pages served entirely from the cache, pages that needed data objects, and evicted entries. */
@@ -109,7 +117,9 @@ export class LogCache {
 
   /** Returns a cached batch of the stream. Index 0 is the oldest, so an index is valid only until the next eviction. */
   batch(log: StreamLog, index: number): RecordBatchView {
-    return batchAt(this.#segments, this.#head, log.positionAt(index));
+    const position = log.positionAt(index);
+    this.#usedFrom = Math.min(this.#usedFrom, position);
+    return batchAt(this.#segments, this.#head, position);
   }
 
   /** Returns the index of the stream's first cached batch that ends after `offset`, or `log.batchCount` if there is none. */
@@ -180,7 +190,16 @@ export class LogCache {
     for (const cached of this.#segments) if (cached?.isUploaded === false) yield cached;
   }
 
-  /** Evicts the oldest uploaded segments until the rest fits. */
+  /** Ends a period. The next eviction includes the segments that have expired. */
+  expireUnused(): void {
+    this.#usedFromBefore.shift();
+    this.#usedFromBefore.push(this.#usedFrom);
+    this.#expiredUpTo = Math.min(...this.#usedFromBefore);
+    const lastUploaded = this.#segments.findLast((cached) => cached?.isUploaded !== false);
+    this.#usedFrom = lastUploaded?.endPosition ?? this.#expiredUpTo;
+  }
+
+  /** Evicts the oldest uploaded segments until the rest fits and none is expired. */
   evict(): void {
     while (this.evictSome());
   }
@@ -188,9 +207,8 @@ export class LogCache {
   /** Does a short part of `evict`. Returns true if there may be more to evict. */
   evictSome(): boolean {
     const goal = this.evictionCount + EVICTED_ENTRIES_PER_STEP;
-    while (this.#sizeBytes > this.sizeBytesMax) {
-      const oldest = this.#segments[this.#head];
-      if (oldest === undefined || !oldest.isUploaded) break;
+    for (let oldest = this.#segments[this.#head]; oldest?.isUploaded === true; oldest = this.#segments[this.#head]) {
+      if (this.#sizeBytes <= this.sizeBytesMax && oldest.endPosition > this.#expiredUpTo) break;
       if (this.evictionCount >= goal) return true;
       this.#evictOldest(oldest);
     }

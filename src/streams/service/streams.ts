@@ -17,7 +17,7 @@ import { OPEN_GATE, type OwnershipGate } from "../ownership-gate.ts";
 import { type RetentionStats, RetentionTrimmer } from "../retention/trimmer.ts";
 import { checkPrecondition } from "../sessions/append-decision.ts";
 import type { StreamSession } from "../sessions/session.ts";
-import { notFound, SessionTable, type SessionTableEvents, settle } from "../sessions/session-table.ts";
+import { notFound, SESSION_BYTES, SessionTable, type SessionTableEvents, settle } from "../sessions/session-table.ts";
 import type {
   AppendRequest,
   AppendResult,
@@ -52,7 +52,7 @@ import { SessionChanges } from "./session-changes.ts";
 import { measureRecords, type RecordsSize, StreamStats } from "./stream-stats.ts";
 import { TailFeed } from "./tail-feed.ts";
 
-/** The interval between sweeps for idle sessions. */
+/** The interval between sweeps for idle sessions and unused records in the log cache. */
 const SWEEP_MS = 10_000;
 
 export interface StreamsDeps {
@@ -182,6 +182,11 @@ export class Streams implements StreamService {
   /** The number of open sessions. */
   get sessionCount(): number {
     return this.#table.size;
+  }
+
+  /** Estimates the memory of the sessions and the log cache. */
+  get cachedBytes(): number {
+    return this.#table.size * SESSION_BYTES + this.#engine.cache.sizeBytes;
   }
 
   get waiterCount(): number {
@@ -436,6 +441,7 @@ export class Streams implements StreamService {
     if (this.#isStopped) return;
     this.#sweepTimer = this.#clock.schedule(SWEEP_MS, () => {
       this.#table.sweep();
+      this.#engine.sweepCache();
       this.tailFeed.dropIdleReaders();
       this.#sweeps.succeeded();
       this.#scheduleSweep();

@@ -36,7 +36,9 @@ export const SESSION_IDLE_MS = 60_000;
 export const SESSION_PRODUCERS_MAX = 1_000_000;
 const SESSION_PRODUCERS_MANY = 100;
 export const SESSION_IDLE_MS_MIN = 1000;
-/** Above this many sessions, of about 500 bytes each, opening one drops others that are briefly idle. Busy ones are never dropped. */
+/** The approximate memory of a session without producers. */
+export const SESSION_BYTES = 500;
+/** Above this many sessions, opening one drops others that are briefly idle. Busy ones are never dropped. */
 export const SESSIONS_MAX = 50_000;
 const EVICTION_CHECKS_MAX = 4;
 

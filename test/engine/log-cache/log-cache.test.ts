@@ -1,6 +1,6 @@
 import { heapStats } from "bun:jsc";
 import { describe, expect, test } from "bun:test";
-import { cacheCostBytes, LogCache } from "../../../src/engine/log-cache/log-cache.ts";
+import { cacheCostBytes, LogCache, UNUSED_PERIODS_MAX } from "../../../src/engine/log-cache/log-cache.ts";
 import type { StreamLog } from "../../../src/engine/log-cache/stream-log.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import type { WalSegment } from "../../../src/engine/wal/segment.ts";
@@ -36,6 +36,27 @@ describe("the log cache", () => {
     cache.evict();
     expect(cache.firstOffset(1)).toBe(2);
     expect(cache.sizeBytes).toBe(cache.sizeBytesMax);
+  });
+
+  test("uploaded segments expire some periods after the upload or the last read of them or of an older one", () => {
+    const { cache, wal, addSegment } = setUp(1_000_000);
+    const endPeriods = (count: number, during = () => {}) => {
+      for (let period = 0; period < count; period++) {
+        during();
+        cache.expireUnused();
+        cache.evict();
+      }
+      return [1, 2, 3, 4].filter((streamId) => cache.log(streamId) !== undefined);
+    };
+    for (const streamId of [1, 2, 3]) addSegment(streamId);
+    expect(endPeriods(10)).toEqual([1, 2, 3]);
+    wal.cut().markUploaded();
+    addSegment(4);
+    const read = () => void cache.firstOffset(2);
+    expect(endPeriods(UNUSED_PERIODS_MAX, read)).toEqual([1, 2, 3, 4]);
+    expect(endPeriods(10, read)).toEqual([2, 3, 4]);
+    expect(endPeriods(UNUSED_PERIODS_MAX - 1)).toEqual([2, 3, 4]);
+    expect(endPeriods(1)).toEqual([4]);
   });
 
   test("new segments displace uploaded ones without waiting for the next upload", () => {

@@ -1,0 +1,79 @@
+import { expect, test } from "bun:test";
+import { MIB } from "../../src/lib/limits.ts";
+import { HEAP_BYTES_MIN, HeapTrimmer, LIVE_BYTES_MAX, systemHeap } from "../../src/node/heap-trimmer.ts";
+import { ManualClock } from "../support/manual-clock.ts";
+
+function started(liveBytes: number) {
+  const clock = new ManualClock();
+  const node = { liveBytes, garbageBytes: 0, cachedBytes: 0, collections: 0, pauseMs: 0, pausedMs: 0 };
+  const collect = () => {
+    node.garbageBytes = 0;
+    node.collections += 1;
+    node.pausedMs += node.pauseMs;
+  };
+  const pausing = {
+    nowMs: () => clock.nowMs(),
+    monotonicMs: () => clock.monotonicMs() + node.pausedMs,
+    schedule: clock.schedule.bind(clock),
+    soon: clock.soon.bind(clock),
+  };
+  const trimmer = new HeapTrimmer(pausing, { usedBytes: () => node.liveBytes + node.garbageBytes, collect }, () => node.cachedBytes);
+  trimmer.start();
+  /** Returns the number of collections in that time. */
+  const run = async (seconds: number) => {
+    const before = node.collections;
+    await clock.advance(seconds * 1000);
+    return node.collections - before;
+  };
+  return { node, trimmer, run };
+}
+
+test("leaves a small heap to the runtime", async () => {
+  const { node, run } = started(50 * MIB);
+  node.garbageBytes = HEAP_BYTES_MIN - 51 * MIB;
+  expect(await run(10)).toBe(0);
+});
+
+test("collects a large heap once it has grown by a quarter, until it is stopped", async () => {
+  const { node, trimmer, run } = started(600 * MIB);
+  expect(await run(10)).toBe(1);
+  node.garbageBytes = 149 * MIB;
+  expect(await run(10)).toBe(0);
+  node.garbageBytes = 150 * MIB;
+  expect(await run(10)).toBe(1);
+  trimmer.stop();
+  node.garbageBytes = 200 * MIB;
+  expect(await run(10)).toBe(0);
+});
+
+test("collects once after the caches have shrunk", async () => {
+  const { node, run } = started(200 * MIB);
+  node.cachedBytes = 150 * MIB;
+  expect(await run(10)).toBe(0);
+  node.cachedBytes = 140 * MIB;
+  expect(await run(10)).toBe(0);
+  node.cachedBytes = 0;
+  expect(await run(10)).toBe(1);
+});
+
+test("waits longer after a long collection", async () => {
+  const { node, run } = started(600 * MIB);
+  node.pauseMs = 500;
+  expect(await run(1)).toBe(1);
+  node.garbageBytes = 200 * MIB;
+  expect(await run(10)).toBe(0);
+  expect(await run(10)).toBe(1);
+});
+
+test("leaves a huge heap to the runtime once it knows the live size", async () => {
+  const { node, run } = started(LIVE_BYTES_MAX + MIB);
+  await run(1);
+  node.garbageBytes = LIVE_BYTES_MAX;
+  expect(await run(10)).toBe(0);
+});
+
+test("the system heap counts the buffers that survive a collection", () => {
+  const buffer = new Uint8Array(64 * MIB);
+  systemHeap.collect();
+  expect(systemHeap.usedBytes()).toBeGreaterThan(buffer.length);
+});
