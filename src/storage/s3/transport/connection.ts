@@ -10,6 +10,7 @@
  */
 
 import { CreateSessionCommand, type S3Client } from "@aws-sdk/client-s3";
+import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/limits.ts";
@@ -284,6 +285,8 @@ function tooLong({ status }: Response, bytesMax: number): S3Error {
 
 /** Reads about the first `bytesMax` bytes of a body that is empty or describes an error. */
 async function readStart(response: Response, bytesMax: number): Promise<Uint8Array> {
+  // The usual response to a PUT. Accessing `body` would create a stream.
+  if (response.headers.get("content-length") === "0") return EMPTY_BYTES;
   const chunks: Uint8Array[] = [];
   let size = 0;
   const reader = response.body?.getReader();
