@@ -1,4 +1,4 @@
-/** Nodes on this machine that share a SQLite database and a directory as their store. Each has its own local WAL. */
+/** Nodes on this machine. By default they share a SQLite database and a directory as their store, and each has its own local WAL. */
 import { join } from "node:path";
 import { makeTempDirectory, removeDirectory, ServerProcess } from "./server-process.ts";
 import { ourServer } from "./subjects.ts";
@@ -16,6 +16,8 @@ export interface ClusterOptions {
   readonly fromSource: boolean;
   /** The root of another checkout to run instead of this one. */
   readonly checkout?: string;
+  /** Replaces a node's flags for the database, the store and the WAL. */
+  readonly flagsOf?: (nodeId: number) => readonly string[];
   /** More flags for every node. */
   readonly flags?: readonly string[];
 }
@@ -45,11 +47,18 @@ export class LocalCluster {
 
   async #startNode(
     nodeId: number,
-    { nodeCount, fromSource, flags: more = [], checkout = join(import.meta.dir, "../..") }: ClusterOptions,
+    { nodeCount, fromSource, flagsOf, flags: more = [], checkout = join(import.meta.dir, "../..") }: ClusterOptions,
   ): Promise<BenchNode> {
     const at = (path: string) => join(this.#directory, path);
-    const stores = ["--storage", `1@file://${at("objects")}`, "--wal", `2@file://${at(`wal-${nodeId}`)}`];
-    const flags = nodeCount === 1 ? [] : ["--node-id", String(nodeId), "--meta-url", `sqlite:${at("meta.db")}`, ...stores];
+    const files = [
+      "--meta-url",
+      `sqlite:${at("meta.db")}`,
+      "--storage",
+      `1@file://${at("objects")}`,
+      "--wal",
+      `2@file://${at(`wal-${nodeId}`)}`,
+    ];
+    const flags = nodeCount === 1 ? [] : ["--node-id", String(nodeId), ...(flagsOf?.(nodeId) ?? files)];
     const prepared = await ourServer({ id: "pico", checkout, fromSource, flags: [...flags, ...more] }).prepare(at(`data-${nodeId}`));
     const { pico, durableStreams } = prepared.endpoints;
     if (pico === null) throw new Error("the server has no Pico listener");

@@ -1,5 +1,5 @@
 /** What `/proc` says about a process. */
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 
 /** Clock ticks per second in `/proc/PID/stat`. */
 const TICKS_PER_SECOND = 100;
@@ -19,7 +19,7 @@ export function cpuSecondsOf(pid: number): number {
 /** The CPU time of each live thread, exact to the nanosecond where `cpuSecondsOf` has steps of 10 ms. */
 function threadSecondsOf(pid: number): ReadonlyMap<string, number> {
   const seconds = new Map<string, number>();
-  for (const thread of readdirSync(`/proc/${pid}/task`)) {
+  for (const thread of existsSync(`/proc/${pid}`) ? readdirSync(`/proc/${pid}/task`) : []) {
     try {
       seconds.set(thread, Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, "utf8"), 10) / 1e9);
     } catch {
