@@ -33,8 +33,8 @@ end
 function done(summary, latency)
   local errors = summary.errors
   io.write(string.format(
-    '{"requests":%d,"microseconds":%d,"bytes":%d,"rejected":%d,"broken":%d,"timedOut":%d,"p50":%d,"p99":%d}\n',
+    '{"requests":%d,"microseconds":%d,"bytes":%d,"rejected":%d,"broken":%d,"timedOut":%d,"p50":%d,"p99":%d,"max":%d}\n',
     summary.requests, summary.duration, summary.bytes,
     errors.status, errors.connect + errors.read + errors.write, errors.timeout,
-    latency:percentile(50), latency:percentile(99)))
+    latency:percentile(50), latency:percentile(99), latency.max))
 end

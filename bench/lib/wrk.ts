@@ -27,6 +27,7 @@ export interface WrkResult {
   readonly seconds: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
+  readonly maxMs: number;
 }
 
 /** Rejects if wrk or any request fails, because failed requests would distort the rate. */
@@ -45,11 +46,11 @@ export async function runWrk(load: WrkLoad): Promise<WrkResult> {
   await child.exited;
   const line = output.split("\n").find((text) => text.startsWith("{"));
   if (line === undefined) throw new Error(`wrk printed no result:\n${output}\n${await new Response(child.stderr).text()}`);
-  const { requests, microseconds, rejected, broken, timedOut, p50, p99 } = parseResult(line);
+  const { requests, microseconds, rejected, broken, timedOut, p50, p99, max } = parseResult(line);
   if (rejected + broken + timedOut > 0) {
     throw new Error(`${requests} requests had ${rejected} error responses, ${broken} socket errors and ${timedOut} timeouts`);
   }
-  return { requests, seconds: microseconds / 1e6, p50Ms: p50 / 1000, p99Ms: p99 / 1000 };
+  return { requests, seconds: microseconds / 1e6, p50Ms: p50 / 1000, p99Ms: p99 / 1000, maxMs: max / 1000 };
 }
 
 interface ScriptResult {
@@ -61,6 +62,7 @@ interface ScriptResult {
   readonly timedOut: number;
   readonly p50: number;
   readonly p99: number;
+  readonly max: number;
 }
 
 /** Parses the line that `wrk-load.lua` prints. */
