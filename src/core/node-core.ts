@@ -22,14 +22,12 @@ import { Files } from "../export/files.ts";
 import { openLocalBuilder } from "../files/file-builder.ts";
 import { Groups } from "../groups/groups.ts";
 import type { BackgroundLoop } from "../lib/async/background-loop.ts";
-import { type RetryPolicy, retry } from "../lib/async/retry.ts";
 import { settlesWithin } from "../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
-import { OWNER_SILENCE_MS, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../lib/limits.ts";
+import { OWNER_SILENCE_MS } from "../lib/limits.ts";
 import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
-import { OutageLog } from "../lib/telemetry/outage-log.ts";
-import type { Addresses, Outcome } from "../metadata/commands/command.ts";
+import type { Addresses } from "../metadata/commands/command.ts";
 import { isLostHistory } from "../metadata/log/tailer.ts";
 import type { KafkaAddress, NodeLoad } from "../metadata/membership/heartbeat-payload.ts";
 import type { TrafficReport } from "../metadata/membership/heartbeat-traffic.ts";
@@ -52,6 +50,7 @@ import { Subscriptions } from "../subscriptions/subscriptions.ts";
 import { Autoscaler } from "../topics/policy/autoscaler.ts";
 import { Topics } from "../topics/service/topics.ts";
 import { createComponents, type NodeContext } from "./components.ts";
+import { endRegistration } from "./end-registration.ts";
 import { createFenceNoticeWatch } from "./fence-notice.ts";
 import type { NodeDeps } from "./options.ts";
 import { NodeStartup, type StartPhase } from "./startup.ts";
@@ -374,52 +373,7 @@ export class NodeCore {
     const lastNumber = await this.engine.stop();
     // This node is giving up ownership, so it must not serve streams from here on.
     this.streams.abandon();
-    await this.#storeDeadlines();
-    const outcome = await this.#endRegistration(lastNumber);
-    if (!outcome.applied) throw new PicoError("internal", `the command to end the registration was rejected (${outcome.code})`);
-    const self = this.metadata.registration;
-    if (self !== null) await this.engine.deleteWal(self);
-    await this.#mirrorEnd();
-  }
-
-  /** A failure only delays expiry, so the stop continues. */
-  async #storeDeadlines(): Promise<void> {
-    if (this.streams.watchedCount === 0) return;
-    try {
-      // A step of the database's clock that went unnoticed would make the deadlines too early.
-      await this.metadata.readDatabaseClock();
-      await this.streams.storeDeadlines();
-    } catch (error) {
-      if (!isPicoError(error)) throw error;
-      this.#context.log.warn("failed to store the deadlines of TTL streams; they expire one TTL after this stop", { error });
-    }
-  }
-
-  /** Retries while the command has definitely failed: a registration left live keeps its streams unavailable until it is recovered. */
-  async #endRegistration(lastNumber: number): Promise<Outcome> {
-    const { clock, random, log } = this.#context;
-    const { signal } = this.#stopping;
-    const outage = new OutageLog({ log, startMessage: "upload completed, but failed to end the registration in the database; retrying" });
-    const policy: RetryPolicy = {
-      clock,
-      random,
-      signal,
-      delayMs: [PROPOSAL_RETRY_MIN_MS, PROPOSAL_RETRY_MAX_MS],
-      isRetryable: (error) => isPicoError(error, "unavailable"),
-      onRetry: (error) => outage.failed(error),
-    };
-    return retry(policy, () => this.metadata.end(lastNumber)).catch((error: unknown) => {
-      throw signal.reason ?? error;
-    });
-  }
-
-  /** Mirrors the last commands, so that the bucket alone is a complete copy. If this fails, the next startup catches up. */
-  async #mirrorEnd(): Promise<void> {
-    if (this.mirror === null) return;
-    await this.mirror.stop();
-    await this.mirror.cover(this.metadata.view.appliedIndex).catch((error) => {
-      this.#context.log.warn("failed to mirror the end of the registration", { error });
-    });
+    await endRegistration(this.#context, this.streams, lastNumber, this.#stopping.signal);
   }
 
   /** Stops immediately: nothing is acknowledged or uploaded from here on. */

@@ -10,7 +10,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { RoutingMode } from "../ownership/router.ts";
-import type { StreamStats } from "../streams/service/stream-stats.ts";
+import type { StreamStats } from "../streams/stats/stream-stats.ts";
 import type { WebhookTransport } from "../subscriptions/subscription-service.ts";
 import type { PeerTransport } from "../topics/topic-service.ts";
 

@@ -8,7 +8,7 @@
 import { type Clock, POLL_TICK_MS, type Timer } from "../../lib/clock.ts";
 import { DurationHistogram, DurationWindow } from "../../lib/telemetry/duration-histogram.ts";
 import type { RequestStats } from "../../protocol/http/request-stats.ts";
-import type { StreamStats } from "../../streams/service/stream-stats.ts";
+import type { StreamStats } from "../../streams/stats/stream-stats.ts";
 import { ACTIVITY_SAMPLE_MS } from "./limits.ts";
 
 /** The number of samples retained: ten minutes' worth. */

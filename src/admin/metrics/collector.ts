@@ -8,7 +8,7 @@ import type { Clock } from "../../lib/clock.ts";
 import type { TopicView } from "../../metadata/state/topic-table.ts";
 import { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StoreStats } from "../../storage/metered-object-store.ts";
-import { StreamStats } from "../../streams/service/stream-stats.ts";
+import { StreamStats } from "../../streams/stats/stream-stats.ts";
 import type { Activity } from "../schemas/activity.ts";
 import { describeActivity } from "./activity.ts";
 import { ActivitySampler } from "./activity-sampler.ts";

@@ -4,83 +4,22 @@
  * groups, so the size of a scrape does not depend on the streams.
  */
 
-import type { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import { ERROR_CODES, type RequestStats, STATUS_CLASSES } from "../../protocol/http/request-stats.ts";
 import { STORE_OPERATIONS, type StoreCallStats } from "../../storage/metered-object-store.ts";
+import {
+  coreCounter,
+  coreGauge,
+  coreHistogram,
+  counter,
+  gauge,
+  histogram,
+  type Labels,
+  labelled,
+  type MetricDefinition,
+  type Value,
+} from "./metric.ts";
 import type { CoreStats, NodeStats } from "./node-stats.ts";
-
-export type Labels = Readonly<Record<string, string>>;
-
-export interface Value {
-  readonly labels: Labels;
-  readonly value: number;
-}
-
-export interface Durations {
-  readonly labels: Labels;
-  readonly durations: DurationHistogram;
-}
-
-interface Definition {
-  readonly name: string;
-  readonly help: string;
-  readonly labels: readonly string[];
-}
-
-export type ValueDefinition = Definition & { readonly type: "gauge" | "counter"; read(stats: NodeStats): readonly Value[] };
-export type HistogramDefinition = Definition & { readonly type: "histogram"; read(stats: NodeStats): readonly Durations[] };
-export type MetricDefinition = ValueDefinition | HistogramDefinition;
-
-/** A metric without labels. It has no value while `read` returns null. */
-function single(type: "gauge" | "counter", name: string, help: string, read: (stats: NodeStats) => number | null): ValueDefinition {
-  return {
-    type,
-    name,
-    help,
-    labels: [],
-    read: (stats) => {
-      const value = read(stats);
-      return value === null ? [] : [{ labels: {}, value }];
-    },
-  };
-}
-
-const gauge = (name: string, help: string, read: (stats: NodeStats) => number | null) => single("gauge", name, help, read);
-const counter = (name: string, help: string, read: (stats: NodeStats) => number | null) => single("counter", name, help, read);
-
-/** These have no value until the metadata is loaded. */
-const coreGauge = (name: string, help: string, read: (core: CoreStats) => number | null) =>
-  gauge(name, help, ({ core }) => (core === null ? null : read(core)));
-const coreCounter = (name: string, help: string, read: (core: CoreStats) => number) =>
-  counter(name, help, ({ core }) => (core === null ? null : read(core)));
-
-/** A metric with one value per combination of labels. */
-function labelled(
-  type: "gauge" | "counter",
-  name: string,
-  help: string,
-  labels: readonly string[],
-  read: (stats: NodeStats) => readonly Value[],
-): ValueDefinition {
-  return { type, name, help, labels, read };
-}
-
-function histogram(name: string, help: string, read: (stats: NodeStats) => DurationHistogram | null): HistogramDefinition {
-  return {
-    type: "histogram",
-    name,
-    help,
-    labels: [],
-    read: (stats) => {
-      const durations = read(stats);
-      return durations === null ? [] : [{ labels: {}, durations }];
-    },
-  };
-}
-
-const coreHistogram = (name: string, help: string, read: (core: CoreStats) => DurationHistogram) =>
-  histogram(name, help, ({ core }) => (core === null ? null : read(core)));
 
 function perProtocol(stats: NodeStats, values: (traffic: RequestStats) => readonly Value[]): Value[] {
   return Object.entries(stats.traffic).flatMap(([protocol, traffic]) =>

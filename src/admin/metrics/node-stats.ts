@@ -17,7 +17,7 @@ import type { SweepStats } from "../../payloads/sweeper.ts";
 import type { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StoreStats } from "../../storage/metered-object-store.ts";
 import type { RetentionStats } from "../../streams/retention/trimmer.ts";
-import type { StreamStats } from "../../streams/service/stream-stats.ts";
+import type { StreamStats } from "../../streams/stats/stream-stats.ts";
 import type { SubscriptionStats } from "../../subscriptions/subscriptions.ts";
 import type { ReshapeStats } from "../../topics/service/segment-worker.ts";
 import type { GroupSamples } from "./group-sampler.ts";

@@ -4,7 +4,7 @@
  */
 import { Counter, Gauge, Histogram, Registry } from "prom-client";
 import type { Clock } from "../../lib/clock.ts";
-import type { Durations, HistogramDefinition, Labels, MetricDefinition, ValueDefinition } from "./definitions.ts";
+import type { Durations, HistogramDefinition, Labels, MetricDefinition, ValueDefinition } from "./metric.ts";
 import type { NodeStats } from "./node-stats.ts";
 
 /** Upper bounds of the exported buckets. They are powers of two, which align exactly with the buckets of `DurationHistogram`. */

@@ -2,9 +2,9 @@
 import type { AnyElysia } from "elysia";
 import { version } from "../../../package.json";
 import { adminPaths, type Json, mapValues, type Paths } from "./admin-paths.ts";
-import { DURABLE_STREAMS_PATHS, durableStreamsOperations } from "./durable-streams.ts";
-import { picoOperations } from "./pico.ts";
 import { streamPaths } from "./stream-paths.ts";
+import { DURABLE_STREAMS_PATHS, durableStreamsOperations } from "./streams/durable-streams.ts";
+import { picoOperations } from "./streams/pico.ts";
 
 const DESCRIPTION = `The admin API of a node, and its two stream protocols.
 

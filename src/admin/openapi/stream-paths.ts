@@ -1,7 +1,7 @@
 /** Converts the hand-written operations of the stream protocols to OpenAPI paths. They are not Elysia routes. */
 import { type Json, mapValues, type Paths } from "./admin-paths.ts";
-import type { OperationSpec, ResponseSpec } from "./operation-spec.ts";
-import type { StreamOperation } from "./shared.ts";
+import type { OperationSpec, ResponseSpec } from "./streams/operation-spec.ts";
+import type { StreamOperation } from "./streams/shared.ts";
 
 const UNAUTHENTICATED: ResponseSpec = {
   description: "Auth is on, and the token is missing, unknown, revoked, expired, or for another listener",

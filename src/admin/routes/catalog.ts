@@ -4,7 +4,7 @@ import { Elysia } from "elysia";
 import { ROOT_SCOPE } from "../../lib/auth/scope.ts";
 import { STREAM_NAME_BYTES_MAX } from "../../lib/limits.ts";
 import { queryOf } from "../../protocol/http/exchange.ts";
-import { type CatalogPosition, SCANNED_NAMES_MAX } from "../../streams/service/catalog.ts";
+import { type CatalogPosition, SCANNED_NAMES_MAX } from "../../streams/listing/catalog.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
 import { CATALOG_ITEMS_MAX, CatalogResponse } from "../schemas/catalog.ts";

@@ -5,7 +5,7 @@ import { queryOf } from "../../protocol/http/exchange.ts";
 import { parseStreamName } from "../../protocol/wire/stream-name.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
-import { NAME_PARAMETER } from "../openapi/shared.ts";
+import { NAME_PARAMETER } from "../openapi/streams/shared.ts";
 import { StreamResponse } from "../schemas/cluster.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";

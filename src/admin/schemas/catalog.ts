@@ -1,6 +1,6 @@
 /** The response of `GET /admin/catalog`. */
 import { Type as t } from "@sinclair/typebox";
-import { FOLDER_COUNT_MAX } from "../../streams/service/catalog.ts";
+import { FOLDER_COUNT_MAX } from "../../streams/listing/catalog.ts";
 import { U64 } from "./cluster.ts";
 import { Count, Nullable, OneOf, Timestamp } from "./common.ts";
 

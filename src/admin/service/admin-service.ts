@@ -1,7 +1,7 @@
 /** What the admin API needs from the node. Each result is a point-in-time view. No method opens a stream or takes ownership of one. */
 import type { Static } from "@sinclair/typebox";
 import type { Tokens } from "../../auth/tokens.ts";
-import type { CatalogRequest } from "../../streams/service/catalog.ts";
+import type { CatalogRequest } from "../../streams/listing/catalog.ts";
 import type { Activity } from "../schemas/activity.ts";
 import type { ClusterResponse, NodeResponse, NodesResponse, ReadyResponse, StreamResponse } from "../schemas/cluster.ts";
 import type { GcRequest, GcResponse } from "../schemas/gc.ts";

@@ -5,8 +5,8 @@ import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { refreshView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { reservedSegmentOf } from "../../protocol/wire/stream-name.ts";
-import { type CatalogPosition, type CatalogRequest, isStream, scanCatalog } from "../../streams/service/catalog.ts";
-import type { NamedEntry } from "../../streams/service/list.ts";
+import { type CatalogPosition, type CatalogRequest, isStream, scanCatalog } from "../../streams/listing/catalog.ts";
+import type { NamedEntry } from "../../streams/listing/list.ts";
 import type { TailSummary } from "../../streams/service/peek.ts";
 import type { CatalogResponse, CatalogStream } from "../schemas/catalog.ts";
 

@@ -5,7 +5,7 @@ import { settlesWithin } from "../../lib/clock.ts";
 import { refreshView } from "../../metadata/log/refresh-view.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { Steps } from "../../protocol/codec/work-queue.ts";
-import { entriesByName, type NamedEntry } from "../../streams/service/list.ts";
+import { entriesByName, type NamedEntry } from "../../streams/listing/list.ts";
 import type { KafkaContext } from "../handler.ts";
 import { LISTED_PARTITIONS_MAX, LISTED_TOPICS_MAX, SCANNED_NAMES_MAX } from "../limits.ts";
 import { allowsAny } from "../partitions.ts";

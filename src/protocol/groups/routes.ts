@@ -6,7 +6,7 @@ import type { MaybePromise } from "../../streams/stream-service.ts";
 import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
 import { NO_STORE } from "../http/response.ts";
-import { splitGroupsPath } from "../pipeline/groups-path.ts";
+import { splitGroupsPath } from "../paths/groups-path.ts";
 import { listDocument, readListPage } from "../pipeline/name-list.ts";
 import { parseObject } from "../topics/json-object.ts";
 import type { TopicProtocol } from "../topics/topic-protocol.ts";

@@ -5,14 +5,14 @@ import { PAYLOADS_PATH } from "../../lib/claim-check.ts";
 import type { ListenerKind } from "../../ownership/router.ts";
 import { type Check, STREAM_ROUTES, UNLISTED } from "../access/stream-routes.ts";
 import type { Exchange } from "../http/exchange.ts";
+import { CONFIG_PATH, isConfigPath } from "../paths/config-path.ts";
+import { isGroupsPath, splitGroupsPath } from "../paths/groups-path.ts";
+import { isLayoutPath, LAYOUT_PATH } from "../paths/layout-path.ts";
+import { isPayloadsPath } from "../paths/payloads-path.ts";
+import { SIGN_PATH } from "../paths/sign-path.ts";
 import { PEER_PATH } from "../proxy/peer-client.ts";
 import { reservedSegmentOf } from "../wire/stream-name.ts";
-import { CONFIG_PATH, isConfigPath } from "./config-path.ts";
 import type { ProtocolContext } from "./context.ts";
-import { isGroupsPath, splitGroupsPath } from "./groups-path.ts";
-import { isLayoutPath, LAYOUT_PATH } from "./layout-path.ts";
-import { isPayloadsPath } from "./payloads-path.ts";
-import { SIGN_PATH } from "./sign-path.ts";
 import { findSubscriptionsPath } from "./subscriptions-path.ts";
 
 export interface RouteMatch {

@@ -1,10 +1,10 @@
 /** Recognises the requests that version 0.1.0 would misread: it ignores unknown headers and parameters, and has no `/_streams`. */
 import type { ListenerKind } from "../../ownership/router.ts";
 import { type Exchange, queryOf } from "../http/exchange.ts";
+import { isConfigPath } from "../paths/config-path.ts";
+import { isGroupsPath } from "../paths/groups-path.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../wire/header-names.ts";
 import { readShape } from "../wire/topic-headers.ts";
-import { isConfigPath } from "./config-path.ts";
-import { isGroupsPath } from "./groups-path.ts";
 
 /** Names the feature for an error message. Returns null if the request uses none. */
 export function newerFeatureOf(exchange: Exchange, listener: ListenerKind): string | null {

@@ -1,11 +1,11 @@
 /** The headers of a response to OPTIONS, which browsers send before a request from another origin. */
 
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
-import { CONFIG_METHODS, isConfigPath } from "./config-path.ts";
-import { groupMethods, isGroupsPath } from "./groups-path.ts";
-import { isLayoutPath, LAYOUT_METHODS } from "./layout-path.ts";
-import { isPayloadsPath, payloadMethods } from "./payloads-path.ts";
-import { SIGN_METHODS, SIGN_PATH } from "./sign-path.ts";
+import { CONFIG_METHODS, isConfigPath } from "../paths/config-path.ts";
+import { groupMethods, isGroupsPath } from "../paths/groups-path.ts";
+import { isLayoutPath, LAYOUT_METHODS } from "../paths/layout-path.ts";
+import { isPayloadsPath, payloadMethods } from "../paths/payloads-path.ts";
+import { SIGN_METHODS, SIGN_PATH } from "../paths/sign-path.ts";
 import { splitSubscriptionsPath, subscriptionMethods } from "./subscriptions-path.ts";
 
 const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";

@@ -13,7 +13,7 @@ import { DEFAULT_POLICY } from "../../topics/service/lifecycle.ts";
 import type { TopicChange } from "../../topics/topic-service.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { NO_STORE } from "../http/response.ts";
-import { CONFIG_PATH, isConfigPath } from "../pipeline/config-path.ts";
+import { CONFIG_PATH, isConfigPath } from "../paths/config-path.ts";
 import { RETENTION_LIMIT_DESCRIPTION } from "../wire/field-schemas.ts";
 import { kafkaNameOf } from "../wire/kafka-name.ts";
 import { quoteInput } from "../wire/quote-input.ts";

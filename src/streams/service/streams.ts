@@ -13,11 +13,13 @@ import type { RetentionChange } from "../../metadata/commands/retention.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { scopeIdOf } from "../../metadata/state/payload-scope.ts";
+import { StreamLister } from "../listing/list.ts";
 import { OPEN_GATE, type OwnershipGate } from "../ownership-gate.ts";
 import { type RetentionStats, RetentionTrimmer } from "../retention/trimmer.ts";
 import { checkPrecondition } from "../sessions/append-decision.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import { notFound, SESSION_BYTES, SessionTable, type SessionTableEvents, settle } from "../sessions/session-table.ts";
+import { measureRecords, type RecordsSize, StreamStats } from "../stats/stream-stats.ts";
 import type {
   AppendRequest,
   AppendResult,
@@ -41,7 +43,6 @@ import { StreamCreator } from "./create.ts";
 import { StreamDeadlines } from "./deadlines.ts";
 import { StreamExpirer } from "./expirer.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
-import { StreamLister } from "./list.ts";
 import { LiveWaits } from "./live-waits.ts";
 import { scanPayloads } from "./payload-scan.ts";
 import { peekTail, type TailSummary } from "./peek.ts";
@@ -49,7 +50,6 @@ import { StreamReleaser } from "./release.ts";
 import { SegmentChanges } from "./segment-changes.ts";
 import { SessionAccess } from "./session-access.ts";
 import { SessionChanges } from "./session-changes.ts";
-import { measureRecords, type RecordsSize, StreamStats } from "./stream-stats.ts";
 import { TailFeed } from "./tail-feed.ts";
 
 /** The interval between sweeps for idle sessions and unused records in the log cache. */

@@ -2,7 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { ACTIVITY_SAMPLES_MAX, ActivitySampler } from "../../../src/admin/metrics/activity-sampler.ts";
 import { ACTIVITY_SAMPLE_MS } from "../../../src/admin/metrics/limits.ts";
 import { RequestStats } from "../../../src/protocol/http/request-stats.ts";
-import { StreamStats } from "../../../src/streams/service/stream-stats.ts";
+import { StreamStats } from "../../../src/streams/stats/stream-stats.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 function startSampler() {

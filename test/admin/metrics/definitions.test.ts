@@ -8,7 +8,7 @@ import { KafkaStats } from "../../../src/kafka/server/stats.ts";
 import { DurationHistogram } from "../../../src/lib/telemetry/duration-histogram.ts";
 import { RequestStats } from "../../../src/protocol/http/request-stats.ts";
 import type { StoreCallStats } from "../../../src/storage/metered-object-store.ts";
-import { StreamStats } from "../../../src/streams/service/stream-stats.ts";
+import { StreamStats } from "../../../src/streams/stats/stream-stats.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { type ParsedMetric, parsePrometheusText } from "../../support/prometheus-text.ts";
 

@@ -2,8 +2,8 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { Validator } from "@seriousme/openapi-schema-validator";
 import type { TSchema } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
-import { DURABLE_STREAMS_PATHS, durableStreamsOperations } from "../../../src/admin/openapi/durable-streams.ts";
-import { picoOperations } from "../../../src/admin/openapi/pico.ts";
+import { DURABLE_STREAMS_PATHS, durableStreamsOperations } from "../../../src/admin/openapi/streams/durable-streams.ts";
+import { picoOperations } from "../../../src/admin/openapi/streams/pico.ts";
 import { adminRoutes } from "../../../src/admin/routes/all.ts";
 import {
   durableStreamsAppendHeaders,

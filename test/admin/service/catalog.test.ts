@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { describeCatalog } from "../../../src/admin/service/catalog.ts";
 import type { NodeCore } from "../../../src/core/node-core.ts";
-import type { CatalogRequest } from "../../../src/streams/service/catalog.ts";
+import type { CatalogRequest } from "../../../src/streams/listing/catalog.ts";
 import { SESSION_IDLE_MS } from "../../../src/streams/sessions/session-table.ts";
 import { append, create, entryOf, NodeGroup, ownerOf } from "../../ownership/node-group.ts";
 import { settled } from "../../support/manual-clock.ts";

@@ -1,12 +1,12 @@
 /** The OpenAPI description of the Pico protocol, at the paths where the admin listener serves it. */
 
 import { Type as t } from "@sinclair/typebox";
-import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../lib/limits.ts";
-import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../protocol/pico/schemas.ts";
-import { GROUPS_PATH } from "../../protocol/pipeline/groups-path.ts";
-import { SIGN_PATH } from "../../protocol/pipeline/sign-path.ts";
-import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
-import { PICO_PATH } from "../http/pico-mount.ts";
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../lib/limits.ts";
+import { GROUPS_PATH } from "../../../protocol/paths/groups-path.ts";
+import { SIGN_PATH } from "../../../protocol/paths/sign-path.ts";
+import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../../protocol/pico/schemas.ts";
+import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../protocol/wire/header-names.ts";
+import { PICO_PATH } from "../../http/pico-mount.ts";
 import { filesParameter } from "./files.ts";
 import { groupOperations } from "./groups.ts";
 import type { BodySpec, ParameterSpec } from "./operation-spec.ts";

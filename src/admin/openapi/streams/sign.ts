@@ -1,8 +1,8 @@
 /** The OpenAPI description of `/_sys/sign`, which both stream protocols serve. */
 import { Type as t } from "@sinclair/typebox";
-import { OPERATION_GROUPS } from "../../lib/auth/scope.ts";
-import { SIGNED_TOKEN_SECONDS_DEFAULT, SIGNED_TOKEN_SECONDS_MAX } from "../../lib/limits.ts";
-import { OneOf, Timestamp } from "../schemas/common.ts";
+import { OPERATION_GROUPS } from "../../../lib/auth/scope.ts";
+import { SIGNED_TOKEN_SECONDS_DEFAULT, SIGNED_TOKEN_SECONDS_MAX } from "../../../lib/limits.ts";
+import { OneOf, Timestamp } from "../../schemas/common.ts";
 import type { SharedRoute, StreamOperation } from "./shared.ts";
 
 const CLOSED = { additionalProperties: false } as const;

@@ -1,6 +1,6 @@
 /** The OpenAPI description of consumer groups, at the paths where the admin listener serves them. */
 import { type TSchema, Type as t } from "@sinclair/typebox";
-import { GROUP_NAME_BYTES_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../lib/limits.ts";
+import { GROUP_NAME_BYTES_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../lib/limits.ts";
 import { Assignment, Commit, Group, GroupList, Heartbeat, Join, Joined, Offsets } from "./group-schemas.ts";
 import type { BodySpec, OperationSpec, ParameterSpec, ResponseSpec } from "./operation-spec.ts";
 import { Offset, REDIRECT, RETRY_AFTER, type StreamOperation } from "./shared.ts";

@@ -9,7 +9,7 @@ import {
   FOLDER_COUNT_MAX,
   SCANNED_NAMES_MAX,
   scanCatalog,
-} from "../../../src/streams/service/catalog.ts";
+} from "../../../src/streams/listing/catalog.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 const EVERYTHING: CatalogRequest = { allowed: [{ prefix: "" }], prefix: "/", search: "", hasFolders: false, after: null, limit: 100 };

@@ -1,8 +1,8 @@
 /** The OpenAPI description of the continuous export: the header of a PUT, the members of the configuration, and the flush. */
 import { Type as t } from "@sinclair/typebox";
-import { FILES_INTERVAL_MS_MAX, FILES_INTERVAL_MS_MIN } from "../../lib/limits.ts";
-import { FILE_FORMATS } from "../../metadata/commands/file-commands.ts";
-import { FILES_INTERVAL_MS_DEFAULT } from "../../metadata/state/file-export.ts";
+import { FILES_INTERVAL_MS_MAX, FILES_INTERVAL_MS_MIN } from "../../../lib/limits.ts";
+import { FILE_FORMATS } from "../../../metadata/commands/file-commands.ts";
+import { FILES_INTERVAL_MS_DEFAULT } from "../../../metadata/state/file-export.ts";
 import type { OperationSpec, ParameterSpec } from "./operation-spec.ts";
 import { NAME_PARAMETER, type SharedRoute } from "./shared.ts";
 

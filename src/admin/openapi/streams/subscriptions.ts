@@ -1,6 +1,6 @@
 /** The OpenAPI description of subscriptions, which the Durable Streams listener serves. */
 import { type TSchema, Type as t } from "@sinclair/typebox";
-import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, SUBSCRIPTION_ID_BYTES_MAX } from "../../lib/limits.ts";
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, SUBSCRIPTION_ID_BYTES_MAX } from "../../../lib/limits.ts";
 import type { BodySpec, OperationSpec, ParameterSpec, ResponseSpec } from "./operation-spec.ts";
 import { REDIRECT, RETRY_AFTER, type StreamOperation } from "./shared.ts";
 import {

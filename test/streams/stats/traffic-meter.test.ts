@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { TRAFFIC_STREAMS_MAX } from "../../../src/metadata/membership/heartbeat-traffic.ts";
-import { METERED_STREAMS_MAX, TrafficMeter } from "../../../src/streams/service/traffic-meter.ts";
+import { METERED_STREAMS_MAX, TrafficMeter } from "../../../src/streams/stats/traffic-meter.ts";
 
 /** A stream is named after its id. */
 const idOf = (name: string) => (name === "deleted" ? null : Number(name));

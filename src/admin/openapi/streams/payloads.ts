@@ -1,8 +1,8 @@
 /** The OpenAPI description of `/_sys/payloads`, and of what payloads add to appends and records. */
 import { Type as t } from "@sinclair/typebox";
-import { PAYLOADS_PATH } from "../../lib/claim-check.ts";
-import { PAYLOAD_BYTES_MAX, PAYLOAD_CONTENT_TYPE_BYTES_MAX } from "../../lib/limits.ts";
-import { PICO_PATH } from "../http/pico-mount.ts";
+import { PAYLOADS_PATH } from "../../../lib/claim-check.ts";
+import { PAYLOAD_BYTES_MAX, PAYLOAD_CONTENT_TYPE_BYTES_MAX } from "../../../lib/limits.ts";
+import { PICO_PATH } from "../../http/pico-mount.ts";
 import type { OperationSpec, ParameterSpec, ResponseSpec } from "./operation-spec.ts";
 import { Bytes, header, type StreamOperation } from "./shared.ts";
 

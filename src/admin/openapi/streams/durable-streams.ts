@@ -5,8 +5,8 @@ import {
   durableStreamsAppendHeaders,
   durableStreamsCreateHeaders,
   durableStreamsReadQuery,
-} from "../../protocol/durable-streams/schemas.ts";
-import { SIGN_PATH } from "../../protocol/pipeline/sign-path.ts";
+} from "../../../protocol/durable-streams/schemas.ts";
+import { SIGN_PATH } from "../../../protocol/paths/sign-path.ts";
 import { filesParameter } from "./files.ts";
 import type { BodySpec, HeaderSpec, ResponseSpec } from "./operation-spec.ts";
 import {

@@ -1,7 +1,7 @@
 /** Shared by the OpenAPI descriptions of both stream protocols. Parameters are derived from the schemas that validate them. */
 import { type TProperties, type TSchema, Type as t } from "@sinclair/typebox";
-import { STREAM_NAME_BYTES_MAX } from "../../lib/limits.ts";
-import { type CompiledFields, titleCase } from "../../protocol/wire/schema-check.ts";
+import { STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
+import { type CompiledFields, titleCase } from "../../../protocol/wire/schema-check.ts";
 import type { HeaderSpec, OperationSpec, ParameterSpec, ResponseSpec } from "./operation-spec.ts";
 
 export interface StreamOperation {

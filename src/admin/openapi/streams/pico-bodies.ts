@@ -1,6 +1,6 @@
 /** The JSON schemas of records, batches and lists in the OpenAPI description of the Pico protocol. */
 import { type TSchema, Type as t } from "@sinclair/typebox";
-import { BATCH_RECORDS_MAX, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
+import { BATCH_RECORDS_MAX, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../../lib/limits.ts";
 import { PayloadReference } from "./payloads.ts";
 import { Offset } from "./shared.ts";
 

@@ -1,7 +1,7 @@
 /** The OpenAPI description of `/_streams/{name}`, which both stream protocols serve. */
 import { type TSchema, Type as t } from "@sinclair/typebox";
-import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../lib/limits.ts";
-import { DEFAULT_POLICY } from "../../topics/service/lifecycle.ts";
+import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../../lib/limits.ts";
+import { DEFAULT_POLICY } from "../../../topics/service/lifecycle.ts";
 import { FILES_MEMBERS, FILES_PATCH_MEMBERS, flushOperation } from "./files.ts";
 import { NAME_PARAMETER, type SharedRoute, type StreamOperation } from "./shared.ts";
 

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from "bun:test";
 import { MIB } from "../../../src/lib/limits.ts";
-import type { StreamStats } from "../../../src/streams/service/stream-stats.ts";
 import type { Streams } from "../../../src/streams/service/streams.ts";
+import type { StreamStats } from "../../../src/streams/stats/stream-stats.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { TestNode } from "../../support/test-node.ts";
 
