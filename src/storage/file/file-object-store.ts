@@ -47,6 +47,9 @@ const LINK_ATTEMPTS_MAX = 10;
 /** A streamed create syncs after this many bytes, so that its last sync is short and does not hold up those of the WAL. */
 const STREAMED_SYNC_BYTES = 64 * MIB;
 
+/** Likewise for a data object. Its writes are short too, because they share a few threads with the WAL's syncs. */
+const SYNC_BYTES = 2 * MIB;
+
 export interface FileObjectStoreOptions {
   /** The root directory, created if missing. */
   readonly path: string;
@@ -372,8 +375,10 @@ function deleteFailure(key: string, error: unknown): DeleteOutcome {
 async function writeSynced(path: string, bytes: Uint8Array): Promise<void> {
   const handle = await fs.open(path, "wx");
   try {
-    await writeAll(handle, bytes);
-    await handle.datasync();
+    for (let at = 0; at === 0 || at < bytes.length; at += SYNC_BYTES) {
+      await writeAll(handle, bytes.subarray(at, at + SYNC_BYTES));
+      await handle.datasync();
+    }
   } finally {
     await handle.close();
   }
