@@ -100,7 +100,7 @@ interface WalStats {
 
 const METADATA_NAME = "meta.db";
 const UNFINISHED_NAME = "meta.db.unfinished";
-/** How many concurrent uploads a backup tolerates. By default a node uploads every minute or every 100 MiB. */
+/** How many concurrent uploads a backup tolerates. By default a node uploads every minute or every 48 MiB. */
 const ROUNDS_MAX = 20;
 const FAILED_OPENS_MAX = 3;
 

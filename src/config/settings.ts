@@ -154,11 +154,11 @@ export interface Settings {
   /** Largest request body. @default 33554432 */
   readonly requestBytesMax: number;
 
-  /** Recent records kept in memory beyond those not yet uploaded. @default 209715200 */
+  /** Recent records kept in memory. Those not yet uploaded are kept even beyond this. @default 67108864 */
   readonly logCacheBytes: number;
   /** Blocks of data objects kept in memory. @default 104857600 */
   readonly blockCacheBytes: number;
-  /** An upload starts when this many bytes are pending. Capped at 2/5 of the WAL's backlog limit. @default 104857600 */
+  /** An upload starts when this many bytes are pending. Capped at 2/5 of the WAL's backlog limit. @default 50331648 */
   readonly uploadBytes: number;
   /** An upload starts when the oldest pending entry reaches this age. Null disables this trigger. @default 60000 */
   readonly uploadIntervalMs: number | null;

@@ -5,6 +5,7 @@
 import type { Clock } from "../lib/clock.ts";
 import { messageOf, PicoError } from "../lib/errors.ts";
 import { STORE_QUIET_PERIOD_MS } from "../lib/limits.ts";
+import { GarbagePacer } from "../lib/memory.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import type { Backlog } from "./log-cache/backlog.ts";
@@ -35,6 +36,7 @@ export interface AppenderDeps {
 export class Appender {
   readonly #deps: AppenderDeps;
   readonly #pending: PendingAppends;
+  readonly #garbage: GarbagePacer;
   #newest: CachedSegment | null = null;
   /** Logs WAL outages. */
   readonly #outage: OutageLog;
@@ -45,6 +47,7 @@ export class Appender {
     const { clock, log } = deps;
     this.#deps = deps;
     this.#pending = new PendingAppends(clock, log);
+    this.#garbage = new GarbagePacer(clock);
     this.#outage = new OutageLog({
       log,
       startMessage: "WAL writes are failing; rejecting appends and retrying the pending writes",
@@ -89,10 +92,11 @@ export class Appender {
   }
 
   /** Call when the segment and all earlier ones are durable. */
-  noteDurable(number: number): void {
+  noteDurable({ number, length }: WalSegment): void {
     this.#logRecovery();
     this.#pending.settle(number);
     this.#deps.uploads.noteDurable(number);
+    this.#garbage.note(length);
   }
 
   /** Call when a segment write failed and will be retried. */

@@ -218,7 +218,7 @@ export class Engine {
       lingerMs: settings.lingerMs,
       fenceableMs: entry.failoverTimeoutMs,
       lastHeartbeat: () => metadata.lastHeartbeat,
-      onDurable: (segment) => appender.noteDurable(segment.number),
+      onDurable: (segment) => appender.noteDurable(segment),
       onRetry: (error) => {
         appender.noteRetry(error);
         if (wal.kind === "local" && isPicoError(error, "storage_full")) uploads.noteFull();

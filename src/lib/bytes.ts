@@ -63,9 +63,13 @@ export class ByteWriter {
   reserve(count: number): void {
     const needed = this.length + count;
     if (needed <= this.buffer.length) return;
-    const grown = new Uint8Array(Math.max(needed, this.buffer.length * 2));
-    grown.set(this.buffer.subarray(0, this.length));
-    this.buffer = grown;
+    this.moveTo(new Uint8Array(Math.max(needed, this.buffer.length * 2)));
+  }
+
+  /** Continues in `buffer`, which must be a whole `ArrayBuffer` and have room for what was written. */
+  moveTo(buffer: Uint8Array): void {
+    buffer.set(this.buffer.subarray(0, this.length));
+    this.buffer = buffer;
     this.#view = null;
   }
 

@@ -12,6 +12,7 @@
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { GarbagePacer } from "../../lib/memory.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
@@ -79,6 +80,7 @@ export class CompactionTooSlow extends Error {}
 export class Compactor {
   readonly #deps: CompactorDeps;
   readonly #storer: ObjectStorer;
+  readonly #garbage: GarbagePacer;
   planCount = 0;
   bytesRead = 0;
   bytesDropped = 0;
@@ -86,6 +88,7 @@ export class Compactor {
   constructor(deps: CompactorDeps) {
     this.#deps = deps;
     this.#storer = new ObjectStorer(deps);
+    this.#garbage = new GarbagePacer(deps.clock);
   }
 
   get bytesWritten(): number {
@@ -116,6 +119,8 @@ export class Compactor {
       if (this.#isObsolete(plan)) return "void";
       if (error instanceof NoGain) return "dense";
       throw toUnusable(error);
+    } finally {
+      this.#storer.freeSpare();
     }
   }
 
@@ -128,6 +133,7 @@ export class Compactor {
       idle: (wait) => pace.idle(wait),
       onRead: (bytes) => {
         this.bytesRead += bytes;
+        this.#garbage.note(bytes);
       },
     };
   }
@@ -148,7 +154,15 @@ export class Compactor {
     }
     const level = plan.outputLevel;
     const bytesExpected = bytesOf(plan.inputs);
-    const writer = new DataObjectWriter({ clusterId, level, bytesExpected, objectBytesTarget, blockBytesTarget, leafBytes });
+    const writer = new DataObjectWriter({
+      clusterId,
+      level,
+      bytesExpected,
+      allocate: this.#storer.allocate,
+      objectBytesTarget,
+      blockBytesTarget,
+      leafBytes,
+    });
     const drain = async () => {
       for (let draft = writer.takeFinished(); draft !== null; draft = writer.takeFinished()) {
         check();

@@ -9,7 +9,7 @@ const COMPACTION_INTERVAL_MS = 1000;
 /** Each level takes eight times as many objects to fill as the previous one, so merging alone never reaches this level. */
 const COMPACTION_LEVEL_MAX = 20;
 /** How much input a merge buffers, in total and per object. The object being written takes additional memory. */
-const COMPACTION_READ_BYTES = 32 * MIB;
+const COMPACTION_READ_BYTES = 16 * MIB;
 const COMPACTION_WINDOW_BYTES_MAX = 4 * MIB;
 /** Objects with this share of dead bytes are rewritten, so live objects take at most 1.25 times the live bytes. */
 const COMPACTION_DEAD_SHARE_MIN = 0.2;

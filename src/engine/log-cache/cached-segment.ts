@@ -7,6 +7,8 @@ import { SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";
 
 export class CachedSegment {
   isUploaded = false;
+  /** True if something other than the WAL writer and the upload may have a view of the bytes, so that eviction must not free them. */
+  isShared: boolean;
   entryCount = 0;
   /** Where its last entry ends in `segment.bytes`. */
   end = SEGMENT_HEADER_BYTES;
@@ -18,7 +20,15 @@ export class CachedSegment {
     readonly segment: WalSegment,
     /** The cache position of its first byte. Positions count the bytes of all segments that the cache has ever held. */
     readonly position: number,
-  ) {}
+  ) {
+    // A replayed segment's bytes belong to the recovery, which may use them again.
+    this.isShared = segment.state === "durable";
+  }
+
+  /** Returns the record batch at a cache position. */
+  batchAt(position: number): RecordBatchView {
+    return new RecordBatchView(this.segment.bytes, position - this.position);
+  }
 
   get number(): number {
     return this.segment.number;
@@ -33,8 +43,8 @@ export class CachedSegment {
   }
 }
 
-/** Returns the record batch at a cache position. One of the segments from the index `first` on must hold it. */
-export function batchAt(segments: readonly (CachedSegment | undefined)[], first: number, position: number): RecordBatchView {
+/** Returns the segment that holds a cache position. It must be one of those from the index `first` on. */
+export function segmentAt(segments: readonly (CachedSegment | undefined)[], first: number, position: number): CachedSegment {
   let low = first;
   let high = segments.length - 1;
   while (low < high) {
@@ -44,5 +54,5 @@ export function batchAt(segments: readonly (CachedSegment | undefined)[], first:
   }
   const cached = segments[low];
   assert(cached !== undefined && cached.position <= position && position < cached.endPosition, "a segment holds the position");
-  return new RecordBatchView(cached.segment.bytes, position - cached.position);
+  return cached;
 }

@@ -13,13 +13,14 @@
  * - `durableOffset` never decreases and never passes an entry whose segment is not durable.
  */
 import { assert } from "../../lib/assert.ts";
+import { freeBuffer } from "../../lib/memory.ts";
 import type { RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailChange, TailFold } from "../records/tail-fold.ts";
 import type { TailState } from "../records/tail-state.ts";
 import { entryEnd, entryStreamId, hasBase } from "../wal/entry.ts";
 import type { WalSegment } from "../wal/segment.ts";
 import { SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";
-import { batchAt, CachedSegment } from "./cached-segment.ts";
+import { CachedSegment, segmentAt } from "./cached-segment.ts";
 import type { WalInterval } from "./interval.ts";
 import { StreamLog } from "./stream-log.ts";
 
@@ -115,11 +116,13 @@ export class LogCache {
     return log === undefined || log.batchCount === 0 ? null : this.batch(log, 0).baseOffset;
   }
 
-  /** Returns a cached batch of the stream. Index 0 is the oldest, so an index is valid only until the next eviction. */
+  /** Returns a cached batch of the stream. Index 0 is the oldest, so an eviction invalidates indexes, but not batches. */
   batch(log: StreamLog, index: number): RecordBatchView {
     const position = log.positionAt(index);
     this.#usedFrom = Math.min(this.#usedFrom, position);
-    return batchAt(this.#segments, this.#head, position);
+    const cached = segmentAt(this.#segments, this.#head, position);
+    cached.isShared = true;
+    return cached.batchAt(position);
   }
 
   /** Returns the index of the stream's first cached batch that ends after `offset`, or `log.batchCount` if there is none. */
@@ -224,6 +227,7 @@ export class LogCache {
       log.evict(oldest.position + at);
       this.dropLogIfIdle(log);
     }
+    if (!oldest.isShared) freeBuffer(bytes);
     this.#entryCount -= oldest.entryCount;
     this.evictionCount += oldest.entryCount;
     this.#sizeBytes -= oldest.costBytes;

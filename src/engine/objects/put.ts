@@ -14,6 +14,7 @@ import { equalBytes } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { OBJECT_CREATE_MS_MAX } from "../../lib/limits.ts";
+import { freeBuffer } from "../../lib/memory.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { ObjectSummary } from "../../metadata/commands/command.ts";
@@ -42,7 +43,34 @@ export class ObjectStorer {
   objectCount = 0;
   objectBytes = 0;
 
+  /** The buffer of the last stored object. */
+  #spare: Uint8Array | null = null;
+
   constructor(readonly deps: ObjectStorerDeps) {}
+
+  /** For `DataObjectWriter`. Reusing a buffer saves a page fault for every 4 KiB, which costs more than filling the page. */
+  readonly allocate = (bytes: number): Uint8Array => {
+    const spare = this.#spare;
+    if (spare !== null && spare.length >= bytes) {
+      this.#spare = null;
+      return spare;
+    }
+    this.freeSpare();
+    // Pages that are never written cost nothing, and the next object may be a little larger.
+    return new Uint8Array(Math.ceil(bytes * 1.25));
+  };
+
+  /** Takes a buffer that nothing uses any more, for the next object. */
+  keepSpare(buffer: Uint8Array): void {
+    this.freeSpare();
+    this.#spare = buffer;
+  }
+
+  /** Call when no object is expected soon. */
+  freeSpare(): void {
+    if (this.#spare !== null) freeBuffer(this.#spare);
+    this.#spare = null;
+  }
 
   /** Starts a batch of objects that one command will commit. Each object expires `ttlMs` after it is prepared. */
   begin(signal: AbortSignal, ttlMs = PREPARED_OBJECT_TTL_MS): ObjectBatch {
@@ -75,7 +103,10 @@ export class ObjectBatch {
     return this.summaries;
   }
 
-  /** Stores one object. Throws a retryable error such as `storage_failed` if the attempt can be repeated, and `fenced_node` if not. */
+  /**
+   * Stores one object, after which the draft must not be used. Throws a retryable error such as `storage_failed` if the attempt
+   * can be repeated, and `fenced_node` if not.
+   */
   async store(draft: DataObjectDraft): Promise<void> {
     const { storer } = this;
     const { metadata, random, clusterId } = storer.deps;
@@ -88,7 +119,9 @@ export class ObjectBatch {
     this.#preparedIds.push(objectId);
     this.expiresAtMs = Math.min(this.expiresAtMs, expiresAtMs);
     const { bytes, summary } = draft.seal(objectId);
-    await this.#create(objectKey(clusterId, { random: objectRandom, objectId }), bytes, expiresAtMs);
+    const attempts = await this.#create(objectKey(clusterId, { random: objectRandom, objectId }), bytes, expiresAtMs);
+    // An attempt that timed out may still be reading the bytes.
+    if (attempts === 1) storer.keepSpare(draft.buffer);
     storer.objectCount += 1;
     storer.objectBytes += bytes.length;
     this.summaries.push(summary);
@@ -119,18 +152,18 @@ export class ObjectBatch {
     waited.abort();
   }
 
-  /** An existing object under this key can only come from an earlier attempt of this call. */
-  async #create(key: string, bytes: Uint8Array, expiresAtMs: number): Promise<void> {
+  /** An existing object under this key can only come from an earlier attempt of this call. Returns the number of attempts. */
+  async #create(key: string, bytes: Uint8Array, expiresAtMs: number): Promise<number> {
     const { clock, random, metadata, store } = this.storer.deps;
     for (let attempt = 1; ; attempt++) {
       if (metadata.databaseNowMs() + OBJECT_CREATE_MS_MAX > expiresAtMs) {
         throw new PicoError("storage_failed", `data object ${key} could not be stored before its preparation expired`, { path: key });
       }
       try {
-        if ((await store.create(key, bytes)) === "created") return;
+        if ((await store.create(key, bytes)) === "created") return attempt;
         const stored = await store.read(key);
         if (stored === null) throw new PicoError("storage_failed", `data object ${key} exists but reads as absent`, { path: key });
-        if (equalBytes(stored, bytes)) return;
+        if (equalBytes(stored, bytes)) return attempt;
         throw new PicoError("corrupt", `data object ${key} reads back differently from what was written`, { where: key });
       } catch (error) {
         if (!isRetryable(error) || attempt >= OBJECT_CREATE_ATTEMPTS_MAX || this.signal.aborted) throw error;

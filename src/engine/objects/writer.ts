@@ -49,6 +49,8 @@ export interface DataObjectWriterOptions {
   readonly level: number;
   /** Estimated total size, used to preallocate the buffer. It does not affect the size limit of objects. */
   readonly bytesExpected: number;
+  /** Returns a buffer of at least this size, with any contents. @default a new one */
+  readonly allocate?: (bytes: number) => Uint8Array;
   /** @default OBJECT_BYTES_TARGET */
   readonly objectBytesTarget?: number;
   /** @default BLOCK_BYTES_TARGET */
@@ -83,6 +85,11 @@ export class DataObjectDraft {
     return this.footerStart;
   }
 
+  /** The buffer that holds the object. */
+  get buffer(): Uint8Array {
+    return this.out.buffer;
+  }
+
   seal(objectId: number): SealedDataObject {
     const { level, streamCount, recordCount, first, last } = this.footer;
     this.out.length = this.footerStart;
@@ -99,6 +106,8 @@ const TIME_PREFIX_BYTES = 16;
 /** Upper bound for the footer (without the cluster id), the filter's fixed part and other overhead. */
 const OBJECT_FIXED_BYTES = 256;
 const FILTER_BYTES_PER_STREAM = 2;
+/** Leaves room for directories and the index, since outgrowing a buffer doubles it. */
+const INDEX_ALLOWANCE = 1.01;
 
 /**
  * A batch of at least this share of a block is copied unchanged, if it fits into one. Merging it with its neighbours would
@@ -188,6 +197,7 @@ export class DataObjectWriter {
   readonly #objectBytesTarget: number;
   readonly #blockBytesTarget: number;
   readonly #leafBytes: number;
+  readonly #allocate: (bytes: number) => Uint8Array;
   #bytesExpected: number;
   #object: ObjectInProgress | null = null;
   #stream: OpenStream | null = null;
@@ -205,6 +215,7 @@ export class DataObjectWriter {
   constructor(options: DataObjectWriterOptions) {
     this.#clusterId = options.clusterId;
     this.#level = options.level;
+    this.#allocate = options.allocate ?? ((bytes) => new Uint8Array(bytes));
     this.#bytesExpected = options.bytesExpected;
     this.#objectBytesTarget = options.objectBytesTarget ?? OBJECT_BYTES_TARGET;
     this.#blockBytesTarget = options.blockBytesTarget ?? BLOCK_BYTES_TARGET;
@@ -293,7 +304,9 @@ export class DataObjectWriter {
 
   /** Returns the next completed object, or null if there is none. */
   takeFinished(): DataObjectDraft | null {
-    return this.#finished.shift() ?? null;
+    const draft = this.#finished.shift() ?? null;
+    if (draft === null && this.#object !== null) this.#preallocate(this.#object);
+    return draft;
   }
 
   /** Writes the batch as it is. */
@@ -411,9 +424,16 @@ export class DataObjectWriter {
   }
 
   #openObject(): ObjectInProgress {
-    const bytesExpected = Math.min(this.#bytesExpected, this.#objectBytesTarget);
-    this.#object ??= new ObjectInProgress(new ByteWriter(bytesExpected + OBJECT_FIXED_BYTES));
+    if (this.#object !== null) return this.#object;
+    this.#object = new ObjectInProgress(new ByteWriter());
+    // Otherwise wait until the caller is done with the finished objects, so that one buffer can serve them all.
+    if (!this.hasFinished) this.#preallocate(this.#object);
     return this.#object;
+  }
+
+  #preallocate({ out }: ObjectInProgress): void {
+    const bytes = Math.min(Math.ceil(this.#bytesExpected * INDEX_ALLOWANCE), this.#objectBytesTarget) + OBJECT_FIXED_BYTES;
+    if (out.buffer.length < bytes) out.moveTo(this.#allocate(bytes));
   }
 
   #openStream(): OpenStream {

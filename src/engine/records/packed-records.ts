@@ -51,6 +51,8 @@ export class PackedRecords {
     readonly batches: readonly PackedBatch[],
     /** Bytes of keys, header names and header values. */
     readonly extraBytes = 0,
+    /** The array that holds the bodies, if it was allocated for them. */
+    readonly storage: Uint8Array | null = null,
   ) {
     this.length = batches.reduce((sum, batch) => sum + batch.length, 0);
     this.bodyBytes = batches.reduce((sum, batch) => sum + batch.bodies.length, 0);
@@ -133,7 +135,7 @@ export class RecordPacker {
 
   finish(): PackedRecords {
     this.#endBatch();
-    return new PackedRecords(this.#batches, this.#keyBytes);
+    return new PackedRecords(this.#batches, this.#keyBytes, this.#bodies);
   }
 
   #writeExtras(keyStart: number, keyLength: number): void {

@@ -186,6 +186,7 @@ export class UploadLoop {
       const waitMs = uploadIntervalMs > 0 ? Math.min(uploadIntervalMs, UPLOAD_POLL_MS) : UPLOAD_POLL_MS;
       const poll = () => {
         onPoll();
+        uploader.rest();
         uploader.loopStats.succeeded();
         const ageMs = this.#oldestPendingMs === null ? 0 : clock.monotonicMs() - this.#oldestPendingMs;
         if (uploadIntervalMs > 0 && ageMs >= uploadIntervalMs) finish();

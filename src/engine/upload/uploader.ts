@@ -25,7 +25,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
-import { batchAt, type CachedSegment } from "../log-cache/cached-segment.ts";
+import { type CachedSegment, segmentAt } from "../log-cache/cached-segment.ts";
 import type { StreamChanges } from "../log-cache/stream-log.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "../objects/limits.ts";
 import { isRetryable, lostRegistration, type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
@@ -114,6 +114,11 @@ export class Uploader {
     return failingSinceMs !== null && lastFailureMs !== null && lastFailureMs - failingSinceMs >= UPLOADS_FAILING_MS;
   }
 
+  /** Frees the memory that is kept for the next upload. */
+  rest(): void {
+    this.#storer.freeSpare();
+  }
+
   /** Delays uploads of the stream's entries until `decided` settles. */
   hold(streamId: number, decided: Promise<unknown>): void {
     const settled = decided.then(
@@ -194,7 +199,7 @@ export class Uploader {
   async #storeObjects(source: UploadSource, objects: ObjectBatch): Promise<readonly number[]> {
     const { metadata, clusterId, clock } = this.#deps;
     const { streams } = source;
-    const writer = new DataObjectWriter({ clusterId, level: 0, bytesExpected: bytesOf(source) });
+    const writer = new DataObjectWriter({ clusterId, level: 0, bytesExpected: bytesOf(source), allocate: this.#storer.allocate });
     // Appends and reads run between slices.
     const attempt: Attempt = { source, writer, slices: new TimeSlicer(clock), objects };
     const closedStreams: number[] = [];
@@ -217,7 +222,7 @@ export class Uploader {
     const { segments } = source;
     writer.startStream(log.streamId, tail.state(), retained);
     for (const position of log.positionsBetween(segments[0]?.position ?? 0, last.endPosition)) {
-      const batch = batchAt(segments, 0, position);
+      const batch = segmentAt(segments, 0, position).batchAt(position);
       writer.add(batch);
       if (writer.hasFinished) await this.#storeFinished(attempt);
       const pause = slices.step(workBytesOf(batch));

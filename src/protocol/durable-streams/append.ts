@@ -3,6 +3,7 @@ import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { freeBuffer } from "../../lib/memory.ts";
 import { isJsonMime, mimeOf } from "../../lib/mime.ts";
 import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/stream-service.ts";
 import { splitJsonBody } from "../codec/json-split.ts";
@@ -10,7 +11,7 @@ import { parseBody } from "../codec/work-queue.ts";
 import type { Exchange, HeaderRecord } from "../http/exchange.ts";
 import { readProducer } from "../http/header-values.ts";
 import { preconditionOf } from "../http/preconditions.ts";
-import { appendInOrder, type UndecodedAppend, withRecords } from "../pipeline/ordered-append.ts";
+import { appendAndFree, appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.ts";
 import { padOffset } from "../wire/etag.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { DURABLE_STREAMS_HEADERS } from "../wire/header-names.ts";
@@ -45,13 +46,16 @@ function append(context: DurableStreamsContext, exchange: Exchange, name: string
     return records instanceof Promise ? records.then((ready) => submit(context, next, ready)) : submit(context, next, records);
   };
   // The callback does not refer to the records, so they can be collected while the append waits for the WAL.
-  return appendInOrder(context, exchange, request, attempt).then((done) => appendResponse(exchange, request.producer, done));
+  return appendInOrder(context, exchange, request, attempt).then((done) => {
+    freeBuffer(body);
+    return appendResponse(exchange, request.producer, done);
+  });
 }
 
-function submit({ service, clock }: DurableStreamsContext, request: UndecodedAppend, records: NewRecords): Promise<AppendResult> {
+function submit(context: DurableStreamsContext, request: UndecodedAppend, records: NewRecords): Promise<AppendResult> {
   if (request.mimeType !== null && records.length === 0) throw emptyArray();
-  const result = service.append(withRecords(request, records));
-  return request.producer === null ? result : result.catch((error: unknown) => rethrowUnknownProducerAsGap(clock, error));
+  const result = appendAndFree(context, request, records);
+  return request.producer === null ? result : result.catch((error: unknown) => rethrowUnknownProducerAsGap(context.clock, error));
 }
 
 export function emptyArray(): PicoError {

@@ -193,8 +193,10 @@ export class RequestBodies {
   async #readCounted(exchange: Exchange, body: ReadableStream<Uint8Array>, length: number | null, bytesMax: number): Promise<Uint8Array> {
     let buffer = EMPTY_BYTES;
     let size = 0;
+    // Not `buffer.length`, which becomes 0 if the handler frees the body.
+    let reservedBytes = 0;
     exchange.releaseBody = () => {
-      this.#bytesInFlight -= buffer.length;
+      this.#bytesInFlight -= reservedBytes;
     };
     for await (const chunk of this.#receive(exchange, body)) {
       const end = size + chunk.length;
@@ -202,6 +204,7 @@ export class RequestBodies {
       if (end > buffer.length) {
         const capacity = Math.max(end, Math.min(buffer.length * 2, length ?? bytesMax));
         this.#reserve(capacity - buffer.length);
+        reservedBytes = capacity;
         const larger = new Uint8Array(capacity);
         larger.set(buffer);
         buffer = larger;

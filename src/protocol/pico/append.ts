@@ -3,6 +3,7 @@
 import { PackedRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { freeBuffer } from "../../lib/memory.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import type { SentRecord } from "../../payloads/payload-service.ts";
 import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/stream-service.ts";
@@ -14,7 +15,7 @@ import type { Exchange, HeaderRecord } from "../http/exchange.ts";
 import { headerBytes, readProducer, readU64 } from "../http/header-values.ts";
 import { preconditionOf } from "../http/preconditions.ts";
 import { NO_STORE } from "../http/response.ts";
-import { appendInOrder, type UndecodedAppend, withRecords } from "../pipeline/ordered-append.ts";
+import { appendAndFree, appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.ts";
 import { isFlagSet } from "../wire/field-schemas.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../wire/header-names.ts";
 import { U64_MAX } from "../wire/integers.ts";
@@ -93,7 +94,10 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
       : submit(context, exchange, next, records);
   };
   // Do not capture the records in this callback: decoded, they can take 100 times the memory of the body.
-  return appendInOrder(context, exchange, request, attempt).then((result) => appendResponse(exchange, request.producer, result));
+  return appendInOrder(context, exchange, request, attempt).then((result) => {
+    freeBuffer(body);
+    return appendResponse(exchange, request.producer, result);
+  });
 }
 
 function submit(context: PicoContext, exchange: Exchange, request: UndecodedAppend, records: SentRecords): Promise<AppendResult> {
@@ -102,7 +106,7 @@ function submit(context: PicoContext, exchange: Exchange, request: UndecodedAppe
   }
   return !(records instanceof PackedRecords) && hasTickets(records)
     ? submitWithPayloads(context, exchange, request, records)
-    : context.service.append(withRecords(request, records));
+    : appendAndFree(context, request, records);
 }
 
 async function submitWithPayloads(

@@ -5,9 +5,10 @@
  * `sequence_gap`, which clients resolve by retrying. At the start of an epoch the protocols prescribe 400, and clients drop the
  * batch. Such a request therefore waits a moment for its predecessor before it is rejected.
  */
-import type { NewRecords } from "../../engine/records/packed-records.ts";
+import { type NewRecords, PackedRecords } from "../../engine/records/packed-records.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
+import { freeBuffer } from "../../lib/memory.ts";
 import type { AppendRequest, AppendResult, Precondition } from "../../streams/stream-service.ts";
 import type { Exchange } from "../http/exchange.ts";
 import type { ProtocolContext } from "./context.ts";
@@ -25,9 +26,20 @@ const RETRY_PAUSES_MS = [20, 80, 300, 600, 1000] as const;
 const OVERTAKING_SEQ_MAX = 64n;
 
 /** Lists the fields, because spreading an object is several times slower. */
-export function withRecords(request: UndecodedAppend, records: NewRecords): AppendRequest {
+function withRecords(request: UndecodedAppend, records: NewRecords): AppendRequest {
   const { name, close, producer, precondition, matchTail, streamSeq, mimeType } = request;
   return { name, close, producer, precondition, matchTail, streamSeq, mimeType, records };
+}
+
+/** Appends records that nothing else uses, and frees their memory once they are written. */
+export function appendAndFree({ service }: Pick<Deps, "service">, request: UndecodedAppend, records: NewRecords): Promise<AppendResult> {
+  const result = service.append(withRecords(request, records));
+  const storage = records instanceof PackedRecords ? records.storage : null;
+  if (storage === null) return result;
+  return result.then((done) => {
+    freeBuffer(storage);
+    return done;
+  });
 }
 
 export function appendInOrder(deps: Deps, exchange: Exchange, request: UndecodedAppend, attempt: Attempt): Promise<AppendResult> {

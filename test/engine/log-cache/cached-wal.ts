@@ -23,6 +23,8 @@ export interface CachedChange {
 }
 
 export class CachedWal {
+  /** Whether new segments come from a WAL writer instead of a replay. */
+  isLive = false;
   readonly #folds = new Map<number, TailFold>();
   /** Streams that have an entry since the last cut. */
   readonly #begun = new Set<number>();
@@ -86,7 +88,9 @@ export class CachedWal {
       const batchStart = encodeWalEntry(out, head, records.length === 0 ? null : records);
       return { head, before, end: out.length, batchStart: batchStart < 0 ? null : batchStart };
     });
-    const cached = this.cache.addSegment(this.#interval, WalSegment.stored(++this.#number, out.copy()));
+    const segment = WalSegment.stored(++this.#number, out.copy());
+    if (this.isLive) segment.state = "sealed";
+    const cached = this.cache.addSegment(this.#interval, segment);
     for (const { head, before, end, batchStart } of placed) {
       const log = this.cache.openLog(head.streamId, before);
       const { changeNumber, nextOffset } = head;

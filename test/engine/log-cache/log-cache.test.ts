@@ -140,6 +140,19 @@ describe("the log cache", () => {
     expect(cacheCostBytes(segment.bytes.subarray(SEGMENT_HEADER_BYTES))).toBe(costBytes);
   });
 
+  test("eviction frees a segment's buffer at once, unless a reader has seen it or it was replayed", () => {
+    const { cache, wal } = setUp();
+    const add = () => wal.segment({ streamId: 1, count: 1, bodyBytes: 20_000 });
+    const replayed = add();
+    wal.isLive = true;
+    const segments = [replayed, add(), add()];
+    const batch = cache.batch(cache.openLog(1, emptyTailState()), 1);
+    wal.cut().markUploaded();
+    cache.evict();
+    expect(segments.map(({ segment }) => segment.bytes.length > 0)).toEqual([true, true, false]);
+    expect(batch.record(1).body).toHaveLength(20_000);
+  });
+
   test("holds no object per entry", () => {
     const { cache, addSegment } = setUp();
     const countObjects = () => {

@@ -194,6 +194,26 @@ describe("an upload", () => {
     expect(harness.committed()).toBe(3);
   });
 
+  test.each([
+    ["reuses the buffer of the previous object", [], 1],
+    ["leaves the buffer alone if a failed create may still be reading it", [new PicoError("unknown_outcome", "timed out")], 2],
+  ])("%s", async (_, errors, bufferCount) => {
+    const harness = new Harness();
+    const streamId = await harness.create();
+    const buffers = new Set<ArrayBufferLike>();
+    harness.store.before = (_key, bytes) => void buffers.add(bytes.buffer);
+    harness.store.errorsBefore.push(...errors);
+    for (const bodyBytes of [30_000, 20_000]) {
+      const upload = harness.upload([harness.wal.segment({ streamId, count: 1, bodyBytes })]);
+      await harness.clock.advance(1000);
+      await upload;
+    }
+    expect(buffers.size).toBe(bufferCount);
+    expect((await harness.stored(streamId, 0, 2)).map(({ length }) => length)).toEqual([30_000, 20_000]);
+    harness.uploader.rest();
+    expect([...buffers].filter(({ byteLength }) => byteLength === 0)).toHaveLength(1);
+  });
+
   test("extends its objects' TTL with the size, to allow for a 1 MB/s store", async () => {
     const harness = new Harness();
     const streamId = await harness.create();
