@@ -24,7 +24,7 @@ import { Groups } from "../groups/groups.ts";
 import type { BackgroundLoop } from "../lib/async/background-loop.ts";
 import { settlesWithin } from "../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
+import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { OWNER_SILENCE_MS } from "../lib/limits.ts";
 import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
@@ -109,7 +109,7 @@ export class NodeCore {
   /** The background loops that run while the node is serving. */
   readonly #loops: readonly Pick<BackgroundLoop, "start" | "stop" | "loopStats">[];
   /** The registrations whose streams this node serves, keyed by `formatRegistration`. */
-  readonly #own = new Set<string>();
+  readonly #own: RegistrationName[] = [];
   /** The abort reason is the fatal error, or null for a requested stop. */
   readonly #stopping: AbortController;
   /** Null until startup has finished. */
@@ -128,7 +128,7 @@ export class NodeCore {
   private constructor(context: NodeContext, stopping: AbortController, failed: Promise<unknown>) {
     const { clock, log, metadata, mirror, engine, blockCache, ids, settings, onFatal } = context;
     const isAllowed = () => metadata.isLeaseHeld && this.isReady;
-    const isOwn = (name: RegistrationName) => this.#own.has(formatRegistration(name));
+    const isOwn = (name: RegistrationName) => this.#own.some((own) => sameRegistration(own, name));
     const silentForMs = (name: RegistrationName) => metadata.heartbeatMonitor?.silentForMs(name) ?? 0;
     const isSelf = (name: RegistrationName) => sameRegistration(name, metadata.registration);
     const isResponsive = (name: RegistrationName) => silentForMs(name) < OWNER_SILENCE_MS;
@@ -244,7 +244,9 @@ export class NodeCore {
       this.tokens.loop,
       new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,
     ];
-    this.#start = new NodeStartup(context, (name) => this.#own.add(formatRegistration(name)));
+    this.#start = new NodeStartup(context, (name) => {
+      if (!isOwn(name)) this.#own.push(name);
+    });
   }
 
   get phase(): NodePhase {
@@ -331,7 +333,7 @@ export class NodeCore {
       this.engine.abandon();
       throw new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
     }
-    this.#own.add(formatRegistration(self));
+    this.#own.unshift(self);
     this.metadata.start({
       onPolled: () => this.failover.wake(),
       load: () => this.load,

@@ -44,7 +44,8 @@ export class BloomFilter {
   /** False only if the id was never added. */
   mayContain(streamId: number): boolean {
     const bitCount = this.bits.length * 8;
-    const [first, step] = hashesOf(streamId);
+    const first = hashOf(streamId);
+    const step = stepOf(streamId, first);
     for (let i = 0; i < this.hashCount; i++) {
       const bit = bitOf(first, step, i, bitCount);
       if (((this.bits[bit >>> 3] ?? 0) & (1 << (bit & 7))) === 0) return false;
@@ -54,7 +55,8 @@ export class BloomFilter {
 
   #add(streamId: number): void {
     const bitCount = this.bits.length * 8;
-    const [first, step] = hashesOf(streamId);
+    const first = hashOf(streamId);
+    const step = stepOf(streamId, first);
     for (let i = 0; i < this.hashCount; i++) {
       const bit = bitOf(first, step, i, bitCount);
       this.bits[bit >>> 3] = (this.bits[bit >>> 3] ?? 0) | (1 << (bit & 7));
@@ -67,12 +69,14 @@ function bitOf(first: number, step: number, i: number, bitCount: number): number
   return Math.floor(((first + Math.imul(i, step)) >>> 0) * (bitCount / 2 ** 32));
 }
 
-/** Two independent hashes of an id in [0, 2^53). The step is odd, so that the bits of an id differ. */
-function hashesOf(streamId: number): readonly [number, number] {
-  const low = streamId >>> 0;
-  const high = Math.floor(streamId / 2 ** 32);
-  const first = mix(low ^ mix(high ^ 0x9e3779b9));
-  return [first, mix(first ^ mix(low ^ 0x85ebca6b)) | 1];
+/** Hashes an id in [0, 2^53). */
+function hashOf(streamId: number): number {
+  return mix(streamId ^ mix(Math.floor(streamId / 2 ** 32) ^ 0x9e3779b9));
+}
+
+/** A second, independent hash. It is odd, so that the bits of an id differ. */
+function stepOf(streamId: number, first: number): number {
+  return mix(first ^ mix(streamId ^ 0x85ebca6b)) | 1;
 }
 
 /** The finaliser of MurmurHash3, 32 bits (https://github.com/aappleby/smhasher, MurmurHash3.cpp). */

@@ -52,6 +52,9 @@ export const INDEX_ENTRY_BYTES = 32;
 /** Size of the footer length, version, magic and checksum, whose position is the same in every version. */
 const FOOTER_END_BYTES = 16;
 
+/** After this many probes, the search of a directory bisects, so unevenly spread ids cost little more. */
+const INTERPOLATED_PROBES_MAX = 6;
+
 /** A byte range of an object, and the record position at which it begins. */
 export interface IndexEntry extends RecordPosition {
   readonly position: number;
@@ -186,17 +189,37 @@ export function findPart(block: Uint8Array, streamId: number, what: string): { r
   const count = block.length < PART_COUNT_BYTES ? -1 : readU32(block, block.length - PART_COUNT_BYTES);
   const directoryStart = block.length - PART_COUNT_BYTES - count * DIRECTORY_ENTRY_BYTES;
   if (count < 1 || directoryStart < 0) throw new PicoError("corrupt", `${what}: a block without a directory`, { where: what });
-  let low = 0;
-  let high = count;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (readU64(block, directoryStart + middle * DIRECTORY_ENTRY_BYTES) < streamId) low = middle + 1;
-    else high = middle;
-  }
+  const low = findInDirectory(block, directoryStart, count, streamId);
   const entryAt = directoryStart + low * DIRECTORY_ENTRY_BYTES;
   if (low === count || readU64(block, entryAt) !== streamId) return null;
   const start = readU32(block, entryAt + 8);
   const end = low + 1 === count ? directoryStart : readU32(block, entryAt + DIRECTORY_ENTRY_BYTES + 8);
   if (start >= end || end > directoryStart) throw new PicoError("corrupt", `${what}: a block's parts overlap`, { where: what });
   return { start, end };
+}
+
+/**
+ * Returns the index of the first directory entry at or above `streamId`, or `count`. A directory has up to thousands of entries and
+ * is rarely in the processor's cache. Their ids are usually spread evenly, so the first probes interpolate instead of bisecting.
+ */
+function findInDirectory(block: Uint8Array, start: number, count: number, streamId: number): number {
+  let low = 0;
+  let high = count - 1;
+  let lowId = readU64(block, start);
+  let highId = readU64(block, start + high * DIRECTORY_ENTRY_BYTES);
+  if (streamId <= lowId) return 0;
+  if (streamId > highId) return count;
+  for (let probes = 0; high - low > 1 && highId !== streamId; probes++) {
+    const share = probes < INTERPOLATED_PROBES_MAX ? (streamId - lowId) / (highId - lowId) : 0.5;
+    const middle = Math.min(high - 1, low + Math.ceil(share * (high - low)));
+    const middleId = readU64(block, start + middle * DIRECTORY_ENTRY_BYTES);
+    if (middleId < streamId) {
+      low = middle;
+      lowId = middleId;
+    } else {
+      high = middle;
+      highId = middleId;
+    }
+  }
+  return high;
 }

@@ -90,7 +90,7 @@ export class BlockCache {
   get(key: string): Uint8Array | null {
     const entry = this.#entries.get(key);
     if (entry === undefined) return null;
-    this.#forgetPrefetched(key);
+    if (this.#prefetchBytes > 0) this.#forgetPrefetched(key);
     this.#groups.set(entry.group, null);
     this.hitCount += 1;
     return entry.block;

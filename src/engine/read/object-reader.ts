@@ -63,6 +63,8 @@ interface Target {
   readonly sizeBytes: number;
   /** The cache key of the object's head. */
   readonly headKey: string;
+  /** The cache keys of the state leaves and state blocks that have been used, by position. A reused string is hashed only once. */
+  readonly stateKeys: Map<number, string>;
 }
 
 /** Thrown if the store does not have the object. Always caught within this file. */
@@ -118,10 +120,10 @@ export class ObjectReader {
     if (headBytes === null) return "not_cached";
     const leaf = stateLeafOf(this.#headOf(target, headBytes), streamId);
     if (leaf === null) return null;
-    const leafBytes = this.cache.get(blockKey(target, leaf.position));
+    const leafBytes = this.cache.get(stateKey(target, leaf));
     if (leafBytes === null) return "not_cached";
     const entry = stateBlockOf(leafBytes, streamId);
-    const block = this.cache.get(blockKey(target, entry.position));
+    const block = this.cache.get(stateKey(target, entry));
     return block === null ? "not_cached" : tailStateIn(target, entry, block, streamId);
   }
 
@@ -350,7 +352,13 @@ export class ObjectReader {
     let target = this.#targets.get(object);
     if (target === undefined) {
       const { objectId, summary } = object;
-      target = { objectId, key: objectKey(this.clusterId, object), sizeBytes: summary.sizeBytes, headKey: `${objectId}:head` };
+      target = {
+        objectId,
+        key: objectKey(this.clusterId, object),
+        sizeBytes: summary.sizeBytes,
+        headKey: `${objectId}:head`,
+        stateKeys: new Map(),
+      };
       this.#targets.set(object, target);
     }
     return target;
@@ -438,6 +446,15 @@ function countWhile<T>(items: readonly T[], holds: (item: T, at: number) => bool
 
 function blockKey({ objectId }: Target, position: number): string {
   return `${objectId}:${position}`;
+}
+
+function stateKey(target: Target, { position }: IndexEntry): string {
+  let key = target.stateKeys.get(position);
+  if (key === undefined) {
+    key = blockKey(target, position);
+    target.stateKeys.set(position, key);
+  }
+  return key;
 }
 
 function isNextTo(before: IndexEntry | undefined, entry: IndexEntry): boolean {

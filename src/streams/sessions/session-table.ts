@@ -377,9 +377,9 @@ export class SessionTable {
  * the stored tail only if a WAL was lost and abandoned. An append below the trim point would be invisible to readers and
  * dropped by the next upload. An append below a fork's offset would become part of that fork's history.
  */
-function skipLostOffsets(view: View, { streamId, startOffset, segment }: StreamEntry, stored: TailState): TailState {
+function skipLostOffsets(view: View, { streamId, startOffset, segment, forkCount }: StreamEntry, stored: TailState): TailState {
   let nextOffset = Math.max(stored.nextOffset, startOffset, segment?.seal?.finalOffset ?? 0);
-  for (const { fork } of view.forksOf(streamId)) nextOffset = Math.max(nextOffset, fork?.offset ?? 0);
+  if (forkCount > 0) for (const { fork } of view.forksOf(streamId)) nextOffset = Math.max(nextOffset, fork?.offset ?? 0);
   return nextOffset === stored.nextOffset ? stored : { ...stored, nextOffset };
 }
 
