@@ -23,6 +23,7 @@ const FOLDER_ORDER: readonly string[] = [
   "sql/postgres",
   "metadata/commands",
   "metadata/state",
+  "metadata/tables",
   "metadata/apply",
   "metadata/log",
   "metadata/membership",

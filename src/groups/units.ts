@@ -5,8 +5,8 @@
 import { topicOf } from "../metadata/apply/topic.ts";
 import type { StreamEntry } from "../metadata/state/entries.ts";
 import { segmentNoun } from "../metadata/state/topic-entries.ts";
-import { isSegment } from "../metadata/state/topic-table.ts";
 import type { View } from "../metadata/state/view.ts";
+import { isSegment } from "../metadata/tables/topic-table.ts";
 import type { CommittedOffset } from "./group-service.ts";
 
 const SEGMENT_UNIT = /^(.+)\?(?:partition|segment)=(0|[1-9]\d{0,14})$/s;

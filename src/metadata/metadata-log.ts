@@ -36,9 +36,9 @@ import { DatabaseClock } from "./membership/database-clock.ts";
 import type { HeartbeatMonitor } from "./membership/heartbeat-monitor.ts";
 import type { LeaseKeeper } from "./membership/lease-keeper.ts";
 import { Membership, type MembershipSources } from "./membership/membership.ts";
-import type { MetadataState } from "./state/state.ts";
 import type { HashedRows } from "./state/state-hash.ts";
 import type { View } from "./state/view.ts";
+import type { MetadataState } from "./tables/state.ts";
 
 export interface MetadataLogOptions {
   readonly store: SqlStore;

@@ -4,7 +4,7 @@ import { apply, type CommandRow } from "../../src/metadata/apply/apply.ts";
 import type { Command, ObjectSummary, Outcome, StreamSettings } from "../../src/metadata/commands/command.ts";
 import { decodeBatch, encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
 import type { StreamEntry } from "../../src/metadata/state/entries.ts";
-import { MetadataState } from "../../src/metadata/state/state.ts";
+import { MetadataState } from "../../src/metadata/tables/state.ts";
 
 export const START_MS = 1_700_000_000_000;
 export const PLAIN: StreamSettings = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null };

@@ -5,7 +5,7 @@ import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-
 import { loadState } from "../../src/metadata/log/snapshot-loader.ts";
 import { Snapshotter } from "../../src/metadata/log/snapshotter.ts";
 import { LogTailer } from "../../src/metadata/log/tailer.ts";
-import type { MetadataState } from "../../src/metadata/state/state.ts";
+import type { MetadataState } from "../../src/metadata/tables/state.ts";
 import { Mirror, type MirroredLog } from "../../src/mirror/mirror.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { PLAIN, registerCommand } from "../metadata/state-fixture.ts";

@@ -10,7 +10,7 @@ import { apply } from "../../src/metadata/apply/apply.ts";
 import type { Addresses, Command, Outcome, WalLocation } from "../../src/metadata/commands/command.ts";
 import { COMMAND_VERSION } from "../../src/metadata/commands/command-format.ts";
 import type { Metadata, Proposal } from "../../src/metadata/log/metadata.ts";
-import { MetadataState } from "../../src/metadata/state/state.ts";
+import { MetadataState } from "../../src/metadata/tables/state.ts";
 
 export class DirectMetadata implements Metadata {
   registration: RegistrationName | null = null;

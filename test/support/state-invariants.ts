@@ -5,10 +5,10 @@
 import { assert } from "../../src/lib/assert.ts";
 import { HASH_SPACE } from "../../src/lib/key-hash.ts";
 import type { RegistrationEntry } from "../../src/metadata/state/entries.ts";
-import type { MetadataState } from "../../src/metadata/state/state.ts";
 import { encodeRowValue } from "../../src/metadata/state/state-format.ts";
 import { RowSum } from "../../src/metadata/state/state-hash.ts";
 import type { TopicEntry } from "../../src/metadata/state/topic-entries.ts";
+import type { MetadataState } from "../../src/metadata/tables/state.ts";
 
 export function checkInvariants(state: MetadataState): void {
   checkStreams(state);

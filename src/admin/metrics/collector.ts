@@ -5,7 +5,7 @@ import type { LogCache } from "../../engine/log-cache/log-cache.ts";
 import type { BlockCache } from "../../engine/read/block-cache.ts";
 import { KafkaStats } from "../../kafka/server/stats.ts";
 import type { Clock } from "../../lib/clock.ts";
-import type { TopicView } from "../../metadata/state/topic-table.ts";
+import type { TopicView } from "../../metadata/state/view.ts";
 import { RequestStats } from "../../protocol/http/request-stats.ts";
 import type { StoreStats } from "../../storage/metered-object-store.ts";
 import { StreamStats } from "../../streams/stats/stream-stats.ts";

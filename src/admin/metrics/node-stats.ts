@@ -10,7 +10,7 @@ import type { DurationHistogram } from "../../lib/telemetry/duration-histogram.t
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { AppendRates } from "../../metadata/membership/heartbeat-traffic.ts";
 import type { MetadataStats } from "../../metadata/metadata-log.ts";
-import type { ObjectStats } from "../../metadata/state/object-counts.ts";
+import type { ObjectStats } from "../../metadata/state/view.ts";
 import type { BalanceStats } from "../../ownership/balance/balancer.ts";
 import type { PayloadStats } from "../../payloads/payloads.ts";
 import type { SweepStats } from "../../payloads/sweeper.ts";

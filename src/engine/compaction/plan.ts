@@ -15,7 +15,7 @@
 import { assert } from "../../lib/assert.ts";
 import type { ObjectSummary, RecordPosition } from "../../metadata/commands/command.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
-import { comparePositions } from "../../metadata/state/object-index.ts";
+import { comparePositions } from "../../metadata/tables/object-index.ts";
 
 export interface CompactionLimits {
   /** The number of objects in level 0, or covering one position of a deeper level, that triggers a merge. At least 2. */

@@ -14,7 +14,7 @@ import { unreachable } from "../../lib/assert.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import { done, rejected } from "../commands/outcome.ts";
-import type { MetadataState } from "../state/state.ts";
+import type { MetadataState } from "../tables/state.ts";
 import { applyGcHold, applyRaiseIds } from "./cluster.ts";
 import type { ApplyContext } from "./context.ts";
 import { applyFailFile, applyFinishFile, applyFlushFiles, applyPlanFile, applySetFiles } from "./files.ts";

@@ -1,6 +1,6 @@
 /** What every state transition receives along with its command. */
 import type { RegistrationEntry } from "../state/entries.ts";
-import type { MetadataState } from "../state/state.ts";
+import type { MetadataState } from "../tables/state.ts";
 
 /** The state, plus the index, time and proposer of the row being applied. */
 export interface ApplyContext {

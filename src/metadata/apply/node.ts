@@ -13,7 +13,7 @@ import { STREAM_IDS_PER_RESERVATION } from "../../lib/limits.ts";
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
-import type { MetadataState } from "../state/state.ts";
+import type { MetadataState } from "../tables/state.ts";
 import type { ApplyContext } from "./context.ts";
 
 /** Also reserves a block of stream ids, and returns its start as `firstStreamId`. */

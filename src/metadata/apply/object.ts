@@ -12,7 +12,7 @@ import { sameRegistration } from "../../lib/identity/registration.ts";
 import type { ObjectSummary, Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { ObjectEntry } from "../state/entries.ts";
-import { comparePositions } from "../state/object-index.ts";
+import { comparePositions } from "../tables/object-index.ts";
 import type { ApplyContext } from "./context.ts";
 
 /** Allocates consecutive object ids, and returns the first as `firstObjectId`. */

@@ -11,8 +11,8 @@ import { sameRegistration } from "../../lib/identity/registration.ts";
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
-import { type MetadataState, ttlMsOf } from "../state/state.ts";
 import type { View } from "../state/view.ts";
+import { type MetadataState, ttlMsOf } from "../tables/state.ts";
 import type { ApplyContext } from "./context.ts";
 import { dropStream, isRejection, ownedStream } from "./stream.ts";
 

@@ -11,7 +11,7 @@ import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { SegmentEntry } from "../state/entries.ts";
 import { pendingRequestOf, type ReshapeDecision, type TopicEntry } from "../state/topic-entries.ts";
-import { isSegment } from "../state/topic-table.ts";
+import { isSegment } from "../tables/topic-table.ts";
 import type { ApplyContext } from "./context.ts";
 import { isTransferPending } from "./ownership.ts";
 import { areFreeIds, isRejection, ownedStream } from "./stream.ts";

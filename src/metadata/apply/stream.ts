@@ -17,7 +17,7 @@ import { STREAM_IDS_PER_RESERVATION } from "../../lib/limits.ts";
 import type { ForkOrigin, Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
-import type { MetadataState } from "../state/state.ts";
+import type { MetadataState } from "../tables/state.ts";
 import type { ApplyContext } from "./context.ts";
 
 /** Returns the stream if the proposer currently owns it, otherwise a rejection. */

@@ -16,8 +16,8 @@ import type { Placement } from "../commands/topic-commands.ts";
 import type { SegmentEntry, StreamEntry } from "../state/entries.ts";
 import { firstNeededOffset, newFileExport } from "../state/file-export.ts";
 import { type SegmentDetails, segmentName, type TopicEntry } from "../state/topic-entries.ts";
-import { isSegment } from "../state/topic-table.ts";
 import type { View } from "../state/view.ts";
+import { isSegment } from "../tables/topic-table.ts";
 import type { ApplyContext } from "./context.ts";
 import { areFreeIds, isRejection, ownedOrUnownedStream, ownedStream } from "./stream.ts";
 

@@ -5,9 +5,9 @@
  */
 import { PicoError } from "../../lib/errors.ts";
 import type { SnapshotHead, SqlStore } from "../../sql/sql-store.ts";
-import { MetadataState } from "../state/state.ts";
 import { decodeRow } from "../state/state-format.ts";
 import { type HashedRows, RowSum } from "../state/state-hash.ts";
+import { MetadataState } from "../tables/state.ts";
 
 /** Attempts to load a snapshot while other nodes keep replacing it and truncating the log. */
 const READ_TRIES_MAX = 5;

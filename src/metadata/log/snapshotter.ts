@@ -17,8 +17,8 @@
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { SnapshotHead, SnapshotRow, SqlStore } from "../../sql/sql-store.ts";
-import type { MetadataState } from "../state/state.ts";
 import { encodeRowValue, type StateRow } from "../state/state-format.ts";
+import type { MetadataState } from "../tables/state.ts";
 import { verifySnapshot } from "./snapshot-loader.ts";
 
 /** Commands applied between two snapshots. */

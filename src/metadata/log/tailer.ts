@@ -14,7 +14,7 @@ import type { LogPage, LogRow, SqlStore } from "../../sql/sql-store.ts";
 import { apply, type CommandRow, isRepeat } from "../apply/apply.ts";
 import type { Outcome } from "../commands/command.ts";
 import { decodeBatch } from "../commands/command-format.ts";
-import type { MetadataState } from "../state/state.ts";
+import type { MetadataState } from "../tables/state.ts";
 
 /** How long a catch-up waits for the database before it fails with `unavailable`. */
 export const CATCH_UP_WAIT_MS = 5000;

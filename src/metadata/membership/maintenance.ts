@@ -5,7 +5,7 @@
 import type { Command } from "../commands/command.ts";
 import type { Proposal } from "../log/metadata.ts";
 import type { StreamEntry } from "../state/entries.ts";
-import type { MetadataState } from "../state/state.ts";
+import type { MetadataState } from "../tables/state.ts";
 import { MAINTENANCE_COMMANDS_PER_ROUND, PREPARED_OBJECT_GRACE_MS } from "./limits.ts";
 
 /** Streams scanned in one maintenance round. */

@@ -15,7 +15,7 @@ import { Proposer } from "../log/proposer.ts";
 import type { Snapshotter } from "../log/snapshotter.ts";
 import { LogTruncation } from "../log/truncation.ts";
 import { LiveNodes } from "../state/live-nodes.ts";
-import type { MetadataState } from "../state/state.ts";
+import type { MetadataState } from "../tables/state.ts";
 import type { DatabaseClock } from "./database-clock.ts";
 import { DivergenceCheck, type StateMark } from "./divergence-check.ts";
 import { HeartbeatMonitor } from "./heartbeat-monitor.ts";

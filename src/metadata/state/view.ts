@@ -4,10 +4,9 @@
  */
 
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "./entries.ts";
-import type { ObjectStats } from "./object-counts.ts";
+import type { NodeEntry, ObjectEntry, RegistrationEntry, SegmentEntry, StreamEntry, TokenEntry } from "./entries.ts";
 import type { PayloadScopeEntry } from "./payload-scope.ts";
-import type { TopicView } from "./topic-table.ts";
+import type { TopicEntry } from "./topic-entries.ts";
 
 export interface View {
   /** Index of the last applied log row. */
@@ -101,4 +100,47 @@ export interface View {
   liveObjectsOf(streamId: number, fromOffset?: number, toOffset?: number): readonly ObjectEntry[];
   /** Returns the few live objects that may hold the stream's latest tail state. One of them does if the stream was ever uploaded. */
   liveObjectsAtTailOf(streamId: number): readonly ObjectEntry[];
+}
+
+export interface LevelCounts {
+  readonly level: number;
+  readonly objects: number;
+  readonly bytes: number;
+}
+
+export interface ObjectStats {
+  /** Live objects per level, lowest level first. */
+  readonly levels: readonly LevelCounts[];
+  readonly prepared: number;
+  /** Destroyed objects that still have a metadata entry. */
+  readonly destroyed: number;
+  /** Index of the command that destroyed the oldest of them, or null if there are none. */
+  readonly oldestDestroyedIndex: number | null;
+}
+
+/** The part of the view that describes topics. */
+export interface TopicView {
+  readonly size: number;
+  /** The active and sealed segments of all topics. */
+  readonly segmentCount: number;
+  /** The sealed ones among them. */
+  readonly sealedCount: number;
+  /** Includes a topic that is being deleted. */
+  byName(name: string): TopicEntry | null;
+  byId(topicId: number): TopicEntry | null;
+  all(): Iterable<TopicEntry>;
+  /** Lists topics as `View.listStreams` lists streams. Excludes those that are being deleted. */
+  list(prefix: string, after: string | null, limit: number): readonly TopicEntry[];
+  /** Returns null if the segment was removed or never existed. */
+  segment(topicId: number, segmentId: number): SegmentEntry | null;
+  /** The active and sealed segments, in no particular order. */
+  segmentsOf(topicId: number): Iterable<SegmentEntry>;
+  /** The entries of `topic.active`. `topic` must be current. */
+  activeOf(topic: TopicEntry): readonly SegmentEntry[];
+  /** The topics that are closing or being deleted. */
+  marked(): Iterable<TopicEntry>;
+  /** The segments with a stored reshape request, which may be past its deadline. */
+  requested(): Iterable<SegmentEntry>;
+  /** The sealed segments that have no records left. */
+  drained(): Iterable<SegmentEntry>;
 }

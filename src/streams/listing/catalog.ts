@@ -7,8 +7,8 @@ import type { Matcher } from "../../lib/auth/scope.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { STREAM_NAME_BYTES_MAX } from "../../lib/limits.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import { sortKeyOf } from "../../metadata/state/name-index.ts";
 import type { View } from "../../metadata/state/view.ts";
+import { sortKeyOf } from "../../metadata/tables/name-index.ts";
 import { entriesByName, type NamedEntry } from "./list.ts";
 
 /** A call stops after this many names, even if its page is not full. */

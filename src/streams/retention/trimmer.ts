@@ -21,7 +21,7 @@ import type { Retention } from "../../metadata/commands/retention.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { streamIdsOf } from "../../metadata/state/changed-streams.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import { isSegment } from "../../metadata/state/topic-table.ts";
+import { isSegment } from "../../metadata/tables/topic-table.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
 import { RetentionSchedule, TRIM_INTERVAL_MS_MIN, type Watch } from "./schedule.ts";
 import { SealedSegments } from "./sealed-segments.ts";

@@ -6,7 +6,7 @@
  */
 import type { SegmentEntry } from "../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
-import type { TopicView } from "../../metadata/state/topic-table.ts";
+import type { TopicView } from "../../metadata/state/view.ts";
 import { encodePosition, type Position, type Span } from "./position-format.ts";
 
 export class ReadProgress {

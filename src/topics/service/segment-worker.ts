@@ -16,7 +16,7 @@ import type { ReshapeAction } from "../../metadata/commands/topic-commands.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../metadata/state/entries.ts";
 import { pendingRequestOf, type ReshapeRequest, type TopicEntry } from "../../metadata/state/topic-entries.ts";
-import { isSegment } from "../../metadata/state/topic-table.ts";
+import { isSegment } from "../../metadata/tables/topic-table.ts";
 import type { SegmentChanges } from "../../streams/service/segment-changes.ts";
 import type { Cut } from "../segments/load-sample.ts";
 

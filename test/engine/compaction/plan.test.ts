@@ -3,7 +3,7 @@ import { type CompactionLimits, type CompactionPlan, depthOf, planCompaction } f
 import { OFFSET_MAX } from "../../../src/lib/limits.ts";
 import type { ObjectSummary, RecordPosition } from "../../../src/metadata/commands/command.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
-import { comparePositions } from "../../../src/metadata/state/object-index.ts";
+import { comparePositions } from "../../../src/metadata/tables/object-index.ts";
 import { RandomRecords } from "../records/record-fixtures.ts";
 
 const LIMITS: CompactionLimits = { depthMax: 8, inputsMax: 64, inputBytesMax: 1000, smallBytes: 0, levelMax: 20 };

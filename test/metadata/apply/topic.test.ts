@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { HASH_SPACE } from "../../../src/lib/key-hash.ts";
-import { MetadataState } from "../../../src/metadata/state/state.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
+import { MetadataState } from "../../../src/metadata/tables/state.ts";
 import { nodeName, PLAIN, resultOf } from "../state-fixture.ts";
 import { A, B, SCALING, TopicFixture } from "../topic-fixture.ts";
 

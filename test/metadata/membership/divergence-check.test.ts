@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { DivergenceCheck, STATE_MARK_ROWS } from "../../../src/metadata/membership/divergence-check.ts";
 import { decodeLoad, encodeLoad } from "../../../src/metadata/membership/heartbeat-payload.ts";
-import type { MetadataState } from "../../../src/metadata/state/state.ts";
+import type { MetadataState } from "../../../src/metadata/tables/state.ts";
 import { A, B, createCommand, LogFixture, type TestNode } from "../log-fixture.ts";
 import { nodeName } from "../state-fixture.ts";
 

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import type { StreamSettings } from "../../../src/metadata/commands/command.ts";
 import { LEASE_TTL_MS, PREPARED_OBJECT_GRACE_MS } from "../../../src/metadata/membership/limits.ts";
 import { MAINTENANCE_STREAMS_PER_ROUND, Maintenance } from "../../../src/metadata/membership/maintenance.ts";
-import type { MetadataState } from "../../../src/metadata/state/state.ts";
+import type { MetadataState } from "../../../src/metadata/tables/state.ts";
 import { A, B, LogFixture, type TestNode } from "../log-fixture.ts";
 
 let f: LogFixture;

@@ -8,7 +8,7 @@ import { decodeMarker, parseMarkerKey, type StoreMarker } from "../../../src/eng
 import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
-import type { MetadataState } from "../../../src/metadata/state/state.ts";
+import type { MetadataState } from "../../../src/metadata/tables/state.ts";
 import type { Heartbeat } from "../../../src/sql/sql-store.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";
 import type { World } from "../world/world.ts";

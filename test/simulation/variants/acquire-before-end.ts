@@ -1,5 +1,5 @@
 /** Treats the streams of a fenced registration as unowned before it has been recovered and ended. */
-import { MetadataState } from "../../../src/metadata/state/state.ts";
+import { MetadataState } from "../../../src/metadata/tables/state.ts";
 
 export function acquireBeforeEnd(): () => void {
   const { ownerOf, ownedCounts } = MetadataState.prototype;

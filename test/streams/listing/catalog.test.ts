@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import type { Matcher } from "../../../src/lib/auth/scope.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
-import { NameIndex } from "../../../src/metadata/state/name-index.ts";
 import type { View } from "../../../src/metadata/state/view.ts";
+import { NameIndex } from "../../../src/metadata/tables/name-index.ts";
 import {
   type CatalogPage,
   type CatalogRequest,

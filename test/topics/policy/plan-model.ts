@@ -5,7 +5,7 @@ import type { Scaling } from "../../../src/metadata/commands/topic-commands.ts";
 import { TRAFFIC_STREAMS_MAX, type TrafficReport } from "../../../src/metadata/membership/heartbeat-traffic.ts";
 import type { SegmentEntry } from "../../../src/metadata/state/entries.ts";
 import type { ReshapeDecision, TopicEntry } from "../../../src/metadata/state/topic-entries.ts";
-import { isSegment } from "../../../src/metadata/state/topic-table.ts";
+import { isSegment } from "../../../src/metadata/tables/topic-table.ts";
 import { type PlanMemory, planReshapes } from "../../../src/topics/policy/reshape-plan.ts";
 import { nodeName, resultOf, START_MS, StateFixture } from "../../metadata/state-fixture.ts";
 

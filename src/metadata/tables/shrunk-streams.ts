@@ -6,8 +6,8 @@
  * The set is derived from the row, is never stored and is not part of the state hash. Each change walks up the chain of sources
  * until it reaches one that still needs the records itself.
  */
-import type { StreamEntry } from "./entries.ts";
-import { firstNeededOffset } from "./file-export.ts";
+import type { StreamEntry } from "../state/entries.ts";
+import { firstNeededOffset } from "../state/file-export.ts";
 
 export class ShrunkStreams {
   readonly #ids = new Set<number>();

@@ -15,13 +15,9 @@ import { assert } from "../../lib/assert.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { StreamSettings } from "../commands/command.ts";
-import { DirtyRows } from "./dirty-rows.ts";
-import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "./entries.ts";
-import type { ObjectStats } from "./object-counts.ts";
-import { ObjectTable } from "./object-table.ts";
-import type { PayloadScopeEntry } from "./payload-scope.ts";
-import { type ChainEnd, RegistrationTable } from "./registration-table.ts";
-import { ShrunkStreams } from "./shrunk-streams.ts";
+import { DirtyRows } from "../state/dirty-rows.ts";
+import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "../state/entries.ts";
+import type { PayloadScopeEntry } from "../state/payload-scope.ts";
 import {
   COUNTERS_KEY,
   type Counters,
@@ -34,12 +30,15 @@ import {
   streamKey,
   tokenKey,
   topicKey,
-} from "./state-format.ts";
-import { type HashedRows, StateHash } from "./state-hash.ts";
+} from "../state/state-format.ts";
+import { type HashedRows, StateHash } from "../state/state-hash.ts";
+import type { TopicEntry } from "../state/topic-entries.ts";
+import type { ObjectStats, View } from "../state/view.ts";
+import { ObjectTable } from "./object-table.ts";
+import { type ChainEnd, RegistrationTable } from "./registration-table.ts";
+import { ShrunkStreams } from "./shrunk-streams.ts";
 import { StreamTable } from "./stream-table.ts";
-import type { TopicEntry } from "./topic-entries.ts";
 import { TopicTable } from "./topic-table.ts";
-import type { View } from "./view.ts";
 
 /** Must be the same in every build, so that all nodes start from the same state. */
 const FIRST_COUNTERS: Counters = { nextStreamId: 1, nextObjectId: 1, commandVersion: 1, appliedAtMs: 0, gcHeldUntilMs: null };

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import type { StreamEntry } from "../../../src/metadata/state/entries.ts";
-import { NameHints } from "../../../src/metadata/state/name-hints.ts";
-import { StreamTable } from "../../../src/metadata/state/stream-table.ts";
+import { NameHints } from "../../../src/metadata/tables/name-hints.ts";
+import { StreamTable } from "../../../src/metadata/tables/stream-table.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 const SETTINGS = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null };

@@ -9,7 +9,7 @@
  */
 import { assert } from "../../lib/assert.ts";
 import type { RecordPosition } from "../commands/command.ts";
-import type { ObjectEntry } from "./entries.ts";
+import type { ObjectEntry } from "../state/entries.ts";
 
 interface Level {
   readonly entries: ObjectEntry[];

@@ -11,7 +11,7 @@
  */
 import { assert } from "../../lib/assert.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import type { RegistrationEntry } from "./entries.ts";
+import type { RegistrationEntry } from "../state/entries.ts";
 
 interface Slot {
   readonly name: RegistrationName;

@@ -1,35 +1,9 @@
 /** Holds the topics, indexes their segments, and tracks the segments whose owners have something to do. */
 import { assert } from "../../lib/assert.ts";
-import type { SegmentEntry, StreamEntry } from "./entries.ts";
+import type { SegmentEntry, StreamEntry } from "../state/entries.ts";
+import type { TopicEntry } from "../state/topic-entries.ts";
+import type { TopicView } from "../state/view.ts";
 import { NameIndex } from "./name-index.ts";
-import type { TopicEntry } from "./topic-entries.ts";
-
-/** The part of the view that describes topics. */
-export interface TopicView {
-  readonly size: number;
-  /** The active and sealed segments of all topics. */
-  readonly segmentCount: number;
-  /** The sealed ones among them. */
-  readonly sealedCount: number;
-  /** Includes a topic that is being deleted. */
-  byName(name: string): TopicEntry | null;
-  byId(topicId: number): TopicEntry | null;
-  all(): Iterable<TopicEntry>;
-  /** Lists topics as `View.listStreams` lists streams. Excludes those that are being deleted. */
-  list(prefix: string, after: string | null, limit: number): readonly TopicEntry[];
-  /** Returns null if the segment was removed or never existed. */
-  segment(topicId: number, segmentId: number): SegmentEntry | null;
-  /** The active and sealed segments, in no particular order. */
-  segmentsOf(topicId: number): Iterable<SegmentEntry>;
-  /** The entries of `topic.active`. `topic` must be current. */
-  activeOf(topic: TopicEntry): readonly SegmentEntry[];
-  /** The topics that are closing or being deleted. */
-  marked(): Iterable<TopicEntry>;
-  /** The segments with a stored reshape request, which may be past its deadline. */
-  requested(): Iterable<SegmentEntry>;
-  /** The sealed segments that have no records left. */
-  drained(): Iterable<SegmentEntry>;
-}
 
 export class TopicTable implements TopicView {
   readonly #topics = new Map<number, TopicEntry>();

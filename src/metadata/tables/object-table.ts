@@ -4,7 +4,7 @@
  * Invariant: an object has one state, and `live` indexes exactly the live ones.
  */
 import { assert } from "../../lib/assert.ts";
-import type { ObjectEntry } from "./entries.ts";
+import type { ObjectEntry } from "../state/entries.ts";
 import { ObjectCounts } from "./object-counts.ts";
 import { ObjectIndex } from "./object-index.ts";
 

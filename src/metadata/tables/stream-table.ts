@@ -9,7 +9,7 @@ import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { StreamSettings } from "../commands/command.ts";
 import { sameRetention } from "../commands/retention.ts";
-import type { StreamEntry } from "./entries.ts";
+import type { StreamEntry } from "../state/entries.ts";
 import { NameHints } from "./name-hints.ts";
 import { NameIndex } from "./name-index.ts";
 import { StreamCounts } from "./stream-counts.ts";

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { apply, type CommandRow, isRepeat } from "../../../src/metadata/apply/apply.ts";
-import { comparePositions } from "../../../src/metadata/state/object-index.ts";
-import { MetadataState } from "../../../src/metadata/state/state.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
+import { comparePositions } from "../../../src/metadata/tables/object-index.ts";
+import { MetadataState } from "../../../src/metadata/tables/state.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { checkInvariants } from "../../support/state-invariants.ts";
 import { RandomCommands } from "../random-commands.ts";

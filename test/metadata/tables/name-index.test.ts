@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { NameIndex, sortKeyOf } from "../../../src/metadata/state/name-index.ts";
+import { NameIndex, sortKeyOf } from "../../../src/metadata/tables/name-index.ts";
 
 const names = [
   "",

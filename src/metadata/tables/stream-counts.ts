@@ -4,7 +4,7 @@
  */
 import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import type { StreamEntry } from "./entries.ts";
+import type { StreamEntry } from "../state/entries.ts";
 
 export class StreamCounts {
   /** Keyed by the interned name of the stored owner, including ended registrations. */

@@ -1,21 +1,6 @@
 /** Incrementally maintained counts of data objects, by state and level. */
-import type { ObjectEntry } from "./entries.ts";
-
-export interface LevelCounts {
-  readonly level: number;
-  readonly objects: number;
-  readonly bytes: number;
-}
-
-export interface ObjectStats {
-  /** Live objects per level, lowest level first. */
-  readonly levels: readonly LevelCounts[];
-  readonly prepared: number;
-  /** Destroyed objects that still have a metadata entry. */
-  readonly destroyed: number;
-  /** Index of the command that destroyed the oldest of them, or null if there are none. */
-  readonly oldestDestroyedIndex: number | null;
-}
+import type { ObjectEntry } from "../state/entries.ts";
+import type { LevelCounts, ObjectStats } from "../state/view.ts";
 
 export class ObjectCounts {
   readonly #levels = new Map<number, LevelCounts>();
