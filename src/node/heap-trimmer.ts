@@ -15,9 +15,9 @@ export const HEAP_BYTES_MIN = 448 * MIB;
 export const LIVE_BYTES_MAX = 1024 * MIB;
 /** How much the heap may grow beyond its live size. */
 const GROWTH_SHARE_MAX = 1 / 4;
-/** A collection is worthwhile once the caches have released this much, and `RELEASED_SHARE_MIN` of the heap. */
-const RELEASED_BYTES_MIN = 16 * MIB;
-const RELEASED_SHARE_MIN = 1 / 8;
+/** A collection is worthwhile once the caches have halved, if that released this much and `RELEASED_SHARE_MIN` of the heap. */
+const RELEASED_BYTES_MIN = 2 * MIB;
+const RELEASED_SHARE_MIN = 1 / 32;
 /** Collections take at most this share of the time. */
 const PAUSED_SHARE_MAX = 1 / 30;
 
@@ -64,7 +64,7 @@ export class HeapTrimmer {
     this.#liveBytes = Math.min(this.#liveBytes, usedBytes);
     this.#cachedBytesMax = Math.max(this.#cachedBytesMax, cachedBytes);
     const hasGrown = usedBytes >= Math.max(HEAP_BYTES_MIN, this.#liveBytes * (1 + GROWTH_SHARE_MAX));
-    const hasShrunk = this.#cachedBytesMax - cachedBytes >= Math.max(RELEASED_BYTES_MIN, usedBytes * RELEASED_SHARE_MIN);
+    const hasShrunk = this.#cachedBytesMax - cachedBytes >= Math.max(cachedBytes, RELEASED_BYTES_MIN, usedBytes * RELEASED_SHARE_MIN);
     const startedMs = this.clock.monotonicMs();
     if (!(hasGrown || hasShrunk) || this.#liveBytes > LIVE_BYTES_MAX || startedMs < this.#notBeforeMs) return;
     this.heap.collect();

@@ -46,12 +46,14 @@ test("collects a large heap once it has grown by a quarter, until it is stopped"
   expect(await run(10)).toBe(0);
 });
 
-test("collects once after the caches have shrunk", async () => {
+test("collects once after the caches have halved", async () => {
   const { node, run } = started(200 * MIB);
   node.cachedBytes = 150 * MIB;
   expect(await run(10)).toBe(0);
-  node.cachedBytes = 140 * MIB;
+  node.cachedBytes = 80 * MIB;
   expect(await run(10)).toBe(0);
+  node.cachedBytes = 10 * MIB;
+  expect(await run(10)).toBe(1);
   node.cachedBytes = 0;
   expect(await run(10)).toBe(1);
 });
