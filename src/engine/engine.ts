@@ -239,6 +239,7 @@ export class Engine {
       uploadIntervalMs: settings.uploadIntervalMs,
       signal: this.#aborted.signal,
       onPoll: () => appender.checkStall(),
+      onCut: () => this.#backlog.cut(),
       onUploaded: (segments) => appender.noteUploaded(segments),
       onFailed: (error) => this.#fail(error),
     });

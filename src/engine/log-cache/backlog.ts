@@ -4,6 +4,9 @@ import type { CachedSegment } from "./cached-segment.ts";
 export class Backlog {
   #bytes = 0;
   #costBytes = 0;
+  /** The part that was added since the last upload cut. */
+  #uncutBytes = 0;
+  #uncutCostBytes = 0;
 
   /** `costBytesMax`: memory use at which the backlog is full. `uploadBytes`: entry bytes that trigger an upload. */
   constructor(
@@ -23,14 +26,22 @@ export class Backlog {
     return this.#costBytes >= this.costBytesMax;
   }
 
-  /** True at `uploadBytes`, and at half the memory limit at the latest. */
+  /** True at `uploadBytes`, and at half the memory limit at the latest. Entries that an upload has taken do not count. */
   get isUploadDue(): boolean {
-    return this.#bytes >= this.uploadBytes || this.#costBytes >= this.costBytesMax / 2;
+    return this.#uncutBytes >= this.uploadBytes || this.#uncutCostBytes >= this.costBytesMax / 2;
   }
 
   add(bytes: number, costBytes: number): void {
     this.#bytes += bytes;
     this.#costBytes += costBytes;
+    this.#uncutBytes += bytes;
+    this.#uncutCostBytes += costBytes;
+  }
+
+  /** Records that an upload has taken all entries so far. */
+  cut(): void {
+    this.#uncutBytes = 0;
+    this.#uncutCostBytes = 0;
   }
 
   /** Subtracts the entries of segments that have been uploaded. */

@@ -38,6 +38,8 @@ export interface UploadLoopOptions {
   readonly signal: AbortSignal;
   /** Called on each poll, including during an upload. */
   readonly onPoll: () => void;
+  /** Called when an interval ends. */
+  readonly onCut: () => void;
   /** Called once the segments' entries are in committed data objects. */
   readonly onUploaded: (segments: readonly CachedSegment[]) => void;
   readonly onFailed: (error: PicoError) => void;
@@ -113,7 +115,7 @@ export class UploadLoop {
   /** Records a durable segment. Empty segments from ownership checks count too, because only a commit lets them be trimmed. */
   noteDurable(number: number): void {
     const { uploadSegments } = this.#options;
-    if (uploadSegments > 0 && number - this.#committedNumber >= uploadSegments) this.request();
+    if (uploadSegments > 0 && number - this.#cutNumber >= uploadSegments) this.request();
   }
 
   /** Requests a round, which starts as soon as none is in progress. */
@@ -209,6 +211,7 @@ export class UploadLoop {
     this.#oldestPendingMs = null;
     if (to === this.#cutNumber) return;
     this.#cutNumber = to;
+    this.#options.onCut();
     this.#cuts.push({ to, interval: this.#interval });
     this.#interval = new WalInterval(this.#options.registration);
   }

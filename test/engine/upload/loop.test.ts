@@ -95,3 +95,20 @@ test("a segment that a full local WAL cannot store is uploaded, but acknowledged
   expect(node.engine.committedNumber).toBe(2);
   node.kill();
 });
+
+test("appends during an upload start the next one only once they reach the threshold themselves", async () => {
+  const clock = new ManualClock();
+  const node = await settled(new TestNode({ clock, settings: { uploadBytes: 1000 } }).start(1));
+  await settled(node.create("/a"));
+  const upload = holdUpload(node.store);
+  await settled(node.append("/a", "x".repeat(1000)));
+  await settled(upload.begun);
+  await settled(node.append("/a", "small"));
+  upload.letGo();
+  await clock.advance(5000);
+  expect(node.uploader.stats.uploadCount).toBe(1);
+  await settled(node.append("/a", "x".repeat(1000)));
+  await clock.advance(5000);
+  expect([node.uploader.stats.uploadCount, node.engine.backlogBytes]).toEqual([2, 0]);
+  node.kill();
+});
