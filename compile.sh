@@ -59,32 +59,16 @@ platform_bun() {
   [ -f "$file" ] && echo "$file"
 }
 
-# record_startup FILE
-# Starts dist/pico on loopback, with no settings from the environment, and stops it. Bun lists the functions that ran in FILE.
-record_startup() {
-  local any=127.0.0.1:0 node
-  env -i BUN_BYTECODE_ORDER_OUT="$1" dist/pico serve --data-dir "$scratch/data" \
-    --listen $any --ds-listen $any --admin-listen $any --kafka-listen $any >"$scratch/output" 2>&1 &
-  node=$!
-  for _ in {1..300}; do
-    if grep -q "^serving on" "$scratch/output" || ! kill -0 "$node" 2>/dev/null; then break; fi
-    sleep 0.1
-  done
-  kill "$node" 2>/dev/null
-  wait "$node" && [ -s "$1" ]
-}
-
-scratch="$(mktemp -d)"
-trap 'rm -rf "$scratch"' EXIT
 mkdir -p dist
 # Bytecode avoids parsing at startup. It is used only for this machine's build, the one that the tests run.
 build dist/pico --bytecode
 # A second build puts the bytecode of a node's startup side by side, so that the pages of the rest stay on disk: 5 MiB less memory.
-if record_startup "$scratch/order"; then
-  build dist/pico --bytecode --bytecode-order="$scratch/order"
+if "$bun" scripts/record-startup.ts dist/pico dist/bytecode-order; then
+  build dist/pico --bytecode --bytecode-order=dist/bytecode-order
 else
   echo "compile.sh: a node did not start and stop here, so the bytecode of dist/pico is left unordered" >&2
 fi
+rm -f dist/bytecode-order
 [ "${1:-}" = "--all" ] || exit 0
 
 missing=()
