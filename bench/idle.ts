@@ -1,17 +1,16 @@
 /**
- * CPU and memory of an idle node with default settings, beside a Bun server that does nothing, and one that only wakes as often as a
- * node polls its database.
+ * CPU and memory of an idle node with default settings, beside a Bun server that does nothing, and one that only polls a database
+ * and sends heartbeats as a node does.
  *
- *   bun bench/idle.ts [--settle 60] [--seconds 60] [--baseline CHECKOUT] [--json FILE]
+ *   bun bench/idle.ts [--settle 240] [--seconds 60] [--baseline CHECKOUT] [--json FILE]
  *
- * All servers idle at the same time. The runtime compiles and collects garbage for a while after a start, so that time is reported
+ * All servers idle at the same time. The runtime compiles and collects garbage for over three minutes after a start, so that time is reported
  * separately. Resident memory includes pages of the executable, which the kernel can drop; private memory does not.
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { freePort } from "../scripts/free-port.ts";
 import { MIB } from "../src/lib/limits.ts";
-import { LOG_POLL_MS } from "../src/metadata/limits.ts";
 import { describeMachine } from "./lib/machine.ts";
 import { memoryBytesOf, startCpuMeter } from "./lib/process-stats.ts";
 import { renderTable } from "./lib/report.ts";
@@ -33,14 +32,13 @@ interface IdleWindow {
   readonly privateMib: number;
 }
 
-function bareServer(id: string, description: string, extra: string): IdleSubject {
+function bareServer(id: string, description: string, argumentsFor: (port: number, path: string) => readonly string[]): IdleSubject {
   return {
     id,
     description,
-    async prepare() {
+    async prepare(path) {
       const port = await freePort();
-      const source = `Bun.serve({ hostname: "127.0.0.1", port: ${port}, fetch: () => new Response() }); ${extra}`;
-      return { command: [process.execPath, "--eval", source], probe: { url: `http://127.0.0.1:${port}`, expects: "ready" } };
+      return { command: [process.execPath, ...argumentsFor(port, path)], probe: { url: `http://127.0.0.1:${port}`, expects: "ready" } };
     },
   };
 }
@@ -63,7 +61,7 @@ async function watch(pid: number, seconds: number): Promise<IdleWindow> {
 
 const { values } = parseArgs({
   options: {
-    settle: { type: "string", default: "60" },
+    settle: { type: "string", default: "240" },
     seconds: { type: "string", default: "60" },
     baseline: { type: "string" },
     json: { type: "string" },
@@ -72,8 +70,15 @@ const { values } = parseArgs({
 const subjects: readonly IdleSubject[] = [
   ourServer({ id: "pico", checkout: join(import.meta.dir, ".."), fromSource: false, flags: [] }),
   ...(values.baseline === undefined ? [] : [ourServer({ id: "baseline", checkout: values.baseline, fromSource: false, flags: [] })]),
-  bareServer("bare", `Bun.serve on Bun ${Bun.version}`, ""),
-  bareServer("bare-timer", `the same with an empty timer every ${LOG_POLL_MS} ms`, `setInterval(() => {}, ${LOG_POLL_MS});`),
+  bareServer("bare", `Bun.serve on Bun ${Bun.version}`, (port) => [
+    "--eval",
+    `Bun.serve({ hostname: "127.0.0.1", port: ${port}, fetch: () => new Response() })`,
+  ]),
+  bareServer("bare-poll", "the same with a worker that reads SQLite four times a second, and commits once a second", (port, path) => [
+    join(import.meta.dir, "lib/bare-poll.ts"),
+    String(port),
+    path,
+  ]),
 ];
 const header = [...describeMachine("none"), ...subjects.map(({ id, description }) => `${id}: ${description}`)];
 console.log(`${header.join("\n")}\n`);

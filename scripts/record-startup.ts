@@ -35,7 +35,11 @@ try {
   });
   const adminUrl = await readAdminUrl(node.stdout);
   // A failed probe only leaves its code unordered.
-  if (adminUrl !== null) await fetch(`${adminUrl}/ready`).then(() => Bun.sleep(IDLE_MS), () => {});
+  if (adminUrl !== null)
+    await fetch(`${adminUrl}/ready`).then(
+      () => Bun.sleep(IDLE_MS),
+      () => {},
+    );
   node.kill();
   process.exitCode = (await node.exited) === 0 && existsSync(orderFile) ? 0 : 1;
 } finally {
