@@ -12,7 +12,9 @@ import { reserveSegmentHeader, SEGMENT_HEADER_BYTES } from "./segment-format.ts"
 /** Initial size of the reusable buffer in which segments are built. */
 export const WAL_SLAB_BYTES = 64 * KIB;
 /** A slab is reused up to this size. Growing a new one for each segment of a busy producer costs more than copying the segment. */
-const REUSED_SLAB_BYTES_MAX = MIB;
+const REUSED_SLAB_BYTES_MAX = 16 * MIB;
+/** A slab above this size is dropped after a segment that is smaller than `WAL_SLAB_BYTES`. */
+const KEPT_SLAB_BYTES_MAX = MIB;
 
 export class OpenSegment {
   #slab: ByteWriter | null = null;
@@ -72,7 +74,7 @@ export class OpenSegment {
     const segment = this.#segment;
     const slab = this.#slab;
     assert(segment !== null && slab !== null, "there is an open segment to seal");
-    const isReused = slab.buffer.length <= REUSED_SLAB_BYTES_MAX;
+    const isReused = slab.buffer.length <= (slab.length < WAL_SLAB_BYTES ? KEPT_SLAB_BYTES_MAX : REUSED_SLAB_BYTES_MAX);
     const isHandedOver = !isReused && slab.length >= slab.buffer.length * 0.875;
     segment.seal(isHandedOver ? slab.written() : slab.copy());
     if (!isReused) this.#slab = null;

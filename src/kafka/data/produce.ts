@@ -5,6 +5,7 @@
 import type { PackedRecords } from "../../engine/records/packed-records.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { KAFKA_TIMESTAMP_AHEAD_MS_MAX, KIB, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
+import { freeBuffer } from "../../lib/memory.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Job } from "../../protocol/codec/work-queue.ts";
 import type { MaybePromise, SubmittedAppend } from "../../streams/stream-service.ts";
@@ -110,7 +111,7 @@ export class Producing {
       const earlier = progress.waiting.get(entry.streamId);
       if (earlier !== undefined) await earlier;
       const appended = this.#append(entry, batch, sent);
-      const accept = this.#acceptor(entry, topic, partition, sent);
+      const accept = this.#acceptor(entry, topic, partition, sent, batch.storage);
       if (!(appended instanceof Promise)) return accept(appended);
       const later = appended.then(accept, refuse);
       progress.waiting.set(entry.streamId, later);
@@ -121,8 +122,16 @@ export class Producing {
   }
 
   /** Separate from `#submit`, where a closure would keep the records in memory until they are durable. */
-  #acceptor({ startOffset }: StreamEntry, topic: string, index: number, sent: SentBatch | null): (append: SubmittedAppend) => Submission {
+  #acceptor(
+    { startOffset }: StreamEntry,
+    topic: string,
+    index: number,
+    sent: SentBatch | null,
+    storage: Uint8Array | null,
+  ): (append: SubmittedAppend) => Submission {
     return ({ result }) => {
+      // The WAL has its own copy by now.
+      if (storage !== null) freeBuffer(storage);
       if (sent !== null) this.#rejected.noteAccepted(sent);
       const response = result.then(
         (appended) => ({ index, baseOffset: appended.startOffset ?? -1, logStartOffset: startOffset }),

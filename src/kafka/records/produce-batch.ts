@@ -51,6 +51,8 @@ export interface BatchProducer {
 export interface ProduceBatch {
   /** At least one, each with its create time. They share no memory with the input. */
   readonly records: PackedRecords;
+  /** The array that holds the records' bodies, if nothing else uses it. */
+  readonly storage: Uint8Array | null;
   /** Null unless the producer is idempotent. */
   readonly producer: BatchProducer | null;
   readonly compression: Compression;
@@ -79,7 +81,7 @@ export function* decodeProduceBatch(
   if (count * RECORD_BYTES_MIN > bytes.length) throw invalid(`the batch counts ${count} records, but they have only ${bytes.length} bytes`);
   if (count > PRODUCE_RECORDS_MAX) throw tooLarge(`${count} records`, PRODUCE_RECORDS_MAX);
   const records = yield* packRecords(bytes, count, Number(header.getBigInt64(BASE_TIMESTAMP_AT)));
-  return { records, producer, compression, decompressedBytes: bytes.length };
+  return { records, storage: compression === "none" ? bytes : null, producer, compression, decompressedBytes: bytes.length };
 }
 
 /** What the header of a batch that is not checked yet says about its producer. */
