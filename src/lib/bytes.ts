@@ -273,6 +273,14 @@ export class ByteReader {
     return text;
   }
 
+  /** Advances past `expected` and returns true if the input continues with it. */
+  skipIf(expected: Uint8Array): boolean {
+    if (expected.length > this.remaining) return false;
+    for (let i = 0; i < expected.length; i++) if (this.buffer[this.at + i] !== expected[i]) return false;
+    this.at += expected.length;
+    return true;
+  }
+
   /** Throws unless every byte was read. */
   expectEnd(): void {
     if (this.at !== this.end) {

@@ -143,9 +143,20 @@ export function writeSettings(writer: ByteWriter, settings: StreamSettings): voi
   writeOptional(writer, settings.expiresAtMs, writeNumber);
 }
 
+/** The content type that was read last, and its stored form. Most streams have the same, and comparing is cheaper than decoding. */
+let lastContentType = { text: "", stored: Uint8Array.of(0) };
+
+function readContentType(reader: ByteReader): string {
+  if (reader.skipIf(lastContentType.stored)) return lastContentType.text;
+  const start = reader.at;
+  const text = reader.text();
+  lastContentType = { text, stored: new Uint8Array(reader.buffer.subarray(start, reader.at)) };
+  return text;
+}
+
 export function readSettings(reader: ByteReader): StreamSettings {
   return {
-    contentType: reader.text(),
+    contentType: readContentType(reader),
     ttlSeconds: readOptional(reader, (source) => source.bigU64()),
     expiresAtMs: readOptional(reader, readNumber),
   };

@@ -210,6 +210,8 @@ const KEY_FORM = /^(?:c|([nsotp])(-?\d{1,16})|r(-?\d{1,10})@(\d{1,16})|k((?:[0-9
 
 /** Throws `incompatible` for an unknown kind of key. */
 export function parseRowKey(key: string): RowName {
+  const streamId = streamIdOfKey(key);
+  if (streamId !== null) return { kind: "stream", id: streamId };
   const match = KEY_FORM.exec(key);
   if (match === null) {
     throw new PicoError("incompatible", `metadata row ${JSON.stringify(key)} is of an unknown kind; upgrade PicoMQ`, {
@@ -224,6 +226,18 @@ export function parseRowKey(key: string): RowName {
   }
   if (letter === "p") return { kind: "payloads", id: Number(id) };
   return { kind: letter === "n" ? "node" : letter === "s" ? "stream" : letter === "o" ? "object" : "topic", id: Number(id) };
+}
+
+/** A fast path for nearly all keys of a large snapshot. Returns null for any other. */
+function streamIdOfKey(key: string): number | null {
+  if (key[0] !== "s" || key.length < 2 || key.length > 16) return null;
+  let id = 0;
+  for (let at = 1; at < key.length; at++) {
+    const digit = key.charCodeAt(at) - 0x30;
+    if (digit < 0 || digit > 9) return null;
+    id = id * 10 + digit;
+  }
+  return id;
 }
 
 function writeCounters(writer: ByteWriter, counters: Counters): void {

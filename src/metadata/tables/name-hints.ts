@@ -1,9 +1,9 @@
 /**
  * A hash table from names to ids that may be wrong: it omits a name whose slots are taken, and confuses names with equal
- * hashes. The caller checks each hint and falls back to the `NameIndex`. So names that are chosen to collide cost no more than
- * a search of that index.
+ * hashes. The caller checks each hint and falls back to the tree of `NameIndex`. So names that are chosen to collide cost no more than
+ * a search of that tree.
  *
- * A hint takes one memory access, where the index takes dozens. The table is a typed array, because the garbage collector would
+ * A hint takes one memory access, where the tree takes dozens. The table is a typed array, because the garbage collector would
  * rescan a `Map` after each create (see `PagedIdMap`).
  */
 
@@ -14,10 +14,16 @@ const SLOT_BITS_MIN = 6;
 const FREE = 0;
 
 export class NameHints {
-  #slotBits = SLOT_BITS_MIN;
+  #slotBits: number;
   /** Two numbers per slot: a hash and an id. At most half of the slots are in use. */
-  #slots = newSlots(SLOT_BITS_MIN);
+  #slots: Float64Array;
   #count = 0;
+
+  /** Up to `capacity` names, the table does not grow, so it keeps every name that `add` has accepted. */
+  constructor(capacity = 0) {
+    this.#slotBits = Math.max(SLOT_BITS_MIN, 33 - Math.clz32(capacity));
+    this.#slots = newSlots(this.#slotBits);
+  }
 
   /** Returns the id that probably has this name, or null if the table has none. */
   get(name: string): number | null {
@@ -26,16 +32,18 @@ export class NameHints {
     return at < 0 ? null : (this.#slots[at + 1] ?? null);
   }
 
-  add(name: string, id: number): void {
+  /** Returns false if the name is omitted. */
+  add(name: string, id: number): boolean {
     if (this.#count >= 1 << (this.#slotBits - 1)) this.#grow();
     const hash = hashOf(name);
-    if (this.#find(hash, hash) < 0) this.#insert(hash, id);
+    return this.#find(hash, hash) < 0 && this.#insert(hash, id);
   }
 
-  remove(name: string, id: number): void {
+  /** Also removes the hint of another name with the same hash. */
+  remove(name: string): void {
     const hash = hashOf(name);
     const at = this.#find(hash, hash);
-    if (at < 0 || this.#slots[at + 1] !== id) return;
+    if (at < 0) return;
     this.#slots[at] = FREE;
     this.#count -= 1;
   }
@@ -47,12 +55,13 @@ export class NameHints {
     return -1;
   }
 
-  #insert(hash: number, id: number): void {
+  #insert(hash: number, id: number): boolean {
     const at = this.#find(hash, FREE);
-    if (at < 0) return;
+    if (at < 0) return false;
     this.#slots[at] = hash;
     this.#slots[at + 1] = id;
     this.#count += 1;
+    return true;
   }
 
   /** Slots are selected by the high bits of a hash, so this reads and writes memory in order. */

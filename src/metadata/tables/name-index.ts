@@ -6,6 +6,7 @@
  * comparison, which is many times faster than a custom one. For nearly every name, the key is the name itself.
  */
 import { SortedMap, sortedMapOf } from "../../lib/collections/sorted-map.ts";
+import { NameHints } from "./name-hints.ts";
 
 const MOVED_UNITS = /[\ud800-\uffff]/;
 
@@ -30,18 +31,26 @@ function compareKeys(left: string, right: string): number {
 /** Maximum number of keys per tree node. */
 const NODE_KEYS_MAX = 64;
 
-/** Maps names to ids in a single tree. A lookup of scattered names among a million takes about 12 µs, which `NameHints` avoids. */
+/** Maps names to ids in a single tree. A lookup of scattered names among a million takes about 12 µs, which `hint` can avoid. */
 export class NameIndex {
-  /** Keyed by sort key, as is `#loading.keys`. */
+  /** Keyed by sort key, as are the hints. */
   #ids = new SortedMap<string, number>(undefined, compareKeys, NODE_KEYS_MAX);
+  #hints = new NameHints();
   #loading: { readonly keys: string[]; readonly ids: number[] } = { keys: [], ids: [] };
 
   get(name: string): number | null {
     return this.#ids.get(sortKeyOf(name)) ?? null;
   }
 
+  /** Returns the id that probably has this name. The caller must check it, and call `get` if it is wrong or null. */
+  hint(name: string): number | null {
+    return this.#hints.get(sortKeyOf(name));
+  }
+
   add(name: string, streamId: number): void {
-    this.#ids.set(sortKeyOf(name), streamId);
+    const key = sortKeyOf(name);
+    this.#ids.set(key, streamId);
+    this.#hints.add(key, streamId);
   }
 
   /** Bulk-load version of `add`, for an empty index. The names are not visible until `loaded` is called. */
@@ -50,18 +59,27 @@ export class NameIndex {
     this.#loading.ids.push(streamId);
   }
 
-  /** Builds the tree in one pass. For a million names this takes under a second, about seven seconds less than separate inserts. */
+  /**
+   * Builds the tree in one pass, which saves seven seconds for a million names. The keys are sorted alone, because a comparator
+   * is several times slower, and the hints then supply their ids.
+   */
   loaded(): void {
     const { keys, ids } = this.#loading;
     this.#loading = { keys: [], ids: [] };
-    const order = keys.map((_, at) => at).sort((left, right) => ((keys[left] ?? "") < (keys[right] ?? "") ? -1 : 1));
-    const sortedKeys = order.map((at) => keys[at] ?? "");
-    const sortedIds = order.map((at) => ids[at] ?? 0);
-    this.#ids = sortedMapOf(sortedKeys, sortedIds, NODE_KEYS_MAX, compareKeys);
+    this.#hints = new NameHints(keys.length);
+    const unhinted = new Map<string, number>();
+    keys.forEach((key, at) => {
+      const id = ids[at] ?? 0;
+      if (!this.#hints.add(key, id)) unhinted.set(key, id);
+    });
+    const sortedIds = keys.sort().map((key) => unhinted.get(key) ?? this.#hints.get(key) ?? 0);
+    this.#ids = sortedMapOf(keys, sortedIds, NODE_KEYS_MAX, compareKeys);
   }
 
   remove(name: string): void {
-    this.#ids.delete(sortKeyOf(name));
+    const key = sortKeyOf(name);
+    this.#ids.delete(key);
+    this.#hints.remove(key);
   }
 
   /** Ids of the names that begin with `prefix` and are greater than `after`, ascending by name. */

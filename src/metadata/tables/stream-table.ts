@@ -10,7 +10,6 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { StreamSettings } from "../commands/command.ts";
 import { sameRetention } from "../commands/retention.ts";
 import type { StreamEntry } from "../state/entries.ts";
-import { NameHints } from "./name-hints.ts";
 import { NameIndex } from "./name-index.ts";
 import { StreamCounts } from "./stream-counts.ts";
 
@@ -24,7 +23,6 @@ export class StreamTable {
   readonly counts = new StreamCounts();
   readonly #streams = new PagedIdMap<StreamEntry | PlainStream>();
   readonly #names = new NameIndex();
-  readonly #hints = new NameHints();
   readonly #sharedSettings = new Map<string, StreamSettings>();
   #lastSettings: StreamSettings | null = null;
 
@@ -41,7 +39,7 @@ export class StreamTable {
   }
 
   byName(name: string): StreamEntry | null {
-    const hint = this.#hints.get(name);
+    const hint = this.#names.hint(name);
     const hinted = hint === null ? null : this.byId(hint);
     if (hinted?.name === name) return hinted;
     const streamId = this.#names.get(name);
@@ -73,10 +71,9 @@ export class StreamTable {
     }
   }
 
-  /** Like `put`, for a stream from a snapshot. It is not listed until `loaded` is called. */
+  /** Like `put`, for a stream from a snapshot. It is not found by name until `loaded` is called. */
   load(entry: StreamEntry): StreamEntry {
     this.#names.load(entry.name, entry.streamId);
-    this.#hints.add(entry.name, entry.streamId);
     return this.#store(null, entry);
   }
 
@@ -87,9 +84,8 @@ export class StreamTable {
   /** `before` is the stream's current entry, or null if it is new. Returns the entry with its shared parts. */
   put(before: StreamEntry | null, entry: StreamEntry): StreamEntry {
     if (before?.name !== entry.name) {
-      if (before !== null) this.#removeName(before);
+      if (before !== null) this.#names.remove(before.name);
       this.#names.add(entry.name, entry.streamId);
-      this.#hints.add(entry.name, entry.streamId);
     }
     return this.#store(before, entry);
   }
@@ -97,12 +93,7 @@ export class StreamTable {
   remove(entry: StreamEntry): void {
     this.counts.change(entry, null);
     this.#streams.delete(entry.streamId);
-    this.#removeName(entry);
-  }
-
-  #removeName({ name, streamId }: StreamEntry): void {
-    this.#names.remove(name);
-    this.#hints.remove(name, streamId);
+    this.#names.remove(entry.name);
   }
 
   #store(before: StreamEntry | null, entry: StreamEntry): StreamEntry {

@@ -76,6 +76,14 @@ test("tells apart names with the same hash", () => {
   expect(idsByName()).toEqual([undefined, 2]);
 });
 
+test("loads names with the same hash", () => {
+  const table = newTable();
+  const entries = COLLIDING.map((name, at) => table.load(entryOf(2 - at, name)));
+  table.loaded();
+  expect(COLLIDING.map((name) => table.byName(name))).toEqual(entries);
+  expect(table.list("", null, 10)).toEqual(entries);
+});
+
 test("has hints for nearly all names", () => {
   const hints = new NameHints();
   const ids = Array.from({ length: 16_000 }, (_, at) => 2 ** 40 + at);
