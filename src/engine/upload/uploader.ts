@@ -201,7 +201,7 @@ export class Uploader {
     const { streams } = source;
     const writer = new DataObjectWriter({ clusterId, level: 0, bytesExpected: bytesOf(source), allocate: this.#storer.allocate });
     // Appends and reads run between slices.
-    const attempt: Attempt = { source, writer, slices: new TimeSlicer(clock), objects };
+    const attempt: Attempt = { source, writer, slices: new TimeSlicer(clock, null, true), objects };
     const closedStreams: number[] = [];
     for (const streamId of Float64Array.from(streams.keys()).sort()) {
       const changes = streams.get(streamId);

@@ -11,16 +11,24 @@ export interface Throttle {
   readonly signal: AbortSignal;
 }
 
+/** Slices grow once the other tasks of a turn take longer than this, up to `SCALE_MAX` times. */
+const TURN_MS_USUAL = 3;
+const SCALE_MAX = 8;
+
 export class TimeSlicer {
   #bytes = 0;
   #steps = 0;
   /** Work before `#resumedMs` that no pause has made up for yet. */
   #workedMs = 0;
   #resumedMs: number;
+  /** Multiplies the limits on bytes and steps. */
+  #scale = 1;
 
+  /** With `keepsUp`, slices grow with the load. For work that must not fall behind the requests that cause it. */
   constructor(
     private readonly clock: Clock,
     private readonly throttle: Throttle | null = null,
+    private readonly keepsUp = false,
   ) {
     this.#resumedMs = clock.monotonicMs();
   }
@@ -30,7 +38,7 @@ export class TimeSlicer {
     this.#bytes += bytes;
     this.#steps += 1;
     const isLong = this.clock.monotonicMs() - this.#resumedMs >= WORK_SLICE_MS;
-    if (!isLong && this.#bytes < WORK_SLICE_BYTES && this.#steps < WORK_SLICE_STEPS) return null;
+    if (!isLong && this.#bytes < WORK_SLICE_BYTES * this.#scale && this.#steps < WORK_SLICE_STEPS * this.#scale) return null;
     this.#bytes = 0;
     this.#steps = 0;
     return this.#pause();
@@ -47,11 +55,13 @@ export class TimeSlicer {
   }
 
   async #pause(): Promise<void> {
-    const workedMs = this.#workedMs + this.clock.monotonicMs() - this.#resumedMs;
+    const pausedMs = this.clock.monotonicMs();
+    const workedMs = this.#workedMs + pausedMs - this.#resumedMs;
     // Timers cannot wait for less than a millisecond, but other tasks must still get a turn.
     if (this.throttle !== null && workedMs >= 1) await sleep(this.clock, workedMs, this.throttle.signal);
     else await new Promise<void>((resolve) => this.clock.soon(resolve));
     this.#workedMs = workedMs >= 1 ? 0 : workedMs;
     this.#resumedMs = this.clock.monotonicMs();
+    if (this.keepsUp) this.#scale = Math.min(Math.max((this.#resumedMs - pausedMs) / TURN_MS_USUAL, 1), SCALE_MAX);
   }
 }

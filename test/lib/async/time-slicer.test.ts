@@ -46,3 +46,21 @@ test("yields at the time limit and then starts a new slice", async () => {
   await pause;
   expect(slicer.step(1)).toBeNull();
 });
+
+test.each([
+  [false, 12, 1],
+  [true, 1, 1],
+  [true, 12, 4],
+  [true, 1000, 8],
+])("with keepsUp %p, the slice after a turn of %d ms is %d times as long", async (keepsUp, turnMs, scale) => {
+  let nowMs = 0;
+  const { clock, due } = manualClock(() => nowMs);
+  const slicer = new TimeSlicer(clock, null, keepsUp);
+  const pause = slicer.step(WORK_SLICE_BYTES);
+  nowMs += turnMs;
+  due.shift()?.();
+  await pause;
+  let steps = 1;
+  while (slicer.step(0) === null) steps += 1;
+  expect(steps).toBe(scale * WORK_SLICE_STEPS);
+});
