@@ -1,5 +1,5 @@
 /** If a WAL is lost and abandoned, acknowledged records that were never uploaded are lost with it. Later appends must not be. */
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { MIB } from "../../../src/lib/limits.ts";
 import { listAll } from "../../../src/storage/object-store.ts";
@@ -71,6 +71,8 @@ describe.each([0, 1])("after a WAL is lost except for %i segments", (kept) => {
     const next = await settled(restartWithout(node, kept));
     await settled(next.engine.uploadNow());
     expect(await settled(next.streams.head("/a"))).toMatchObject({ nextOffset: 4 });
+    // The stream's log, which has skipped to the fork's offset, must outlive the session.
+    spyOn(next.engine, "sweepCache").mockReturnValue();
     await clock.advance(SESSION_IDLE_MS * 3);
     expect(next.streams.sessionCount).toBe(0);
     await settled(next.streams.delete("/fork"));
