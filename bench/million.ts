@@ -31,8 +31,6 @@ const RECORD = "x".repeat(100);
 const CONNECTIONS = 64;
 /** Appends before the kill, per stream. With a million streams, that is a little less than what starts an upload. */
 const BACKLOG_SHARE = 0.2;
-/** wrk cycles through a list of paths. It gets enough of them for this rate. */
-const PATHS_PER_SECOND = 30_000;
 const WARM_UP_SECONDS = 2;
 const LIST_PAGES = 21;
 
@@ -176,7 +174,7 @@ async function loadFewStreams(subject: Subject): Promise<Load> {
 }
 
 async function load(server: ServerProcess, url: string, streamCount: number, duration: number): Promise<Load> {
-  const paths = Array.from({ length: duration * PATHS_PER_SECOND }, () => pathOf(randomBelow(streamCount)));
+  const paths = [pathOf(`{random:${streamCount}}`)];
   const cpuBefore = server.cpuSeconds();
   const run = await runWrk({
     url,
@@ -247,7 +245,7 @@ function requestOf(method: "PUT" | "POST", at: number): string {
   return `${method} ${pathOf(at)} HTTP/1.1\r\n${headers}\r\n\r\n${RECORD}`;
 }
 
-function pathOf(at: number): string {
+function pathOf(at: number | string): string {
   return `/million/${at}`;
 }
 

@@ -3,7 +3,8 @@
 --
 --   wrk ... URL -- METHOD PATHS_FILE BODY_BYTES [BODY_FILE]
 --
--- PATHS_FILE has one path per line. Prints one line of JSON at the end; latencies are in microseconds.
+-- PATHS_FILE has one path per line. If it has only one, `{random:N}` in it stands for a number below N, drawn for each request.
+-- Prints one line of JSON at the end; latencies are in microseconds.
 
 local requests = {}
 local count = 0
@@ -22,6 +23,14 @@ function init(args)
   for path in io.lines(file) do
     count = count + 1
     requests[count] = wrk.format(method, path, nil, body)
+  end
+  local before, bound, after = string.match(requests[1], "^(.-){random:(%d+)}(.*)$")
+  if count == 1 and bound then
+    local limit = tonumber(bound)
+    math.randomseed(os.time())
+    request = function()
+      return before .. (math.random(limit) - 1) .. after
+    end
   end
 end
 

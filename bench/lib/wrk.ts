@@ -9,7 +9,7 @@ const GRACE_MS = 20_000;
 export interface WrkLoad {
   readonly url: string;
   readonly method: "GET" | "POST";
-  /** Requested in turn. */
+  /** Requested in turn. In a single path, `{random:N}` stands for a number below N, drawn for each request. */
   readonly paths: readonly string[];
   /** Each as `Name: value`. */
   readonly headers?: readonly string[];
