@@ -2,10 +2,13 @@
  * The batch benchmark: records per second, CPU time per record and peak memory under sustained batches of 100 B records.
  *
  *   bun run bench:batches [--rounds 3] [--seconds 5] [--records 150] [--connections 16] [--only pico-binary,pico-json,ds-json]
- *                         [--baseline CHECKOUT] [--source] [--flags "..."] [--json FILE]
+ *                         [--baseline CHECKOUT] [--minimal] [--source] [--flags "..."] [--json FILE]
  *
  * Each connection appends to a stream of its own. Every round starts a new server, so that one server's uploads and compactions
  * never run during another's round. A ratio is the median of the per-round ratios.
+ *
+ * `--minimal` adds a server that only writes and syncs each body, which shows the limit of the runtime and the disk. It takes
+ * up to 1 MiB at a time.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -19,7 +22,7 @@ import { renderTable } from "./lib/report.ts";
 import { makeTempDirectory, removeDirectory, ServerProcess } from "./lib/server-process.ts";
 import { median, ratio, spread } from "./lib/statistics.ts";
 import { createStream, type Protocol } from "./lib/stream-client.ts";
-import { ourServer, type Subject } from "./lib/subjects.ts";
+import { minimalServer, ourServer, type Subject } from "./lib/subjects.ts";
 import { runWrk } from "./lib/wrk.ts";
 
 const RECORD = "x".repeat(100);
@@ -82,6 +85,7 @@ const { values } = parseArgs({
     connections: { type: "string", default: "16" },
     only: { type: "string", default: FORMS.map(({ id }) => id).join(",") },
     baseline: { type: "string" },
+    minimal: { type: "boolean", default: false },
     source: { type: "boolean", default: false },
     flags: { type: "string", default: "" },
     json: { type: "string" },
@@ -99,7 +103,7 @@ async function measureRound(subject: Subject, form: Form, directory: string): Pr
   const prepared = await subject.prepare(join(directory, "data"));
   const server = await ServerProcess.start(prepared, join(directory, "log"));
   try {
-    const url = prepared.endpoints[form.protocol] ?? "";
+    const url = prepared.endpoints[form.protocol] ?? prepared.endpoints.durableStreams;
     const paths = Array.from({ length: connections }, (_, at) => `/batches/${at}`);
     for (const path of paths) await createStream({ url, protocol: form.protocol }, path, form.streamType);
     const bodyFile = join(directory, "body");
@@ -156,6 +160,7 @@ function rowOf({ form, subject, rounds }: Result, results: readonly Result[]): s
 const common = { fromSource: values.source, flags: values.flags.split(" ").filter((flag) => flag !== "") };
 const subjects = [ourServer({ id: "pico", checkout: join(import.meta.dir, ".."), ...common })];
 if (values.baseline !== undefined) subjects.push(ourServer({ id: "baseline", checkout: values.baseline, ...common }));
+if (values.minimal) subjects.push(minimalServer("synced"));
 const machine = describeMachine();
 for (const line of machine) console.log(line);
 for (const { id, description } of subjects) console.log(`${id}: ${description}`);
