@@ -3,14 +3,11 @@
  *
  *   bun bench/topics/flood.ts && bun scripts/flood-chart.ts
  */
-import { join } from "node:path";
 import { FLOOD_RUN_FILE, type FloodRun, type FloodSample } from "../bench/topics/flood-run.ts";
+import { BLUE, GREEN, GRID, heading, INK, MUTED, ORANGE, text, writeChart } from "./chart.ts";
 
-const CHART_FILE = join(import.meta.dir, "../docs/images/flood.svg");
-const [WIDTH, HEIGHT, LEFT, RIGHT] = [800, 450, 56, 780];
-const [INK, MUTED, GRID] = ["#1f2328", "#59636e", "#e3e6ea"];
-/** Distinguishable with every common kind of colour blindness. */
-const NODE_COLOURS = ["#0072b2", "#e69f00", "#009e73"];
+const [HEIGHT, LEFT, RIGHT] = [450, 56, 780];
+const NODE_COLOURS = [BLUE, ORANGE, GREEN];
 const TIME_STEP_SECONDS = 30;
 const LEGEND_ENTRY_WIDTH = 108;
 
@@ -39,17 +36,13 @@ const traffic: readonly Series[] = [
 ];
 const segments: Series = { label: "segments", colour: INK, valueOf: ({ segmentCount }) => segmentCount };
 const elements = [
-  "<title>A flood on three nodes: the topic splits and spreads, and merges back after the load ends</title>",
-  `<rect width="${WIDTH}" height="${HEIGHT}" fill="#fff"/>`,
   ...drawPanel({ title: "Records per second", top: 40, bottom: 250, series: traffic, isStepped: false }),
   ...drawLegend(traffic, 24),
   ...drawPanel({ title: "Active segments", top: 296, bottom: 406, series: [segments], isStepped: true }),
   ...ticks(TIME_STEP_SECONDS, endSeconds).map((seconds) => text(xOf(seconds), 424, String(seconds), "middle")),
   text((LEFT + RIGHT) / 2, 442, "Seconds since the first append", "middle"),
 ];
-const attributes = `xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${HEIGHT}" font-family="sans-serif" font-size="12"`;
-await Bun.write(CHART_FILE, `<svg ${attributes}>\n${elements.join("\n")}\n</svg>\n`);
-console.log(CHART_FILE);
+await writeChart("flood", "A flood on three nodes: the topic splits and spreads, and merges back after the load ends", HEIGHT, elements);
 
 function drawPanel({ title, top, bottom, series, isStepped }: Panel): string[] {
   const highest = Math.max(...series.flatMap((each) => samples.map(each.valueOf)));
@@ -67,7 +60,7 @@ function drawPanel({ title, top, bottom, series, isStepped }: Panel): string[] {
     });
     return line(moves.join(""), each);
   });
-  return [`<text x="${LEFT}" y="${top - 16}" fill="${INK}" font-weight="bold">${title}</text>`, ...grid, ...lines];
+  return [heading(LEFT, top - 16, title), ...grid, ...lines];
 }
 
 function drawLegend(series: readonly Series[], y: number): string[] {
@@ -93,8 +86,4 @@ function xOf(seconds: number): number {
 
 function line(path: string, { colour, isDashed }: Series): string {
   return `<path d="${path}" fill="none" stroke="${colour}" stroke-width="2"${isDashed ? ' stroke-dasharray="4 4"' : ""}/>`;
-}
-
-function text(x: number, y: number, content: string, anchor: "start" | "middle" | "end"): string {
-  return `<text x="${x}" y="${y}" fill="${MUTED}" text-anchor="${anchor}">${content}</text>`;
 }

@@ -1,0 +1,24 @@
+/** What the charts in docs/images share. */
+import { join } from "node:path";
+
+export const WIDTH = 800;
+export const [INK, MUTED, GRID] = ["#1f2328", "#59636e", "#e3e6ea"];
+/** Distinguishable with every common kind of colour blindness. */
+export const [BLUE, ORANGE, GREEN] = ["#0072b2", "#e69f00", "#009e73"];
+
+export function text(x: number, y: number, content: string, anchor: "start" | "middle" | "end"): string {
+  return `<text x="${x}" y="${y}" fill="${MUTED}" text-anchor="${anchor}">${content}</text>`;
+}
+
+export function heading(x: number, y: number, content: string): string {
+  return `<text x="${x}" y="${y}" fill="${INK}" font-weight="bold">${content}</text>`;
+}
+
+/** Writes docs/images/NAME.svg and prints its path. */
+export async function writeChart(name: string, title: string, height: number, elements: readonly string[]): Promise<void> {
+  const file = join(import.meta.dir, `../docs/images/${name}.svg`);
+  const attributes = `xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" font-family="sans-serif" font-size="12"`;
+  const all = [`<title>${title}</title>`, `<rect width="${WIDTH}" height="${height}" fill="#fff"/>`, ...elements];
+  await Bun.write(file, `<svg ${attributes}>\n${all.join("\n")}\n</svg>\n`);
+  console.log(file);
+}
