@@ -48,8 +48,8 @@ async function send(url: string, method: string, headers: Record<string, string>
 const post = (url: string, type: string, body: string | Uint8Array) => send(url, "POST", { "content-type": type }, body);
 
 /** Reads a response to its end. Rejects unless it has at least `bytesMin`. */
-async function drain(url: string, bytesMin: number, headers: Record<string, string> = {}): Promise<Headers> {
-  const response = await fetch(url, { headers });
+async function drain(url: string, bytesMin: number): Promise<Headers> {
+  const response = await fetch(url);
   let bytes = 0;
   for await (const chunk of response.body ?? []) bytes += chunk.length;
   if (response.status !== 200 || bytes < bytesMin) throw new Error(`GET ${url} returned ${response.status} and ${bytes} bytes`);
@@ -96,8 +96,8 @@ const LARGE_APPENDS: GrowthGroup = {
   ],
 };
 
-function readOne(id: string, listener: "pico" | "durableStreams", path: string, headers?: Record<string, string>): GrowthWorkload {
-  return { id: `read ${id}`, run: (target, mib) => drain(`${target[listener]}${path}`, mib * MIB, headers).then(() => mib) };
+function readOne(id: string, listener: "pico" | "durableStreams", path: string): GrowthWorkload {
+  return { id: `read ${id}`, run: (target, mib) => drain(`${target[listener]}${path}`, mib * MIB).then(() => mib) };
 }
 
 const LARGE_READS: GrowthGroup = {
@@ -119,7 +119,6 @@ const LARGE_READS: GrowthGroup = {
   workloads: [
     readOne("JSON, text", "pico", "/text?seq=0"),
     readOne("JSON, base64", "pico", "/bytes?seq=0"),
-    readOne("JSON, with a length", "pico", "/text?seq=0", { connection: "close" }),
     readOne("JSON, unlimited", "pico", "/text?seq=0&bytes=0&count=2"),
     readOne("binary", "pico", "/bytes?seq=0&format=binary"),
     readOne("raw", "pico", "/bytes?seq=0&format=raw"),

@@ -31,7 +31,9 @@ export class ServerProcess {
     const log = openSync(logFile, "a");
     const startedMs = performance.now();
     // Pass `env` explicitly: the default is the environment at startup, without later changes.
-    const child = Bun.spawn([...command], { env: process.env, stdin: "ignore", stdout: log, stderr: log });
+    // A variable rather than a flag, because older versions have no Kafka listener.
+    const env = { PICO_KAFKA_LISTEN: "127.0.0.1:0", ...process.env };
+    const child = Bun.spawn([...command], { env, stdin: "ignore", stdout: log, stderr: log });
     while (performance.now() - startedMs < START_MS_MAX && child.exitCode === null) {
       if (await isReady(probe)) return new ServerProcess(child, performance.now() - startedMs);
       await Bun.sleep(POLL_MS);

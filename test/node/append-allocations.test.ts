@@ -36,7 +36,16 @@ let onReport = null;
 beforeAll(async () => {
   for (const name of ["pico", "ds", "admin"]) addresses[name] = `127.0.0.1:${await freePort()}`;
   const program = ["--preload", join(import.meta.dir, "../support/allocation-counter.ts"), join(import.meta.dir, "../../src/cli/main.ts")];
-  const listeners = ["--listen", addresses.pico, "--ds-listen", addresses.ds, "--admin-listen", addresses.admin];
+  const listeners = [
+    "--listen",
+    addresses.pico,
+    "--ds-listen",
+    addresses.ds,
+    "--admin-listen",
+    addresses.admin,
+    "--kafka-listen",
+    "127.0.0.1:0",
+  ];
   server = Bun.spawn([process.execPath, ...program, "serve", "--data-dir", directory, ...listeners, "--log-level", "error"], {
     // The optimizing compilers remove some allocations, at a moment that depends on timing.
     env: { ...cleanEnvironment(), BUN_JSC_useGC: "0", BUN_JSC_useJIT: "0" },

@@ -142,26 +142,25 @@ test("a large record is sent whole over Pico SSE, and yields to other work", asy
   await listeners.stop();
 });
 
-test("a large record is streamed as JSON, unless the client needs a length", async () => {
+test("a JSON page of a large record has a length, and an unlimited read is streamed", async () => {
   const stream = new FakeStream("/a");
   const body = "\0é€😀".repeat(PAGE_BYTES_MAX / 8);
   stream.push(body);
   stream.push("small");
   const listeners = listenTo(stream);
-  const read = async (query: string, headers: Record<string, string>) => {
-    const response = await fetch(`${listeners.pico}/a?seq=0&${query}`, { headers });
+  const read = async (query: string) => {
+    const response = await fetch(`${listeners.pico}/a?seq=0&${query}`);
     const text = await response.text();
     const bodies = (JSON.parse(text) as { body: string }[]).map((record) => (record.body === body ? "large" : record.body.slice(0, 9)));
     const length = response.headers.get("content-length");
     return { bodies, length: length === String(Buffer.byteLength(text)) ? "exact" : length };
   };
-  expect(await read("count=1", {})).toEqual({ bodies: ["large"], length: null });
-  expect(await read("count=1", { connection: "close" })).toEqual({ bodies: ["large"], length: "exact" });
-  expect(await read("bytes=0", {})).toEqual({ bodies: ["large", "small"], length: null });
+  expect(await read("count=1")).toEqual({ bodies: ["large"], length: "exact" });
+  expect(await read("bytes=0")).toEqual({ bodies: ["large", "small"], length: null });
   await listeners.stop();
 });
 
-test("a streamed JSON record holds its reservation until its client disconnects", async () => {
+test("a large JSON page holds its reservation until its client disconnects", async () => {
   const stream = new FakeStream("/a");
   stream.push("x".repeat(LARGE_RESPONSES_BYTES_MAX / SLOW));
   const listeners = listenTo(stream);

@@ -12,7 +12,7 @@ import {
 } from "../codec/page-encoding.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
-import { respondInPieces } from "../http/large-body.ts";
+import { respondWithLength } from "../http/large-body.ts";
 import { type Body, sharedBody } from "../http/response.ts";
 import { respondWhenEncoded } from "../http/response-budget.ts";
 import { quoteInput } from "../wire/quote-input.ts";
@@ -80,7 +80,7 @@ export function pageResponse(
   const format = checkFormat(formatName);
   addContentHeaders(head, page, format);
   const respond = (body: Body) => picoResponse(exchange, 200, body, head);
-  if (format === "json" && isOversized(page)) return respondInPieces(work, exchange, page.sizeBytes, picoJsonChunks(page), respond);
+  if (format === "json" && isOversized(page)) return respondWithLength(work, exchange, page.sizeBytes, picoJsonChunks(page), respond);
   const encode = (): MaybePromise<Body> =>
     format === "raw" ? rawBodies.get(page) : (format === "json" ? jsonBodies : binaryBodies).get(work, page);
   return respondWhenEncoded(exchange, page.sizeBytes, encode, respond);

@@ -249,6 +249,18 @@ describe.each(["one node", "redirect", "proxy"] as const)("%s", (setup) => {
       expect(bodies.map((text) => text.replace(/b+/, (run) => String(run.length)))).toEqual(KEYS.map(() => "a300000c"));
     });
 
+    test("returns a record above 4 MiB whole, with a length if the client needs one", async () => {
+      const t = await topic().create({ "pico-partitions": "1" });
+      const body = '"é\n'.repeat(1_200_000);
+      await t.batch(body, {}, ["k"]);
+      for (const connection of ["keep-alive", "close"]) {
+        const response = await fetch(t.url, { headers: { connection } });
+        const text = await response.text();
+        expect((JSON.parse(text) as { body: string }[]).map((record) => record.body === body)).toEqual([true]);
+        if (connection === "close") expect(response.headers.get("content-length")).toBe(String(Buffer.byteLength(text)));
+      }
+    });
+
     test("fills its pages however many partitions there are", async () => {
       const t = await topic().create({ "pico-partitions": "200" });
       const keys = Array.from({ length: 300 }, (_, at) => `k${at}`);

@@ -2,7 +2,7 @@
  * The clock of one process. It drifts slightly from true time, and the host's wall clock can be stepped in either direction at
  * any time. The monotonic clock starts at 0 in each process and never goes back.
  */
-import type { Clock, Timer } from "../../../src/lib/clock.ts";
+import { type Clock, POLL_TICK_MS, SharedTicks, type Timer } from "../../../src/lib/clock.ts";
 import type { SimProcess } from "./process.ts";
 import type { Scheduler } from "./scheduler.ts";
 
@@ -38,6 +38,7 @@ const POLL_MS_MIN = 100;
 export class SimClock implements Clock {
   readonly #originMs: number;
   readonly #label: string;
+  readonly #ticks = new SharedTicks(this);
 
   constructor(
     private readonly scheduler: Scheduler,
@@ -57,7 +58,8 @@ export class SimClock implements Clock {
   }
 
   /** Rounds the delay up to whole milliseconds, with a minimum of 1, like the runtime's timers. */
-  schedule(delayMs: number, run: () => void): Timer {
+  schedule(delayMs: number, run: () => void, kind?: "poll"): Timer {
+    if (kind === "poll" && delayMs >= POLL_TICK_MS && !this.scheduler.isDozing) return this.#ticks.schedule(delayMs, run);
     const soonestMs = this.scheduler.isDozing && delayMs >= POLL_MS_MIN ? DOZE_MS : 1;
     return this.#after(Math.min(Math.max(soonestMs, Math.ceil(delayMs)), DELAY_MS_MAX), run);
   }
