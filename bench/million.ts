@@ -83,8 +83,11 @@ const log = join(directory, "log");
 try {
   const template = join(values.keep ?? directory, `${streams}-streams`);
   const createsPerSecond = existsSync(template) ? null : await prepare(baseline ?? current, template);
-  const results = { pico: await measure(current, template), baseline: baseline === null ? null : await measure(baseline, template) };
-  report(results.baseline === null ? [results.pico] : [results.pico, results.baseline]);
+  const pico = await measure(current, template);
+  // Reported now, so that it is not lost if the baseline fails.
+  report([pico]);
+  const results = { pico, baseline: baseline === null ? null : await measure(baseline, template) };
+  if (results.baseline !== null) report([pico, results.baseline]);
   if (values.json !== undefined) {
     writeFileSync(values.json, `${JSON.stringify({ machine, streams, seconds, createsPerSecond, ...results }, null, 2)}\n`);
   }
