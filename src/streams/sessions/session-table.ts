@@ -306,7 +306,7 @@ export class SessionTable {
     for (const session of this.#byId.values()) this.remove(session, "moved");
   }
 
-  /** Whether the session's tail state is in a data object, so that it may leave memory. */
+  /** Whether the session's tail state is in a data object. */
   canDrop(session: StreamSession): boolean {
     return session.isSettled && session.log.lastNumber <= this.engine.committedNumber;
   }
@@ -331,10 +331,14 @@ export class SessionTable {
       this.#cursor ??= this.#byId.values();
       const session = this.#cursor.next().value;
       if (session === undefined) this.#cursor = null;
-      else if (session.isSettled && session.tail.producerSlots < SESSION_PRODUCERS_MANY && this.#isIdle(session, SESSION_IDLE_MS_MIN)) {
-        this.#drop(session);
-      }
+      else if (this.#isEvictable(session)) this.#drop(session);
     }
+  }
+
+  #isEvictable(session: StreamSession): boolean {
+    if (session.tail.producerSlots >= SESSION_PRODUCERS_MANY || !this.#isIdle(session, SESSION_IDLE_MS_MIN)) return false;
+    // Without a session, lists take `closed` from the metadata, which learns of a close only with the upload.
+    return session.tail.isClosed ? this.canDrop(session) : session.isSettled;
   }
 
   /** Drops idle sessions that have many producers until the total is within `SESSION_PRODUCERS_MAX`. */

@@ -641,6 +641,20 @@ describe("a full table", () => {
     expect([stored?.nextOffset, stored?.producers.size]).toEqual([2, 1]);
   });
 
+  test("keeps the session of a closed stream until the metadata has the close, which lists would otherwise lose", async () => {
+    const fixture = await TableFixture.open();
+    const streamId = await fixture.create("/a");
+    await settled(fixture.append(await fixture.ready("/a"), "x", true));
+    const state = () => [fixture.table.isNeeded(streamId), fixture.node.metadata.view.streamById(streamId)?.isClosed];
+    await fixture.clock.advance(SESSION_IDLE_MS_MIN);
+    await openMore(fixture, FIXTURE_SESSIONS_MAX);
+    expect(state()).toEqual([true, false]);
+    await settled(fixture.node.engine.uploadNow());
+    await fixture.clock.advance(SESSION_IDLE_MS_MIN);
+    await openMore(fixture, 2 * FIXTURE_SESSIONS_MAX);
+    expect(state()).toEqual([false, true]);
+  });
+
   test("keeps sessions that have a waiter, are frozen or have an append in flight", async () => {
     const gated = gate();
     const fixture = await TableFixture.open({ wal: gated.wal });
