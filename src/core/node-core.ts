@@ -108,7 +108,7 @@ export class NodeCore {
   readonly #storeWatch: StoreWatch;
   /** The background loops that run while the node is serving. */
   readonly #loops: readonly Pick<BackgroundLoop, "start" | "stop" | "loopStats">[];
-  /** The registrations whose streams this node serves, keyed by `formatRegistration`. */
+  /** The registrations whose streams this node serves. The current one is first. */
   readonly #own: RegistrationName[] = [];
   /** The abort reason is the fatal error, or null for a requested stop. */
   readonly #stopping: AbortController;

@@ -1,6 +1,6 @@
 /**
- * Applies WAL entries to a tail state. Recovery and upload use it to rebuild the state that the stream's owner had after
- * the last entry.
+ * Applies WAL entries to a tail state. A stream's owner keeps its assigned state in one, and recovery rebuilds that state
+ * with one.
  *
  * Invariants:
  * - Entries are consecutive: change numbers increase by one and records start at the tail. Otherwise `apply` throws
