@@ -48,6 +48,9 @@ export function isAscii(text: string): boolean {
 /** Up to this length, a loop over the characters is faster than calling the encoder. */
 const SHORT_TEXT_LENGTH = 64;
 
+/** Up to this length, a loop is faster than creating a view to copy from. */
+const SHORT_COPY_BYTES = 160;
+
 export class ByteWriter {
   /** Bytes written so far; only `[0, length)` of `buffer` is meaningful. */
   length = 0;
@@ -128,6 +131,19 @@ export class ByteWriter {
     this.reserve(value.length);
     this.buffer.set(value, this.length);
     this.length += value.length;
+  }
+
+  /** Writes `source[start, end)`. */
+  bytesOf(source: Uint8Array, start: number, end: number): void {
+    if (end - start > SHORT_COPY_BYTES) {
+      this.bytes(source.subarray(start, end));
+      return;
+    }
+    this.reserve(end - start);
+    const { buffer } = this;
+    let to = this.length;
+    for (let at = start; at < end; at++) buffer[to++] = source[at] ?? 0;
+    this.length = to;
   }
 
   /** Varint length, then the bytes. */

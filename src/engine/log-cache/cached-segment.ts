@@ -56,3 +56,17 @@ export function segmentAt(segments: readonly (CachedSegment | undefined)[], firs
   assert(cached !== undefined && cached.position <= position && position < cached.endPosition, "a segment holds the position");
   return cached;
 }
+
+/**
+ * Returns the index of the segment that holds a cache position, which must be `first` or above. It searches outward from `first`, so
+ * a walk through ascending positions visits only a few segments for each.
+ */
+export function nextSegmentIndex(segments: readonly CachedSegment[], first: number, position: number): number {
+  let low = first;
+  let step = 1;
+  for (; (segments[low + step]?.position ?? Number.POSITIVE_INFINITY) <= position; step *= 2) low += step;
+  for (step >>= 1; step > 0; step >>= 1) {
+    if ((segments[low + step]?.position ?? Number.POSITIVE_INFINITY) <= position) low += step;
+  }
+  return low;
+}

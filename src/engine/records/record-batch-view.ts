@@ -139,7 +139,7 @@ export class RecordBatchView {
   /** The bodies of `[fromOffset, toOffset)`, which must lie in the batch, as one slice; null bodies are empty in it. */
   bodies(fromOffset = this.baseOffset, toOffset = this.endOffset): Uint8Array {
     assert(fromOffset >= this.baseOffset && fromOffset <= toOffset && toOffset <= this.endOffset, "the range is in the batch");
-    return this.bytes.subarray(this.#bodyPosition(fromOffset), this.#bodyPosition(toOffset));
+    return this.bytes.subarray(this.bodyPosition(fromOffset), this.bodyPosition(toOffset));
   }
 
   /**
@@ -170,7 +170,8 @@ export class RecordBatchView {
     return { endOffset, sizeBytes, framingBytes };
   }
 
-  #bodyPosition(offset: number): number {
+  /** Where the body of the record at `offset` begins in `bytes`, or the batch's end for its end offset. */
+  bodyPosition(offset: number): number {
     if (offset === this.baseOffset) return this.bodiesStart;
     if (offset === this.endOffset) return this.end;
     return this.cursorAt(offset).bodyStart;

@@ -86,7 +86,7 @@ export function mergeRecordBatches(
 ): void {
   const only = batches.length === 1 ? batches[0] : undefined;
   if (only?.baseOffset === fromOffset && only.endOffset === toOffset) {
-    out.bytes(only.bytes.subarray(only.start, only.end));
+    out.bytesOf(only.bytes, only.start, only.end);
     return;
   }
   const parts = batches.filter((batch) => batch.endOffset > fromOffset && batch.baseOffset < toOffset);
@@ -114,7 +114,7 @@ export function mergeRecordBatches(
         // Only the first record's deltas change, so the rest of the meta section is copied.
         const restStart = cursor.extrasStart;
         while (cursor.offset + 1 < toOffset && cursor.next());
-        if (cursor.metaEnd > restStart) out.bytes(batch.bytes.subarray(restStart, cursor.metaEnd));
+        out.bytesOf(batch.bytes, restStart, cursor.metaEnd);
       } else {
         // A null key and no headers.
         out.u16(0);
@@ -127,7 +127,8 @@ export function mergeRecordBatches(
   assert(offset === toOffset, "the batches hold the last offset");
   endMeta(out, start);
   for (const batch of parts) {
-    out.bytes(batch.bodies(Math.max(fromOffset, batch.baseOffset), Math.min(toOffset, batch.endOffset)));
+    const from = batch.bodyPosition(Math.max(fromOffset, batch.baseOffset));
+    out.bytesOf(batch.bytes, from, batch.bodyPosition(Math.min(toOffset, batch.endOffset)));
   }
   endBatch(out, start);
 }

@@ -13,6 +13,7 @@
  * - The objects of a failed attempt are abandoned, unless its commit may have been applied.
  */
 
+import { assert } from "../../lib/assert.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -25,7 +26,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectStore } from "../../storage/object-store.ts";
-import { type CachedSegment, segmentAt } from "../log-cache/cached-segment.ts";
+import { type CachedSegment, nextSegmentIndex } from "../log-cache/cached-segment.ts";
 import type { StreamChanges } from "../log-cache/stream-log.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "../objects/limits.ts";
 import { isRetryable, lostRegistration, type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
@@ -221,8 +222,11 @@ export class Uploader {
     const { source, writer, slices } = attempt;
     const { segments } = source;
     writer.startStream(log.streamId, tail.state(), retained);
+    let index = 0;
     for (const position of log.positionsBetween(segments[0]?.position ?? 0, last.endPosition)) {
-      const batch = segmentAt(segments, 0, position).batchAt(position);
+      index = nextSegmentIndex(segments, index, position);
+      const batch = segments[index]?.batchAt(position);
+      assert(batch !== undefined, "a segment of the interval holds the position");
       writer.add(batch);
       if (writer.hasFinished) await this.#storeFinished(attempt);
       const pause = slices.step(workBytesOf(batch));
