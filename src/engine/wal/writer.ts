@@ -12,8 +12,8 @@
  * store round trip under light load, and batches grow naturally under heavy load.
  *
  * Clients that are acknowledged together tend to append again together. So after a segment with n > 1 entries, the next
- * one waits for n more entries, but no longer than the previous write took. This saves requests, which cost store
- * capacity, CPU and money. A single client never waits, and neither does a WAL on local disk, where writes are cheap.
+ * one waits for n more entries, but at most twice as long as the previous write took. This saves requests, which cost
+ * store capacity, CPU and money. A single client never waits, and neither does a WAL on local disk, where writes are cheap.
  *
  * Invariants:
  * - Numbers increase by one from 1. A number's bytes are fixed at its first attempt, and no other bytes are ever sent for
@@ -363,9 +363,8 @@ export class WalWriter {
     if (this.#failure !== null) return;
     this.#send();
     if (this.#sealIsDue || !this.#canSendNow()) return;
-    const delayMs = this.#options.store.kind === "local" ? 0 : Math.min(flushMs, COMMIT_DELAY_MS_MAX);
-    if (this.#lingerMs === 0 && ackedCount > 1 && delayMs >= TIMER_MS) {
-      this.#delayCommit(delayMs, this.#open.entryCount + ackedCount);
+    if (this.#options.store.kind !== "local" && this.#lingerMs === 0 && ackedCount > 1 && flushMs >= TIMER_MS) {
+      this.#delayCommit(Math.min(2 * flushMs, COMMIT_DELAY_MS_MAX), this.#open.entryCount + ackedCount);
     } else if (this.#commitDelay === null && this.#open.hasEntries) {
       // The entries that accumulated while all slots were busy have waited long enough.
       this.#sealOpen();

@@ -519,7 +519,7 @@ describe("after a segment that acknowledged several appends", () => {
     expect(puts()).toBe(2);
   });
 
-  test("the next segment waits no longer than the previous write took, and at most 5 ms", async () => {
+  test("the next segment waits at most twice as long as the previous write took, and at most 5 ms", async () => {
     for (const flushMs of [4, 100]) {
       const { clock, writer, puts } = await ackThree(flushMs);
       const waitMs = Math.min(flushMs, COMMIT_DELAY_MS_MAX);
