@@ -104,7 +104,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
-          # The caches and the upload backlog take up to 556 MiB. The rest is for metadata, requests and uncollected garbage.
+          # The caches and the upload backlog take up to 356 MiB. The rest is for metadata, requests and uncollected garbage.
           resources:
             requests:
               cpu: "1"

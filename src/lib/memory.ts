@@ -12,6 +12,8 @@ const FREED_BYTES_MIN = 8 * KIB;
 const COLLECT_AFTER_BYTES_MIN = 48 * MIB;
 /** A collection pauses the node for longer if it has many streams. This keeps the pauses to a quarter of a millisecond per MiB. */
 const COLLECT_AFTER_BYTES_PER_PAUSE_MS = 4 * MIB;
+/** After a longer pause, collections are left to the runtime. Pauses grow with the heap, and must never approach the failover timeout. */
+const PAUSE_MS_MAX = 1000;
 
 /**
  * Frees the buffer now, so that the next allocation reuses its pages. All views of it become empty: the caller must know that
@@ -39,6 +41,7 @@ export class GarbagePacer {
     const startedMs = this.clock.monotonicMs();
     this.collect();
     const pauseMs = this.clock.monotonicMs() - startedMs;
-    this.#bytesLeft = Math.max(COLLECT_AFTER_BYTES_MIN, pauseMs * COLLECT_AFTER_BYTES_PER_PAUSE_MS);
+    const dueBytes = Math.max(COLLECT_AFTER_BYTES_MIN, pauseMs * COLLECT_AFTER_BYTES_PER_PAUSE_MS);
+    this.#bytesLeft = pauseMs > PAUSE_MS_MAX ? Number.POSITIVE_INFINITY : dueBytes;
   }
 }

@@ -2,7 +2,7 @@
  * Runs full garbage collections earlier than the runtime would. JavaScriptCore lets the heap double between two of them, which
  * wastes hundreds of MiB on a node with many streams, and runs none on a node that has stopped allocating.
  *
- * Known limit: the runtime offers only a blocking full collection. It takes about 100 ms per million streams.
+ * Known limit: the runtime offers only a blocking full collection. It takes 100 to 300 ms per million streams.
  */
 import { gcAndSweep } from "bun:jsc";
 import type { Clock, Timer } from "../lib/clock.ts";

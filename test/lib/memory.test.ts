@@ -8,6 +8,15 @@ test("a large array is freed, but not a small one or a part of one", () => {
   expect([large.length, small.length, shared.length]).toEqual([0, 100, 64 * KIB]);
 });
 
+test("no collection follows one that took more than a second", () => {
+  let nowMs = 0;
+  const pacer = new GarbagePacer({ monotonicMs: () => nowMs }, () => {
+    nowMs += 1001;
+  });
+  for (let count = 0; count < 100; count++) pacer.note(1024 * MIB);
+  expect(nowMs).toBe(1001);
+});
+
 test.each([
   [1, [48, 96, 144, 192]],
   [30, [48, 168]],

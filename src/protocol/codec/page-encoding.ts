@@ -35,7 +35,7 @@ export function isSmallPage(recordCount: number, sizeBytes: number): boolean {
   return recordCount <= INLINE_RECORDS_MAX && sizeBytes <= INLINE_BYTES_MAX;
 }
 
-/** Only a record of its own size makes a page this large. Its encoding is produced in chunks, and is not cached. */
+/** Only a record of its own size makes a page this large. Its encoding is produced in chunks. */
 export function isOversized({ sizeBytes }: Pick<ReadPage, "sizeBytes">): boolean {
   return sizeBytes > PAGE_BYTES_MAX;
 }

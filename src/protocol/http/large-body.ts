@@ -1,21 +1,10 @@
-/** A response whose encoding may be several times as large as its records, and is therefore produced in pieces. */
+/** A response whose encoding may be several times as large as its records, and is therefore produced as the client takes it. */
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { type Chunks, collectPieces, piecesOf } from "../codec/chunks.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
 import { type Exchange, needsContentLength } from "./exchange.ts";
 import { type Body, sharedBody } from "./response.ts";
 import { pacedBody, reserveUntilSent, respondWhenEncoded } from "./response-budget.ts";
-
-/** Encodes all chunks before it responds, in the work queue. Throws `unavailable` if the result does not fit the budget. */
-export function respondWithLength(
-  work: WorkQueue,
-  exchange: Exchange,
-  heldBytes: number,
-  chunks: Chunks,
-  respond: (body: Body) => Response,
-): MaybePromise<Response> {
-  return respondWhenEncoded(exchange, heldBytes, () => work.run("page", collectPieces(chunks)).then(sharedBody), respond);
-}
 
 /**
  * `heldBytes` is the size of the records that `chunks` keeps in memory. Throws `unavailable` if that does not fit the budget. The
@@ -28,7 +17,9 @@ export function respondInPieces(
   chunks: Chunks,
   respond: (body: Body) => Response,
 ): MaybePromise<Response> {
-  if (needsContentLength(exchange)) return respondWithLength(work, exchange, heldBytes, chunks, respond);
+  if (needsContentLength(exchange)) {
+    return respondWhenEncoded(exchange, heldBytes, () => work.run("page", collectPieces(chunks)).then(sharedBody), respond);
+  }
   reserveUntilSent(exchange, heldBytes);
   const nextPiece = piecesOf(work, chunks);
   let isCancelled = false;

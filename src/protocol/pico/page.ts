@@ -1,6 +1,7 @@
 /** Requests and encodes one page of a Pico read. Shared by catch-up and live reads. */
 import { PicoError } from "../../lib/errors.ts";
 import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
+import { collectPieces } from "../codec/chunks.ts";
 import {
   encodePicoBinaryItems,
   encodePicoJsonPage,
@@ -12,7 +13,6 @@ import {
 } from "../codec/page-encoding.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
-import { respondWithLength } from "../http/large-body.ts";
 import { type Body, sharedBody } from "../http/response.ts";
 import { respondWhenEncoded } from "../http/response-budget.ts";
 import { quoteInput } from "../wire/quote-input.ts";
@@ -20,7 +20,9 @@ import { picoResponse } from "./responses.ts";
 import type { PicoFormat } from "./unbounded-read.ts";
 
 /** Response bodies, encoded once for all readers of a page. */
-const jsonBodies = new SteppedPageCache(encodePicoJsonPage);
+const jsonBodies = new SteppedPageCache<Body>(function* (page) {
+  return isOversized(page) ? sharedBody(yield* collectPieces(picoJsonChunks(page))) : yield* encodePicoJsonPage(page);
+});
 const binaryBodies = new SteppedPageCache(function* (page) {
   return sharedBody(yield* encodePicoBinaryItems(page, page.next - page.from));
 });
@@ -80,7 +82,6 @@ export function pageResponse(
   const format = checkFormat(formatName);
   addContentHeaders(head, page, format);
   const respond = (body: Body) => picoResponse(exchange, 200, body, head);
-  if (format === "json" && isOversized(page)) return respondWithLength(work, exchange, page.sizeBytes, picoJsonChunks(page), respond);
   const encode = (): MaybePromise<Body> =>
     format === "raw" ? rawBodies.get(page) : (format === "json" ? jsonBodies : binaryBodies).get(work, page);
   return respondWhenEncoded(exchange, page.sizeBytes, encode, respond);

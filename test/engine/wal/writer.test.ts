@@ -520,9 +520,9 @@ describe("after a segment that acknowledged several appends", () => {
   });
 
   test("the next segment waits at most twice as long as the previous write took, and at most 5 ms", async () => {
-    for (const flushMs of [4, 100]) {
+    for (const flushMs of [2, 100]) {
       const { clock, writer, puts } = await ackThree(flushMs);
-      const waitMs = Math.min(flushMs, COMMIT_DELAY_MS_MAX);
+      const waitMs = Math.min(2 * flushMs, COMMIT_DELAY_MS_MAX);
       await clock.advance(waitMs - 1);
       append(writer, "d");
       await clock.advance(0.9);
