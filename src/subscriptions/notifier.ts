@@ -1,6 +1,7 @@
 /** Tells workers of a wake: calls the webhook, or appends an event to the wake stream, wherever that is. */
 import { decodeUtf8, utf8Encoder } from "../lib/bytes.ts";
 import { isPicoError, messageOf } from "../lib/errors.ts";
+import { parseRetryAfter } from "../lib/retry-after.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import { refreshView } from "../metadata/log/refresh-view.ts";
 import type { StreamService } from "../streams/stream-service.ts";
@@ -13,7 +14,9 @@ import { type AnnounceMessage, type AnnounceReply, decodeMessage, encodeMessage 
 import type { Offer, WebhookTransport } from "./subscription-service.ts";
 
 /** `done` means that the worker has already processed everything in the wake. */
-export type NotifyResult = { readonly kind: "accepted" | "done" } | { readonly kind: "failed"; readonly problem: string };
+export type NotifyResult =
+  | { readonly kind: "accepted" | "done" }
+  | { readonly kind: "failed"; readonly problem: string; readonly retryAfterMs?: number | undefined };
 
 export interface NotifierDeps extends PeerDeps {
   readonly metadata: Metadata;
@@ -64,11 +67,12 @@ export class Notifier {
     const body = utf8Encoder.encode(JSON.stringify(document));
     try {
       const headers = { "content-type": "application/json", "webhook-signature": keys.sign(body, clock.nowMs()) };
-      const { status, body: reply } = await webhooks.post({ url, headers, body }, signal);
+      const { status, retryAfter = null, body: reply } = await webhooks.post({ url, headers, body }, signal);
       if (status >= 200 && status < 300) return { kind: isDone(reply) ? "done" : "accepted" };
       return {
         kind: "failed",
         problem: `the webhook responded with status ${status}${status < 400 ? "; redirects are not followed" : ""}`,
+        retryAfterMs: parseRetryAfter(retryAfter, clock.nowMs()),
       };
     } catch (error) {
       return { kind: "failed", problem: messageOf(error) };

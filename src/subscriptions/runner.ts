@@ -6,6 +6,9 @@
  *           └── a failed attempt is repeated with the same wake, unless a webhook's retry lists a new stream
  * ```
  *
+ * A subscription is *stalled* from the first wake that is wasted until a cursor moves or no records are left. Meanwhile its state has a
+ * failure in every phase, so that it does not look healthy between two attempts.
+ *
  * The state in memory runs ahead of the stream. So nothing leaves the node until it is durable, and a runner whose write fails ends.
  * Its successor starts from what is stored, and gives a lease its full length again.
  */
@@ -34,6 +37,7 @@ import {
 import { Selection } from "./selection.ts";
 import {
   type Ack,
+  type DeliveryFailure,
   type Offer,
   rejection,
   type SubscriptionConfig,
@@ -45,10 +49,17 @@ import { TailLookup } from "./tail-lookup.ts";
 const RETRY_MS_MIN = 1000;
 const RETRY_MS_MAX = 60_000;
 const RETRY_JITTER = 0.2;
+const RETRY_AFTER_MS_MAX = 3_600_000;
 const FREE_WAKES_WITHOUT_PROGRESS = 2;
 const ANNOUNCE_INTERVAL_MS_MAX = 3_600_000;
 /** A handler may finish its wake by callback before it responds. Its request stays open this long, so that it is not cancelled. */
 const FINISHED_ATTEMPT_GRACE_MS = 5000;
+/** A worker that extends its lease for this long without moving a cursor counts as stalled. It keeps the lease. */
+const LEASE_WITHOUT_PROGRESS_MS_MAX = 3_600_000;
+
+const UNCLAIMED = "no worker claimed the wake within lease_ttl_ms; start a worker that follows the wake stream";
+const LEASE_EXPIRED = 'a lease expired without an ack that moved a cursor; send acks, or respond to the webhook with {"done": true}';
+const LEASE_OVERDUE = "a worker has held the lease for an hour without an ack that moved a cursor; check that it is not stuck";
 
 export const INITIAL_STATE: WakeState = { generation: 0, wake: null, failure: null };
 
@@ -64,6 +75,13 @@ export interface RunnerDeps extends StateLogDeps {
   readonly onFatal: (error: unknown) => void;
 }
 
+interface RetryOptions {
+  /** @default one more than the last failure's */
+  readonly count?: number;
+  /** The delay that the webhook asked for. */
+  readonly retryAfterMs?: number | undefined;
+}
+
 export class Runner {
   readonly links: Links;
   readonly lookup: TailLookup;
@@ -77,6 +95,10 @@ export class Runner {
   #wakesWithoutProgress = 0;
   /** How often the current wake has been announced in vain. */
   #unclaimedCount = 0;
+  /** Why the subscription is stalled, or null if it is not. */
+  #stall: string | null = null;
+  /** When the current wake was offered or last moved a cursor, on the monotonic clock. */
+  #progressedMs: number;
   #isEnded = false;
 
   private constructor(
@@ -85,6 +107,7 @@ export class Runner {
     readonly config: SubscriptionConfig,
   ) {
     const { view, clock } = deps;
+    this.#progressedMs = clock.monotonicMs();
     this.links = new Links(view, new Selection(config));
     this.lookup = new TailLookup({
       ...deps,
@@ -109,8 +132,12 @@ export class Runner {
     const { wake, failure } = this.#state;
     if (wake?.phase === "leased") this.#renewLease();
     if (wake?.phase === "announced") this.#awaitClaim();
-    // The wall clock may have stepped, or be another node's.
-    if (failure !== null) this.#pause(Math.min(failure.retryAtMs - this.deps.clock.nowMs(), RETRY_MS_MAX * (1 + RETRY_JITTER)));
+    if (failure?.count === 0) this.#stall = failure.message;
+    else if (failure !== null) {
+      // The wall clock may have stepped, or be another node's.
+      const delayMsMax = Math.max(RETRY_MS_MAX * (1 + RETRY_JITTER), failure.requestedDelayMs ?? 0);
+      this.#pause(Math.min(failure.retryAtMs - this.deps.clock.nowMs(), delayMsMax));
+    }
     this.lookup.request("all");
   }
 
@@ -125,8 +152,8 @@ export class Runner {
     this.deps.onEnded(this);
   }
 
-  get isFailing(): boolean {
-    return this.#state.failure !== null;
+  get failure(): DeliveryFailure | null {
+    return this.#state.failure;
   }
 
   noteTails(tails: Iterable<readonly [streamId: number, tail: number]>): void {
@@ -176,6 +203,7 @@ export class Runner {
         if (wake !== null) this.#finishWake([]);
         throw rejection("NO_PENDING_WORK", "no linked stream has new records");
       }
+      if (this.#stall === UNCLAIMED) this.#stall = null;
       const offer = this.#offer("leased", worker);
       this.#cancelPause();
       this.#renewLease();
@@ -191,11 +219,12 @@ export class Runner {
         throw rejection("FENCED", `wake ${claim.wakeId} of generation ${claim.generation} is not in progress, so no ack was stored`);
       }
       const cursors = this.links.resolveAcks(acks);
-      if (this.links.isProgress(cursors)) this.#wakesWithoutProgress = -1;
+      if (this.links.isProgress(cursors)) this.#noteProgress();
       if (isDone) return this.#finishByWorker(cursors);
       if (cursors.length > 0) this.#write({ cursors });
+      if (this.deps.clock.monotonicMs() - this.#progressedMs >= LEASE_WITHOUT_PROGRESS_MS_MAX) this.#noteStall(LEASE_OVERDUE);
       // A callback shows that the webhook arrived, whatever becomes of its response.
-      if (wake.phase !== "leased") this.#setPhase(wake, "leased");
+      if (wake.phase !== "leased" || this.#stall !== (this.failure?.message ?? null)) this.#setPhase(wake, "leased");
       this.#renewLease();
       return false;
     });
@@ -227,14 +256,17 @@ export class Runner {
   #advance(): void {
     const { wake, failure } = this.#state;
     if (this.#isEnded || this.#attempt !== null || wake?.phase === "leased" || this.#retryTimer !== null) return;
-    if (this.links.hasWork) this.#deliver().catch(this.deps.onFatal);
-    else if ((wake !== null || failure !== null) && this.lookup.isComplete) this.#finishWake([]);
+    if (this.links.hasWork) {
+      if (wake?.phase === "announced") this.#noteStall(this.#stall ?? UNCLAIMED);
+      this.#deliver().catch(this.deps.onFatal);
+    } else if ((wake !== null || failure !== null) && this.lookup.isComplete) this.#finishWake([]);
   }
 
   /** Stores the current wake, or a new one, in the given phase, and returns what a worker needs for it. */
   #offer(phase: StoredWake["phase"], holder: string | null): Offer & { readonly links: readonly StreamLink[] } {
-    const { keys, random } = this.deps;
-    const { failure } = this.#state;
+    const { clock, keys, random } = this.deps;
+    const failure = phase === "due" ? this.failure : this.#stallFailure(this.config.leaseTtlMs);
+    this.#progressedMs = clock.monotonicMs();
     const links = this.links.listForWake();
     const cursors = this.links.missingCursors(links);
     // A failed attempt may have reached the webhook. Its acks name streams, so they must not apply to a new stream of the same name.
@@ -242,7 +274,7 @@ export class Runner {
     const generation = this.#state.generation + (wake === null ? 1 : 0);
     const wakeId = wake?.id ?? `w_${randomHex(random, 12)}`;
     const token = keys.issueToken(this.log.streamId, wakeId);
-    const state = { generation, wake: { id: wakeId, phase, holder }, failure: phase === "due" ? failure : null };
+    const state = { generation, wake: { id: wakeId, phase, holder }, failure };
     this.#write({ state, cursors });
     return { config: this.config, wakeId, generation, token, links };
   }
@@ -267,7 +299,7 @@ export class Runner {
     const { wake } = this.#state;
     if (result.kind === "done") this.#finishWake(this.links.cursorsAtTails(links));
     else if (wake?.phase === "leased") return;
-    else if (result.kind === "failed") this.#fail(result.problem, wake);
+    else if (result.kind === "failed") this.#fail(result.problem, wake, { retryAfterMs: result.retryAfterMs });
     else {
       assert(wake !== null, "a wake lasts as long as its attempt");
       this.#setPhase(wake, this.config.delivery.type === "webhook" ? "leased" : "announced");
@@ -276,13 +308,33 @@ export class Runner {
 
   #setPhase(wake: StoredWake, phase: "announced" | "leased"): void {
     this.#cancelPause();
-    this.#write({ state: { ...this.#state, wake: { ...wake, phase }, failure: null } });
-    if (phase === "announced") this.#awaitClaim();
+    const nextAttemptMs = phase === "announced" ? this.#awaitClaim() : this.config.leaseTtlMs;
+    this.#write({ state: { ...this.#state, wake: { ...wake, phase }, failure: this.#stallFailure(nextAttemptMs) } });
   }
 
-  /** The event may have been trimmed, or its reader may have failed, so an unclaimed wake is announced again, ever more rarely. */
-  #awaitClaim(): void {
-    this.#pause(Math.min(this.config.leaseTtlMs * 2 ** this.#unclaimedCount++, ANNOUNCE_INTERVAL_MS_MAX));
+  #noteProgress(): void {
+    this.#wakesWithoutProgress = -1;
+    this.#progressedMs = this.deps.clock.monotonicMs();
+    this.#stall = null;
+  }
+
+  #noteStall(reason: string): void {
+    if (this.#stall === null) this.deps.log.warn("a subscription is making no progress", { subscription: this.config.id, reason });
+    this.#stall = reason;
+  }
+
+  #stallFailure(nextAttemptMs: number): DeliveryFailure | null {
+    return this.#stall === null ? null : { count: 0, message: this.#stall, retryAtMs: this.deps.clock.nowMs() + nextAttemptMs };
+  }
+
+  /**
+   * The event may have been trimmed, or its reader may have failed, so an unclaimed wake is announced again, ever more rarely. Returns
+   * the time until then.
+   */
+  #awaitClaim(): number {
+    const delayMs = Math.min(this.config.leaseTtlMs * 2 ** this.#unclaimedCount++, ANNOUNCE_INTERVAL_MS_MAX);
+    this.#pause(delayMs);
+    return delayMs;
   }
 
   /** A worker that keeps ending wakes without an ack would otherwise be woken in a tight loop. */
@@ -290,11 +342,8 @@ export class Runner {
     const excessCount = ++this.#wakesWithoutProgress - FREE_WAKES_WITHOUT_PROGRESS;
     if (excessCount <= 0 || !this.links.hasWork) return this.#finishWake(cursors);
     this.#detachAttempt();
-    this.#fail(
-      `the last ${this.#wakesWithoutProgress} wakes ended without an ack that moved a cursor; send acks with done`,
-      null,
-      excessCount,
-    );
+    this.#stall = `the last ${this.#wakesWithoutProgress} wakes ended without an ack that moved a cursor; send acks with done`;
+    this.#fail(this.#stall, null, { count: excessCount });
     return true;
   }
 
@@ -306,25 +355,30 @@ export class Runner {
 
   /** Returns whether another wake follows. */
   #finishWake(cursors: readonly StoredCursor[]): boolean {
-    if (this.links.isProgress(cursors)) this.#wakesWithoutProgress = 0;
+    if (this.links.isProgress(cursors)) this.#noteProgress();
+    if (!this.links.hasWork) this.#stall = null;
+    this.#wakesWithoutProgress = Math.max(0, this.#wakesWithoutProgress);
     this.#unclaimedCount = 0;
     this.#detachAttempt();
     this.#leaseTimer?.cancel();
     this.#cancelPause();
-    this.#write({ state: { ...this.#state, wake: null, failure: null }, cursors });
+    this.#write({ state: { ...this.#state, wake: null, failure: this.#stallFailure(0) }, cursors });
     const { hasWork } = this.links;
     this.#advance();
     return hasWork;
   }
 
   /** `wake` is the one to attempt again, or null for a new one. */
-  #fail(message: string, wake: StoredWake | null, count = (this.#state.failure?.count ?? 0) + 1): void {
+  #fail(message: string, wake: StoredWake | null, options: RetryOptions = {}): void {
     const { clock, random, log } = this.deps;
+    const { count = (this.failure?.count ?? 0) + 1, retryAfterMs = 0 } = options;
+    const requestedDelayMs = Math.min(retryAfterMs, RETRY_AFTER_MS_MAX);
     const jitter = 1 + RETRY_JITTER * (2 * random.fraction() - 1);
-    const delayMs = Math.round(Math.min(RETRY_MS_MIN * 2 ** (count - 1), RETRY_MS_MAX) * jitter);
+    const delayMs = Math.max(requestedDelayMs, Math.round(Math.min(RETRY_MS_MIN * 2 ** (count - 1), RETRY_MS_MAX) * jitter));
     if (count === 1) log.warn("failed to deliver a wake; retrying", { subscription: this.config.id, reason: message });
     this.#leaseTimer?.cancel();
-    this.#write({ state: { ...this.#state, wake, failure: { count, message, retryAtMs: clock.nowMs() + delayMs } } });
+    const failure = { count, message, retryAtMs: clock.nowMs() + delayMs, ...(requestedDelayMs > 0 ? { requestedDelayMs } : {}) };
+    this.#write({ state: { ...this.#state, wake, failure } });
     this.#pause(delayMs);
   }
 
@@ -347,8 +401,10 @@ export class Runner {
     this.#leaseTimer = this.deps.clock.schedule(leaseTtlMs, () => {
       this.#attempt?.abort();
       this.#attempt = null;
-      if (this.isLeased) this.#finishWake([]);
-      else this.#fail(`the webhook neither responded nor called back within lease_ttl_ms (${leaseTtlMs})`, null);
+      if (this.isLeased) {
+        if (this.#wakesWithoutProgress >= 0 && this.links.hasWork) this.#noteStall(LEASE_EXPIRED);
+        this.#finishWake([]);
+      } else this.#fail(`the webhook neither responded nor called back within lease_ttl_ms (${leaseTtlMs})`, null);
     });
   }
 }

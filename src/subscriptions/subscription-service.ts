@@ -46,11 +46,13 @@ export interface Link {
 }
 
 export interface DeliveryFailure {
-  /** The number of consecutive failed attempts. */
+  /** The number of consecutive failed attempts. It is 0 if wakes are delivered, but no cursor moves. */
   readonly count: number;
   readonly message: string;
   /** Wall clock time. */
   readonly retryAtMs: number;
+  /** The delay that the webhook asked for with `Retry-After`, if it did. Older nodes ignore it. */
+  readonly requestedDelayMs?: number;
 }
 
 export interface SubscriptionDescription {
@@ -119,6 +121,8 @@ export interface WebhookRequest {
 
 export interface WebhookResponse {
   readonly status: number;
+  /** The value of the `Retry-After` header. */
+  readonly retryAfter?: string | undefined;
   /** Empty if it was too long to be a reply. */
   readonly body: Uint8Array;
 }

@@ -48,10 +48,14 @@ export interface SubscriptionsDeps extends Omit<RunnerTableDeps, "view" | "keys"
   readonly secret: (() => string | null) | undefined;
 }
 
+const FAILING_LISTED_MAX = 20;
+
 export interface SubscriptionStats {
-  /** The subscriptions that run on this node, and those of them whose last attempt failed. */
+  /** The subscriptions that run on this node, and those of them whose last attempt failed or that make no progress. */
   readonly runningCount: number;
   readonly failingCount: number;
+  /** The first few failing ones. */
+  readonly failing: readonly (SubscriptionName & { readonly error: string })[];
   /** Attempts since the node started. */
   readonly attempts: { readonly delivered: number; readonly failed: number };
 }
@@ -76,9 +80,13 @@ export class Subscriptions implements SubscriptionService {
 
   get stats(): SubscriptionStats {
     const runners = this.#table.runners();
+    const failing = runners.filter(({ failure }) => failure !== null);
     return {
       runningCount: runners.length,
-      failingCount: runners.filter(({ isFailing }) => isFailing).length,
+      failingCount: failing.length,
+      failing: failing
+        .slice(0, FAILING_LISTED_MAX)
+        .map(({ config: { root, id }, failure }) => ({ root, id, error: failure?.message ?? "" })),
       attempts: this.#notifier.counts,
     };
   }

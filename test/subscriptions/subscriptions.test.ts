@@ -118,7 +118,7 @@ test("a worker that keeps ending wakes without acks is woken ever more rarely", 
   expect((await stage.describe()).failure?.message).toContain("send acks");
 });
 
-test("an unclaimed wake is announced again at doubling intervals, until it is claimed", async () => {
+test("an unclaimed wake is announced again at doubling intervals, and is failing, until it is claimed", async () => {
   const stage = await setUp(DONE);
   const { subscriptions, streams } = stage.core;
   const name = { root: "/pull", id: "p" };
@@ -129,9 +129,75 @@ test("an unclaimed wake is announced again at doubling intervals, until it is cl
   const eventCount = async () => (await streams.head(delivery.wakeStream)).nextOffset - 1;
   await stage.clock.advance(6.5 * LEASE_MS);
   expect(await eventCount()).toBe(3);
+  const { failure } = await settled(subscriptions.describe(name));
+  expect(failure?.message).toContain("no worker claimed");
+  expect(failure?.retryAtMs).toBeGreaterThan(stage.clock.nowMs());
   expect((await settled(subscriptions.claim(name, "w"))).generation).toBe(1);
+  expect((await settled(subscriptions.describe(name))).failure).toBeNull();
   await stage.clock.advance(0.9 * LEASE_MS);
   expect(await eventCount()).toBe(3);
+});
+
+test.each([
+  ["in seconds", () => "600", 600],
+  ["as a date", (nowMs: number) => new Date(nowMs + 600_000).toUTCString(), 600],
+  ["for at most an hour", () => "99999999999999", 3600],
+])(
+  "a retry waits for Retry-After %s, also across a restart",
+  async (_, header, seconds) => {
+    const stage = await setUp(DOWN);
+    stage.response = { ...DOWN, status: 429, retryAfter: header(stage.clock.nowMs()) };
+    await stage.clock.advance(1200);
+    await stage.restart();
+    await stage.clock.advance((seconds - 10) * 1000);
+    expect(stage.calls).toHaveLength(2);
+    await stage.clock.advance(10_500);
+    expect(stage.calls.length).toBeGreaterThan(2);
+  },
+  60_000,
+);
+
+test.each(["0", "-5", "soon", "Thu, 01 Jan 1970 00:00:00 GMT"])("Retry-After: %s leaves the backoff as it is", async (retryAfter) => {
+  const stage = await setUp({ ...DOWN, retryAfter });
+  await stage.clock.advance(4000);
+  expect(stage.calls).toHaveLength(3);
+});
+
+test("a webhook that accepts wakes and never acknowledges is failing, also after a restart, until a cursor moves", async () => {
+  const stage = await setUp(ACCEPTED);
+  expect((await stage.describe()).failure).toBeNull();
+  await stage.clock.advance(LEASE_MS);
+  for (let round = 0; round < 8; round++) {
+    if (round === 4) await stage.restart();
+    expect((await stage.describe()).failure?.message).toContain("a lease expired without an ack");
+    expect(stage.core.subscriptions.stats).toMatchObject({ failingCount: 1, failing: [NAME] });
+    await stage.clock.advance(LEASE_MS / 2);
+  }
+  const { wake_id: wakeId, generation, callback_token: token = "" } = stage.calls[stage.calls.length - 1].wake;
+  await settled(stage.core.subscriptions.acknowledge(NAME, { wakeId, generation, token }, [{ unit: "/a", position: 1 }], false));
+  expect((await stage.describe()).failure).toBeNull();
+  await stage.create("/b");
+  await stage.clock.advance(1.5 * LEASE_MS);
+  expect(stage.core.subscriptions.stats.failingCount).toBe(0);
+});
+
+test("a worker that extends its lease for an hour without progress keeps the lease, and is failing", async () => {
+  const stage = await setUp(ACCEPTED);
+  while (stage.clock.monotonicMs() < 3_610_000) {
+    if (stage.clock.monotonicMs() < 3_590_000) expect(stage.core.subscriptions.stats.failingCount).toBe(0);
+    await stage.clock.advance(LEASE_MS - 500);
+    await stage.callBack(stage.calls[0].wake);
+  }
+  expect([stage.calls.length, (await stage.describe()).failure?.message]).toEqual([1, expect.stringContaining("for an hour")]);
+}, 60_000);
+
+test("a stall is cleared when its records are deleted", async () => {
+  const stage = await setUp(ACCEPTED);
+  await stage.clock.advance(LEASE_MS);
+  expect(stage.core.subscriptions.stats.failingCount).toBe(1);
+  await settled(stage.core.streams.delete("/a"));
+  await stage.clock.advance(LEASE_MS);
+  expect(stage.core.subscriptions.stats.failingCount).toBe(0);
 });
 
 test("a failure is cleared when its records are deleted", async () => {

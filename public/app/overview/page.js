@@ -7,6 +7,7 @@ import { makeBusiestStreams } from "./busiest-streams.js";
 import { makeHistory, makeNodes, makeTransfers } from "./cluster-tables.js";
 import { makeErrors } from "./errors.js";
 import { makeLoops } from "./loops.js";
+import { makeSubscriptions } from "./subscriptions.js";
 import { makeThisNode } from "./this-node.js";
 import { makeTiles, STATS, STORAGE, SUMMARY } from "./tiles.js";
 import { makeCharts } from "./traffic-charts.js";
@@ -27,8 +28,9 @@ export function showOverview(root, _route, { feed, signal }) {
     history: makeHistory(),
     errors: makeErrors(),
     thisNode: makeThisNode(),
+    subscriptions: makeSubscriptions(),
   };
-  const { busiest, loops, nodes, transfers, history, errors, thisNode } = tables;
+  const { busiest, loops, nodes, transfers, history, errors, thisNode, subscriptions } = tables;
   const sections = [
     element("section", { class: "tiles", "aria-label": "Summary" }, summary.nodes),
     element(
@@ -46,7 +48,7 @@ export function showOverview(root, _route, { feed, signal }) {
     element("div", { class: "panels" }, thisNode.node, loops.node),
   ];
   const head = element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Overview"), headline, subline);
-  root.append(head, denied, loops.alert, ...sections);
+  root.append(head, denied, loops.alert, subscriptions.alert, ...sections);
   const show = () => {
     const { state, long } = nodeState(feed);
     setState(headline, state);

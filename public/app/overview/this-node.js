@@ -19,6 +19,7 @@ export function makeThisNode() {
         snapshot.taken === 0 ? "none since startup" : `${formatInstant(snapshot.lastAtMs)}, ${formatBytes(snapshot.lastBytes)}`,
       ],
       ["Last scrub", scrubSummary(cluster.scrub)],
+      ["Subscriptions", subscriptionsText(activity?.subscriptions)],
       ["Uploads", uploadText(activity)],
       ["Block cache", activity === null ? NO_VALUE : blockCacheText(activity.caches.block)],
     ];
@@ -34,6 +35,12 @@ function gcText({ backlog, heldUntilMs, refused, refusedSegments, refusedSinceMs
   const { code, key } = lastRefusal;
   const objects = `${formatCount(refused)} rejected by the store since ${formatInstant(refusedSinceMs)}, last ${key}: ${code}`;
   return `${waiting}, ${objects}${segments}`;
+}
+
+function subscriptionsText(subscriptions) {
+  if (subscriptions === undefined) return NO_VALUE;
+  const { count, failingCount } = subscriptions;
+  return count === 0 ? "none" : `${formatCount(count)}, ${failingCount === 0 ? "none" : formatCount(failingCount)} failing`;
 }
 
 function uploadText(activity) {

@@ -44,6 +44,11 @@ export function describeActivity(stats: NodeStats, { nowMs, samples, errors }: R
       receivedBytes: kafka.receivedBytes,
       sentBytes: kafka.sentBytes,
     },
+    subscriptions: {
+      count: core?.subscriptions.runningCount ?? 0,
+      failingCount: core?.subscriptions.failingCount ?? 0,
+      failing: [...(core?.subscriptions.failing ?? [])],
+    },
     streams: { count: core?.streamCount ?? 0, open: core?.openCount ?? 0 },
     caches: core?.caches ?? { log: NO_CACHE, block: NO_CACHE },
     memory: { residentBytes: stats.residentBytes },

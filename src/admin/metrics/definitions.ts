@@ -143,7 +143,7 @@ const SUBSCRIPTIONS: readonly MetricDefinition[] = [
   coreGauge("pico_subscriptions", "Subscriptions that run on this node", ({ subscriptions }) => subscriptions.runningCount),
   coreGauge(
     "pico_failing_subscriptions",
-    "Subscriptions on this node whose last delivery failed",
+    "Subscriptions on this node whose last delivery failed, or that make no progress",
     ({ subscriptions }) => subscriptions.failingCount,
   ),
   coreCounter(

@@ -69,6 +69,7 @@ const ACTIVITY_EXAMPLE: Activity = {
   errors: [{ atMs: 1_760_000_004_000, level: "warn", message: "upload failed; retrying: no space left on device", count: 2 }],
   readers: { longPoll: 2, sse: 8, parked: 10 },
   kafka: { connections: 4, requests: 5120, errors: 2, receivedBytes: 8_388_608, sentBytes: 16_777_216 },
+  subscriptions: { count: 3, failingCount: 1, failing: [{ root: "", id: "indexer", error: "the webhook responded with status 500" }] },
   streams: { count: 40, open: 12 },
   caches: { log: CACHE_EXAMPLE, block: { ...CACHE_EXAMPLE, bytesMax: 104_857_600 } },
   memory: { residentBytes: 134_217_728 },

@@ -94,6 +94,18 @@ export const ActivityResponse = t.Object(
       receivedBytes: Count("Bytes received from Kafka clients since startup"),
       sentBytes: Count("Bytes sent to Kafka clients since startup"),
     }),
+    subscriptions: t.Object({
+      count: Count("Subscriptions that run on this node"),
+      failingCount: Count("Those whose last delivery failed, or that make no progress"),
+      failing: t.Array(
+        t.Object({
+          root: t.String({ description: "The part of its path before `/__ds`" }),
+          id: t.String({ description: "Its id under that root" }),
+          error: t.String({ description: "Its `last_error`" }),
+        }),
+        { description: "Up to 20 of the failing ones" },
+      ),
+    }),
     streams: t.Object({
       count: Count("Streams, including deleted ones that are retained for their forks"),
       open: Count("Streams in use on this node"),

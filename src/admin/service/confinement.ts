@@ -18,12 +18,13 @@ export function confineCluster(grant: Grant | null, cluster: Cluster): Cluster {
   return { ...cluster, busiestStreams: cluster.busiestStreams.filter(({ name, topic }) => grant.covers(topic?.name ?? name)) };
 }
 
-/** Log messages may name any stream. */
+/** Log messages and subscriptions may name any stream. */
 export function confineActivity(grant: Grant | null, activity: Activity): Activity {
   if (grant?.isConfined !== true) return activity;
   return {
     ...activity,
     errors: [],
+    subscriptions: { ...activity.subscriptions, failing: [] },
     loops: activity.loops.map((loop) => (loop.lastError === null ? loop : { ...loop, lastError: HIDDEN })),
   };
 }

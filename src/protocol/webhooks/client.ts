@@ -82,7 +82,7 @@ export class WebhookClient implements WebhookTransport {
     signal.addEventListener("abort", abort, { once: true });
     try {
       const response = await request.response;
-      return { status: response.statusCode ?? 0, body: await readShortBody(response) };
+      return { status: response.statusCode ?? 0, retryAfter: response.headers["retry-after"], body: await readShortBody(response) };
     } finally {
       signal.removeEventListener("abort", abort);
       outgoing.destroy();

@@ -71,7 +71,7 @@ const STATS: NodeStats = {
     watchedCount: 113,
     retention: { watchedCount: 901, checkCount: 902, trimCount: 903, trimmedRecords: 904 },
     files: { fileCount: 701, fileBytes: 702, failureCount: 703, failingCount: 704, lagRecords: 705, lagMs: 706_000 },
-    subscriptions: { runningCount: 601, failingCount: 602, attempts: { delivered: 603, failed: 604 } },
+    subscriptions: { runningCount: 601, failingCount: 602, failing: [], attempts: { delivered: 603, failed: 604 } },
     payloads: { reservedCount: 701, reservedBytes: 702, uploadedBytes: 703, downloadedBytes: 704, hashedBytes: 705 },
     payloadSweeps: { deletedCount: 706, deletedBytes: 707, failureCount: 708, failingScopeCount: 709 },
     topics: { count: 401, segments: { active: 402, sealed: 403 } },

@@ -39,6 +39,11 @@ test("a redirect is not followed", async () => {
   expect((await post(server.url.href)).status).toBe(307);
 });
 
+test("the response's Retry-After is passed on", async () => {
+  await using server = serve(() => new Response(null, { status: 429, headers: { "Retry-After": "120" } }));
+  expect(await post(server.url.href)).toMatchObject({ status: 429, retryAfter: "120" });
+});
+
 test("an endless body is cut off", async () => {
   await using server = serve(
     () => new Response(new ReadableStream({ pull: (controller) => Bun.sleep(1).then(() => controller.enqueue(new Uint8Array(16_384))) })),

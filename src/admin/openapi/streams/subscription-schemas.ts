@@ -54,9 +54,11 @@ export const Subscription = t.Object(
     wake_stream: Nullable(Text(WAKE_STREAM), "for a webhook"),
     lease_ttl_ms: LeaseTtl,
     created_at: Text("In RFC 3339 format"),
-    status: t.Union([t.Literal("active"), t.Literal("failed")], { description: "`failed` while a failed delivery waits for its retry" }),
+    status: t.Union([t.Literal("active"), t.Literal("failed")], {
+      description: "`failed` while a failed delivery waits for its retry, or no worker makes progress",
+    }),
     description: Nullable(Text("As given"), "if there is none"),
-    last_error: Nullable(Text("Why the last delivery failed"), "unless `failed`"),
+    last_error: Nullable(Text("Why the last delivery failed, or what prevents progress"), "unless `failed`"),
     next_attempt_at: Nullable(Text("In RFC 3339 format"), "unless `failed`"),
   },
   { $id: "Subscription" },
