@@ -52,7 +52,7 @@ export function unknownTopic(topic: string): KafkaError {
   return new KafkaError("UNKNOWN_TOPIC_OR_PARTITION", `topic ${topic} does not exist`);
 }
 
-/** Every method throws or rejects with `KafkaError`. */
+/** Methods throw or reject with `KafkaError`. */
 export class Partitions {
   constructor(private readonly deps: PartitionsDeps) {}
 
@@ -71,6 +71,16 @@ export class Partitions {
       throw new KafkaError("INVALID_TOPIC_EXCEPTION", `${problem}; use it over HTTP, or create a topic with partitions`);
     }
     return { name, id: topic.topicId, isPlainStream: false, settings: topic.settings, streamIds: topic.active };
+  }
+
+  /** Returns null unless this node's view has the partition. Checks no permission. */
+  streamIdOf(topic: string, partition: number, grant: Grant | null): number | null {
+    try {
+      return this.find(streamNameOf(topic, grant))?.streamIds[partition] ?? null;
+    } catch (error) {
+      if (error instanceof KafkaError) return null;
+      throw error;
+    }
   }
 
   /** Works on any node. Catches up with the command log before it denies that the topic has `partitionsMin` partitions. */

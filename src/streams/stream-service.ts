@@ -95,11 +95,8 @@ export interface AppendRequest {
 
 export interface KafkaTerms {
   readonly stamp: KafkaStamp;
-  /**
-   * What to do if the stream does not know the producer and the sequence is not 0. `retry` throws `unavailable`, and `reject` throws
-   * `sequence_gap`, as does `accept` on a stream that was never written.
-   */
-  readonly ifUnknown: "accept" | "retry" | "reject";
+  /** What to do if the stream does not know the producer and the sequence is not 0. `retry` throws `unavailable`. */
+  readonly ifUnknown: "accept" | "retry";
 }
 
 /** An append that has its place in the stream's order. */

@@ -18,6 +18,7 @@ import {
   isCompressed,
   type ProduceBatch,
   peekProducer,
+  peekRecordCount,
   transactionsNotSupported,
 } from "../records/produce-batch.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
@@ -96,8 +97,9 @@ export class Producing {
   async #submit(progress: Progress, topic: string, partition: number, bytes: Uint8Array | null): Promise<Submission> {
     const producer = peekProducer(bytes);
     const sent = producer === null ? null : { topic, partition, producer };
+    const recordCount = peekRecordCount(bytes);
     const refuse = (error: unknown): Submission => {
-      if (sent !== null) this.#rejected.noteRejected(sent);
+      if (sent !== null) this.#noteRejected(sent, progress.call, isAbandoned(error, recordCount));
       return { response: this.#failure(topic, partition, error) };
     };
     try {
@@ -119,6 +121,12 @@ export class Producing {
     } catch (error) {
       return refuse(error);
     }
+  }
+
+  #noteRejected(sent: SentBatch, { grant }: ProduceCall, isFinal: boolean): void {
+    const streamId = this.context.partitions.streamIdOf(sent.topic, sent.partition, grant);
+    if (isFinal) this.#rejected.noteAbandoned(sent, streamId);
+    else this.#rejected.noteRejected(sent, streamId);
   }
 
   /** Separate from `#submit`, where a closure would keep the records in memory until they are durable. */
@@ -170,23 +178,21 @@ export class Producing {
     return batch;
   }
 
-  #append({ name, streamEpoch }: StreamEntry, { records }: ProduceBatch, sent: SentBatch | null): MaybePromise<SubmittedAppend> {
+  #append({ name, streamId }: StreamEntry, { records }: ProduceBatch, sent: SentBatch | null): MaybePromise<SubmittedAppend> {
     const { metadata, streams } = this.context;
     checkTimestamps(records, metadata.databaseNowMs());
     const request = { name, records, close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
     if (sent === null) return streams.submit(request);
-    const { baseSequence } = sent.producer;
-    const rejectedSequence = this.#rejected.lowestSequence(sent);
-    // After a move, the previous leader may have rejected an earlier batch. Clients resend their oldest batch first, so this one is
-    // the oldest if it comes again.
-    const ifUnknown = rejectedSequence === null ? (streamEpoch > 1 ? "retry" : "accept") : ifUnknownAfter(rejectedSequence, baseSequence);
+    const ifUnknown = this.#rejected.isOldestRetry(sent, streamId) ? "accept" : "retry";
     return streams.submit({ ...request, kafka: { stamp: { ...sent.producer, recordCount: records.length }, ifUnknown } });
   }
 }
 
-function ifUnknownAfter(rejectedSequence: number, baseSequence: number): "accept" | "retry" | "reject" {
-  if (baseSequence === rejectedSequence) return "accept";
-  return baseSequence < rejectedSequence ? "retry" : "reject";
+/** Whether no client sends these records again. The Java client splits a batch that is too large, unless it has only one record. */
+function isAbandoned(error: unknown, recordCount: number): boolean {
+  if (!(error instanceof KafkaError)) return false;
+  if (error.errorName === "MESSAGE_TOO_LARGE") return recordCount === 1;
+  return error.errorName === "INVALID_RECORD" || error.errorName === "INVALID_TIMESTAMP";
 }
 
 function checkOptions({ acks, transactionalId }: RequestBody<"Produce">): void {

@@ -89,6 +89,11 @@ export function peekProducer(batch: Uint8Array | null): BatchProducer | null {
   return batch === null || batch.length < RECORDS_AT ? null : readProducer(new DataView(batch.buffer, batch.byteOffset, RECORDS_AT));
 }
 
+/** What the header of a batch that is not checked yet says. Returns 0 if there is no header. */
+export function peekRecordCount(batch: Uint8Array | null): number {
+  return batch === null || batch.length < RECORDS_AT ? 0 : new DataView(batch.buffer, batch.byteOffset, RECORDS_AT).getInt32(COUNT_AT);
+}
+
 /** What the header of a batch that is not checked yet says. */
 export function isCompressed(batch: Uint8Array | null): boolean {
   return ((batch?.[ATTRIBUTES_AT + 1] ?? 0) & COMPRESSION_MASK) !== 0;

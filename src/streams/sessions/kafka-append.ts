@@ -3,12 +3,12 @@ import type { KafkaProducer, KafkaStamp } from "../../engine/records/kafka-produ
 import { PicoError } from "../../lib/errors.ts";
 
 /** Sequence 0 follows the one below this. */
-const SEQUENCE_SPACE = 2 ** 31;
+export const SEQUENCE_SPACE = 2 ** 31;
 
 export type KafkaDecision =
   | { readonly kind: "write" }
   | { readonly kind: "duplicate"; readonly baseOffset: number }
-  /** The stream does not know the producer, which does not start at 0: it was forgotten, or its first batch is missing. */
+  /** The stream does not know the producer, which does not start at 0: it was forgotten, wrote to a deleted stream, or lost a batch. */
   | { readonly kind: "unknown" }
   | { readonly kind: "reject"; readonly error: PicoError };
 
@@ -30,7 +30,7 @@ export function decideKafkaAppend(known: KafkaProducer | undefined, stamp: Kafka
   return { kind: "reject", error: outOfOrder(baseSequence, expected) };
 }
 
-export function outOfOrder(received: number, expected: number): PicoError {
+function outOfOrder(received: number, expected: number): PicoError {
   return new PicoError("sequence_gap", `producer sequence ${received} is out of order: expected ${expected}`, {
     expected: String(expected),
     received: String(received),

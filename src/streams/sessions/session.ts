@@ -33,7 +33,7 @@ import type {
 } from "../stream-service.ts";
 import { type AppendState, decideAppend } from "./append-decision.ts";
 import { deadlineAfter } from "./expiry.ts";
-import { decideKafkaAppend, outOfOrder } from "./kafka-append.ts";
+import { decideKafkaAppend } from "./kafka-append.ts";
 import { decideKeyedAppend } from "./keyed-append.ts";
 import { checkPayloads } from "./payload-rule.ts";
 import { resolvePosition } from "./read-position.ts";
@@ -236,9 +236,7 @@ export class StreamSession implements AppendState {
       case "reject":
         return this.reject(decision.error);
       case "unknown":
-        if (ifUnknown === "accept" && this.nextOffset > 0) return null;
-        // A gap is final for the client, and a node that may have been fenced cannot know that there is one.
-        if (this.gate.isOpen && (ifUnknown === "reject" || this.nextOffset === 0)) throw outOfOrder(stamp.baseSequence, 0);
+        if (ifUnknown === "accept") return null;
         throw unavailable(`producer ${stamp.producerId} is unknown here, and may have earlier batches to send`);
     }
   }

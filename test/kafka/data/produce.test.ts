@@ -205,20 +205,66 @@ describe("an idempotent producer", () => {
     ]);
   });
 
-  test("that is unknown may start anywhere unless the stream is new, and its sequence wraps", async () => {
+  test("that is unknown may start anywhere after one retry, and its sequence wraps", async () => {
     await createStream(node, "unknown");
-    expect(await produce(client, "unknown", ["a"], from(5, 0, 1n))).toBe(OUT_OF_ORDER);
-    await produce(client, "unknown", ["first"]);
-    expect(await produce(client, "unknown", ["a", "b", "c"], from(2 ** 31 - 2))).toBe(1);
-    expect(await produce(client, "unknown", ["d"], from(1))).toBe(4);
-    expect(await produce(client, "unknown", ["a", "b", "c"], from(2 ** 31 - 2))).toBe(1);
+    const flight = () =>
+      Promise.all([produce(client, "unknown", ["a", "b", "c"], from(2 ** 31 - 2)), produce(client, "unknown", ["d"], from(1))]);
+    expect([await flight(), await flight(), await flight()]).toEqual([
+      [NOT_LEADER, NOT_LEADER],
+      [0, 3],
+      [0, 3],
+    ]);
+  });
+
+  test.each([
+    ["is empty", []],
+    ["has records", ["other"]],
+  ])("goes on in order after its topic is deleted and created again, if the new one %s", async (_, others) => {
+    const topic = `again-${others.length}`;
+    const send = (...sequences: number[]) => Promise.all(sequences.map((each) => produce(client, topic, [String(each)], from(each))));
+    await createStream(node, topic);
+    await send(0, 1);
+    await client.request("DeleteTopics", 5, { topicNames: [topic] });
+    await createStream(node, topic);
+    if (others.length > 0) await produce(client, topic, others);
+    expect(await send(2, 3, 4)).toEqual([NOT_LEADER, NOT_LEADER, NOT_LEADER]);
+    // As from a connection that the client has given up.
+    expect(await send(3, 4)).toEqual([NOT_LEADER, NOT_LEADER]);
+    expect(await send(2, 3, 4, 2)).toEqual([0, 1, 2, 0].map((offset) => offset + others.length));
+    expect((await fetchFrom(client, { topic, offset: 0 })).values).toEqual([...others, "2", "3", "4"]);
+  });
+
+  test("cannot overtake a batch that arrived while its topic did not exist", async () => {
+    const send = (sequence: number) => produce(client, "between", ["a"], from(sequence));
+    expect(await send(5)).toBe("UNKNOWN_TOPIC_OR_PARTITION");
+    await createStream(node, "between");
+    expect([await send(6), await send(6), await send(5), await send(6)]).toEqual([NOT_LEADER, NOT_LEADER, 0, 1]);
+  });
+
+  test("does not wait for a batch that a deleted topic of the same name rejected", async () => {
+    const send = (sequence: number) => produce(client, "stale", ["a"], from(sequence));
+    await createStream(node, "stale");
+    expect(await send(5)).toBe(NOT_LEADER);
+    await client.request("DeleteTopics", 5, { topicNames: ["stale"] });
+    await createStream(node, "stale");
+    expect([await send(9), await send(9)]).toEqual([NOT_LEADER, 0]);
+  });
+
+  test.each([
+    ["INVALID_TIMESTAMP", "a", Date.now() + 2 * 3_600_000],
+    ["MESSAGE_TOO_LARGE", "x".repeat(2 * MIB), 0],
+  ])("goes on after its first record has failed with %s", async (error, value, timestampMs) => {
+    await createStream(node, error);
+    expect(await produce(client, error, [value], { ...from(0), timestampsMs: [timestampMs] })).toBe(error);
+    expect([await produce(client, error, ["b"], from(1)), await produce(client, error, ["b"], from(1))]).toEqual([NOT_LEADER, 0]);
   });
 
   test("whose first batch is rejected cannot write the next one ahead of it", async () => {
     await createStream(node, "ordered");
     await produce(client, "ordered", ["other"]);
     const results = [produce(client, "ordered", ["a", "x".repeat(2 * MIB)], from(0)), produce(client, "ordered", ["c"], from(2))];
-    expect(await Promise.all(results)).toEqual(["MESSAGE_TOO_LARGE", OUT_OF_ORDER]);
+    expect(await Promise.all(results)).toEqual(["MESSAGE_TOO_LARGE", NOT_LEADER]);
+    expect(await produce(client, "ordered", ["c"], from(2))).toBe(NOT_LEADER);
     expect([await produce(client, "ordered", ["a", "b"], from(0)), await produce(client, "ordered", ["c"], from(2))]).toEqual([1, 3]);
   });
 

@@ -11,8 +11,14 @@ export class KafkaChecker {
   /** By label. */
   readonly #createTimes = new Map<string, number>();
   readonly #acknowledged = new Map<string, number>();
+  /** By producer. */
+  readonly #firstSequences = new Map<string | undefined, number>();
 
   constructor(private readonly world: World) {}
+
+  noteProducer(producer: string, firstSequence: number): void {
+    this.#firstSequences.set(producer, firstSequence);
+  }
 
   noteSent(label: string, createTimeMs: number): void {
     this.#createTimes.set(label, createTimeMs);
@@ -31,7 +37,8 @@ export class KafkaChecker {
     for (const { label, offset, createTimeMs } of records) {
       if (label === "http") continue;
       const [producer, sequence] = label.split("/");
-      const expected = nextSequences.get(producer) ?? (startOffset === 0 ? 0 : Number(sequence));
+      const expected =
+        nextSequences.get(producer) ?? (startOffset === 0 ? this.#firstSequences.get(producer) : undefined) ?? Number(sequence);
       world.check(Number(sequence) === expected, () => `offset ${offset} has Kafka record ${label}, expected sequence ${expected}`);
       nextSequences.set(producer, expected + 1);
       world.check(this.#createTimes.get(label) === createTimeMs, () => `Kafka record ${label} has the create time ${createTimeMs}`);

@@ -23,7 +23,7 @@ function produce(
     ),
   );
   const stamp = { producerId: 1n, producerEpoch: 0, baseSequence, recordCount: records.length };
-  return node.append(name, "", { records, ...(baseSequence < 0 ? {} : { kafka: { stamp, ifUnknown: "reject" } }) });
+  return node.append(name, "", { records, ...(baseSequence < 0 ? {} : { kafka: { stamp, ifUnknown: "retry" } }) });
 }
 
 function find(node: TestNode, name: string, time: number | "highest") {

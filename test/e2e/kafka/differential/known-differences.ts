@@ -70,9 +70,7 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
     name: "first-sequence",
     diverges: true,
     matches: ({ note, ours, kafka }) =>
-      note.endsWith("which may have lost a batch") &&
-      (ours === "OUT_OF_ORDER_SEQUENCE_NUMBER" || ours === "NOT_LEADER_OR_FOLLOWER") &&
-      kafka === "NONE",
+      note.endsWith("which may have lost a batch") && ours === "NOT_LEADER_OR_FOLLOWER" && kafka === "NONE",
   },
   {
     name: "offset-range",

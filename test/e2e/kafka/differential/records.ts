@@ -21,7 +21,6 @@ interface Producer {
   readonly partition: number;
   epoch: number;
   nextSequence: number;
-  wasRejected: boolean;
   /** The batches that were appended. */
   readonly sent: Uint8Array[];
 }
@@ -50,7 +49,6 @@ class RecordSteps {
     partition,
     epoch: 0,
     nextSequence: 0,
-    wasRejected: false,
     sent: [],
   }));
 
@@ -84,10 +82,9 @@ class RecordSteps {
     const count = 1 + random.below(3);
     const batch = this.#batch(count, { producerId, producerEpoch, baseSequence });
     const tail = this.#tails[partition];
-    const doubt = sent.length === 0 && (tail === 0 || producer.wasRejected) ? ", which may have lost a batch" : "";
+    const doubt = sent.length === 0 && baseSequence !== 0 ? ", which may have lost a batch" : "";
     const details = `${count} records from sequence ${baseSequence} of epoch ${producerEpoch} of producer ${producerId}`;
     const result = await this.#produceOne(partition, batch, `${note}: ${details}${doubt}`);
-    producer.wasRejected ||= result?.errorCode !== 0;
     if (result?.errorCode !== 0 || result.baseOffset !== tail) return;
     Object.assign(producer, { epoch: producerEpoch, nextSequence: baseSequence + count });
     sent.push(batch);

@@ -64,7 +64,9 @@ export class KafkaProducer extends ClientActor {
 
   #restart(): void {
     this.#producerId = BigInt(this.prng.between(0, 2 ** 31)) * 2n ** 31n + BigInt(this.prng.between(0, 2 ** 30));
-    this.#sequence = 0;
+    // Some have written to a deleted topic of the same name, so they go on from a later sequence.
+    this.#sequence = this.prng.chance(0.3) ? this.prng.between(1, 1000) : 0;
+    this.shared.checker.noteProducer(String(this.#producerId), this.#sequence);
     this.#window = [];
   }
 
