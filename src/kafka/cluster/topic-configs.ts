@@ -1,6 +1,7 @@
 /**
- * Kafka's topic configs. The two retention limits are stored. A config that only tunes Kafka's own storage or replication is
- * accepted and dropped. One that would change what a consumer sees is refused, unless it has the value that holds here anyway.
+ * The topic configs of Kafka 4.4, and those that it has removed. The two retention limits are stored. A config that only tunes
+ * Kafka's own storage or replication is accepted and dropped, and so is a limit on records that is stricter than ours. A value is
+ * refused if dropping it would change what consumers see, trim records that Kafka keeps, or reject records that it allows.
  */
 import { KAFKA_TIMESTAMP_AHEAD_MS_MAX } from "../../lib/limits.ts";
 import type { Retention, RetentionChange } from "../../metadata/commands/retention.ts";
@@ -21,7 +22,6 @@ export interface ConfigEntry {
 }
 
 export const MESSAGE_BYTES_MAX = BATCH_LIMITS_DEFAULT.batchBytesMax;
-const LONG_MAX = "9223372036854775807";
 const NO_LIMIT = "-1";
 
 /** Returns why the value is refused, or null. */
@@ -30,24 +30,35 @@ type Check = (value: string) => string | null;
 const integer: Check = (value) => (/^[+-]?\d{1,19}$/.test(value) ? null : "expected a whole number");
 const flag: Check = (value) => (/^(true|false)$/i.test(value) ? null : "expected true or false");
 const anything: Check = () => null;
-const noTimestampBound: Check = (value) => (value === LONG_MAX ? null : "a timestamp may be of any age");
+
+function atMost(limit: number): Check {
+  return (value) => integer(value) ?? (Number(value) <= limit ? null : `the limit is ${limit}, and records beyond it would be rejected`);
+}
 
 const checkAll = (names: readonly string[], check: Check) => names.map((name) => [name, check] as const);
 
 const CHECKS: ReadonlyMap<string, Check> = new Map([
+  ["retention.ms", (value) => integer(value) ?? (Number(value) < -1 ? "expected -1 or more" : null)],
+  ["retention.bytes", integer],
   ["cleanup.policy", checkCleanupPolicy],
   ["message.timestamp.type", (value) => (value === "CreateTime" ? null : "consumers always get the producer's timestamp (CreateTime)")],
-  ["max.message.bytes", (value) => integer(value) ?? (Number(value) <= MESSAGE_BYTES_MAX ? null : `the limit is ${MESSAGE_BYTES_MAX}`)],
-  ["message.timestamp.after.max.ms", (value) => (Number(value) === KAFKA_TIMESTAMP_AHEAD_MS_MAX ? null : "it is always one hour")],
+  ["max.message.bytes", atMost(MESSAGE_BYTES_MAX)],
+  ["message.timestamp.after.max.ms", atMost(KAFKA_TIMESTAMP_AHEAD_MS_MAX)],
   ["compression.type", (value) => (/^(producer|uncompressed|gzip|snappy|lz4|zstd)$/.test(value) ? null : "expected producer or a codec")],
   ["min.cleanable.dirty.ratio", (value) => (Number(value) >= 0 && Number(value) <= 1 ? null : "expected a number from 0 to 1")],
-  ...checkAll(["message.timestamp.before.max.ms", "message.timestamp.difference.max.ms"], noTimestampBound),
-  ...checkAll(["segment.bytes", "segment.ms", "segment.jitter.ms", "segment.index.bytes", "index.interval.bytes"], integer),
+  ...checkAll(["message.timestamp.before.max.ms", "message.timestamp.difference.max.ms", "max.decompressed.message.bytes"], integer),
+  ...checkAll(
+    ["segment.bytes", "segment.ms", "segment.jitter.ms", "segment.index.bytes", "index.interval.bytes", "internal.segment.bytes"],
+    integer,
+  ),
   ...checkAll(["flush.messages", "flush.ms", "file.delete.delay.ms", "min.insync.replicas"], integer),
   ...checkAll(["delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms"], integer),
   ...checkAll(["compression.gzip.level", "compression.lz4.level", "compression.zstd.level"], integer),
-  ...checkAll(["local.retention.ms", "local.retention.bytes"], integer),
-  ...checkAll(["preallocate", "unclean.leader.election.enable", "message.downconversion.enable"], flag),
+  ...checkAll(["local.retention.ms", "local.retention.bytes", "remote.copy.lag.ms", "remote.copy.lag.bytes"], integer),
+  ...checkAll(
+    ["preallocate", "unclean.leader.election.enable", "message.downconversion.enable", "errors.deadletterqueue.group.enable"],
+    flag,
+  ),
   ...checkAll(["remote.storage.enable", "remote.log.copy.disable", "remote.log.delete.on.disable"], flag),
   ...checkAll(["leader.replication.throttled.replicas", "follower.replication.throttled.replicas", "message.format.version"], anything),
 ]);
@@ -61,6 +72,8 @@ function checkCleanupPolicy(value: string): string | null {
   const policies = value.split(",").map((policy) => policy.trim());
   if (policies.includes("compact"))
     return "compacted topics are not offered; use delete, which keeps every record until retention trims it";
+  // An empty policy turns retention off in Kafka, whatever its limits are.
+  if (value === "") return "expected delete; to keep all records, set retention.ms and retention.bytes to -1";
   return policies.every((policy) => policy === "delete") ? null : "expected delete";
 }
 
@@ -76,22 +89,29 @@ export function withValues(configs: readonly GivenConfig[], error: KafkaErrorNam
   return configs;
 }
 
-/** A null value resets the config. Throws `INVALID_CONFIG`, or `INVALID_REQUEST` for a repeated name. */
+/**
+ * A null value resets the config, even an unknown one: MirrorMaker resets every config that its source has not set, and the source
+ * may be a later version of Kafka. Throws `INVALID_CONFIG`, or `INVALID_REQUEST` for a repeated name.
+ */
 export function readTopicConfigs(configs: readonly GivenConfig[]): RetentionChange {
   const change: { ms?: number | null; bytes?: number | null } = {};
   const seen = new Set<string>();
   for (const { name, value: given } of configs) {
     const value = given?.trim() ?? null;
     const limit = RETENTION_LIMITS.get(name);
-    const check = limit === undefined ? CHECKS.get(name) : integer;
-    if (check === undefined) throw new KafkaError("INVALID_CONFIG", `unknown topic config ${quoteInput(name)}`);
     if (seen.has(name)) throw new KafkaError("INVALID_REQUEST", `the config ${name} is given twice`);
     seen.add(name);
-    const problem = value === null ? null : (check(value) ?? (limit === "ms" && Number(value) < -1 ? "expected -1 or more" : null));
-    if (problem !== null) throw new KafkaError("INVALID_CONFIG", `invalid ${name} ${quoteInput(value ?? "")}: ${problem}`);
+    if (value !== null) checkValue(name, value);
     if (limit !== undefined) change[limit] = readLimit(value);
   }
   return change;
+}
+
+function checkValue(name: string, value: string): void {
+  const check = CHECKS.get(name);
+  if (check === undefined) throw new KafkaError("INVALID_CONFIG", `unknown topic config ${quoteInput(name)}`);
+  const problem = check(value);
+  if (problem !== null) throw new KafkaError("INVALID_CONFIG", `invalid ${name} ${quoteInput(value)}: ${problem}`);
 }
 
 /** Tools write "forever" as the largest 64-bit number too. */

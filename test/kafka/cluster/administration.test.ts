@@ -4,6 +4,7 @@ import type { CreateTopicsRequestCreatableTopic } from "../../../src/kafka/wire/
 import { ok } from "../../auth/secure-cluster.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
+import { KAFKA_TOPIC_CONFIG_DEFAULTS } from "../support/topic-config-defaults.ts";
 
 const TOPIC = 2;
 const BROKER = 4;
@@ -66,6 +67,8 @@ test.each<[NewTopic, KafkaErrorName, string]>([
   [{ configs: configs({ "cleanup.policy": "delete, compact" }) }, "INVALID_CONFIG", "compacted topics are not offered"],
   [{ configs: configs({ "message.timestamp.type": "LogAppendTime" }) }, "INVALID_CONFIG", "producer's timestamp"],
   [{ configs: configs({ "max.message.bytes": "999999999" }) }, "INVALID_CONFIG", "the limit is"],
+  [{ configs: configs({ "message.timestamp.after.max.ms": "3600001" }) }, "INVALID_CONFIG", "the limit is"],
+  [{ configs: configs({ "cleanup.policy": "", "retention.ms": "1000" }) }, "INVALID_CONFIG", "to keep all records"],
   [{ configs: configs({ "retention.ms": "1h" }) }, "INVALID_CONFIG", "whole number"],
   [{ configs: configs({ "retention.ms": "-2" }) }, "INVALID_CONFIG", "-1 or more"],
   [{ configs: configs({ "retention.hours": "1" }) }, "INVALID_CONFIG", "unknown topic config"],
@@ -80,6 +83,29 @@ test.each<[NewTopic, KafkaErrorName, string]>([
     errorMessage: expect.stringContaining(reason),
   });
   expect(await listed()).not.toContain("refused");
+});
+
+test("every topic config of Kafka is accepted by each request, and so are limits that are stricter than ours", async () => {
+  const stricter = { "message.timestamp.before.max.ms": "1000", "message.timestamp.after.max.ms": "1000" };
+  const all = (retentionMs: string) =>
+    configs({ ...KAFKA_TOPIC_CONFIG_DEFAULTS, ...stricter, "internal.segment.bytes": "1024", "retention.ms": retentionMs });
+  expect(await create({ name: "all", configs: all("1000") })).toMatchObject({ errorCode: 0 });
+  for (const [api, retentionMs] of [
+    ["AlterConfigs", "2000"],
+    ["IncrementalAlterConfigs", "3000"],
+  ] as const) {
+    await client.request(api, 1, { resources: [{ resourceType: TOPIC, resourceName: "all", configs: all(retentionMs) }] });
+    expect(await overridesOf("all")).toEqual([`retention.ms=${retentionMs}`]);
+  }
+});
+
+test("a request that sets the retention and resets all other configs, as MirrorMaker's does, may name an unknown one", async () => {
+  await create({ name: "mirrored", configs: configs({ "retention.bytes": "900" }) });
+  const changes = [...Object.keys(KAFKA_TOPIC_CONFIG_DEFAULTS), "of.a.later.version"].map((name) =>
+    name === "retention.ms" ? { name, configOperation: 0, value: "5000" } : { name, configOperation: 1, value: null },
+  );
+  await client.request("IncrementalAlterConfigs", 1, { resources: [{ resourceType: TOPIC, resourceName: "mirrored", configs: changes }] });
+  expect(await overridesOf("mirrored")).toEqual(["retention.ms=5000"]);
 });
 
 test("a dry run changes nothing, and the largest 64-bit retention means none", async () => {

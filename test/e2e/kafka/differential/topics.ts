@@ -15,6 +15,7 @@ const USUAL_CONFIGS = [
   { name: "retention.bytes", value: "-1" },
   { name: "cleanup.policy", value: "delete" },
   { name: "segment.ms", value: "3600000" },
+  { name: "remote.copy.lag.ms", value: "0" },
 ];
 const UNUSUAL_CONFIGS = [
   { name: "retention.ms", value: "soon" },
