@@ -13,6 +13,8 @@ import { claimOf } from "./members.ts";
 import { ResponseSize } from "./response-size.ts";
 
 const NO_OFFSET = -1;
+/** kafkajs commits this to reset a group to the earliest records. If it then read `NO_OFFSET`, it would go to the latest. */
+const EARLIEST_OFFSET = -2;
 const { NONE, UNKNOWN_TOPIC_OR_PARTITION, TOPIC_AUTHORIZATION_FAILED } = ERROR_CODES;
 
 interface Topic<Partition> {
@@ -35,9 +37,11 @@ export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call:
     const offsets: StoredOffset[] = [];
     const deletedOffsets: number[] = [];
     for (const [streamId, { committedOffset, committedMetadata }] of latest) {
-      // To a client, a negative offset means that there is none.
-      if (committedOffset < 0) deletedOffsets.push(streamId);
-      else offsets.push([streamId, Number(committedOffset), committedMetadata || null]);
+      const given = Number(committedOffset);
+      const offset = given === EARLIEST_OFFSET ? (call.context.metadata.view.streamById(streamId)?.startOffset ?? NO_OFFSET) : given;
+      // To a client, any other negative offset means that there is none.
+      if (offset < 0) deletedOffsets.push(streamId);
+      else offsets.push([streamId, offset, committedMetadata || null]);
     }
     const claim = claimOf({ ...body, generationId: body.generationIdOrMemberEpoch });
     if (deletedOffsets.length > 0) await call.enableKafkaFormats(group);

@@ -42,6 +42,15 @@ test("HTTP describes a Kafka group with its assignment and lag", async () => {
   expect((await send(null, urlOf("shown"), { method: "DELETE" })).status).toBe(409);
 });
 
+test("a commit of -2, with which kafkajs resets a group, stores the partition's first offset", async () => {
+  await ok(null, `${node.http.pico}/rewound`, { method: "PUT", headers: { "content-type": "text/plain" } });
+  for (const body of ["a", "b", "c"]) await ok(null, `${node.http.pico}/rewound`, { method: "POST", body });
+  const connection = await node.connect();
+  await connection.request("DeleteRecords", 2, { topics: [{ name: "rewound", partitions: [{ partitionIndex: 0, offset: 1 }] }] });
+  const tool = new GroupClient(connection, "rewinding", "rewound");
+  expect([await tool.commit({ 0: 3 }), await tool.commit({ 0: -2 }), await tool.offsets()]).toEqual(["NONE", "NONE", "rewound/0=1:"]);
+});
+
 test("a group that is being deleted does not fail the list", async () => {
   const [owner, lister] = [await clientOf("brief"), await node.connect()];
   const errors = new Set<string>();
