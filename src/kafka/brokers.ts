@@ -4,7 +4,9 @@
  *
  * Leader epochs are always `NO_LEADER_EPOCH`. They let a client detect a truncated log, and ours never loses a visible record.
  */
+import type { Clock } from "../lib/clock.ts";
 import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
+import { OWNER_SILENCE_MS } from "../lib/limits.ts";
 import { isTransferPending } from "../metadata/apply/ownership.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import type { KafkaAddress } from "../metadata/membership/heartbeat-payload.ts";
@@ -18,6 +20,8 @@ export const NO_BROKER = -1;
 
 /** Node -1 is broker 1,000,000,001. */
 const NEGATIVE_IDS_BASE = 1_000_000_000;
+/** A node may replace a dead one with another id at the same address. This long after its start, it has noticed that one's silence. */
+const PREDECESSOR_SILENT_MS = 5 * OWNER_SILENCE_MS;
 
 export interface Broker extends KafkaAddress {
   /** The id that Kafka clients see. */
@@ -26,6 +30,7 @@ export interface Broker extends KafkaAddress {
 }
 
 export interface BrokersDeps {
+  readonly clock: Pick<Clock, "monotonicMs">;
   readonly metadata: Pick<Metadata, "view" | "registration" | "databaseNowMs">;
   readonly router: Pick<Router, "isLost">;
   readonly liveness: Pick<OwnerLiveness, "takesStreams" | "isServing">;
@@ -40,17 +45,19 @@ export function brokerIdOf(nodeId: number): number {
 }
 
 export class Brokers {
-  constructor(private readonly deps: BrokersDeps) {}
+  readonly #startedMs: number;
+
+  constructor(private readonly deps: BrokersDeps) {
+    this.#startedMs = deps.clock.monotonicMs();
+  }
 
   /** The responsive brokers, by ascending id. Leaves out a node with this node's address, as when each host has the loopback default. */
   list(): Broker[] {
     const { metadata, router, addressOf } = this.deps;
-    const own = metadata.registration === null ? null : addressOf(metadata.registration);
     const brokers: Broker[] = [];
     for (const { name } of metadata.view.unendedRegistrations()) {
       const address = router.isLost(name) ? null : addressOf(name);
-      if (address === null) continue;
-      if (address.host === own?.host && address.port === own.port && !sameRegistration(name, metadata.registration)) continue;
+      if (address === null || this.#isTakenBySelf(name, address)) continue;
       brokers.push({ nodeId: brokerIdOf(name.nodeId), host: address.host, port: address.port, registration: name });
     }
     return brokers.sort((left, right) => left.nodeId - right.nodeId);
@@ -74,11 +81,26 @@ export class Brokers {
     }
     if (owner === undefined) return this.placeOf(entry.name, brokers);
     const leader = brokerOf(owner) ?? null;
-    if (leader === null && liveness.isServing(owner)) {
+    if (leader === null && this.#lacksOwnAddress(owner)) {
       const message = "a stream has no Kafka leader, because its owner has no Kafka address of its own; set --kafka-listen on that node";
       this.deps.notices.warn(message, { stream: entry.name, nodeId: owner.nodeId });
     }
     return leader;
+  }
+
+  /** False for a node that is only failing over. Its last heartbeat still says that it serves, even after it has been fenced. */
+  #lacksOwnAddress(node: RegistrationName): boolean {
+    const { clock, router, liveness, addressOf } = this.deps;
+    if (router.isLost(node) || !liveness.isServing(node)) return false;
+    const address = addressOf(node);
+    if (address === null) return true;
+    return this.#isTakenBySelf(node, address) && clock.monotonicMs() - this.#startedMs >= PREDECESSOR_SILENT_MS;
+  }
+
+  #isTakenBySelf(node: RegistrationName, { host, port }: KafkaAddress): boolean {
+    const { metadata, addressOf } = this.deps;
+    const own = metadata.registration === null ? null : addressOf(metadata.registration);
+    return host === own?.host && port === own.port && !sameRegistration(node, metadata.registration);
   }
 
   /**

@@ -74,7 +74,7 @@ function createContext({ createsTopics }: KafkaListenerSettings, deps: KafkaDeps
     topics: core.topics,
     groups: core.groups,
     partitions: new Partitions({ metadata, router, gate }),
-    brokers: new Brokers({ metadata, router, liveness, notices, addressOf: (node) => core.kafkaAddressOf(node) }),
+    brokers: new Brokers({ clock: systemClock, metadata, router, liveness, notices, addressOf: (node) => core.kafkaAddressOf(node) }),
     work,
     stopping,
     onInvariantBroken: (error) => core.fail(error),
