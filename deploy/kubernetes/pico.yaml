@@ -1,6 +1,7 @@
-# Three identical nodes on S3 and Postgres. Build the image and create the two Secrets first (docs/operations/deploy.md).
+# Three nodes on S3 and Postgres. Build the image and create the two Secrets first (docs/operations/deploy.md).
+# They have no disks. A StatefulSet gives each a name and a number that outlive its pod, which Kafka clients need.
 apiVersion: apps/v1
-kind: Deployment
+kind: StatefulSet
 metadata:
   name: pico
   labels:
@@ -10,11 +11,14 @@ metadata:
 spec:
   replicas: 3
   minReadySeconds: 10
-  strategy:
+  serviceName: pico-nodes
+  # The pod pico-1 is node 1.
+  ordinals:
+    start: 1
+  # The nodes start together, and one that is not ready does not keep another from being replaced.
+  podManagementPolicy: Parallel
+  updateStrategy:
     type: RollingUpdate
-    rollingUpdate:
-      maxSurge: 1
-      maxUnavailable: 0
   selector:
     matchLabels:
       app.kubernetes.io/name: pico
@@ -51,7 +55,6 @@ spec:
           image: picomq
           args:
             - serve
-            - --node-id=auto
             - --auth=required
             - --auth-bootstrap-token-file=/etc/pico/bootstrap/token
             # Clients reach only the Service, so they could not follow a redirect to a pod.
@@ -64,7 +67,23 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
-            # Nodes reach each other at these addresses. Kafka clients are sent to the host of the first.
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            # Not `auto`: Kafka clients keep their connection to a broker's id, so an id must not move to another name.
+            - name: PICO_NODE_ID
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+            # Some Kafka clients never return to the bootstrap address, so this one must outlive the pod.
+            - name: PICO_KAFKA_ADVERTISE
+              value: $(POD_NAME).pico-nodes.$(POD_NAMESPACE).svc:9092
+            # Only the nodes use these. They learn a new address from the database at once, while DNS would still give the old one.
             - name: PICO_HTTP_ADDRESS
               value: http://$(POD_IP):4437
             - name: PICO_DS_HTTP_ADDRESS
@@ -153,6 +172,24 @@ spec:
     - name: durable-streams
       port: 4438
       targetPort: durable-streams
+    - name: kafka
+      port: 9092
+      targetPort: kafka
+---
+# Gives each pod its DNS name, such as pico-1.pico-nodes.pico.svc.
+apiVersion: v1
+kind: Service
+metadata:
+  name: pico-nodes
+  labels:
+    app.kubernetes.io/name: pico
+spec:
+  clusterIP: None
+  # A node leads partitions before its readiness probe has passed, and while it drains.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: pico
+  ports:
     - name: kafka
       port: 9092
       targetPort: kafka

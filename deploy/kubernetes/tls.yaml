@@ -1,6 +1,6 @@
 # A patch for pico.yaml that turns on TLS, with the Secret `pico-tls` (docs/operations/deploy.md#tls-in-kubernetes).
 apiVersion: apps/v1
-kind: Deployment
+kind: StatefulSet
 metadata:
   name: pico
 spec:
@@ -18,10 +18,6 @@ spec:
               exec pico "$@" --http-address="https://$host:4437" --ds-http-address="https://$host:4438"
             - pico
           env:
-            - name: POD_NAMESPACE
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.namespace
             - name: PICO_TLS_CERT
               value: /etc/pico/tls/tls.crt
             - name: PICO_TLS_KEY

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
+import { assertReplaceable } from "../../src/config/node-id.ts";
 import type { Settings } from "../../src/config/settings.ts";
 import { formatToken, generateToken } from "../../src/lib/auth/token-format.ts";
 import { MIB } from "../../src/lib/limits.ts";
@@ -23,16 +24,31 @@ interface Pod {
   readonly containers: readonly [Container];
 }
 
-const POD_FIELDS: Variables = { "status.podIP": "10.1.2.3", "metadata.namespace": "pico" };
-const STORAGE_SECRET: Variables = { PICO_META_URL: "postgres://pico:secret@db/picomq", PICO_STORAGE: "s3://picomq" };
-const TOKEN = generateToken("root", new SeededRandom(1));
-
-/** Returns the pod of the Deployment, which is the file's first document. */
-function readPod(file: string): Pod {
-  const [first = ""] = readShipped(`deploy/kubernetes/${file}`).split("\n---\n");
-  return (Bun.YAML.parse(first) as { spec: { template: { spec: Pod } } }).spec.template.spec;
+interface Resource {
+  readonly kind: string;
+  readonly metadata: { name: string };
 }
 
+interface StatefulSet extends Resource {
+  readonly spec: { template: { metadata: { labels: Variables }; spec: Pod } };
+}
+
+const POD_FIELDS: Variables = {
+  "status.podIP": "10.1.2.3",
+  "metadata.namespace": "pico",
+  "metadata.name": "pico-2",
+  "metadata.labels['apps.kubernetes.io/pod-index']": "2",
+};
+const STORAGE_SECRET: Variables = { PICO_META_URL: "postgres://pico:secret@db/picomq", PICO_STORAGE: "s3://picomq" };
+const KAFKA_ADDRESS = { host: "pico-2.pico-nodes.pico.svc", port: 9092 };
+const TOKEN = generateToken("root", new SeededRandom(1));
+
+function readResources(file: string): [StatefulSet, ...Resource[]] {
+  const documents = readShipped(`deploy/kubernetes/${file}`).split("\n---\n");
+  return documents.map((text) => Bun.YAML.parse(text)) as [StatefulSet, ...Resource[]];
+}
+
+const readPod = (file: string): Pod => readResources(file)[0].spec.template.spec;
 const pod = readPod("pico.yaml");
 const [container] = pod.containers;
 const [tlsPatch] = readPod("tls.yaml").containers;
@@ -55,22 +71,34 @@ async function readSettings(words: readonly string[], environment: Variables): P
   return await settingsOf(mounted, environment);
 }
 
-test("a pod chooses its id, requires tokens, advertises its own address and forwards requests", async () => {
+test("a pod has a fixed id and Kafka address, requires tokens, advertises its own address to nodes and forwards requests", async () => {
   const settings = await readSettings(container.args, environmentOf(container.env));
   expect(settings).toMatchObject({
-    isNodeIdAutomatic: true,
+    nodeId: 2,
     routing: "proxy",
     auth: { isRequired: true, bootstrapToken: TOKEN },
     pico: { advertisedUrl: "http://10.1.2.3:4437" },
     durableStreams: { advertisedUrl: "http://10.1.2.3:4438" },
-    kafka: { advertised: { host: "10.1.2.3", port: 9092 } },
+    kafka: { advertised: KAFKA_ADDRESS },
   });
+  // Pods have no disks.
+  expect(() => assertReplaceable(settings, "the manifest")).not.toThrow();
   expect(Object.fromEntries(container.ports.map(({ name, containerPort }) => [name, containerPort]))).toEqual({
     kafka: settings.kafka?.listen.port,
     pico: settings.pico?.listen.port,
     "durable-streams": settings.durableStreams?.listen.port,
     admin: settings.admin?.listen.port,
   });
+});
+
+test("a headless Service gives each pod the name that it advertises to Kafka clients, whether or not it is ready", () => {
+  const [nodes, ...others] = readResources("pico.yaml");
+  expect(nodes).toMatchObject({ kind: "StatefulSet", spec: { serviceName: "pico-nodes", ordinals: { start: 1 } } });
+  expect(others.find(({ metadata }) => metadata.name === "pico-nodes")).toMatchObject({
+    kind: "Service",
+    spec: { clusterIP: "None", publishNotReadyAddresses: true, selector: nodes.spec.template.metadata.labels },
+  });
+  expect(readResources("tls.yaml")).toMatchObject([{ kind: nodes.kind, metadata: { name: nodes.metadata.name } }]);
 });
 
 test("a pod runs as the image's user, with time for a graceful stop and memory for its caches and backlog", async () => {
@@ -87,7 +115,8 @@ test("with the TLS patch, a pod reads the mounted certificate and advertises its
   const { output } = await run([...printArguments, ...container.args], { ...environment, PATH: process.env.PATH });
   const directory = tlsPatch.volumeMounts[0]?.mountPath;
   expect(await readSettings(output.trim().split("\n"), environment)).toMatchObject({
-    isNodeIdAutomatic: true,
+    nodeId: 2,
+    kafka: { advertised: KAFKA_ADDRESS },
     tls: {
       certificate: { cert: { path: `${directory}/tls.crt` }, key: { path: `${directory}/tls.key` } },
       ca: { path: `${directory}/ca.crt` },
