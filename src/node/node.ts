@@ -34,7 +34,7 @@ import { retryWhileIdTaken } from "../core/automatic-id.ts";
 import { assertLimitsAgree } from "../core/limit-checks.ts";
 import { END_NOTICE_MS } from "../core/limits.ts";
 import { NodeCore } from "../core/node-core.ts";
-import type { NodeCoreSettings, NodeDeps } from "../core/options.ts";
+import type { NodeDeps } from "../core/options.ts";
 import { BuilderThread } from "../files/builder-thread.ts";
 import { sleep, systemClock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
@@ -57,10 +57,10 @@ import { WebhookPolicy } from "../protocol/webhooks/policy.ts";
 import { findEmbeddedAssets } from "../storage/file/embedded-assets.ts";
 import { openTlsSources, type TlsSettings, type TlsSources } from "../tls/sources.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
+import { coreSettings } from "./core-settings.ts";
 import { HeapTrimmer, systemHeap } from "./heap-trimmer.ts";
 import { startKafka } from "./kafka.ts";
 
-const UPLOAD_SEGMENTS_DEFAULT = 1000;
 /** The id that the admin API reports until an automatic node has registered. */
 const UNKNOWN_NODE_ID = 0;
 
@@ -421,34 +421,6 @@ class Node implements RunningNode {
     this.#log.error("stopping the node after a fatal error", { error });
     void this.abort().finally(() => this.#resolveStopped({ error }));
   }
-}
-
-function coreSettings(settings: Settings): NodeCoreSettings {
-  const { parameters } = settings.wal;
-  return {
-    clusterId: settings.clusterId,
-    nodeId: settings.nodeId,
-    isNodeIdAutomatic: settings.isNodeIdAutomatic === true,
-    nodeEpoch: settings.nodeEpoch,
-    slots: settings.slots,
-    failoverTimeoutMs: settings.failoverTimeoutMs,
-    isWalPrivate: settings.wal.kind === "memory",
-    backlogBytesMax: parameters.backlogBytesMax,
-    segmentBytes: parameters.batchBytesMax,
-    lingerMs: parameters.lingerMs,
-    uploadBytes: settings.uploadBytes,
-    uploadSegments: settings.wal.kind === "local" ? 0 : UPLOAD_SEGMENTS_DEFAULT,
-    uploadIntervalMs: settings.uploadIntervalMs ?? 0,
-    logCacheBytes: settings.logCacheBytes,
-    blockCacheBytes: settings.blockCacheBytes,
-    routing: settings.routing,
-    isMirrored: settings.isMirrored,
-    acceptsMissing: settings.acceptsMissing,
-    bootstrapToken: settings.auth?.bootstrapToken ?? null,
-    isRetentionPaused: settings.isRetentionPaused ?? false,
-    payloadEndpoint: settings.payloadEndpoint ?? null,
-    scrubIntervalMs: settings.scrubIntervalSeconds * 1000,
-  };
 }
 
 function webhookPolicyOf({ pico, durableStreams, admin, webhookTargets = [] }: Settings): WebhookPolicy {
