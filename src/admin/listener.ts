@@ -1,7 +1,7 @@
 /**
  * The listener for operators: health and readiness probes, the admin API, the dashboard, and the Pico protocol for
- * the dashboard's pages. No `GET` of the API opens a stream or queries the database, so the listener responds
- * from the first moment of startup, however long the WAL replay takes.
+ * the dashboard's pages. The probes, the pages and the reports on the node respond from the first moment of
+ * startup, however long the WAL replay takes. Other requests wait for the start.
  */
 import { unavailable } from "../lib/errors.ts";
 import type { Exchange, ExchangeHandler } from "../protocol/http/exchange.ts";
@@ -15,26 +15,35 @@ import { errorResponse, preflightResponse, thrownErrorResponse } from "./http/re
 import { isOpenPath } from "./http/route-permissions.ts";
 import { StaticFiles } from "./http/static-files.ts";
 
+/** The routes that read streams or tokens, unlike the reports on the node. */
+const METADATA_PATHS = /^\/admin\/(catalog|streams|tokens)(\/|$)/;
+
 export function createAdminListener(context: AdminContext): HttpListener {
-  const { policy, clock, log, pico } = context;
+  const { policy, clock, log, pico, startGate } = context;
   const api = createAdminApi(context);
   const files = new StaticFiles(context.files);
 
+  const needsNoToken = ({ rawPath }: Exchange): boolean => isOpenPath(rawPath) || files.has(rawPath);
   const protocol: PipelineProtocol = {
-    authorize: (exchange) => (isOpenPath(exchange.rawPath) || files.has(exchange.rawPath) ? null : authenticate(context, exchange)),
+    authorize: (exchange) => (needsNoToken(exchange) ? null : authenticate(context, exchange)),
+    waitsForStart: (exchange) => !needsNoToken(exchange) && (!isReport(exchange) || context.access?.() === null),
     handle: (exchange) => files.handle(exchange) ?? api.handle(toApiRequest(exchange)),
     preflight: preflightResponse,
     errorResponse: (exchange, error) => thrownErrorResponse(exchange, error, log),
     forbiddenOrigin: (exchange, reason) =>
       (isLinkNavigation(exchange) ? files.handle(exchange) : null) ?? errorResponse(exchange, 403, `forbidden: the ${reason}`),
   };
-  const pipeline = new Pipeline(protocol, { policy, clock });
+  const pipeline = new Pipeline(protocol, { policy, clock, startGate });
   // The Pico protocol has its own pipeline, with its own error format.
   const handle: ExchangeHandler = (exchange) => (isBelowPico(exchange.rawPath) ? pico.handle(exchange) : pipeline.handle(exchange));
   return createHttpListener(context, handle, (error) => {
     log.error("admin request failed before routing", { error });
     return Response.json({ error: "the server failed; its log has the cause" }, { status: 500 });
   });
+}
+
+function isReport({ method, rawPath }: Exchange): boolean {
+  return (method === "GET" || method === "HEAD") && !METADATA_PATHS.test(rawPath);
 }
 
 /** The API checks the grant once it has matched a route. */

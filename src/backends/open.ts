@@ -53,7 +53,12 @@ export interface OpenedBackends extends Backends {
  * Throws `locked`, `storage_failed`, `storage_full`, and the errors of `checkBucket`, `awaitDatabase` and
  * `assertDatabaseNotMissing`.
  */
-export async function openBackends(settings: Settings, log: Logger, stopping: AbortSignal): Promise<OpenedBackends> {
+export async function openBackends(
+  settings: Settings,
+  log: Logger,
+  stopping: AbortSignal,
+  onStoresOpen: () => void = () => {},
+): Promise<OpenedBackends> {
   const opened: { close(): Promise<void> }[] = [];
   const close = closerOf(opened);
   let lock: NodeIdLock | null = null;
@@ -78,6 +83,7 @@ export async function openBackends(settings: Settings, log: Logger, stopping: Ab
         deps,
       );
     }
+    onStoresOpen();
     const sql = await openSql(metadata, log);
     opened.push(sql);
     if (!(sql instanceof SqliteStore)) {

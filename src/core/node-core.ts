@@ -270,6 +270,11 @@ export class NodeCore {
     return this.#start.previousIncarnations.progress;
   }
 
+  /** What the current step of startup needs, for the log. */
+  get waitingFor(): string {
+    return this.#start.waitingFor;
+  }
+
   /** True if this node's view contains another live node. */
   get hasPeers(): boolean {
     const { view, registration } = this.metadata;
@@ -317,10 +322,13 @@ export class NodeCore {
     return [...this.metadata.loops, ...this.engine.loops, ...this.streams.loops, ...(this.mirror?.loops ?? []), ...own];
   }
 
-  /** Resolves once the node is serving. Rejects on a permanent failure (`fenced_node`, `corrupt`, `incompatible`) or a stop. */
-  async start(addresses: Addresses): Promise<void> {
+  /**
+   * Resolves once the node is serving. Calls `onDegraded` if it cannot write yet, but can serve reads. Rejects on a permanent failure
+   * (`fenced_node`, `corrupt`, `incompatible`) or a stop.
+   */
+  async start(addresses: Addresses, onDegraded: () => void = () => {}): Promise<void> {
     try {
-      await this.#start.run(addresses, (self) => this.#serve(self));
+      await this.#start.run(addresses, (self) => this.#serve(self), onDegraded);
     } catch (error) {
       if (this.#stopping.signal.reason != null) await this.failed;
       throw error;

@@ -16,7 +16,7 @@
 import { type RetryPolicy, retry } from "../lib/async/retry.ts";
 import { sleep } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
-import type { RegistrationName } from "../lib/identity/registration.ts";
+import { formatRegistration, type RegistrationName } from "../lib/identity/registration.ts";
 import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
 import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import { isTransientError } from "../lib/transient-error.ts";
@@ -37,6 +37,8 @@ export class NodeStartup {
   readonly #deps: StartupDeps;
   readonly #onReadable: (name: RegistrationName) => void;
   #phase: StartPhase = "starting";
+  #waitingFor = "the checks of the database and the stores";
+  #onDegraded = (): void => {};
   /** The operator has accepted the loss of commands, and markers in the store still refer to them. */
   #isHistoryLost = false;
 
@@ -51,8 +53,17 @@ export class NodeStartup {
     return this.#phase;
   }
 
-  /** Calls `serve` in the same tick in which the WAL starts accepting appends, then resolves. Rejects on a permanent failure or a stop. */
-  async run(addresses: Addresses, serve: (self: RegistrationName) => void): Promise<void> {
+  /** What the current step needs, for the log. */
+  get waitingFor(): string {
+    return this.#waitingFor;
+  }
+
+  /**
+   * Calls `serve` in the same tick in which the WAL starts accepting appends, then resolves. Calls `onDegraded` if reads can be served
+   * before that. Rejects on a permanent failure or a stop.
+   */
+  async run(addresses: Addresses, serve: (self: RegistrationName) => void, onDegraded: () => void): Promise<void> {
+    this.#onDegraded = onDegraded;
     const { clock, random, log, stopping } = this.#deps;
     const outage = new OutageLog({ log, startMessage: "the node cannot start yet; retrying, and serving reads if possible" });
     const policy: RetryPolicy = {
@@ -74,24 +85,35 @@ export class NodeStartup {
   async #tryOnce(addresses: Addresses, serve: (self: RegistrationName) => void): Promise<void> {
     const { metadata, wal, engine } = this.#deps;
     const self = metadata.registration ?? (await this.#register(addresses));
+    this.#waitingFor = "the check that all nodes share the stores";
     await assertPeersFit(this.#deps);
     if (this.#isHistoryLost) await replaceLostMarkers(this.#deps);
     this.#isHistoryLost = false;
+    this.#waitingFor = "the mirror of the command log in the object store";
     await this.#mirrorRegistration();
     this.#phase = "recovering";
-    for (const victim of this.previousIncarnations.names) await this.previousIncarnations.recover(victim, self);
+    for (const victim of this.previousIncarnations.names) {
+      this.#waitingFor = `the recovery of the WAL of this node's previous run, ${formatRegistration(victim)}`;
+      await this.previousIncarnations.recover(victim, self);
+    }
     this.previousIncarnations.release();
+    this.#waitingFor = "the recovery of the WALs of failed nodes";
     await recoverAllFenced(this.#deps, self);
+    this.#waitingFor = "the WAL to accept writes";
     if (wal.kind === "local") await this.#freeDiskSpace();
     await engine.start(self);
     serve(self);
   }
 
   async #register(addresses: Addresses): Promise<RegistrationName> {
+    this.#waitingFor = "the checks of the database and the stores";
     const lost = await assertStoresFit(this.#deps);
     this.#isHistoryLost = lost !== null;
     if (lost !== null)
       this.#deps.log.warn("the database is older than the stored data; accepting the loss because of --accept-missing", { lost });
+    const { metadata, settings } = this.#deps;
+    const isPreviousLive = metadata.view.currentRegistration(settings.nodeId)?.state === "live";
+    this.#waitingFor = isPreviousLive ? "the previous run of this node id to be fenced" : "the database to register this node";
     return registerNode(this.#deps, addresses, this.#isHistoryLost);
   }
 
@@ -131,6 +153,7 @@ export class NodeStartup {
       }
       if (metadata.registration !== null) this.#onReadable(metadata.registration);
       this.#phase = "degraded";
+      this.#onDegraded();
     } catch (error) {
       log.warn("cannot read the WAL of a previous incarnation yet", { error });
     }

@@ -12,12 +12,14 @@ import { systemClock } from "../lib/clock.ts";
 import { systemRandom } from "../lib/random.ts";
 import { bindError } from "../protocol/http/listener.ts";
 import type { ListenerTls } from "../protocol/http/renewing-server.ts";
+import type { StartGate } from "../protocol/pipeline/start-gate.ts";
 
 export interface KafkaDeps
   extends Pick<KafkaContext, "log" | "work" | "stopping">,
     Pick<KafkaListenerDeps, "credentials" | "bodies" | "stats"> {
   readonly settings: Settings;
   readonly core: NodeCore;
+  readonly startGate: StartGate;
   readonly tls: ListenerTls | null;
 }
 
@@ -29,7 +31,7 @@ export interface RunningKafka {
 
 /** Call it after the other listeners are bound, because any of them may have been given Kafka's default port. Throws `settings`. */
 export function startKafka(kafka: KafkaListenerSettings, deps: KafkaDeps): RunningKafka {
-  const { core, credentials, bodies, stats } = deps;
+  const { core, credentials, bodies, stats, startGate } = deps;
   const context = createContext(kafka, deps);
   const listener = new KafkaListener({
     context,
@@ -39,6 +41,7 @@ export function startKafka(kafka: KafkaListenerSettings, deps: KafkaDeps): Runni
     stats,
     bind: bindSystemPort,
     hasStarted: () => core.phase === "serving" || core.phase === "stopping",
+    waitForStart: () => startGate.wait(),
   });
   const { host } = kafka.listen;
   const port = bindPort(listener, kafka, deps);

@@ -2,7 +2,8 @@
  * The composition root: turns the settings into a running node, and defines the order of startup and shutdown.
  *
  * Startup: TLS files, the admin listener (so that health checks respond), locks and stores, metadata, stream listeners, then
- * registration and recovery. An automatic node that loses the race for its id repeats the steps from the metadata on.
+ * registration and recovery. An automatic node that loses the race for its id repeats the steps from the metadata on. Requests
+ * that arrive meanwhile wait at the start gate.
  *
  * Shutdown: report not ready, drain, end live reads and stop accepting connections, upload everything and end the registration,
  * then close the admin listener. If this exceeds the stop timeout, the node stops as in a crash. A cluster node responds with `503`
@@ -50,6 +51,7 @@ import { makeOriginPolicy } from "../protocol/http/origin-policy.ts";
 import { RequestBodies } from "../protocol/http/request-body.ts";
 import { createPicoListener } from "../protocol/pico/listener.ts";
 import type { ProtocolContext } from "../protocol/pipeline/context.ts";
+import { StartGate } from "../protocol/pipeline/start-gate.ts";
 import { RequestForwarder } from "../protocol/proxy/forwarder.ts";
 import { PeerClient } from "../protocol/proxy/peer-client.ts";
 import { WebhookClient } from "../protocol/webhooks/client.ts";
@@ -60,6 +62,7 @@ import { ClusterSecret } from "./cluster-secret.ts";
 import { coreSettings } from "./core-settings.ts";
 import { HeapTrimmer, systemHeap } from "./heap-trimmer.ts";
 import { startKafka } from "./kafka.ts";
+import { logSlowStart } from "./slow-start-log.ts";
 
 /** The id that the admin API reports until an automatic node has registered. */
 const UNKNOWN_NODE_ID = 0;
@@ -88,12 +91,15 @@ export const startNode: StartNode = async (settings, log, stopping) => {
   const node = new Node(settings, log);
   const abort = () => void node.abortStartup();
   stopping.addEventListener("abort", abort);
+  const ended = new AbortController();
+  void logSlowStart(systemClock, log, () => node.waitingFor, ended.signal);
   try {
     await node.start();
   } catch (error) {
     await node.abort();
     throw error;
   } finally {
+    ended.abort();
     stopping.removeEventListener("abort", abort);
   }
   return node;
@@ -107,6 +113,7 @@ class Node implements RunningNode {
   readonly #work = new WorkQueue(systemClock);
   readonly #builders = new BuilderThread(systemClock);
   readonly #stopping = new AbortController();
+  readonly #startGate = new StartGate(systemClock);
   readonly #resolveStopped: (end: { readonly error: unknown }) => void;
   readonly #bound: Record<ListenerName, string | null> = { pico: null, durableStreams: null, admin: null, kafka: null };
   #admin: HttpListener | null = null;
@@ -118,6 +125,7 @@ class Node implements RunningNode {
   #core: NodeCore | null = null;
   /** Null if auth is off, and until the metadata is loaded. */
   #access: RequestAuthenticator | null = null;
+  #waitingFor = "the TLS files";
   #isServing = false;
   #isStopping = false;
 
@@ -149,14 +157,23 @@ class Node implements RunningNode {
     };
   }
 
+  /** What the current step of startup needs, for the log. */
+  get waitingFor(): string {
+    return this.#core?.waitingFor ?? this.#waitingFor;
+  }
+
   async start(): Promise<void> {
     const settings = this.#settings;
     for (const warning of [unreachableAddressWarning(settings), automaticRangeWarning(settings), authWarning(settings)]) {
       if (warning !== null) this.#log.warn(warning);
     }
     if (settings.tls !== undefined) await this.#openTls(settings.tls);
+    this.#startGate.close();
     this.#startAdmin();
-    this.#backends = await openBackends(settings, this.#log, this.#stopping.signal);
+    this.#waitingFor = "the object store and the WAL to open";
+    this.#backends = await openBackends(settings, this.#log, this.#stopping.signal, () => {
+      this.#waitingFor = "the metadata to load from the database";
+    });
     this.#assertNotStopping();
     const runtime = { clock: systemClock, random: systemRandom, log: this.#log, openBuilder: this.#builders.open };
     const deps = { ...runtime, ...this.#backends, settings: coreSettings(settings), streamStats: this.#metrics.streams };
@@ -166,6 +183,7 @@ class Node implements RunningNode {
       () => this.#discardCore(),
     );
     this.#assertNotStopping();
+    this.#startGate.open();
     const heapTrimmer = new HeapTrimmer(systemClock, systemHeap, () => this.#core?.streams.cachedBytes ?? 0);
     heapTrimmer.start();
     this.#stopping.signal.addEventListener("abort", () => heapTrimmer.stop(), { once: true });
@@ -214,9 +232,11 @@ class Node implements RunningNode {
     if (auth?.isRequired === true && metadata.kind === "sqlite-file") await makeDatabasePrivate(metadata.path, this.#log);
     await secret.load();
     this.#assertNotStopping();
+    // The stream listeners get the full wait, however long the stores and the database took.
+    this.#startGate.close();
     const addresses = this.#startListeners(core, secret);
     this.#isServing = true;
-    await core.start(addresses);
+    await core.start(addresses, () => this.#startGate.open());
     return core;
   }
 
@@ -264,14 +284,17 @@ class Node implements RunningNode {
     const { allowedOrigins, allowedHosts } = adminOrigins;
     const advertisedUrls = adminUrlsOf(this.#settings);
     const policy = makeOriginPolicy({ originFlag: "--admin-cors-origin", corsOrigins: allowedOrigins, allowedHosts, advertisedUrls });
-    const pico = new PicoMount({ policy, log: this.#log, clock: systemClock, observer: this.#metrics.traffic.pico });
+    const shared = { policy, log: this.#log, clock: systemClock, startGate: this.#startGate };
+    const pico = new PicoMount({ ...shared, observer: this.#metrics.traffic.pico });
     this.#picoMount = pico;
-    const access = this.#settings.auth?.isRequired === true ? () => this.#access : undefined;
-    this.#admin = createAdminListener({ service, policy, log: this.#log, clock: systemClock, files: findEmbeddedAssets(), pico, access });
+    // The bootstrap token is stored only when the node registers.
+    const mayLackTokens = () => !this.#startGate.isOpen && this.#core?.metadata.view.tokenCount === 0;
+    const access = this.#settings.auth?.isRequired === true ? () => (mayLackTokens() ? null : this.#access) : undefined;
+    this.#admin = createAdminListener({ ...shared, service, files: findEmbeddedAssets(), pico, access });
     this.#bound.admin = this.#admin.listen(this.#listenOptions(admin.listen)).address;
   }
 
-  /** Binds the stream listeners. They respond with `unavailable` until startup has finished. */
+  /** Binds the stream listeners. Their requests wait until startup has finished. */
   #startListeners(core: NodeCore, secret: ClusterSecret): Addresses {
     const { pico, durableStreams, streamOrigins, longPollSeconds, sseSeconds, pageBytesDefault, requestBytesMax } = this.#settings;
     const bound = this.#bound;
@@ -295,6 +318,7 @@ class Node implements RunningNode {
           systemClock,
         ),
       gate: core.gate,
+      startGate: this.#startGate,
       clock: systemClock,
       random: systemRandom,
       log: this.#log,
@@ -337,7 +361,15 @@ class Node implements RunningNode {
     const { tls = null } = this.#listenOptions(settings.kafka.listen);
     const shared = { log: this.#log, work: this.#work, stopping: this.#stopping.signal, stats: this.#metrics.kafka };
     const credentials = this.#access?.authenticator ?? null;
-    const { listener, address } = startKafka(settings.kafka, { ...shared, settings, core, bodies, tls, credentials });
+    const { listener, address } = startKafka(settings.kafka, {
+      ...shared,
+      settings,
+      core,
+      bodies,
+      tls,
+      credentials,
+      startGate: this.#startGate,
+    });
     this.#listeners.push(listener);
     this.#bound.kafka = address;
   }
@@ -410,6 +442,7 @@ class Node implements RunningNode {
     this.#stopping.abort();
     this.#metrics.stop();
     if (this.#core !== null && this.#core.phase !== "stopped") this.#core.abandon();
+    this.#startGate.open();
     await Promise.all([...this.#listeners, ...(this.#admin === null ? [] : [this.#admin])].map((listener) => listener.stop(0)));
     this.#builders.stop();
     await this.#backends?.close().catch((error) => this.#log.warn("a store did not close cleanly", { error }));

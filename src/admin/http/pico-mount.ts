@@ -12,6 +12,7 @@ import { openPicoContext, type PicoContext } from "../../protocol/pico/context.t
 import { picoProtocol } from "../../protocol/pico/handler.ts";
 import type { ProtocolContext } from "../../protocol/pipeline/context.ts";
 import { Pipeline } from "../../protocol/pipeline/pipeline.ts";
+import type { StartGate } from "../../protocol/pipeline/start-gate.ts";
 import { quoteInput } from "../../protocol/wire/quote-input.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 
@@ -31,6 +32,7 @@ export interface PicoMountDeps {
   readonly clock: Pick<Clock, "monotonicMs">;
   /** Notified of every response, including those sent before the node is serving. */
   readonly observer?: RequestObserver | undefined;
+  readonly startGate?: StartGate | undefined;
 }
 
 export class PicoMount {
@@ -38,7 +40,7 @@ export class PicoMount {
   #context: PicoContext | null = null;
   #isOpen = false;
 
-  constructor({ policy, log, clock, observer }: PicoMountDeps) {
+  constructor({ policy, log, clock, observer, startGate }: PicoMountDeps) {
     const pico = picoProtocol(() => (this.#isOpen ? this.#context : null), log);
     const handle = (exchange: Exchange) => {
       checkDestination(exchange);
@@ -46,10 +48,10 @@ export class PicoMount {
     };
     // A request that is in flight when the mount closes may still hit a broken invariant.
     const onInvariantBroken = (error: InvariantError) => this.#context?.onInvariantBroken(error);
-    this.#pipeline = new Pipeline({ ...pico, handle }, { policy, clock, observer, onInvariantBroken });
+    this.#pipeline = new Pipeline({ ...pico, handle }, { policy, clock, observer, startGate, onInvariantBroken });
   }
 
-  /** Starts serving the node's streams. Until then, every request fails with `unavailable`. */
+  /** Starts serving the node's streams. Until then, a request that no longer waits for the start fails with `unavailable`. */
   open(base: ProtocolContext): void {
     this.#context = openPicoContext(base);
     this.#isOpen = true;

@@ -79,6 +79,7 @@ export class Connection implements SocketEvents {
   #sendsResponses = true;
   #isOpen = true;
   #isFinished = false;
+  #isHeld = false;
   #isAdvancing = false;
   #isWoken = false;
   #startsInTurn = 0;
@@ -134,6 +135,17 @@ export class Connection implements SocketEvents {
     this.#outbox.clear();
     this.#waitsEnded.abort();
     this.#advance();
+  }
+
+  /** Starts no request until `mayServe` resolves, and closes if it resolves with false. */
+  holdUntil(mayServe: Promise<boolean>): void {
+    this.#isHeld = true;
+    void mayServe.then((isServing) => {
+      this.#isHeld = false;
+      // A client that gave up may have sent its requests again.
+      if (isServing && this.#isOpen) this.#advance();
+      else this.terminate();
+    });
   }
 
   /** Starts no more requests, ends the waits, and closes once those in progress have responded. */
@@ -240,7 +252,7 @@ export class Connection implements SocketEvents {
 
   /** Returns whether it made progress. */
   #startRequest(): boolean {
-    if (!this.#takesRequests || this.#outbox.isFull || this.#startsInTurn >= STARTS_PER_TURN_MAX) return false;
+    if (!this.#takesRequests || this.#isHeld || this.#outbox.isFull || this.#startsInTurn >= STARTS_PER_TURN_MAX) return false;
     const last = this.#slots.at(-1);
     if (last !== undefined && (!last.allowsNext || this.#slots.length >= PIPELINE_DEPTH_MAX)) return false;
     if (this.#next === null) return this.#takeFrame();

@@ -23,6 +23,8 @@ export interface KafkaListenerDeps {
   readonly bind: Bind;
   /** Connections are closed until this is true, which makes clients try again or elsewhere. */
   readonly hasStarted: () => boolean;
+  /** Lets a connection wait for the start instead. Resolves when the wait is over, or returns null if there is none. */
+  readonly waitForStart?: () => Promise<void> | null;
 }
 
 export class KafkaListener {
@@ -88,14 +90,16 @@ export class KafkaListener {
   }
 
   #accept(socket: ClientSocket): Connection | null {
-    const { context, stats, hasStarted } = this.#deps;
-    if (!hasStarted()) return null;
+    const { context, stats, hasStarted, waitForStart } = this.#deps;
+    const starting = hasStarted() ? null : (waitForStart?.() ?? null);
+    if (starting === null && !hasStarted()) return null;
     if (this.#connections.size >= CONNECTIONS_MAX) {
       stats.closes.limit += 1;
       context.notices.warn("refused a Kafka connection, because too many are open", { limit: CONNECTIONS_MAX });
       return null;
     }
     const connection = new Connection(socket, this.#shared);
+    if (starting !== null) connection.holdUntil(starting.then(hasStarted));
     this.#connections.add(connection);
     stats.connectionCount += 1;
     this.#scheduleCheck();

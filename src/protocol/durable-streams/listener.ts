@@ -82,11 +82,12 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
     },
     forwardHeaders: () => base.forwardHeaders,
   };
-  const { settings, clock, observers, onInvariantBroken } = base;
+  const { settings, clock, observers, startGate, onInvariantBroken } = base;
   const pipeline = new Pipeline(protocol, {
     policy: originPolicyOf(settings),
     clock,
     observer: observers?.durableStreams,
+    startGate,
     onInvariantBroken,
   });
   return createHttpListener(base, pipeline.handle, (error) => {

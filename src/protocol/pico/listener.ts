@@ -8,9 +8,15 @@ import { picoProtocol } from "./handler.ts";
 
 export function createPicoListener(base: ProtocolContext): HttpListener {
   const context = openPicoContext(base);
-  const { settings, log, clock, onInvariantBroken } = base;
+  const { settings, log, clock, startGate, onInvariantBroken } = base;
   const protocol = picoProtocol(() => context, log);
-  const pipeline = new Pipeline(protocol, { policy: originPolicyOf(settings), clock, observer: base.observers?.pico, onInvariantBroken });
+  const pipeline = new Pipeline(protocol, {
+    policy: originPolicyOf(settings),
+    clock,
+    observer: base.observers?.pico,
+    startGate,
+    onInvariantBroken,
+  });
   return createHttpListener(base, pipeline.handle, (error) => {
     log.error("request failed before it reached the protocol", { error });
     return Response.json({ error: "internal", message: "the server failed; its log has the cause" }, { status: 500 });

@@ -18,6 +18,7 @@ import type { ForwardHeaders } from "../http/forward-headers.ts";
 import type { RequestBodies } from "../http/request-body.ts";
 import type { ListenerObserver } from "../http/request-stats.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
+import type { StartGate } from "./start-gate.ts";
 
 export interface ProtocolSettings {
   /** A long poll without data times out after this long. @default 25 */
@@ -56,6 +57,8 @@ export interface ProtocolContext {
   readonly redirectSigner?: RequestAuthenticator | undefined;
   /** The ownership check for responses that report a stream's state. @default OPEN_GATE */
   readonly gate?: OwnershipGate;
+  /** @default no request waits for the start */
+  readonly startGate?: StartGate | undefined;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Pick<Logger, "error">;

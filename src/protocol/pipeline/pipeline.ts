@@ -2,7 +2,7 @@
  * The steps that every HTTP request goes through, on every listener:
  *
  *  1. The origin check, and the response to a preflight.
- *  2. Authentication and authorization, if auth is on.
+ *  2. The wait for a node that is starting; then authentication and authorization, if auth is on.
  *  3. The protocol's handler. If it finds that another node owns the stream, or that the name is a topic, the request is routed again.
  *  4. Any error becomes a response in the protocol's format.
  *  5. The ownership check: a response that reports a stream's state waits until this node is known to still own the stream.
@@ -12,7 +12,7 @@
  */
 import { InvariantError } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { PicoError } from "../../lib/errors.ts";
+import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { MaybePromise } from "../../streams/stream-service.ts";
 import { dropBody, type Exchange, type ExchangeHandler } from "../http/exchange.ts";
 import type { ForwardHeaders } from "../http/forward-headers.ts";
@@ -20,6 +20,7 @@ import type { OriginPolicy } from "../http/origin-policy.ts";
 import type { RequestObserver } from "../http/request-stats.ts";
 import { toRejection } from "../wire/error-table.ts";
 import { checkRequestOrigin } from "./origin-check.ts";
+import type { StartGate } from "./start-gate.ts";
 
 /** What a protocol, or the admin API, contributes to the pipeline. */
 export interface PipelineProtocol {
@@ -33,6 +34,8 @@ export interface PipelineProtocol {
   forbiddenOrigin?(exchange: Exchange, reason: string): MaybePromise<Response>;
   /** Routes a request again if `handle` failed only because this node's view was outdated. Returns null if the error stands. */
   reroute?(exchange: Exchange, error: unknown): Promise<Response> | null;
+  /** Whether the request should wait while the node is starting. @default true */
+  waitsForStart?(exchange: Exchange): boolean;
   /** Recognizes requests that another node forwarded. */
   forwardHeaders?(): ForwardHeaders | undefined;
 }
@@ -41,6 +44,7 @@ export interface PipelineDeps {
   readonly policy: OriginPolicy;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly observer?: RequestObserver | undefined;
+  readonly startGate?: StartGate | undefined;
   /** Stops the node. */
   readonly onInvariantBroken?: (error: InvariantError) => void;
 }
@@ -76,7 +80,27 @@ export class Pipeline {
       if (protocol.forbiddenOrigin === undefined) throw new PicoError("forbidden_origin", origin.reason);
       return protocol.forbiddenOrigin(exchange, origin.reason);
     }
-    return protocol.authorize(exchange)?.then(() => protocol.handle(exchange)) ?? null;
+    return this.#waitForStart(exchange)?.then(() => this.#resume(exchange)) ?? this.#authorize(exchange);
+  }
+
+  /**
+   * Another node's request does not wait. It was meant for the previous incarnation, and its sender gives up once that is fenced,
+   * without knowing whether a write took effect.
+   */
+  #waitForStart(exchange: Exchange): Promise<void> | null {
+    const { startGate } = this.deps;
+    if (startGate === undefined || startGate.isOpen || exchange.forwarded !== null) return null;
+    return this.protocol.waitsForStart?.(exchange) === false ? null : startGate.wait();
+  }
+
+  #resume(exchange: Exchange): MaybePromise<Response> {
+    // A client that gave up may have sent the request again.
+    if (exchange.request.signal.aborted) throw unavailable("the client disconnected");
+    return this.#authorize(exchange) ?? this.protocol.handle(exchange);
+  }
+
+  #authorize(exchange: Exchange): Promise<Response> | null {
+    return this.protocol.authorize(exchange)?.then(() => this.protocol.handle(exchange)) ?? null;
   }
 
   #fail(exchange: Exchange, error: unknown, startedMs: number): MaybePromise<Response> {

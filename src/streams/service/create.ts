@@ -84,6 +84,7 @@ export class StreamCreator {
   async #begin(request: CreateRequest, records: NewRecords): Promise<StreamSession | PendingCreate> {
     const existing = await this.#existing(request.name);
     if (existing !== null) return existing;
+    await this.#ids.whenStocked(this.#clock);
     this.#table.assertMayOwn();
     const plan = await this.#plan(request, records);
     return { info: infoOf(plan), outcome: this.#execute(plan) };

@@ -51,6 +51,7 @@ export class SegmentChanges {
   /** Replaces the parents with new segments. Throws `capacity_exceeded` if a merge would leave too many producers. */
   async reshape(entries: readonly SegmentEntry[], ranges: readonly HashRange[], reason: string): Promise<Outcome> {
     const { clock, metadata, engine, table, ids, changes, use } = this.deps;
+    await ids.whenStocked(clock);
     const parents = await Promise.all(entries.map((entry) => use(entry.name, (session): Parent => ({ entry, session }))));
     const name = entries.map((entry) => entry.name).join(" and ");
     const isReady = ({ entry, session }: Parent) => session.frozen === null && table.byId(entry.streamId) === session;

@@ -57,7 +57,7 @@ export class TopicLifecycle {
     const scaling = "partitions" in shape ? null : { ...DEFAULT_POLICY, ...shape };
     if (view.topics.byName(name) === null && view.streamByName(name) === null && (scaling !== null || count > 1)) {
       const outcome = await this.#propose(
-        { type: "create_topic", name, contentType, retention, scaling, segments: this.#place(count) },
+        { type: "create_topic", name, contentType, retention, scaling, segments: await this.#place(count) },
         name,
       );
       const topic = outcome.applied ? view.topics.byId(outcome.details.topicId ?? 0) : null;
@@ -87,7 +87,7 @@ export class TopicLifecycle {
   }
 
   async #growStream(name: string, partitions: number): Promise<void> {
-    const outcome = await this.deps.changes.grow(name, this.#place(partitions - 1));
+    const outcome = await this.deps.changes.grow(name, await this.#place(partitions - 1));
     if (!outcome.applied) throw outcome.code === "gc_held" ? layoutHeld(name) : unavailable(`stream ${name} cannot get partitions now`);
   }
 
@@ -101,7 +101,7 @@ export class TopicLifecycle {
       if (partitions === active.length) return;
       if (status !== "open") throw new PicoError("closed", `topic ${name} is closed and cannot grow`);
       const outcome = await this.#propose(
-        { type: "grow_topic", topicId, fromCount: active.length, added: this.#place(partitions - active.length) },
+        { type: "grow_topic", topicId, fromCount: active.length, added: await this.#place(partitions - active.length) },
         name,
       );
       if (outcome.applied) return;
@@ -141,8 +141,9 @@ export class TopicLifecycle {
   }
 
   /** This node takes the segments if no node takes streams. */
-  #place(count: number): Placement[] {
-    const { metadata, ids, liveness, trafficOf } = this.deps;
+  async #place(count: number): Promise<Placement[]> {
+    const { clock, metadata, ids, liveness, trafficOf } = this.deps;
+    await ids.whenStocked(clock);
     const { view, registration } = metadata;
     const self = registration === null ? null : view.registration(registration);
     if (self === null) throw unavailable("this node is starting");

@@ -76,14 +76,17 @@ describe("creating a stream", () => {
     }
   });
 
-  test("requires a reserved id and, unless it is a fork, a content type", async () => {
+  test("waits for a reserved id, and requires, unless it is a fork, a content type", async () => {
     const fixture = await open();
     expect(await codeOf(() => fixture.node.create("/a", { contentType: null }))).toBe("bad_request");
     fixture.node.metadata.hold();
     for (let taken = 1; taken < STREAM_IDS_PER_RESERVATION; taken++) fixture.node.ids.take();
     fixture.node.ids.take();
-    expect(await codeOf(() => fixture.node.create("/a"))).toBe("unavailable");
+    const created = fixture.node.create("/a");
+    await quiet();
     expect(creates(fixture)).toBe(0);
+    fixture.node.metadata.release();
+    expect((await settled(created)).isNew).toBe(true);
   });
 
   test("proposes nothing and leaves the name free if the WAL write is rejected or fails", async () => {

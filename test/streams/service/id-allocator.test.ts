@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { STREAM_IDS_PER_RESERVATION } from "../../../src/lib/limits.ts";
+import { PROPOSAL_WAIT_MS, STREAM_IDS_PER_RESERVATION } from "../../../src/lib/limits.ts";
 import { StreamIdAllocator } from "../../../src/streams/service/id-allocator.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
@@ -35,4 +35,19 @@ test("ids run out while the database is down and are available again when it rec
   metadata.release();
   await quiet();
   expect(ids.take()).toBeGreaterThanOrEqual(first + STREAM_IDS_PER_RESERVATION);
+});
+
+test("a caller that outruns the reservation waits for it, for a bounded time", async () => {
+  const { metadata, ids, first } = setUp();
+  const clock = new ManualClock();
+  metadata.hold();
+  for (let i = 0; i < STREAM_IDS_PER_RESERVATION; i++) ids.take();
+  const take = () => ids.whenStocked(clock).then(() => ids.take());
+  const late = codeOf(take);
+  await clock.advance(PROPOSAL_WAIT_MS);
+  expect(await late).toBe("unavailable");
+  const waiting = take();
+  await clock.advance(PROPOSAL_WAIT_MS - 1);
+  metadata.release();
+  expect(await waiting).toBeGreaterThanOrEqual(first + STREAM_IDS_PER_RESERVATION);
 });
