@@ -1,0 +1,54 @@
+/**
+ * Decodes one LZ4 block, which Kafka's frames and Parquet's pages both hold.
+ *
+ * Invariants: a block is decoded only within its own input and the room reserved for it, and a match only copies bytes that
+ * were already written.
+ */
+
+const MATCH_BYTES_MIN = 4;
+/** Up to this length, a loop is faster than a call that copies. */
+const SHORT_COPY_BYTES = 32;
+
+/**
+ * Writes to `out` from `start`, at most up to `limit`, and returns the end, or null if the block is malformed.
+ * Matches may reach back to `windowStart`.
+ */
+export function decodeLz4Block(block: Uint8Array, out: Uint8Array, start: number, limit: number, windowStart: number): number | null {
+  const { length } = block;
+  let at = 0;
+  let to = start;
+  while (at < length) {
+    const token = block[at++] ?? 0;
+    let literals = token >> 4;
+    for (let more = literals === 15; more && at < length; at++) {
+      literals += block[at] ?? 0;
+      more = block[at] === 255;
+    }
+    if (literals > length - at || literals > limit - to) break;
+    if (literals > SHORT_COPY_BYTES) out.set(block.subarray(at, at + literals), to);
+    else for (let i = 0; i < literals; i++) out[to + i] = block[at + i] ?? 0;
+    at += literals;
+    to += literals;
+    // The last sequence has no match.
+    if (at === length) return to;
+
+    if (length - at < 2) break;
+    const from = to - ((block[at] ?? 0) | ((block[at + 1] ?? 0) << 8));
+    at += 2;
+    let matched = (token & 15) + MATCH_BYTES_MIN;
+    for (let more = (token & 15) === 15; more && at < length; at++) {
+      matched += block[at] ?? 0;
+      more = block[at] === 255;
+    }
+    if (from === to || from < windowStart || matched > limit - to) break;
+    const end = to + matched;
+    if (matched <= SHORT_COPY_BYTES) for (let source = from; to < end; ) out[to++] = out[source++] ?? 0;
+    // A match may overlap its own output. Each copy then doubles the repeated part.
+    while (to < end) {
+      const count = Math.min(to - from, end - to);
+      out.copyWithin(to, from, from + count);
+      to += count;
+    }
+  }
+  return null;
+}
