@@ -35,9 +35,12 @@ async function serveLayout(protocol: TopicProtocol, exchange: Exchange): Promise
   const name = absoluteName(exchange, parseStreamName(exchange.rawPath.slice(LAYOUT_PATH.length)));
   const state = queryOf(exchange).get("state");
   if (state && state !== "active") throw invalidField("parameter", "state", "active, or absent to list sealed segments too", state);
+  const listsImports = queryOf(exchange).get("imports");
+  if (listsImports && listsImports !== "true") throw invalidField("parameter", "imports", "true, or absent", listsImports);
   if (exchange.method === "POST") await topics.reshape(name, readReshape(await bodies.read(exchange)));
   const layout = await topics.describe(name, protocol.listener, state === "active");
-  return protocol.respond(exchange, 200, JSON.stringify(layout), { "content-type": "application/json", "cache-control": NO_STORE });
+  const document = listsImports ? { ...layout, imports: await topics.importsOf(name, protocol.listener) } : layout;
+  return protocol.respond(exchange, 200, JSON.stringify(document), { "content-type": "application/json", "cache-control": NO_STORE });
 }
 
 /** Returns the id of the segment to split, or the ids of the two to merge. */

@@ -4,6 +4,7 @@ import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { isPicoError } from "../../lib/errors.ts";
+import { IMPORT_PRODUCER_PREFIX, type ImportProducer } from "../../lib/import-producer.ts";
 import type { Random } from "../../lib/random.ts";
 import type { SegmentEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
@@ -36,7 +37,7 @@ export interface LocalSegmentsDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly view: View;
-  readonly streams: Pick<Streams, "append" | "head" | "read" | "wait" | "peek" | "scanPayloads" | "delete" | "setRetention">;
+  readonly streams: Pick<Streams, "append" | "head" | "read" | "wait" | "inspect" | "peek" | "scanPayloads" | "delete" | "setRetention">;
   /** Gives a plain stream partitions. */
   readonly grow: (name: string, partitions: number) => Promise<unknown>;
 }
@@ -138,15 +139,25 @@ export class LocalSegments implements SegmentHandlers {
     return isClosed && this.deps.view.streamById(streamId)?.segment?.seal !== null;
   }
 
-  locate({ parts, sinceMs }: SegmentRequests["locate"]): Promise<PartResults<"locate">> {
+  locate({ parts, sinceMs, listsImports }: SegmentRequests["locate"]): Promise<PartResults<"locate">> {
     return mapConcurrently(parts, CONCURRENT_READS_MAX, (part) =>
       this.#attempt(part, async (entry) => {
         const page =
           sinceMs === null ? null : await this.deps.streams.read({ name: entry.name, from: { sinceMs }, recordsMax: 1, bytesMax: 1 });
         const info = page === null ? await this.#head(entry) : checkIdentity(page.info, entry.streamId);
-        return { offset: page?.from ?? info.nextOffset, isSealed: this.#isSealed(info) };
+        const position = { offset: page?.from ?? info.nextOffset, isSealed: this.#isSealed(info) };
+        return listsImports === true ? { ...position, imports: this.#importsOf(entry) } : position;
       }),
     );
+  }
+
+  /** Call it just after the stream was opened. If it has been closed again, the part counts as outdated. */
+  #importsOf({ name, streamId }: StreamEntry): ImportProducer[] {
+    const stats = this.deps.streams.inspect(streamId);
+    if (stats === null) throw notFound(name);
+    return [...stats.producers]
+      .filter(([id]) => id.startsWith(IMPORT_PRODUCER_PREFIX))
+      .map(([id, { producerEpoch, lastSeq, lastUsedMs }]) => ({ id, epoch: Number(producerEpoch), lastSeq: Number(lastSeq), lastUsedMs }));
   }
 
   async wait({ parts, timeoutMs }: SegmentRequests["wait"], signal: AbortSignal): Promise<PartResults<"wait">> {

@@ -3,6 +3,7 @@ import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { PicoError } from "../../lib/errors.ts";
+import type { ImportProducer } from "../../lib/import-producer.ts";
 import type { TailSummary } from "../../streams/service/peek.ts";
 import type { AppendResult, PayloadScanPage, PayloadScanRequest, PayloadTerms, RoutedRecords } from "../../streams/stream-service.ts";
 import type { StreamChange } from "../topic-service.ts";
@@ -33,8 +34,8 @@ export interface SegmentRequests {
     readonly bytesMax: number;
     readonly isStrict: boolean;
   };
-  /** Finds the first record at or after `sinceMs`, or the durable tail if that is null. */
-  readonly locate: { readonly parts: readonly SegmentPart[]; readonly sinceMs: number | null };
+  /** Finds the first record at or after `sinceMs`, or the durable tail if that is null. An older owner ignores `listsImports`. */
+  readonly locate: { readonly parts: readonly SegmentPart[]; readonly sinceMs: number | null; readonly listsImports?: true };
   /** Returns when any part has something new, or after `timeoutMs`. */
   readonly wait: { readonly parts: readonly ReadPart[]; readonly timeoutMs: number };
   /** Finds the durable tail without opening the stream. */
@@ -61,7 +62,7 @@ export interface SegmentRun {
 export interface SegmentValues {
   readonly append: AppendResult;
   readonly read: SegmentRun;
-  readonly locate: { readonly offset: number; readonly isSealed: boolean };
+  readonly locate: { readonly offset: number; readonly isSealed: boolean; readonly imports?: readonly ImportProducer[] };
   readonly wait: null;
   readonly peek: TailSummary;
   readonly scanPayloads: PayloadScanPage;

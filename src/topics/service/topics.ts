@@ -25,6 +25,7 @@ import { LocalSegments } from "../segments/local-segments.ts";
 import type { PeerTransport, StreamChange, TopicLayout, TopicService } from "../topic-service.ts";
 import { ViewWatch } from "../view-watch.ts";
 import { TopicAppender } from "./appender.ts";
+import { findImportProducers } from "./import-producers.ts";
 import { describeStream, describeTopic } from "./layout.ts";
 import { TopicLifecycle } from "./lifecycle.ts";
 import { reshapeByHand } from "./manual-reshape.ts";
@@ -60,6 +61,7 @@ export class Topics implements TopicService {
   readonly append: TopicService["append"];
   readonly read: TopicService["read"];
   readonly wait: TopicService["wait"];
+  readonly importsOf: TopicService["importsOf"];
   readonly servePeer: TopicService["servePeer"];
   readonly #deps: TopicsDeps;
   readonly #dispatcher: Dispatcher;
@@ -87,6 +89,7 @@ export class Topics implements TopicService {
     this.append = (request) => appender.append(request);
     this.read = (request) => reader.read(request);
     this.wait = (page, listener, timeoutMs, signal) => waits.wait(page, listener, timeoutMs, signal);
+    this.importsOf = (name, listener) => findImportProducers({ clock, view, dispatcher }, name, listener);
     this.servePeer = (message, signal) => dispatcher.serve(message, signal);
   }
 

@@ -45,6 +45,13 @@ const Decision = t.Object(
   { $id: "TopicDecision" },
 );
 
+const ImportProducer = t.Object({
+  id: t.String({ description: "A producer id that starts with `pico-import-`" }),
+  epoch: Count("The producer's epoch"),
+  lastSeq: Count("The highest sequence that any segment has accepted"),
+  lastUsedMs: Timestamp("When that request was accepted"),
+});
+
 const Layout = t.Object(
   {
     name: t.String({ description: "Name as stored, not percent-encoded" }),
@@ -57,6 +64,9 @@ const Layout = t.Object(
     omittedSegments: Count("Older sealed segments that are not listed"),
     segments: t.Array(Segment, { description: "The active and the newest sealed segments, by ascending id" }),
     decisions: t.Array(Decision, { description: "The latest splits and merges, including skipped ones, newest first" }),
+    imports: t.Optional(
+      Nullable(t.Array(ImportProducer, { description: "Only with `imports=true`" }), "if an owner is too old to list them"),
+    ),
   },
   { $id: "TopicLayout" },
 );
@@ -74,6 +84,13 @@ const STATE_PARAMETER: ParameterSpec = {
   in: "query",
   description: "`active` leaves the sealed segments out.",
   schema: t.String({ pattern: "^(active)?$" }),
+};
+
+const IMPORTS_PARAMETER: ParameterSpec = {
+  name: "imports",
+  in: "query",
+  description: "`true` also lists the producers of `pico import`, which needs the segments' owners to respond.",
+  schema: t.String({ pattern: "^(true)?$" }),
 };
 
 const SPLIT_AT_MS = 1_760_000_060_000;
@@ -105,7 +122,7 @@ export function layoutOperations(path: string, { tag, responses, gone, tooLarge,
     tag,
     summary: "Get a topic's layout",
     description: "Returns the segments with their key ranges, owners and load, and the latest splits and merges. Any node can respond.",
-    parameters: [NAME_PARAMETER, STATE_PARAMETER],
+    parameters: [NAME_PARAMETER, STATE_PARAMETER, IMPORTS_PARAMETER],
     responses: {
       ...shared,
       200: { description: "The layout", schema: Layout, example: EXAMPLE },
