@@ -7,6 +7,7 @@
 
 export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit, Upload, UploadInit } from "./core/environment.ts";
 export type { FileFormat, FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus } from "./core/files.ts";
+export type { BytesInput } from "./core/input.ts";
 export type { CallOptions, ClientOptions, TokenProvider } from "./core/options.ts";
 export type { RetryOptions, RetryPause } from "./core/retry.ts";
 export { isStreamError, StreamError, type StreamErrorCode, type StreamErrorFacts, type StreamErrorOptions } from "./core/stream-error.ts";
@@ -28,7 +29,6 @@ export type {
   StreamSettings,
   StreamState,
 } from "./core/stream-handle.ts";
-export type { BytesInput } from "./core/values.ts";
 export { DurableStreamsClient } from "./durable-streams/client.ts";
 export { DurablePage } from "./durable-streams/page.ts";
 export {
@@ -58,13 +58,15 @@ export {
 export type { PicoListItem, PicoListPage } from "./pico/list.ts";
 export type { PicoPage, PicoPageOptions } from "./pico/page.ts";
 export type { PayloadRecordOptions } from "./pico/payload-record.ts";
-export { type PicoHeader, type PicoHeaderInput, PicoRecord, type PicoRecordInput } from "./pico/records.ts";
+export type { JsonRecordOptions, PicoHeaderInput, PicoRecordFields, PicoRecordInput } from "./pico/record-input.ts";
+export { type PicoHeader, PicoRecord } from "./pico/records.ts";
 export {
   type PicoAck,
   type PicoAppendOptions,
   type PicoAppendResult,
   type PicoCreateResult,
   type PicoFollowOptions,
+  type PicoJsonProducer,
   type PicoProducer,
   type PicoReadOptions,
   PicoStream,
@@ -72,6 +74,7 @@ export {
 } from "./pico/stream.ts";
 export {
   PicoTopic,
+  type PicoTopicJsonProducer,
   type PicoTopicProducer,
   type TopicAppendOptions,
   type TopicFollowOptions,

@@ -4,6 +4,7 @@ import { durableCases } from "./cases/durable-cases.ts";
 import { faultCases } from "./cases/fault-cases.ts";
 import { filesCases } from "./cases/files-cases.ts";
 import { groupCases } from "./cases/group-cases.ts";
+import { inputCases } from "./cases/input-cases.ts";
 import { liveCases } from "./cases/live-cases.ts";
 import { payloadCases } from "./cases/payload-cases.ts";
 import { picoCases } from "./cases/pico-cases.ts";
@@ -16,6 +17,7 @@ import type { ClientCase } from "./client-suite.ts";
 export const clientCases: readonly ClientCase[] = [
   ...picoCases,
   ...durableCases,
+  ...inputCases,
   ...liveCases,
   ...producerCases,
   ...faultCases,

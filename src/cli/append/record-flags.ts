@@ -1,5 +1,5 @@
 /** The flags of `pico append` that give records a key and headers. */
-import type { PicoHeaderInput } from "../../client/pico/records.ts";
+import type { PicoHeaderInput } from "../../client/pico/record-input.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";

@@ -2,9 +2,10 @@
  * The requests of the benchmark in each protocol. Bodies without keys are encoded once, and pages are counted instead of decoded,
  * so that the load generator spends little CPU on each record.
  */
+
+import { toBytes } from "../../client/core/input.ts";
 import { malformed } from "../../client/core/stream-error.ts";
 import { queryOf } from "../../client/core/stream-path.ts";
-import { toBytes } from "../../client/core/values.ts";
 import { readFlag, requireText } from "../../client/http/headers.ts";
 import type { HttpResponse } from "../../client/http/transport.ts";
 import type { NewRecord } from "../../engine/records/record.ts";

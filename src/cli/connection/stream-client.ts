@@ -1,6 +1,7 @@
 /** The stream operations that the CLI needs, independent of the protocol. */
 import type { CreateOptions, Retention, StartSearch } from "../../client/core/stream-handle.ts";
-import type { PicoHeaderInput, PicoRecord } from "../../client/pico/records.ts";
+import type { PicoHeaderInput } from "../../client/pico/record-input.ts";
+import type { PicoRecord } from "../../client/pico/records.ts";
 import type { RawValue } from "../framework/flag-values.ts";
 
 export interface StreamClient {

@@ -5,7 +5,7 @@
 import { readOutcome } from "../../client/core/stream-error.ts";
 import { pathOf } from "../../client/core/stream-path.ts";
 import type { Transport } from "../../client/http/transport.ts";
-import { type PicoRecordInput, toNewRecord } from "../../client/pico/records.ts";
+import { type PicoRecordInput, toNewRecord } from "../../client/pico/record-input.ts";
 import { generateEpoch } from "../../client/producer/epochs.ts";
 import { Producer, type ProducerLink } from "../../client/producer/producer.ts";
 import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../../client/topic/append.ts";

@@ -51,13 +51,15 @@ export class BatchProducer {
     if (seq < this.#durableCount) return 0;
     const partitions = this.#partitions;
     const options = { producer: { id: this.#id, epoch: partitions ?? ELASTIC_EPOCH, seq }, signal: this.#signal };
+    // A row also has its place in the file, and the client rejects members that it cannot store.
+    const records = batch.map(({ key, headers, body }) => ({ key, headers, body }));
     if (partitions === 1) {
-      const { isDuplicate, producerSeq } = await this.#topic.partition(0).append(batch, options);
+      const { isDuplicate, producerSeq } = await this.#topic.partition(0).append(records, options);
       this.#durableCount = (producerSeq ?? seq) + 1;
       return isDuplicate ? 0 : batch.length;
     }
     try {
-      const { parts } = await this.#topic.append(batch, partitions === null ? options : { ...options, partitions });
+      const { parts } = await this.#topic.append(records, partitions === null ? options : { ...options, partitions });
       return parts.reduce((count, { start, next }) => count + next - (start ?? next), 0);
     } catch (error) {
       if (!isStreamError(error, "stale_sequence")) throw error;

@@ -4,6 +4,7 @@
  * JSON, forks and `Stream-Seq`.
  */
 import type { FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus } from "./files.ts";
+import type { BytesInput } from "./input.ts";
 import type { CallOptions } from "./options.ts";
 import type { RetryOptions } from "./retry.ts";
 
@@ -56,7 +57,7 @@ export interface CreateOptions extends CallOptions, FilesCreateOptions {
    * Initial content, stored as one record. For a Durable Streams JSON stream it is JSON text, and each element of an array becomes
    * a record. Ignored if the stream already exists.
    */
-  readonly body?: string | Uint8Array;
+  readonly body?: BytesInput;
 }
 
 export interface StreamState<Position> extends Retention {

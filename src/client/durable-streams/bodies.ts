@@ -1,4 +1,6 @@
-/** Builds the Durable Streams request body for a batch of JSON records. */
+/** Builds and checks the Durable Streams request bodies of JSON streams. */
+import { mimeOf } from "../../lib/mime.ts";
+import { StreamError } from "../core/stream-error.ts";
 
 const OPEN = 0x5b;
 const COMMA = 0x2c;
@@ -16,4 +18,20 @@ export function joinJson(texts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> 
   }
   array[at] = CLOSE;
   return array;
+}
+
+/**
+ * Throws `bad_request` for a body that a stream of `application/json` would reject, because that rejection would fail a producer.
+ * Servers differ in what they accept for `+json` types, so those are left to them. `contentType` is null if it is not known yet.
+ */
+export function checkMessage(body: Uint8Array, contentType: string | null): Uint8Array {
+  if (contentType === null || mimeOf(contentType) !== "application/json") return body;
+  let value: unknown;
+  try {
+    value = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(body));
+  } catch (error) {
+    throw new StreamError("bad_request", "the message is not valid JSON; pass JSON text, or use jsonProducer()", { cause: error });
+  }
+  if (!Array.isArray(value) || value.length > 0) return body;
+  throw new StreamError("bad_request", "the message is an empty array, which holds no record; to store one, pass [[]]");
 }

@@ -1,8 +1,10 @@
 /** A stream over Durable Streams: bytes, or JSON values, at opaque offsets. */
-import { concatBytes, utf8Encoder } from "../../lib/bytes.ts";
+import { concatBytes } from "../../lib/bytes.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import { formatTimestamp } from "../../protocol/wire/rfc3339.ts";
 import type { FilesStatus } from "../core/files.ts";
+import { type BytesInput, initialBody, rejectDataInOptions, toBytes } from "../core/input.ts";
+import { encodeJson, listOfValues } from "../core/json-input.ts";
 import type { CallOptions } from "../core/options.ts";
 import { readOutcome, StreamError } from "../core/stream-error.ts";
 import type {
@@ -21,7 +23,6 @@ import type {
 } from "../core/stream-handle.ts";
 import { StreamIdentity } from "../core/stream-identity.ts";
 import { assertWholeStream, normalizeName, type PartSelector, partPathOf, pathOf } from "../core/stream-path.ts";
-import { type BytesInput, toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { checkFileFormat } from "../http/files-members.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
@@ -37,7 +38,7 @@ import {
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
-import { joinJson } from "./bodies.ts";
+import { checkMessage, joinJson } from "./bodies.ts";
 import { DurableLiveSource } from "./live-source.ts";
 import { type DurablePage, isJsonType } from "./page.ts";
 
@@ -143,7 +144,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
         [NAMES.forkOffset]: fork?.offset,
         [NAMES.forkSubOffset]: fork?.subOffset?.toString(),
       },
-      body: options.body === undefined ? undefined : toBytes(options.body),
+      body: initialBody(options),
       isRepeatable: true,
       signal: options.signal,
     });
@@ -203,6 +204,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    * data or invalid JSON), `unknown_outcome`. With `producer`, also `fenced` and `sequence_gap`.
    */
   async append(data: BytesInput, options: DurableAppendOptions = {}): Promise<AppendResult<string>> {
+    rejectRecordInOptions(options);
     const body = toBytes(data);
     const contentType = await this.#typeOf(options.signal);
     const request = { ...this.#appendRequest(body, contentType, options), isRepeatable: options.producer !== undefined };
@@ -210,14 +212,14 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
   }
 
   /**
-   * Atomically appends values to a JSON stream. Each value becomes one record, even if it is an array.
+   * Atomically appends values to a JSON stream. Each element of `values` becomes one record, even if it is an array. Anything but
+   * an array is one value.
    *
    * Errors: those of `append`; `unsupported` if the stream is not JSON; `bad_request` for an empty list or a value that JSON
-   * cannot represent, such as `undefined`.
+   * cannot represent, such as `undefined`, `NaN` or a `Map`.
    */
-  async appendJson(values: readonly unknown[], options: DurableAppendOptions = {}): Promise<AppendResult<string>> {
-    if (values.length === 0) throw new StreamError("bad_request", "an append needs a value; to close a stream use close()");
-    const encoded = values.map(encodeJson);
+  async appendJson<Value>(values: readonly Value[] | Value, options: DurableAppendOptions = {}): Promise<AppendResult<string>> {
+    const encoded = listOfValues(values).map(encodeJson);
     checkJson(await this.#typeOf(options.signal), true);
     return this.append(joinJson(encoded), options);
   }
@@ -264,7 +266,10 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    * and each element of an array becomes a record.
    */
   messageProducer(options: ProducerOptions<AppendResult<string>>): DurableProducer<BytesInput> {
-    return this.#producer(toBytes, "message", { ...options, batchRecordsMax: 1 });
+    return this.#producer((input: BytesInput) => checkMessage(toBytes(input), this.#contentType), "message", {
+      ...options,
+      batchRecordsMax: 1,
+    });
   }
 
   /**
@@ -315,12 +320,14 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
     kind: BodyKind,
     options: ProducerOptions<AppendResult<string>>,
   ): DurableProducer<Input> {
+    rejectRecordInOptions(options);
     return new Producer(
       this.#transport,
       {
-        encode: (input: Input) => {
+        encode: (input: Input, extra?: unknown) => {
+          rejectRecordInOptions(extra);
           const bytes = encode(input);
-          if (bytes.length === 0) throw new StreamError("bad_request", "an empty record cannot be appended over Durable Streams");
+          if (bytes.length === 0) throw new StreamError("bad_request", "an empty record cannot be appended over Durable Streams; skip it");
           return bytes;
         },
         send: async (bodies, producer, close, signal) => {
@@ -369,15 +376,8 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
 /** How a producer builds a request body: concatenated bytes, a JSON array, or a single record. */
 type BodyKind = "bytes" | "values" | "message";
 
-function encodeJson(value: unknown): Uint8Array {
-  let text: string | undefined;
-  try {
-    text = JSON.stringify(value);
-  } catch (error) {
-    throw new StreamError("bad_request", "cannot serialize the value as JSON", { cause: error });
-  }
-  if (text === undefined) throw new StreamError("bad_request", `cannot serialize a value of type ${typeof value} as JSON`);
-  return utf8Encoder.encode(text);
+function rejectRecordInOptions(options: unknown): void {
+  rejectDataInOptions(options, ["key", "headers"], "Durable Streams carries no keys or headers, so use PicoClient");
 }
 
 function checkJson(contentType: string, isJson: boolean): void {

@@ -1,10 +1,10 @@
 /** The bytes of a payload before its upload. A reservation needs their size and hash, so most sources are read twice. */
 import { IS_BROWSER } from "../core/environment.ts";
+import { binaryOf, describeValue, invalidInput, viewBytes } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
-import { StreamError } from "../core/stream-error.ts";
 import { newSha256 } from "./sha256.ts";
 
-export type PayloadSource = Blob | Uint8Array | ReadableStream<Uint8Array>;
+export type PayloadSource = Blob | ArrayBufferLike | ArrayBufferView | ReadableStream<Uint8Array>;
 
 export interface PayloadProgress {
   readonly phase: "hash" | "upload" | "download";
@@ -38,7 +38,8 @@ export interface MeasuredSource {
 /** Throws `bad_request` for another kind of source. */
 export async function measure(source: PayloadSource, options: PayloadUploadOptions): Promise<MeasuredSource> {
   const { digest, signal, onProgress } = options;
-  if (source instanceof ReadableStream && digest !== undefined && !IS_BROWSER) return { body: source, ...digest };
+  if (source instanceof ReadableStream && source.locked) throw invalidInput("the payload's stream is locked; pass one that has no reader");
+  if (source instanceof ReadableStream && digest !== undefined && !IS_BROWSER) return { body: streamOf(bytesOf(source)), ...digest };
   const body = await toBlob(source, signal);
   if (digest !== undefined) return { body, ...digest };
   const hasher = newSha256();
@@ -53,13 +54,24 @@ export async function measure(source: PayloadSource, options: PayloadUploadOptio
 
 async function toBlob(source: PayloadSource, signal: AbortSignal | undefined): Promise<Blob> {
   if (source instanceof Blob) return source;
-  if (source instanceof Uint8Array) return collect([source]);
-  if (source instanceof ReadableStream) return collect(chunksOf(source, signal));
-  throw new StreamError("bad_request", `a payload must be a Blob, a Uint8Array or a ReadableStream, not a value of type ${typeof source}`);
+  if (source instanceof ReadableStream) return collect(bytesOf(source, signal));
+  const bytes = binaryOf(source, "the payload");
+  // A `Blob` cannot be made from shared memory.
+  if (bytes !== null) return new Blob([bytes.buffer instanceof ArrayBuffer ? (bytes as Uint8Array<ArrayBuffer>) : new Uint8Array(bytes)]);
+  const remedy = source instanceof Promise ? "await it first" : "wrap text in new Blob([text]), and open a file with fs.openAsBlob(path)";
+  throw invalidInput(`the payload is ${describeValue(source)}, but must be a Blob, bytes or a ReadableStream; ${remedy}`);
+}
+
+/** A stream can yield any value, which a `Blob` would turn into text such as "[object Object]". */
+async function* bytesOf(stream: ReadableStream<Uint8Array>, signal?: AbortSignal): AsyncGenerator<Uint8Array, void, undefined> {
+  for await (const chunk of chunksOf(stream, signal)) {
+    if (chunk instanceof Blob) yield* chunksOf(chunk.stream(), signal);
+    else yield viewBytes(chunk, "a chunk of the payload", "convert each chunk with JSON.stringify()");
+  }
 }
 
 /** Copies each chunk as it arrives, because its source may reuse the memory. */
-export async function collect(chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, type = ""): Promise<Blob> {
+export async function collect(chunks: AsyncIterable<Uint8Array>, type = ""): Promise<Blob> {
   const parts: Blob[] = [];
   for await (const chunk of chunks) parts.push(new Blob([chunk as Uint8Array<ArrayBuffer>]));
   return new Blob(parts, { type });

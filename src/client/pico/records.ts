@@ -1,32 +1,12 @@
-/** Pico records as programs write and read them. */
+/** Pico records as programs read them. */
 
-import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
+import type { StoredRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { decodePicoBinaryPage } from "../../protocol/codec/pico-binary-batch.ts";
 import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";
-import { type BytesInput, isObject, parseJson, readInteger } from "../core/values.ts";
+import { isObject, parseJson, readInteger } from "../core/values.ts";
 import type { PayloadReference } from "../payload/download.ts";
-
-export interface PicoHeaderInput {
-  readonly name: string;
-  /** @default null */
-  readonly value?: BytesInput | null;
-}
-
-/**
- * A record to append: either a body alone, or an object with a key, headers and body. It may have up to 256 headers; their order
- * and duplicates are preserved.
- */
-export type PicoRecordInput =
-  | BytesInput
-  | {
-      /** Null means no key, which differs from an empty key. @default null */
-      readonly key?: BytesInput | null;
-      readonly headers?: readonly PicoHeaderInput[];
-      /** Null makes the record a tombstone, which differs from an empty body. @default null */
-      readonly body?: BytesInput | null;
-    };
 
 export interface PicoHeader {
   readonly name: string;
@@ -65,25 +45,10 @@ export class PicoRecord {
     return new TextDecoder("utf-8", { ignoreBOM: true }).decode(this.body ?? new Uint8Array(0));
   }
 
-  /** Parses the body as JSON. Throws `SyntaxError` if it is invalid. */
+  /** Parses the body as JSON, after any byte order mark. Throws `SyntaxError` if it is invalid, or if the record is a tombstone. */
   json(): unknown {
-    return JSON.parse(this.text());
+    return JSON.parse(new TextDecoder().decode(this.body ?? new Uint8Array(0)));
   }
-}
-
-/** The result shares memory with the input, so encode it immediately. */
-export function toNewRecord(input: PicoRecordInput): NewRecord {
-  if (typeof input === "string" || input instanceof Uint8Array) return { key: null, headers: [], body: toNullable(input) };
-  return {
-    key: toNullable(input.key),
-    headers: (input.headers ?? []).map(({ name, value }) => ({ name, value: toNullable(value) })),
-    body: toNullable(input.body),
-  };
-}
-
-function toNullable(input: BytesInput | null | undefined): Uint8Array | null {
-  if (input === null || input === undefined) return null;
-  return typeof input === "string" ? utf8Encoder.encode(input) : input;
 }
 
 /** Decodes a page in the binary format. Throws `malformed_answer`. */

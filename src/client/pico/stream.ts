@@ -1,11 +1,13 @@
 /** A stream over the Pico protocol: numbered records with keys and headers. */
 
+import type { NewRecord } from "../../engine/records/record.ts";
 import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
 import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
 import { formatTimestamp } from "../../protocol/wire/rfc3339.ts";
 import type { FilesStatus } from "../core/files.ts";
+import { initialBody } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
-import { readOutcome, StreamError } from "../core/stream-error.ts";
+import { readOutcome } from "../core/stream-error.ts";
 import type {
   AppendOptions,
   AppendResult,
@@ -21,7 +23,6 @@ import type {
 } from "../core/stream-handle.ts";
 import { StreamIdentity } from "../core/stream-identity.ts";
 import { assertWholeStream, type PartSelector, partPathOf } from "../core/stream-path.ts";
-import { toBytes } from "../core/values.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { checkFileFormat } from "../http/files-members.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
@@ -37,13 +38,21 @@ import {
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import type { PayloadSource } from "../payload/source.ts";
-import { uploadPayload } from "../payload/upload.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
 import { hasSeveralParts, readTopicAppend } from "../topic/append.ts";
 import { PicoLiveSource } from "./live-source.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
-import { type PayloadRecordOptions, sendPayloadRecord } from "./payload-record.ts";
-import { type PicoRecord, type PicoRecordInput, toNewRecord } from "./records.ts";
+import { type PayloadRecordOptions, sendPayloadRecord, uploadPayloadRecord } from "./payload-record.ts";
+import {
+  type JsonRecordOptions,
+  type PicoRecordInput,
+  rejectRecordInOptions,
+  toJsonRecord,
+  toJsonRecords,
+  toNewRecords,
+  toProducedRecord,
+} from "./record-input.ts";
+import type { PicoRecord } from "./records.ts";
 
 export interface PicoStreamState extends StreamState<number> {
   /** The first readable sequence number. Earlier records were trimmed. */
@@ -83,6 +92,8 @@ export interface PicoAck {
 }
 
 export type PicoProducer = Producer<PicoRecordInput, PicoAppendResult, PicoAck>;
+
+export type PicoJsonProducer<Value = unknown> = Producer<Value, PicoAppendResult, PicoAck, JsonRecordOptions<Value>>;
 
 /**
  * A handle to one stream, returned by `PicoClient.stream`.
@@ -133,7 +144,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
         [NAMES.files]: checkFileFormat(options.files),
         [NAMES.closed]: options.close === true ? "true" : undefined,
       },
-      body: options.body === undefined ? undefined : toBytes(options.body),
+      body: initialBody(options),
       isRepeatable: true,
       signal: options.signal,
     });
@@ -187,8 +198,8 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    * Appends one record, or up to 10,000 atomically with consecutive sequence numbers. Resolves once they are durable. If the
    * response is lost, the append is retried only if `producer` is set; otherwise it fails with `unknown_outcome`.
    *
-   * Errors: `closed`, `match_failed`, `payload_too_large`, `capacity_exceeded`, `unknown_outcome`. With `producer`, also `fenced`,
-   * `sequence_gap`, and `bad_request` if an epoch does not start at sequence 0.
+   * Errors: `bad_request` for a value that is not a record; `closed`, `match_failed`, `payload_too_large`, `capacity_exceeded`,
+   * `unknown_outcome`. With `producer`, also `fenced`, `sequence_gap`, and `bad_request` if an epoch does not start at sequence 0.
    *
    * @example
    * ```ts
@@ -200,11 +211,21 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    * await stream.append("final record", { expectedTail: next, close: true });
    * ```
    */
-  append(records: PicoRecordInput | readonly PicoRecordInput[], options: PicoAppendOptions = {}): Promise<PicoAppendResult> {
-    const list = isList(records) ? records : [records];
-    if (list.length === 0) return Promise.reject(new StreamError("bad_request", "an append needs a record; to close a stream use close()"));
-    const bodies = list.map((record) => encodePicoNewRecord(toNewRecord(record)));
-    return this.#post(bodies, options, options.producer !== undefined);
+  async append(records: PicoRecordInput | readonly PicoRecordInput[], options: PicoAppendOptions = {}): Promise<PicoAppendResult> {
+    rejectRecordInOptions(options);
+    return this.#post(toNewRecords(records).map(encodePicoNewRecord), options, options.producer !== undefined);
+  }
+
+  /**
+   * Like `append`, with each element of `values` as the JSON body of a record. Anything but an array is one value.
+   *
+   * Errors: those of `append`; `bad_request` for a value that JSON cannot represent, such as `NaN` or a `Map`.
+   */
+  async appendJson<Value>(
+    values: readonly Value[] | Value,
+    options: JsonRecordOptions<Value> & PicoAppendOptions = {},
+  ): Promise<PicoAppendResult> {
+    return this.#post(toJsonRecords(values, options).map(encodePicoNewRecord), options, options.producer !== undefined);
   }
 
   /**
@@ -227,9 +248,9 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    * ```
    */
   async appendPayload(source: PayloadSource, options: PayloadRecordOptions & PicoAppendOptions = {}): Promise<PicoAppendResult> {
-    const ticket = await uploadPayload(this.#transport, this.name, source, options);
+    const body = await uploadPayloadRecord(this.#transport, this.name, source, options);
     const request = { ...this.#appendRequest([], options), isRepeatable: options.producer !== undefined };
-    return readAppend(await sendPayloadRecord(this.#transport, request, ticket, options), 1, options.producer);
+    return readAppend(await sendPayloadRecord(this.#transport, request, body), 1, options.producer);
   }
 
   /**
@@ -245,10 +266,23 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    * another writer takes over its id, and with `sequence_gap` if the stream lacks an earlier request of its epoch.
    */
   producer(options: ProducerOptions<PicoAppendResult>): PicoProducer {
+    rejectRecordInOptions(options);
+    return this.#producer<PicoRecordInput, unknown>(toProducedRecord, options);
+  }
+
+  /** Like `producer`, with each value as the JSON body of a record. A key or headers passed with a value replace those of `options`. */
+  jsonProducer<Value = unknown>(options: ProducerOptions<PicoAppendResult> & JsonRecordOptions<Value>): PicoJsonProducer<Value> {
+    return this.#producer((value: Value, own?: JsonRecordOptions<Value>) => toJsonRecord(value, options, own), options);
+  }
+
+  #producer<Input, Fields>(
+    toRecord: (input: Input, fields?: Fields) => NewRecord,
+    options: ProducerOptions<PicoAppendResult>,
+  ): Producer<Input, PicoAppendResult, PicoAck, Fields> {
     return new Producer(
       this.#transport,
       {
-        encode: (input: PicoRecordInput) => encodePicoNewRecord(toNewRecord(input)),
+        encode: (input: Input, fields?: Fields) => encodePicoNewRecord(toRecord(input, fields)),
         send: (bodies, producer, close, signal) => {
           const appendOptions = { producer, close, ...(signal === undefined ? {} : { signal }) };
           return this.#attemptPost(bodies, appendOptions);
@@ -353,10 +387,6 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
       signal,
     } as const;
   }
-}
-
-function isList(records: PicoRecordInput | readonly PicoRecordInput[]): records is readonly PicoRecordInput[] {
-  return Array.isArray(records);
 }
 
 function readState({ headers }: HttpResponse): PicoStreamState {

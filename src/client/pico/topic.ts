@@ -1,22 +1,30 @@
 /** A topic over the Pico protocol: one name for several streams, with order per key. */
 
+import type { NewRecord } from "../../engine/records/record.ts";
 import { encodePicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
 import { PICO_HEADERS } from "../../protocol/wire/header-names.ts";
+import { toBytes } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
-import { readOutcome, StreamError } from "../core/stream-error.ts";
+import { readOutcome } from "../core/stream-error.ts";
 import type { FollowOptions, PageReadOptions, ProducerStamp } from "../core/stream-handle.ts";
 import { pathOf } from "../core/stream-path.ts";
-import { toBytes } from "../core/values.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import type { PayloadSource } from "../payload/source.ts";
-import { uploadPayload } from "../payload/upload.ts";
 import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
 import { TopicHandle } from "../topic/handle.ts";
 import { TopicProducer, type TopicProducerOptions } from "../topic/producer.ts";
 import type { PicoPageOptions } from "./page.ts";
-import { type PayloadRecordOptions, sendPayloadRecord } from "./payload-record.ts";
-import { type PicoRecordInput, toNewRecord } from "./records.ts";
+import { type PayloadRecordOptions, sendPayloadRecord, uploadPayloadRecord } from "./payload-record.ts";
+import {
+  type JsonRecordOptions,
+  type PicoRecordInput,
+  rejectRecordInOptions,
+  toJsonRecord,
+  toJsonRecords,
+  toNewRecords,
+  toProducedRecord,
+} from "./record-input.ts";
 import { PicoStream } from "./stream.ts";
 import type { TopicPage, TopicRecord } from "./topic-page.ts";
 import { TopicLiveSource } from "./topic-source.ts";
@@ -42,11 +50,13 @@ export interface TopicFollowOptions extends Omit<FollowOptions<string>, "streamT
 
 export type PicoTopicProducer = TopicProducer<PicoRecordInput>;
 
+export type PicoTopicJsonProducer<Value = unknown> = TopicProducer<Value, JsonRecordOptions<Value>>;
+
 /** One segment as a stream that can be read and trimmed. A sealed segment reads as a closed stream. */
 export type TopicSegmentReader = Pick<PicoStream, "name" | "head" | "read" | "follow" | "records" | "trim">;
 
 /** One partition as a stream. Appends go to it whatever their keys. */
-export type TopicPartition = TopicSegmentReader & Pick<PicoStream, "append" | "appendPayload" | "producer">;
+export type TopicPartition = TopicSegmentReader & Pick<PicoStream, "append" | "appendJson" | "appendPayload" | "producer" | "jsonProducer">;
 
 /**
  * A handle to one topic, returned by `PicoClient.topic`.
@@ -83,17 +93,28 @@ export class PicoTopic extends TopicHandle {
    * Errors: `closed`, `payload_too_large`, `capacity_exceeded`, `unknown_outcome`. With `producer`, also `fenced` and `stale_sequence`.
    */
   async append(records: PicoRecordInput | readonly PicoRecordInput[], options: TopicAppendOptions = {}): Promise<TopicAppendResult> {
-    const list: readonly PicoRecordInput[] = Array.isArray(records) ? records : [records];
-    if (list.length === 0) throw new StreamError("bad_request", "an append needs a record; to close a topic use close()");
-    const body = toBytes(encodePicoBinaryAppend(list.map(toNewRecord)));
+    rejectRecordInOptions(options);
+    return this.#post(toNewRecords(records), options);
+  }
+
+  /** Like `PicoStream.appendJson`. Each value goes to the segment of its key. */
+  async appendJson<Value>(
+    values: readonly Value[] | Value,
+    options: JsonRecordOptions<Value> & TopicAppendOptions = {},
+  ): Promise<TopicAppendResult> {
+    return this.#post(toJsonRecords(values, options), options);
+  }
+
+  async #post(records: readonly NewRecord[], options: TopicAppendOptions): Promise<TopicAppendResult> {
+    const body = toBytes(encodePicoBinaryAppend(records));
     const response = await this.#transport.request({ ...(await this.#appendRequest(options)), body });
     return readOutcome(() => readTopicAppend(response));
   }
 
   /** Like `PicoStream.appendPayload`. The record goes to the segment of its key. */
   async appendPayload(source: PayloadSource, options: PayloadRecordOptions & TopicAppendOptions = {}): Promise<TopicAppendResult> {
-    const ticket = await uploadPayload(this.#transport, this.name, source, options);
-    const response = await sendPayloadRecord(this.#transport, await this.#appendRequest(options), ticket, options);
+    const body = await uploadPayloadRecord(this.#transport, this.name, source, options);
+    const response = await sendPayloadRecord(this.#transport, await this.#appendRequest(options), body);
     return readOutcome(() => readTopicAppend(response));
   }
 
@@ -114,7 +135,14 @@ export class PicoTopic extends TopicHandle {
    * merges. It sends nothing until the first record.
    */
   producer(options: TopicProducerOptions): PicoTopicProducer {
-    return new TopicProducer(this.#transport, this, toNewRecord, options);
+    rejectRecordInOptions(options);
+    return new TopicProducer<PicoRecordInput>(this.#transport, this, toProducedRecord, options);
+  }
+
+  /** Like `producer`, with each value as the JSON body of a record. A key or headers passed with a value replace those of `options`. */
+  jsonProducer<Value = unknown>(options: TopicProducerOptions & JsonRecordOptions<Value>): PicoTopicJsonProducer<Value> {
+    const toRecord = (value: Value, own?: JsonRecordOptions<Value>): NewRecord => toJsonRecord(value, options, own);
+    return new TopicProducer(this.#transport, this, toRecord, options);
   }
 
   /**

@@ -77,9 +77,9 @@ export interface ProducerOptions<Result extends TakenBatch = TakenBatch> {
 export type TakenBatch = Pick<AppendResult<unknown>, "isClosed" | "isDuplicate" | "producerSeq">;
 
 /** The protocol-specific operations that a producer uses. */
-export interface ProducerLink<Input, Result extends TakenBatch, Ack> {
-  /** Encodes a record for a batch. */
-  encode(input: Input): Uint8Array;
+export interface ProducerLink<Input, Result extends TakenBatch, Ack, Fields = unknown> {
+  /** Encodes a record for a batch. If it throws, only that call fails. */
+  encode(input: Input, fields?: Fields): Uint8Array;
   /** Makes one attempt to send a batch. `bodies` is empty for a close without records. */
   send(bodies: readonly Uint8Array[], stamp: ProducerStamp, close: boolean, signal: AbortSignal | undefined): Promise<Result>;
   /** Builds the acknowledgement for the record at `index` in its batch. */
@@ -93,7 +93,8 @@ interface FlushWaiter {
 }
 
 /**
- * An idempotent, batching writer, created by `PicoStream.producer`, `DurableStream.producer` or `DurableStream.jsonProducer`.
+ * An idempotent, batching writer, created by the `producer` or `jsonProducer` of a stream. `Fields` is the key and headers that
+ * may follow a value, which only a Pico stream's `jsonProducer` takes.
  *
  * @example
  * ```ts
@@ -108,9 +109,9 @@ interface FlushWaiter {
  * await producer.close();
  * ```
  */
-export class Producer<Input, Result extends TakenBatch, Ack> {
+export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
   readonly id: string;
-  readonly #link: ProducerLink<Input, Result, Ack>;
+  readonly #link: ProducerLink<Input, Result, Ack, Fields>;
   readonly #transport: Transport;
   readonly #options: ProducerOptions<Result>;
   readonly #queue: ProducerQueue<QueuedRecord<Ack>>;
@@ -141,7 +142,7 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
   #closed: Promise<void> | null = null;
 
   /** Use the methods of a stream handle instead of calling this constructor. */
-  constructor(transport: Transport, link: ProducerLink<Input, Result, Ack>, options: ProducerOptions<Result>) {
+  constructor(transport: Transport, link: ProducerLink<Input, Result, Ack, Fields>, options: ProducerOptions<Result>) {
     checkProducerOptions(options);
     this.id = options.id;
     this.#transport = transport;
@@ -179,15 +180,16 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
 
   /**
    * Queues a record. Resolves once it is queued, not when it is durable; use `flush` for that. Records are sent in call order.
-   * Rejects with `producer_closed`, `queue_full`, or the error that failed the producer.
+   * Rejects with `producer_closed`, `queue_full`, or the error that failed the producer. A value that cannot be stored is
+   * rejected with `bad_request`, and the producer continues.
    */
-  async write(input: Input): Promise<void> {
-    await this.#enqueue({ bytes: this.#encode(input), waiter: null });
+  async write(input: Input, fields?: Fields): Promise<void> {
+    await this.#enqueue({ bytes: this.#encode(input, fields), waiter: null });
   }
 
   /** Queues a record and resolves once it is durable. Rejects like `write`, or with the error of its batch. */
-  async append(input: Input): Promise<Ack> {
-    const bytes = this.#encode(input);
+  async append(input: Input, fields?: Fields): Promise<Ack> {
+    const bytes = this.#encode(input, fields);
     return new Promise<Ack>((resolve, reject) => {
       this.#enqueue({ bytes, waiter: { resolve, reject } }).catch(reject);
     });
@@ -231,10 +233,10 @@ export class Producer<Input, Result extends TakenBatch, Ack> {
     }
   }
 
-  #encode(input: Input): Uint8Array {
+  #encode(input: Input, fields: Fields | undefined): Uint8Array {
     if (this.#failure !== null) throw this.#failure.reason;
     if (this.#isClosing) throw new StreamError("producer_closed", `producer ${this.id} was closed and accepts no more records`);
-    return this.#link.encode(input);
+    return this.#link.encode(input, fields);
   }
 
   #enqueue(record: QueuedRecord<Ack>): Promise<void> {

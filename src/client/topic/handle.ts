@@ -2,6 +2,7 @@
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../protocol/wire/header-names.ts";
 import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
+import { rejectDataInOptions } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { Retention } from "../core/stream-handle.ts";
@@ -70,6 +71,7 @@ export class TopicHandle {
    * Errors: `conflict` if it exists with other settings; `bad_request` for invalid options; `unsupported` if the server is too old.
    */
   async create(options: TopicCreateOptions): Promise<TopicCreateResult> {
+    rejectDataInOptions(options, ["body", "records"], "a topic starts empty, so append after the create");
     const { partitions, segments, signal } = options;
     if ((partitions === undefined) === (segments === undefined)) {
       throw new StreamError("bad_request", "a topic needs either partitions or segments, such as { segments: { min: 1, max: 64 } }");

@@ -59,7 +59,7 @@ interface FlushWaiter {
 }
 
 /**
- * An idempotent, batching writer, created by `PicoTopic.producer`.
+ * An idempotent, batching writer, created by `PicoTopic.producer` or `PicoTopic.jsonProducer`.
  *
  * @example
  * ```ts
@@ -74,11 +74,11 @@ interface FlushWaiter {
  * await producer.close();
  * ```
  */
-export class TopicProducer<Input> {
+export class TopicProducer<Input, Fields = unknown> {
   readonly id: string;
   readonly #transport: Transport;
   readonly #topic: TopicHandle;
-  readonly #toRecord: (input: Input) => NewRecord;
+  readonly #toRecord: (input: Input, fields?: Fields) => NewRecord;
   readonly #options: TopicProducerOptions;
   readonly #queue: ProducerQueue<PendingRecord>;
   readonly #router: TopicRouter;
@@ -101,7 +101,12 @@ export class TopicProducer<Input> {
   #closed: Promise<void> | null = null;
 
   /** Use `PicoTopic.producer` instead of calling this constructor. */
-  constructor(transport: Transport, topic: TopicHandle, toRecord: (input: Input) => NewRecord, options: TopicProducerOptions) {
+  constructor(
+    transport: Transport,
+    topic: TopicHandle,
+    toRecord: (input: Input, fields?: Fields) => NewRecord,
+    options: TopicProducerOptions,
+  ) {
     checkOptions(options);
     this.id = options.id;
     this.#transport = transport;
@@ -137,16 +142,17 @@ export class TopicProducer<Input> {
 
   /**
    * Queues a record. Resolves once it is queued, not when it is durable; use `flush` for that. Rejects with `producer_closed`,
-   * `queue_full`, or the error that failed the producer.
+   * `queue_full`, or the error that failed the producer. A value that cannot be stored is rejected with `bad_request`, and the
+   * producer continues.
    */
-  async write(input: Input): Promise<void> {
-    await this.#enqueue(input, null);
+  async write(input: Input, fields?: Fields): Promise<void> {
+    await this.#enqueue(input, fields, null);
   }
 
   /** Queues a record and resolves once it is durable. Rejects like `write`, or with the error of its batch. */
-  append(input: Input): Promise<TopicAck> {
+  append(input: Input, fields?: Fields): Promise<TopicAck> {
     return new Promise((resolve, reject) => {
-      this.#enqueue(input, { resolve, reject }).catch(reject);
+      this.#enqueue(input, fields, { resolve, reject }).catch(reject);
     });
   }
 
@@ -180,10 +186,10 @@ export class TopicProducer<Input> {
     }
   }
 
-  #enqueue(input: Input, waiter: PendingRecord["waiter"]): Promise<void> {
+  #enqueue(input: Input, fields: Fields | undefined, waiter: PendingRecord["waiter"]): Promise<void> {
     if (this.#failure !== null) throw this.#failure.reason;
     if (this.#closed !== null) throw new StreamError("producer_closed", `producer ${this.id} was closed and accepts no more records`);
-    const record = this.#toRecord(input);
+    const record = this.#toRecord(input, fields);
     const hash = record.key === null ? null : hashKey(record.key);
     const queued = this.#queue.add({ bytes: encodePicoNewRecord(record), hash, ordinal: this.#acceptedCount, waiter });
     this.#acceptedCount += 1;

@@ -1,0 +1,153 @@
+/** Pico records as programs write them. Each function keeps all of its input, or throws `bad_request` with the remedy. */
+import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
+import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
+import {
+  type BytesInput,
+  binaryOf,
+  checkText,
+  describeValue,
+  invalidInput,
+  isPlainObject,
+  JSON_REMEDY,
+  rejectDataInOptions,
+  remedyFor,
+  TEXT_REMEDY,
+  viewBytes,
+} from "../core/input.ts";
+import { encodeJson, listOfValues } from "../core/json-input.ts";
+import { StreamError } from "../core/stream-error.ts";
+import { isObject } from "../core/values.ts";
+
+export interface PicoHeaderInput {
+  readonly name: string;
+  /** @default null */
+  readonly value?: BytesInput | null;
+}
+
+/** What a record has apart from its body. */
+export interface PicoRecordFields {
+  /** Null means no key, which differs from an empty key. @default null */
+  readonly key?: BytesInput | null;
+  /** Up to 256. Their order and duplicates are preserved. */
+  readonly headers?: readonly PicoHeaderInput[];
+}
+
+/** A record to append: a body alone, an object with a key, headers and body, or a record that was read. */
+export type PicoRecordInput =
+  | BytesInput
+  | (PicoRecordFields & {
+      /** Null makes the record a tombstone, which differs from an empty body. @default null */
+      readonly body?: BytesInput | null;
+    });
+
+/** The key and headers of records whose bodies are JSON values. Each is the same for all values, or a function of the value. */
+export interface JsonRecordOptions<Value = unknown> {
+  /** @default null */
+  readonly key?: BytesInput | null | ((value: Value) => BytesInput | null);
+  readonly headers?: readonly PicoHeaderInput[] | ((value: Value) => readonly PicoHeaderInput[]);
+}
+
+const RECORD_MEMBERS: readonly string[] = ["key", "headers", "body"];
+/** A record that was read also has these numbers, which the server assigns anew. A JSON page calls the time `timestamp`. */
+const POSITION_MEMBERS: readonly string[] = ["seq", "timestampMs", "timestamp", "segment"];
+const RECORD_FORM = "{ key, headers, body }";
+const HEADERS_FORM = '[{ name: "source", value: "shop" }]';
+
+/** The result shares memory with the input, so encode it immediately. */
+export function toNewRecord(input: PicoRecordInput, subject = "the record"): NewRecord {
+  const body = typeof input === "string" ? viewBytes(input, subject, JSON_REMEDY) : binaryOf(input, subject);
+  if (body !== null) return checkSize({ key: null, headers: [], body }, subject);
+  const given: unknown = input;
+  if (!isObject(given) || !(isPlainObject(given) || RECORD_MEMBERS.some((name) => name in given)) || given instanceof Response) {
+    const remedy = remedyFor(given, Array.isArray(given) ? `pass each record by itself, or ${JSON_REMEDY}` : JSON_REMEDY);
+    throw invalidInput(`${subject} is ${describeValue(given)}, but must be a string, bytes or ${RECORD_FORM}; ${remedy}`);
+  }
+  for (const name of Object.keys(given)) {
+    if (RECORD_MEMBERS.includes(name) || isDispensable(given, name)) continue;
+    const remedy = `a record is ${RECORD_FORM}, so put the data in body; ${JSON_REMEDY}`;
+    throw invalidInput(`${subject} has the member ${JSON.stringify(name)}, which would not be stored; ${remedy}`);
+  }
+  const record = {
+    key: toNullable(given.key, `the key of ${subject}`, TEXT_REMEDY),
+    headers: toHeaders(given.headers ?? [], subject),
+    body: toNullable(given.body, `the body of ${subject}`, JSON_REMEDY),
+  };
+  return checkSize(record, subject);
+}
+
+/** Converts the argument of an `append`. Throws unless every record is valid, so that no part of the batch is sent. */
+export function toNewRecords(records: PicoRecordInput | readonly PicoRecordInput[]): NewRecord[] {
+  if (!Array.isArray(records)) return [toNewRecord(records as PicoRecordInput)];
+  if (records.length === 0) throw invalidInput("an append needs a record; to close a stream or topic use close()");
+  // Unlike `map`, this visits the holes of a sparse array.
+  return Array.from(records, (record: PicoRecordInput, index) => toNewRecord(record, `record ${index}`));
+}
+
+/** For the calls that take whole records. Others take the key and headers as options, so this mistake is easy to make. */
+export function rejectRecordInOptions(options: unknown): void {
+  rejectDataInOptions(options, RECORD_MEMBERS, `put it in each record, as in ${RECORD_FORM}`);
+}
+
+/** Converts the arguments of a producer's `write` or `append`. */
+export function toProducedRecord(input: PicoRecordInput, extra: unknown): NewRecord {
+  rejectRecordInOptions(extra);
+  return toNewRecord(input);
+}
+
+/** Converts the arguments of an `appendJson`. */
+export function toJsonRecords<Value>(values: Value | readonly Value[], options: JsonRecordOptions<Value>): NewRecord[] {
+  return listOfValues(values).map((value) => toJsonRecord(value as Value, {}, options));
+}
+
+/** A member of `own` replaces that of `defaults`. */
+export function toJsonRecord<Value>(value: Value, defaults: JsonRecordOptions<Value>, own: JsonRecordOptions<Value> = {}): NewRecord {
+  rejectDataInOptions(own, ["body"], "the value is the body");
+  const body = encodeJson(value);
+  const { key: keyOption = defaults.key ?? null, headers: headersOption = defaults.headers ?? [] } = own ?? {};
+  const key = typeof keyOption === "function" ? keyOption(value) : keyOption;
+  // A misspelled member would otherwise cost every record its key, and so its order.
+  if (key === undefined) throw invalidInput("the key function returned undefined; return a string or bytes, or null for no key");
+  return toNewRecord({ key, headers: typeof headersOption === "function" ? headersOption(value) : headersOption, body });
+}
+
+/** True if nothing is lost without this member: it is undefined, or it only describes a record that was read. */
+function isDispensable(record: Readonly<Record<string, unknown>>, name: string): boolean {
+  const value = record[name];
+  if (value === undefined) return true;
+  if (record.body === undefined) return false;
+  if (name === "payload") return value === null || (isObject(value) && typeof value.sha256 === "string" && record.body !== null);
+  return value === null || (POSITION_MEMBERS.includes(name) && typeof value === "number");
+}
+
+function toHeaders(headers: unknown, subject: string): RecordHeader[] {
+  if (!Array.isArray(headers)) {
+    throw invalidInput(`the headers of ${subject} are ${describeValue(headers)}; pass a list such as ${HEADERS_FORM}`);
+  }
+  if (headers.length > RECORD_HEADERS_MAX) {
+    throw invalidInput(`${subject} has ${headers.length} headers, the limit is ${RECORD_HEADERS_MAX}; move some into the body`);
+  }
+  return Array.from(headers, (header: unknown, index) => {
+    const at = `header ${index} of ${subject}`;
+    if (!isObject(header) || typeof header.name !== "string") throw invalidInput(`${at} needs a string as its name, as in ${HEADERS_FORM}`);
+    const extra = Object.keys(header).find((name) => name !== "name" && name !== "value" && header[name] !== undefined);
+    if (extra !== undefined) {
+      throw invalidInput(`${at} has the member ${JSON.stringify(extra)}, which would not be stored; write it as in ${HEADERS_FORM}`);
+    }
+    return { name: checkText(header.name, `the name of ${at}`), value: toNullable(header.value, `the value of ${at}`, TEXT_REMEDY) };
+  });
+}
+
+function toNullable(input: unknown, subject: string, remedy: string): Uint8Array | null {
+  return input === null || input === undefined ? null : viewBytes(input, subject, remedy);
+}
+
+/** No server accepts a larger record, and its rejection would fail a producer. */
+function checkSize(record: NewRecord, subject: string): NewRecord {
+  const { key, headers, body } = record;
+  const size = headers.reduce((sum, { value }) => sum + (value?.length ?? 0), (key?.length ?? 0) + (body?.length ?? 0));
+  if (size <= REQUEST_BYTES_MAX) return record;
+  throw new StreamError(
+    "payload_too_large",
+    `${subject} has ${size} bytes, the limit is at most ${REQUEST_BYTES_MAX}; use appendPayload()`,
+  );
+}
