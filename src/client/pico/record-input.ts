@@ -48,8 +48,8 @@ export interface JsonRecordOptions<Value = unknown> {
 }
 
 const RECORD_MEMBERS: readonly string[] = ["key", "headers", "body"];
-/** A record that was read also has these numbers, which the server assigns anew. A JSON page calls the time `timestamp`. */
-const POSITION_MEMBERS: readonly string[] = ["seq", "timestampMs", "timestamp", "segment"];
+/** A record that was read also has these numbers, under their names in the client or in a JSON page. */
+const POSITION_MEMBERS: readonly string[] = ["seq", "segment", "timestampMs", "timestamp", "eventTimeMs", "event_time"];
 const RECORD_FORM = "{ key, headers, body }";
 const HEADERS_FORM = '[{ name: "source", value: "shop" }]';
 
