@@ -9,7 +9,7 @@
 # Streams are at http://127.0.0.1:4437, the dashboard at http://127.0.0.1:9090. Neither is reachable from other machines.
 services:
   minio:
-    image: minio/minio:RELEASE.2025-09-07T16-13-09Z
+    image: quay.io/minio/minio:RELEASE.2025-09-07T16-13-09Z
     # MinIO treats each directory in /data as a bucket.
     entrypoint: ["sh", "-c", "mkdir -p /data/picomq && exec minio server --address :9000 /data"]
     environment:
@@ -17,6 +17,9 @@ services:
       MINIO_ROOT_PASSWORD: pico-secret
     volumes:
       - objects:/data
+    ports:
+      # Clients upload and download payloads directly, at the node's --payload-endpoint.
+      - 127.0.0.1:9000:9000
 
   pico:
     image: debian:stable-slim
@@ -25,6 +28,7 @@ services:
     # In a container every client is remote, hence --insecure-allow-remote. The ports below are published on loopback only.
     command: >
       pico serve --storage s3://picomq --data-dir /data --insecure-allow-remote
+      --payload-endpoint http://127.0.0.1:9000
       --listen 0.0.0.0:4437 --http-address http://127.0.0.1:4437
       --ds-listen 0.0.0.0:4438 --ds-http-address http://127.0.0.1:4438 --admin-listen 0.0.0.0:9090
       --kafka-listen 0.0.0.0:9092 --kafka-advertise 127.0.0.1:9092

@@ -153,6 +153,29 @@ describeOnMinio("on MinIO", (server) => {
     );
   });
 
+  describe("under another host name than the node uses", () => {
+    const publicUrl = () => server().endpoint.replace("127.0.0.1", "localhost");
+    const node = useNode(() => ["--storage", server().uri("/public"), "--payload-endpoint", publicUrl()]);
+    testRoundTrip(node);
+
+    test(
+      "uploads and downloads are signed for that name",
+      async () => {
+        const requests = new PayloadRequests(node.url());
+        await requests.create("/raw");
+        const reserved = await requests.reserve("/raw", "right");
+        expect(reserved.upload.url).toStartWith(`${publicUrl()}/`);
+        expect((await requests.upload(reserved, "right")).status).toBe(200);
+        expect(await outcomeOf(requests.append("/raw", reserved.ticket))).toBe("200");
+        const [record] = await requests.records("/raw");
+        const download = await fetch(`${node.url()}${record?.payload?.url}`);
+        expect([new URL(download.url).origin, await download.text()]).toEqual([publicUrl(), "right"]);
+        expect((await fetch(download.url.replace("localhost", "127.0.0.1"))).status).toBe(403);
+      },
+      TEST_MS_MAX,
+    );
+  });
+
   describe("through the node", () => {
     const node = useNode(() => ["--storage", server().uri("/through"), "--payload-endpoint", "node"]);
     testRoundTrip(node);
