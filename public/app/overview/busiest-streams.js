@@ -4,7 +4,7 @@ import { formatBytes, formatCompact, NO_VALUE } from "../format.js";
 import { tablePanel } from "../pages/table-panel.js";
 import { groupHref, streamHref } from "../routes.js";
 
-/** Begins the name of the hidden stream that holds a group's state. Other names begin with a slash. */
+/** Begins the name of the hidden stream that holds a group's state. */
 const GROUP_PREFIX = "group ";
 
 export function makeBusiestStreams() {
@@ -20,13 +20,19 @@ export function makeBusiestStreams() {
   return { node: panel.node, show };
 }
 
+/** A client's stream begins with a slash. Of the hidden ones, only a group's has a page. */
+function hrefOf(name) {
+  if (name.startsWith(GROUP_PREFIX)) return groupHref(name.slice(GROUP_PREFIX.length));
+  return name.startsWith("/") ? streamHref(name) : null;
+}
+
 function streamRow({ name, topic, nodeId, appendRecordsPerSec, appendBytesPerSec }) {
-  const href = name.startsWith(GROUP_PREFIX) ? groupHref(name.slice(GROUP_PREFIX.length)) : streamHref(topic?.name ?? name);
+  const href = hrefOf(topic?.name ?? name);
   const numbers = [String(nodeId ?? NO_VALUE), formatCompact(appendRecordsPerSec), formatBytes(appendBytesPerSec)];
   return element(
     "tr",
     {},
-    element("th", { scope: "row", class: "mono" }, element("a", { href }, name)),
+    element("th", { scope: "row", class: "mono" }, href === null ? name : element("a", { href }, name)),
     numbers.map((text) => element("td", { class: "number" }, text)),
   );
 }
