@@ -57,6 +57,18 @@ groups:
           summary: "{{ $labels.instance }} fails requests, or cannot tell whether its writes took effect."
           remedy: Find the error code in pico_http_errors_total and its cause in the node's log. docs/errors.md has a remedy for each code.
 
+      # Routine errors, such as a moved leader or a rebalance, are only in pico_kafka_errors_total.
+      - alert: PicoKafkaFailing
+        expr: >-
+          sum by (job, instance, code) (rate(pico_kafka_server_errors_total{job="picomq", code="unavailable"}[2m])) > 1
+          or sum by (job, instance, code) (rate(pico_kafka_server_errors_total{job="picomq", code!~"unavailable|corrupt"}[2m])) > 0.1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing Kafka requests with the error {{ $labels.code }}."
+          remedy: Check the database, the store, the disk and the node's log. docs/errors.md has a remedy for each code.
+
       - alert: PicoAppendsStalled
         expr: pico_wal_stalled{job="picomq"} == 1
         for: 1m
@@ -95,7 +107,9 @@ groups:
           remedy: Run pico admin scrub --verify on that node to list them. Restore each under the same key, and scrub there again.
 
       - alert: PicoCorruptData
-        expr: sum by (job, instance) (increase(pico_http_errors_total{job="picomq", code="corrupt"}[15m])) > 0
+        expr: >-
+          sum by (job, instance) (increase(pico_http_errors_total{job="picomq", code="corrupt"}[15m])) > 0
+          or sum by (job, instance) (increase(pico_kafka_server_errors_total{job="picomq", code="corrupt"}[15m])) > 0
         labels:
           severity: critical
         annotations:
@@ -148,6 +162,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot export the files of {{ $value }} streams."
           remedy: The node's log names each stream and the cause. Check that the location of --files is writable and has space.
+
+      - alert: PicoSubscriptionFailing
+        expr: pico_failing_subscriptions{job="picomq"} > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} subscriptions on {{ $labels.instance }} cannot deliver their wakes, or make no progress."
+          remedy: The node's dashboard and log name each one and the cause. Repair or start its worker, or delete the subscription.
 
   - name: picomq-latency
     rules:

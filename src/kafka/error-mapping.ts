@@ -39,8 +39,25 @@ const ERROR_NAMES: ErrorOverrides = {
 /** The messages of these may name files, buckets or hosts, so only the log gets them. */
 const SERVER_FAILURES: ReadonlySet<KafkaErrorName> = new Set(["KAFKA_STORAGE_ERROR", "UNKNOWN_SERVER_ERROR"]);
 
+/** The causes that are no fault of a client. Kafka's errors do not tell them apart, nor from a leader that has moved. */
+export const SERVER_ERROR_CODES = [
+  "unavailable",
+  "storage_failed",
+  "storage_full",
+  "database_failed",
+  "durability",
+  "unknown_outcome",
+  "corrupt",
+  "incompatible",
+  "internal",
+] as const satisfies readonly ErrorCode[];
+
+export type ServerErrorCode = (typeof SERVER_ERROR_CODES)[number];
+
 export interface FailureReporter {
   readonly log: Pick<Logger, "error">;
+  /** Counts the error. */
+  readonly onServerError?: (code: ServerErrorCode) => void;
   /** Stops the node. */
   readonly onInvariantBroken: (error: InvariantError) => void;
 }
@@ -50,7 +67,14 @@ export function toKafkaError(reporter: FailureReporter, error: unknown, override
   if (error instanceof KafkaError) return error;
   if (error instanceof InvariantError) reporter.onInvariantBroken(error);
   const name = (isPicoError(error) ? (overrides?.[error.code] ?? ERROR_NAMES[error.code]) : undefined) ?? "UNKNOWN_SERVER_ERROR";
+  const serverCode = serverCodeOf(error) ?? (name === "UNKNOWN_SERVER_ERROR" ? "internal" : undefined);
+  if (serverCode !== undefined) reporter.onServerError?.(serverCode);
   if (isPicoError(error) && !SERVER_FAILURES.has(name)) return new KafkaError(name, error.message, error);
   reporter.log.error("a Kafka request failed", { error });
   return new KafkaError(name, "the request failed on the server; see its log", error);
+}
+
+function serverCodeOf(error: unknown): ServerErrorCode | undefined {
+  if (!isPicoError(error) || error.details.ownedElsewhere !== undefined) return undefined;
+  return SERVER_ERROR_CODES.find((code) => code === error.code);
 }

@@ -63,7 +63,7 @@ function bindPort(listener: KafkaListener, { listen, isPortOptional }: KafkaList
 }
 
 function createContext({ createsTopics }: KafkaListenerSettings, deps: KafkaDeps): Omit<KafkaContext, "responses"> {
-  const { settings, core, log, work, stopping } = deps;
+  const { settings, core, log, work, stopping, stats } = deps;
   const { metadata, router, gate, liveness } = core;
   const notices = new Notices(systemClock, log);
   return {
@@ -80,6 +80,7 @@ function createContext({ createsTopics }: KafkaListenerSettings, deps: KafkaDeps
     brokers: new Brokers({ clock: systemClock, metadata, router, liveness, notices, addressOf: (node) => core.kafkaAddressOf(node) }),
     work,
     stopping,
+    onServerError: (code) => stats.onServerError(code),
     onInvariantBroken: (error) => core.fail(error),
   };
 }

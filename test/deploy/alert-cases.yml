@@ -14,6 +14,10 @@ tests:
       - { series: 'pico_http_errors_total{job="picomq", instance="b", code="unavailable"}', values: 0 0 0 9000x20 }
       - { series: 'pico_http_errors_total{job="picomq", instance="b", code="unknown_outcome"}', values: 0 0 0 200x20 }
       - { series: 'pico_http_errors_total{job="picomq", instance="b", code="not_found"}', values: 0+600x20 }
+      - { series: 'pico_kafka_server_errors_total{job="picomq", instance="a", code="unavailable"}', values: 0 0 0 9000x20 }
+      - { series: 'pico_kafka_server_errors_total{job="picomq", instance="a", code="unknown_outcome"}', values: 0 0 0 200x20 }
+      - { series: 'pico_kafka_errors_total{job="picomq", instance="a", api="Fetch", error="NOT_LEADER_OR_FOLLOWER"}', values: 0+600x20 }
+      - { series: 'pico_failing_subscriptions{job="picomq", instance="a"}', values: 0 0 1 1 1 0x20 }
       - { series: 'pico_wal_stalled{job="picomq", instance="a"}', values: 0 0 1 0x20 }
       - { series: 'pico_upload_failures_total{job="picomq", instance="a"}', values: 0 0 5x20 }
       - { series: 'pico_wal_backlog_bytes{job="picomq", instance="a"}', values: 50x20 }
@@ -100,6 +104,40 @@ tests:
           - { labels: '{alertname="PicoRecordsLost"}', value: 1 }
           - { labels: '{alertname="PicoCorruptData"}', value: 1 }
           - { labels: '{alertname="PicoStatesDiffer"}', value: 1 }
+
+  - name: one Kafka fetch meets corrupt data
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_kafka_server_errors_total{job="picomq", instance="a", code="corrupt"}', values: 0 0 1x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoCorruptData"}', value: 1 }
+
+  - name: Kafka requests keep failing
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_kafka_server_errors_total{job="picomq", instance="a", code="storage_failed"}', values: 0+30x20 }
+      - { series: 'pico_kafka_server_errors_total{job="picomq", instance="a", code="unavailable"}', values: 0+600x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoKafkaFailing"}', value: 2 }
+
+  - name: a subscription makes no progress
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_failing_subscriptions{job="picomq", instance="a"}', values: 1x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoSubscriptionFailing"}', value: 1 }
 
   - name: the store rejects deletes and exported files
     interval: 1m

@@ -81,6 +81,9 @@ const KAFKA: readonly MetricDefinition[] = [
   labelled("counter", "pico_kafka_errors_total", "Kafka responses that contained an error, by error", ["api", "error"], ({ kafka }) =>
     [...kafka.apis].flatMap(([api, { errors }]) => [...errors].map(([error, value]) => ({ labels: { api, error }, value }))),
   ),
+  labelled("counter", "pico_kafka_server_errors_total", "Failures of the server in Kafka requests, by error code", ["code"], ({ kafka }) =>
+    [...kafka.serverErrors].map(([code, value]) => ({ labels: { code }, value })),
+  ),
   {
     type: "histogram",
     name: "pico_kafka_request_duration_seconds",

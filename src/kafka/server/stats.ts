@@ -1,5 +1,6 @@
 /** The counters of the Kafka listener, read on demand. Their size does not grow with the number of topics or clients. */
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
+import { SERVER_ERROR_CODES, type ServerErrorCode } from "../error-mapping.ts";
 import type { ApiName } from "../wire/apis.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 
@@ -25,6 +26,12 @@ export class KafkaStats {
   readonly closes: Record<CloseReason, number> = { limit: 0, bad_request: 0, authentication: 0, timeout: 0, failure: 0 };
   /** Only the APIs that have been used. */
   readonly apis = new Map<ApiName, ApiStats>();
+  /** Every code is present from the start, because Prometheus sees no increase in the first sample of a series. */
+  readonly serverErrors = new Map<ServerErrorCode, number>(SERVER_ERROR_CODES.map((code) => [code, 0]));
+
+  onServerError(code: ServerErrorCode): void {
+    this.serverErrors.set(code, (this.serverErrors.get(code) ?? 0) + 1);
+  }
 
   onResponse(api: ApiName, body: object | null, durationMs: number): void {
     let stats = this.apis.get(api);

@@ -4,6 +4,7 @@ import { METRICS } from "../../../src/admin/metrics/definitions.ts";
 import type { NodeStats } from "../../../src/admin/metrics/node-stats.ts";
 import { PrometheusRenderer } from "../../../src/admin/metrics/prometheus.ts";
 import { ScrubReport, type ScrubRun } from "../../../src/engine/scrub/report.ts";
+import { SERVER_ERROR_CODES } from "../../../src/kafka/error-mapping.ts";
 import { KafkaStats } from "../../../src/kafka/server/stats.ts";
 import { DurationHistogram } from "../../../src/lib/telemetry/duration-histogram.ts";
 import { RequestStats } from "../../../src/protocol/http/request-stats.ts";
@@ -40,6 +41,7 @@ function kafkaStats(): KafkaStats {
   const closes = { limit: 704, bad_request: 705, authentication: 706, timeout: 707, failure: 708 };
   const stats = Object.assign(new KafkaStats(), { connectionCount: 701, receivedBytes: 702, sentBytes: 703, closes });
   for (const errorCode of [0, 1, 1]) stats.onResponse("Fetch", { errorCode }, 250);
+  stats.onServerError("corrupt");
   return stats;
 }
 
@@ -149,6 +151,8 @@ const EXPECTED = {
   'pico_kafka_closed_connections_total{"reason":"authentication"}': 706,
   'pico_kafka_closed_connections_total{"reason":"timeout"}': 707,
   'pico_kafka_closed_connections_total{"reason":"failure"}': 708,
+  ...Object.fromEntries(SERVER_ERROR_CODES.map((code) => [`pico_kafka_server_errors_total{"code":"${code}"}`, 0])),
+  'pico_kafka_server_errors_total{"code":"corrupt"}': 1,
   'pico_kafka_requests_total{"api":"Fetch"}': 3,
   'pico_kafka_errors_total{"api":"Fetch","error":"OFFSET_OUT_OF_RANGE"}': 2,
   'pico_kafka_request_duration_seconds_count{"api":"Fetch"}': 3,
