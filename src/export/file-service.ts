@@ -20,6 +20,8 @@ export interface FilesStatus {
   readonly lagRecords: number | null;
   /** Why the export is failing, or null if it is not. */
   readonly error: string | null;
+  /** Present while the stream has the default content type, with which queries do not see the bodies as JSON or text. */
+  readonly warning?: string;
 }
 
 export interface FileService {

@@ -7,6 +7,9 @@
  *
  * The owner completes any pending plan first, so each record is in exactly one file after a crash or a move. The file is held in
  * memory until it is written, because the plan needs its end and the store its hash.
+ *
+ * The plan's size tells its file from a foreign one with the same key. But the same records give other bytes in another version of
+ * the program, or after the content type has changed, so a file is also accepted if it has the size that this node would write.
  */
 import type { Engine } from "../engine/engine.ts";
 import type { PageSlice } from "../engine/read/page-builder.ts";
@@ -19,6 +22,7 @@ import { MIB } from "../lib/limits.ts";
 import { FILE_SIZE_UNKNOWN } from "../metadata/apply/files.ts";
 import type { FileCommand, FileFormat, FilePlan } from "../metadata/commands/file-commands.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
+import { olderNodeId } from "../metadata/log/upgraded-nodes.ts";
 import type { StreamEntry } from "../metadata/state/entries.ts";
 import { payloadsPrefix } from "../metadata/state/payload-key.ts";
 import { sourceName } from "../topics/live-entry.ts";
@@ -30,6 +34,8 @@ const PAGE_RECORDS = 5000;
 /** Only one file at a time may grow beyond this size. */
 const SMALL_FILE_BYTES = 8 * MIB;
 const IDENTITY_DIGITS = 8;
+/** Nodes below this command version encode files differently. */
+const FILE_LAYOUT_COMMAND_VERSION = 8;
 
 export interface FileWriterDeps {
   readonly clusterId: string;
@@ -78,16 +84,27 @@ export class FileWriter {
     const source = `${clusterIdentity.slice(0, IDENTITY_DIGITS)}-${streamId}`;
     const key = filePath({ streamName: sourceName(view, entry), source, firstOffset: from, firstTimestampMs, format });
     return this.#encode(entry, from, end, { format, endMs: dayEndMs(firstTimestampMs), bytesMax: this.fileBytes }, async (file) => {
-      const plan = { to: file.to, key, format, sizeBytes: file.sizeBytes };
+      const plan = { to: file.to, key, format, sizeBytes: await this.#sizeToPlan(key, file) };
       await this.propose({ type: "plan_file", streamId, from, plan });
       await this.#create(plan, file);
     });
   }
 
+  /** An older node that takes the plan over writes another size, and would then reject its own file unless the size is left open. */
+  async #sizeToPlan(key: string, { sizeBytes }: EncodedFile): Promise<number> {
+    const { metadata, store } = this.deps;
+    const mayDiffer = olderNodeId(metadata.view, FILE_LAYOUT_COMMAND_VERSION) !== null;
+    return mayDiffer && (await store.size(key)) === null ? FILE_SIZE_UNKNOWN : sizeBytes;
+  }
+
   /** Makes sure that the file of an earlier plan exists. */
   async resume(entry: StreamEntry, from: number, plan: FilePlan): Promise<void> {
     const unlimited = { format: plan.format, endMs: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY };
-    if (!(await this.#exists(plan))) await this.#encode(entry, from, plan.to, unlimited, (file) => this.#create(plan, file));
+    const foundBytes = await this.deps.store.size(plan.key);
+    if (foundBytes !== null && hasPlannedSize(plan, foundBytes)) return;
+    await this.#encode(entry, from, plan.to, unlimited, async (file) =>
+      foundBytes === null ? this.#create(plan, file) : this.#checkFound(plan, file, foundBytes),
+    );
   }
 
   /** Throws `Superseded` if the command is rejected. */
@@ -95,19 +112,21 @@ export class FileWriter {
     if (!(await this.deps.metadata.propose(command).outcome).applied) throw new Superseded();
   }
 
-  async #create(plan: FilePlan, { chunks, sizeBytes, sha256 }: EncodedFile): Promise<void> {
-    if ((await this.deps.store.createStreamed(plan.key, drain(chunks), { sizeBytes, sha256 })) === "created") {
+  async #create(plan: FilePlan, file: EncodedFile): Promise<void> {
+    const { store } = this.deps;
+    const { chunks, sizeBytes, sha256 } = file;
+    if ((await store.createStreamed(plan.key, drain(chunks), { sizeBytes, sha256 })) === "created") {
       this.counts.files += 1;
       this.counts.bytes += sizeBytes;
-    } else if (!(await this.#exists(plan))) throw unavailable(`${plan.key} was removed while it was being written`);
+    } else this.#checkFound(plan, file, await store.size(plan.key));
   }
 
   /** Taking a different file for the planned one would leave records out. */
-  async #exists({ key, sizeBytes }: FilePlan): Promise<boolean> {
-    const { store } = this.deps;
-    const found = await store.size(key);
-    if (found === null || found === sizeBytes || sizeBytes === FILE_SIZE_UNKNOWN) return found !== null;
-    const problem = `${store.description}/${key} exists with ${found} bytes instead of ${sizeBytes}, as after a restore from a backup`;
+  #checkFound(plan: FilePlan, file: EncodedFile, foundBytes: number | null): void {
+    if (foundBytes === null) throw unavailable(`${plan.key} was removed while it was being written`);
+    if (hasPlannedSize(plan, foundBytes) || foundBytes === file.sizeBytes) return;
+    const path = `${this.deps.store.description}/${plan.key}`;
+    const problem = `${path} exists with ${foundBytes} bytes instead of ${plan.sizeBytes}, as after a restore from a backup`;
     throw new PicoError("conflict", `${problem}; move it and the stream's later files away`);
   }
 
@@ -151,6 +170,10 @@ export class FileWriter {
       if (isLarge) this.#largeFile.release();
     }
   }
+}
+
+function hasPlannedSize({ sizeBytes }: FilePlan, foundBytes: number): boolean {
+  return foundBytes === sizeBytes || sizeBytes === FILE_SIZE_UNKNOWN;
 }
 
 /** Copies the batches, which share their buffers with the caches. */

@@ -2,6 +2,7 @@
 import { streamDirectory } from "../files/paths.ts";
 import type { Clock } from "../lib/clock.ts";
 import { PicoError, unavailable } from "../lib/errors.ts";
+import { isDefaultType, OCTET_STREAM } from "../lib/mime.ts";
 import { streamsOfScope } from "../metadata/apply/files.ts";
 import type { Outcome } from "../metadata/commands/command.ts";
 import type { FileCommand, FileFormat, FilesChange } from "../metadata/commands/file-commands.ts";
@@ -20,6 +21,7 @@ import type { FileService, FileStore, FilesStatus } from "./file-service.ts";
 const FLUSH_WAIT_MS = 55_000;
 /** A failure may be over, because an owner retries at once for a flush. */
 const FAILING_FLUSH_WAIT_MS = 5000;
+const DEFAULT_TYPE_WARNING = `the content type is ${OCTET_STREAM}, so the files hold the bodies as binary data; if they are JSON or text, change the contentType setting`;
 
 export interface FilesDeps {
   readonly clock: Clock;
@@ -98,6 +100,7 @@ export class Files implements FileService {
       fileCount: streams.reduce((sum, { files }) => sum + files.fileCount, 0),
       lagRecords: Number.isNaN(lagRecords) ? null : lagRecords,
       error: streams.find(({ files }) => files.error !== null)?.files.error ?? null,
+      ...(streams.some(({ settings }) => isDefaultType(settings.contentType)) ? { warning: DEFAULT_TYPE_WARNING } : {}),
     };
   }
 

@@ -29,12 +29,12 @@ export class JsonLinesEncoder implements FileEncoder {
     return 2 * this.#lines.length;
   }
 
-  add({ offset, timestampMs, key, headers, body, payload }: FileRecord): Uint8Array {
+  add({ offset, timestampMs, eventTimeMs, key, headers, body, payload }: FileRecord): Uint8Array {
     this.#lines +=
-      `{"segment":${this.#segment},"seq":${offset},"timestamp":"${new Date(timestampMs).toISOString()}",` +
+      `{"segment":${this.#segment},"seq":${offset},"timestamp":${timeOf(timestampMs)},` +
       `${textMembers("key", key)},"headers":[${headers.map(headerObject).join(",")}],${this.#valueMembers(body)},` +
       `"payload_key":${JSON.stringify(payload?.objectKey ?? null)},"payload_size":${payload?.sizeBytes ?? null},` +
-      `"payload_sha256":${JSON.stringify(payload?.sha256 ?? null)}}\n`;
+      `"payload_sha256":${JSON.stringify(payload?.sha256 ?? null)},"event_time":${timeOf(eventTimeMs)}}\n`;
     return this.#lines.length >= CHUNK_CHARACTERS ? this.flush() : EMPTY_BYTES;
   }
 
@@ -65,6 +65,10 @@ function headerObject({ name, value }: RecordHeader): string {
 function textMembers(name: string, bytes: Uint8Array | null): string {
   const { text, binary } = splitText(bytes);
   return `"${name}":${JSON.stringify(text)},"${name}_binary":${base64Of(binary)}`;
+}
+
+function timeOf(ms: number | undefined): string {
+  return ms === undefined ? "null" : `"${new Date(ms).toISOString()}"`;
 }
 
 function base64Of(bytes: Uint8Array | null): string {

@@ -16,6 +16,12 @@ const ZSTD_LEVEL = 1;
 type ElementType = Omit<SchemaElement, "name">;
 
 const INTEGER: ElementType = { type: "INT64", repetition_type: "REQUIRED" };
+/** In microseconds, because Iceberg's readers assume that unit when they filter. */
+const TIME: ElementType = {
+  ...INTEGER,
+  converted_type: "TIMESTAMP_MICROS",
+  logical_type: { type: "TIMESTAMP", isAdjustedToUTC: true, unit: "MICROS" },
+};
 const BINARY: ElementType = { type: "BYTE_ARRAY", repetition_type: "OPTIONAL" };
 const TEXT: ElementType = { ...BINARY, converted_type: "UTF8", logical_type: { type: "STRING" } };
 const VALUE_TYPES: Readonly<Record<ValueType, ElementType>> = {
@@ -24,8 +30,10 @@ const VALUE_TYPES: Readonly<Record<ValueType, ElementType>> = {
   binary: BINARY,
 };
 
+/** A delta encoding would be smaller, but fastparquet misreads it, and some readers of Spark lack it. */
+const PLAIN = { encoding: "PLAIN" } as const;
 /** Statistics of bodies would rarely exclude a row group, and would keep two bodies of each group in memory until the file ends. */
-const OPAQUE = { encoding: "PLAIN", statistics: false } as const;
+const OPAQUE = { ...PLAIN, statistics: false } as const;
 
 export class ParquetEncoder implements FileEncoder {
   readonly #segment: bigint;
@@ -76,9 +84,9 @@ export class ParquetEncoder implements FileEncoder {
     const keys = records.map(({ key }) => splitText(key));
     const values = records.map(({ body }) => (body !== null && fitsValueType(body, this.#valueType) ? body : null));
     const columns: Record<Column, Omit<ColumnSource, "name">> = {
-      segment: { data: records.map(() => this.#segment), encoding: "DELTA_BINARY_PACKED" },
-      seq: { data: records.map(({ offset }) => BigInt(offset)), encoding: "DELTA_BINARY_PACKED" },
-      timestamp: { data: records.map(({ timestampMs }) => BigInt(timestampMs)), encoding: "DELTA_BINARY_PACKED" },
+      segment: { data: records.map(() => this.#segment), ...PLAIN },
+      seq: { data: records.map(({ offset }) => BigInt(offset)), ...PLAIN },
+      timestamp: { data: records.map(({ timestampMs }) => toMicroseconds(timestampMs)), ...PLAIN },
       key: { data: keys.map(({ text }) => text) },
       key_binary: { data: keys.map(({ binary }) => binary), ...OPAQUE },
       headers: { data: records.map(({ headers }) => headers.map(headerStruct)), statistics: false },
@@ -87,6 +95,7 @@ export class ParquetEncoder implements FileEncoder {
       payload_key: { data: records.map(({ payload }) => payload?.objectKey ?? null) },
       payload_size: { data: records.map(({ payload }) => (payload === undefined ? null : BigInt(payload.sizeBytes))) },
       payload_sha256: { data: records.map(({ payload }) => payload?.sha256 ?? null) },
+      event_time: { data: records.map(({ eventTimeMs }) => (eventTimeMs === undefined ? null : toMicroseconds(eventTimeMs))), ...PLAIN },
     };
     void this.#writer.write({ columnData: COLUMNS.map((name) => ({ name, ...columns[name] })), rowGroupSize: records.length });
     this.#records = [];
@@ -104,32 +113,33 @@ export class ParquetEncoder implements FileEncoder {
   }
 }
 
+/** Table formats such as Iceberg find a column by its field id, so an id is never changed or reused. */
 function schemaOf(valueType: ValueType): SchemaElement[] {
   return [
     { name: "record", num_children: COLUMNS.length },
-    { name: "segment", ...INTEGER },
-    { name: "seq", ...INTEGER },
-    {
-      name: "timestamp",
-      ...INTEGER,
-      converted_type: "TIMESTAMP_MILLIS",
-      logical_type: { type: "TIMESTAMP", isAdjustedToUTC: true, unit: "MILLIS" },
-    },
-    { name: "key", ...TEXT },
-    { name: "key_binary", ...BINARY },
+    { name: "segment", field_id: 1, ...INTEGER },
+    { name: "seq", field_id: 2, ...INTEGER },
+    { name: "timestamp", field_id: 3, ...TIME },
+    { name: "key", field_id: 4, ...TEXT },
+    { name: "key_binary", field_id: 5, ...BINARY },
     // A list, because a map would lose the order and repeated names.
-    { name: "headers", repetition_type: "REQUIRED", num_children: 1, converted_type: "LIST", logical_type: { type: "LIST" } },
+    { name: "headers", field_id: 6, repetition_type: "REQUIRED", num_children: 1, converted_type: "LIST", logical_type: { type: "LIST" } },
     { name: "list", repetition_type: "REPEATED", num_children: 1 },
-    { name: "element", repetition_type: "REQUIRED", num_children: 3 },
-    { name: "name", ...TEXT, repetition_type: "REQUIRED" },
-    { name: "value", ...TEXT },
-    { name: "value_binary", ...BINARY },
-    { name: "value", ...VALUE_TYPES[valueType] },
-    { name: "value_binary", ...BINARY },
-    { name: "payload_key", ...TEXT },
-    { name: "payload_size", ...INTEGER, repetition_type: "OPTIONAL" },
-    { name: "payload_sha256", ...TEXT },
+    { name: "element", field_id: 13, repetition_type: "REQUIRED", num_children: 3 },
+    { name: "name", field_id: 14, ...TEXT, repetition_type: "REQUIRED" },
+    { name: "value", field_id: 15, ...TEXT },
+    { name: "value_binary", field_id: 16, ...BINARY },
+    { name: "value", field_id: 7, ...VALUE_TYPES[valueType] },
+    { name: "value_binary", field_id: 8, ...BINARY },
+    { name: "payload_key", field_id: 9, ...TEXT },
+    { name: "payload_size", field_id: 10, ...INTEGER, repetition_type: "OPTIONAL" },
+    { name: "payload_sha256", field_id: 11, ...TEXT },
+    { name: "event_time", field_id: 12, ...TIME, repetition_type: "OPTIONAL" },
   ];
+}
+
+function toMicroseconds(ms: number): bigint {
+  return BigInt(ms) * 1000n;
 }
 
 function headerStruct({ name, value }: RecordHeader): object {

@@ -78,6 +78,7 @@ const OPEN_TRIES_MAX = 5;
 const FEATURES: Partial<Readonly<Record<StoredType, string>>> = {
   create_stream_with_retention: "retention",
   set_retention: "retention",
+  set_content_type: "a change of the content type",
   create_topic: "topics",
   grow_topic: "topics",
   note_payloads: "payloads",

@@ -34,6 +34,8 @@ export interface StreamInfo {
   readonly nextOffset: number;
   readonly isClosed: boolean;
   readonly fork: ForkOrigin | null;
+  /** Set if the content type has changed. */
+  readonly isRetyped?: true | undefined;
 }
 
 /**

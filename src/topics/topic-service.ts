@@ -173,6 +173,8 @@ export interface TopicService {
   create(request: TopicCreateRequest): Promise<{ readonly isNew: boolean; readonly topic: TopicEntry }>;
   /** Also gives a plain stream partitions, if this node owns it. */
   configure(name: string, change: TopicChange): Promise<TopicEntry>;
+  /** Also for a plain stream. Does nothing if it has this MIME type, and throws `conflict` if it has another than the default. */
+  setContentType(name: string, contentType: string): Promise<void>;
   /** Has the owner of a plain stream change it, for clients that cannot be sent there. */
   changeStream(streamId: number, change: StreamChange): Promise<void>;
   /** Splits one segment or merges two, and resolves when that is done. */

@@ -2,9 +2,10 @@
 import { afterEach, expect, test } from "bun:test";
 import { retainedRangeOf } from "../../src/engine/objects/retained-range.ts";
 import { PicoError } from "../../src/lib/errors.ts";
+import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
 import type { Digest } from "../../src/storage/object-store.ts";
 import { codeOf } from "../support/code-of.ts";
-import { coreSettings } from "../support/core-settings.ts";
+import { coreSettings, NO_ADDRESSES } from "../support/core-settings.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../support/memory-core.ts";
 
@@ -74,6 +75,18 @@ async function setUp({ fileBytes = 1_000_000, wallMs = Date.UTC(2030, 0, 1, 12) 
     async restart() {
       await stage.wait(stage.core.stop(), 100);
       stage.core = await startMemoryCore(clock, deps);
+    },
+    async registerOlderNode() {
+      const node = { nodeId: 2, nodeEpoch: 1 };
+      const terms = {
+        addresses: NO_ADDRESSES,
+        wal: { kind: "local", description: "older" },
+        slots: 0,
+        failoverTimeoutMs: 600_000,
+      } as const;
+      const payload = encodeBatch([encodeCommand({ type: "register", node, ...terms, commandVersion: 7, replaces: null })]);
+      await settled(deps.sql.insertBatch({ rowId: "1".repeat(32), proposer: node, batch: 0, payload, fences: [] }));
+      await settled(stage.core.metadata.catchUp());
     },
     retainedFrom(name = "/s") {
       const { view } = stage.core.metadata;
@@ -236,6 +249,38 @@ test("a different file at the planned key is not taken for the planned one", asy
   stage.store.texts.clear();
   await stage.flush();
   expect(stage.store.files()).toEqual(["a"]);
+});
+
+test("a file that another version planned with another size is finished after a lost response", async () => {
+  const stage = await setUp();
+  const { metadata } = stage.core;
+  await stage.append("ab");
+  stage.store.fault = "before";
+  const plan = { to: 2, key: "s/planned.jsonl", format: "jsonl", sizeBytes: 1 } as const;
+  await settled(metadata.propose({ type: "plan_file", streamId: metadata.view.streamByName("/s")?.streamId ?? 0, from: 0, plan }).outcome);
+  stage.store.fault = "response";
+  await stage.flush();
+  expect([stage.store.files(), await stage.status()]).toMatchObject([["ab"], { error: null, lagRecords: 0, fileCount: 1 }]);
+});
+
+test("while an older node is live, a plan leaves the size open, unless a foreign file has its key", async () => {
+  const stage = await setUp();
+  await stage.registerOlderNode();
+  const plan = () => stage.core.metadata.view.streamByName("/s")?.files?.plan;
+  await stage.append("a");
+  stage.store.fault = "response";
+  const create = stage.store.createStreamed.bind(stage.store);
+  const plannedSizes: unknown[] = [];
+  stage.store.createStreamed = (...request) => {
+    plannedSizes.push(plan()?.sizeBytes);
+    return create(...request);
+  };
+  await stage.flush();
+  const [key = ""] = stage.store.texts.keys();
+  stage.store.texts.set(key.replace("0.jsonl", "1.jsonl"), "other");
+  await stage.append("b");
+  await expect(stage.flush()).rejects.toThrow("exists with 5 bytes");
+  expect(plannedSizes).toEqual([0, stage.store.texts.get(key)?.length]);
 });
 
 test("a fork exports what it inherits, even after it and its source have trimmed that", async () => {

@@ -53,7 +53,7 @@ describe.each([...FILE_FORMATS])("%s", (format) => {
     const payload = { objectKey: "c/payloads/7/1/ab", sizeBytes: 5 * 2 ** 30, sha256: "0f".repeat(32) };
     const headers = [{ name: "a", value: Uint8Array.of(0xff) }];
     const records = [
-      recordOf(8, '{"a":1}', { payload, key: utf8Encoder.encode("k") }),
+      recordOf(8, '{"a":1}', { payload, key: utf8Encoder.encode("k"), eventTimeMs: 1 }),
       recordOf(9, "{", { key: Uint8Array.of(0xfe), headers }),
     ];
     const rows = await decode(format, await encode(format, records));
@@ -62,6 +62,7 @@ describe.each([...FILE_FORMATS])("%s", (format) => {
       {
         ...empty,
         seq: 8,
+        event_time: "1970-01-01T00:00:00.001Z",
         key: "k",
         value: { a: 1 },
         payload_key: payload.objectKey,
@@ -91,6 +92,21 @@ describe.each([...FILE_FORMATS])("%s", (format) => {
     const rows = await decode(format, concatBytes([...chunks, encoder.finish()]));
     expect(rows.map(({ value }) => Number(value))).toEqual(Array.from({ length: 300 }, (_, offset) => offset));
   }, 60_000);
+});
+
+test("Parquet files have plain encodings, microseconds and permanent field ids", async () => {
+  const records = Array.from({ length: 100 }, (_, offset) => recordOf(offset, "{}", { eventTimeMs: offset }));
+  const { schema, row_groups: groups } = parquetMetadata((await encode("parquet", records)).buffer);
+  const encodings = groups.flatMap(({ columns }) => columns.flatMap(({ meta_data: data }) => data?.encodings ?? []));
+  expect(encodings.filter((encoding) => encoding !== "PLAIN" && encoding !== "RLE_DICTIONARY")).toEqual([]);
+  expect(schema.filter((field) => field.converted_type === "TIMESTAMP_MICROS").map(({ name }) => name)).toEqual([
+    "timestamp",
+    "event_time",
+  ]);
+  expect(schema.flatMap(({ name, field_id: id }) => (id === undefined ? [] : [`${name}=${id}`])).join(" ")).toBe(
+    "segment=1 seq=2 timestamp=3 key=4 key_binary=5 headers=6 element=13 name=14 value=15 value_binary=16 " +
+      "value=7 value_binary=8 payload_key=9 payload_size=10 payload_sha256=11 event_time=12",
+  );
 });
 
 test("Parquet files are compressed, and have statistics for positions, times and keys", async () => {

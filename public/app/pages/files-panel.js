@@ -13,13 +13,15 @@ const FORMAT_NAMES = { parquet: "Parquet", jsonl: "JSON Lines" };
 export function showFilesPanel(container, { name, stream, signal }) {
   const facts = element("div");
   const problem = element("p", { class: "form-problem", role: "alert" });
+  const warning = element("p", { class: "hint" });
   const query = element("div");
-  const root = panel("Files", [facts, problem, query], "files-panel");
+  const root = panel("Files", [facts, problem, warning, query], "files-panel");
   const show = (config) => {
     const { files, filesStatus } = config;
     if (filesStatus === undefined) return root.remove();
     renderWhenChanged(facts, config, () => [definitionList(properties(config))]);
     setText(problem, filesStatus.error === null ? "" : `The export is failing: ${filesStatus.error}`);
+    setText(warning, filesStatus.warning === undefined ? "" : `Note: ${filesStatus.warning}.`);
     // The query is rebuilt separately, so that its selection survives a change of the lag.
     const sql = duckDbQuery(files, filesStatus.location);
     renderWhenChanged(query, sql, () => (sql === null ? [] : [element("p", { class: "hint" }, "Query in DuckDB"), makeCommandBox(sql)]));

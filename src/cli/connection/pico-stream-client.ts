@@ -1,7 +1,7 @@
 /** `StreamClient` over the Pico protocol. */
 
 import { isStreamError } from "../../client/core/stream-error.ts";
-import type { CreateOptions } from "../../client/core/stream-handle.ts";
+import type { CreateOptions, From } from "../../client/core/stream-handle.ts";
 import { type PartSelector, partPathOf, withQuery } from "../../client/core/stream-path.ts";
 import { isJsonType } from "../../client/durable-streams/page.ts";
 import { requireNumber } from "../../client/http/headers.ts";
@@ -69,8 +69,7 @@ export class PicoStreamClient implements StreamClient {
   }
 
   read(start: ReadStart, isFollowing: boolean): AsyncIterable<ReadPage> {
-    const from = start === null ? "start" : "position" in start ? parseSeq(start.position) : start;
-    return this.#retrying.follow({ from, live: isFollowing ? "long-poll" : "off", bytesMax: CLI_PAGE_BYTES });
+    return this.#retrying.follow({ from: toFrom(start), live: isFollowing ? "long-poll" : "off", bytesMax: CLI_PAGE_BYTES });
   }
 
   async *tail(isFollowing: boolean): AsyncIterable<ReadPage> {
@@ -132,6 +131,11 @@ export class PicoStreamClient implements StreamClient {
     requireNumber(headers, PICO_HEADERS.nextSeq);
     return headers.get("content-type") ?? "";
   }
+}
+
+/** Throws `settings` for a position that is not a sequence number. */
+export function toFrom(start: ReadStart): From<number> {
+  return start === null ? "start" : "position" in start ? parseSeq(start.position) : start;
 }
 
 function parseSeq(given: RawValue): number {

@@ -1,13 +1,17 @@
 /** `pico export`: writes a range of a stream or topic as Parquet or JSON Lines files. */
 import { join, resolve } from "node:path";
+import { Transport } from "../../client/http/transport.ts";
+import { picoError } from "../../client/pico/errors.ts";
+import { PicoStream } from "../../client/pico/stream.ts";
 import { FILE_BYTES_TARGET } from "../../files/encoder.ts";
 import { loadEncoder } from "../../files/load-encoder.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
+import { isDefaultType } from "../../lib/mime.ts";
 import { FILE_FORMATS } from "../../metadata/commands/file-commands.ts";
-import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
+import { RETRY_FLAG, readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
 import { CLUSTER_ID_DEFAULT, readClusterId } from "../connection/cluster-id.ts";
-import { openPicoTopic, openStream } from "../connection/open-stream.ts";
+import { openPicoTopic } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
@@ -15,10 +19,14 @@ import { unsupported } from "../framework/format-error.ts";
 import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
+import { warnAboutDefaultType } from "../streams/files-flags.ts";
 import { checkOutsideFilesRoot } from "./files-root.ts";
 import { RANGE_FLAGS, readRange, streamPages, topicPages } from "./record-range.ts";
 import { SegmentFiles } from "./segment-files.ts";
 import { StagedFiles } from "./staged-files.ts";
+
+const OPENING_BRACE = 0x7b;
+const CLOSING_BRACE = 0x7d;
 
 export const EXPORT_COMMAND: CommandDefinition = {
   name: "export",
@@ -66,7 +74,12 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
   await checkOutsideFilesRoot(directory, (await topic.settings()).filesStatus);
   const pages =
     state.kind === "stream" || range.part !== null
-      ? streamPages(openStream(settings, name, notice, range.part), topic.name, range, clusterId)
+      ? streamPages(
+          new PicoStream(new Transport(toClientOptions(settings, notice), picoError), topic.name, range.part),
+          topic.name,
+          range,
+          clusterId,
+        )
       : topicPages(topic, state, range, clusterId);
 
   await using staged = new StagedFiles(directory, self.random);
@@ -80,11 +93,13 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
   });
   let continuation: string | null = null;
   let hasPayloads = false;
+  let hasJson = false;
   try {
     for await (const page of pages) {
       if (isInterrupted) break;
       await files.add(page.records);
       hasPayloads ||= page.records.some(({ payload }) => payload !== undefined);
+      hasJson ||= page.records.some(({ body }) => body?.[0] === OPENING_BRACE && body.at(-1) === CLOSING_BRACE);
       continuation = page.continuation;
       progress.show(() => `${formatCount(files.recordCount, "record")} read, ${formatBytes(files.sizeBytes)} written`);
     }
@@ -98,6 +113,7 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
   await files.finish();
   await staged.publish();
   await self.output.write(utf8Encoder.encode(files.paths.map((path) => `${join(output, path)}\n`).join("")));
+  if (isDefaultType(state.contentType) && hasJson) warnAboutDefaultType(self, topic.name);
   // The Pico listener does not report the cluster's id.
   if (hasPayloads && values.text("--cluster-id") === null) {
     self.errors.write(`pico: payload_key assumes the cluster id ${clusterId}; if the server has another, export with --cluster-id\n`);

@@ -1,18 +1,21 @@
 /** The range of records that `pico export` reads: its flags, and its pages. */
 import type { PartSelector } from "../../client/core/stream-path.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
+import type { PicoStream } from "../../client/pico/stream.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import type { TopicState } from "../../client/topic/handle.ts";
 import { pathOfClaimCheck } from "../../lib/claim-check.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
-import { CLI_PAGE_BYTES } from "../connection/pico-stream-client.ts";
-import type { ReadStart, StreamClient } from "../connection/stream-client.ts";
+import { CLI_PAGE_BYTES, toFrom } from "../connection/pico-stream-client.ts";
+import type { ReadStart } from "../connection/stream-client.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { PART_FLAGS, partRequired, readPart } from "../streams/part-flags.ts";
 import { LAST_FLAG, POSITION_FLAG, parseTime, readStart, SINCE_FLAG } from "../streams/read-flags.ts";
 import type { SegmentRecord } from "./segment-files.ts";
+
+const PAGE_OPTIONS = { live: "off", bytesMax: CLI_PAGE_BYTES, withEventTimes: true } as const;
 
 export const RANGE_FLAGS: readonly FlagDefinition[] = [
   defineCallFlag("--from", "SEQUENCE", "start at this sequence number", "the oldest record"),
@@ -60,7 +63,7 @@ export function readRange(values: FlagValues, nowMs: number): RecordRange {
 
 /** Reads a plain stream or one part of a topic. It stops at the tail that it finds first, however fast the stream grows. */
 export async function* streamPages(
-  stream: StreamClient,
+  stream: Pick<PicoStream, "head" | "follow">,
   name: string,
   range: RecordRange,
   clusterId: string,
@@ -68,10 +71,9 @@ export async function* streamPages(
   const { start, position, part, before, untilMs } = range;
   if (position !== null) throw invalidFlagValue(position, `applies to topics, and ${name} is a plain stream; use --from`);
   const segment = part === null ? 0 : "segment" in part ? part.segment : part.partition;
-  const tail = Number((await stream.head()).next);
+  const { tail } = await stream.head();
   const end = Math.min(before ?? tail, tail);
-  for await (const page of stream.read(start, false)) {
-    const all = "records" in page ? page.records : [];
+  for await (const { records: all } of stream.follow({ from: toFrom(start), ...PAGE_OPTIONS })) {
     const records = all.filter(({ seq, timestampMs }) => seq < end && timestampMs < (untilMs ?? Number.POSITIVE_INFINITY));
     // An empty page is at the tail.
     const next = (all[0]?.seq ?? tail) + records.length;
@@ -93,7 +95,7 @@ export async function* topicPages(
     throw partRequired(topic.name, state, "--from counts within one of them", ", or use --since, --last or --position");
   }
   const from = position?.text ?? (start === null || "position" in start ? "start" : start);
-  for await (const page of topic.follow({ from, live: "off", bytesMax: CLI_PAGE_BYTES })) {
+  for await (const page of topic.follow({ from, ...PAGE_OPTIONS })) {
     const records = untilMs === null ? page.records : page.records.filter(({ timestampMs }) => timestampMs < untilMs);
     yield {
       records: records.map((record) => toSegmentRecord(record.segment, record, clusterId)),
@@ -102,8 +104,9 @@ export async function* topicPages(
   }
 }
 
-function toSegmentRecord(segment: number, { seq, timestampMs, key, headers, body, payload }: PicoRecord, clusterId: string): SegmentRecord {
-  const record = { segment, offset: seq, timestampMs, key, headers, body };
+function toSegmentRecord(segment: number, read: PicoRecord, clusterId: string): SegmentRecord {
+  const { seq, timestampMs, eventTimeMs, key, headers, body, payload } = read;
+  const record = { segment, offset: seq, timestampMs, eventTimeMs, key, headers, body };
   if (payload === null) return record;
   const objectKey = payloadsPrefix(clusterId) + pathOfClaimCheck(payload);
   return { ...record, payload: { objectKey, sizeBytes: payload.size, sha256: payload.sha256 } };

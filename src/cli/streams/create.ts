@@ -7,7 +7,7 @@ import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-def
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { invalidFlagValue } from "../framework/flag-values.ts";
 import { readSeconds } from "../framework/quantities.ts";
-import { filesFlags, readFilesFlags } from "./files-flags.ts";
+import { filesFlags, readFilesFlags, warnAboutDefaultType } from "./files-flags.ts";
 import { readRetentionFlags, retentionFlags } from "./retention-flags.ts";
 import { readShapeFlags, shapeFlags } from "./shape-flags.ts";
 
@@ -66,6 +66,7 @@ export const CREATE_COMMAND: CommandDefinition = {
       ? (await openTopic(settings, name).create({ ...common, ...shape })).isNew
       : await openStream(settings, name, null).create({ ...common, ...(ttlSeconds === null ? {} : { ttlSeconds }) });
     if (filesIntervalMs !== undefined) await openTopic(settings, name).updateSettings({ filesIntervalMs });
+    if (files !== null && values.text("--content-type") === null) warnAboutDefaultType(self, name);
     self.errors.write(`created=${isNew}\n`);
     return 0;
   },

@@ -32,9 +32,10 @@ function filesLines({ files, filesIntervalMs = 0, filesStatus }: FilesSettings):
 
 /** Has the bounds and the policy only for an elastic topic. */
 export function settingsJson(name: string, settings: TopicSettings): Readonly<Record<string, unknown>> {
-  const { kind, partitions, retentionMs, retentionBytes, files, filesIntervalMs, filesStatus, ...elastic } = settings;
+  const { kind, contentType, partitions, retentionMs, retentionBytes, files, filesIntervalMs, filesStatus, ...elastic } = settings;
   return {
     name,
+    contentType,
     partitions,
     retentionMs,
     retentionBytes,

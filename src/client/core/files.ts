@@ -11,6 +11,8 @@ export interface FilesStatus {
   readonly lagRecords: number | null;
   /** Why the export is failing, or null if it is not. */
   readonly error: string | null;
+  /** Present while the content type is the default, with which the files hold the bodies as binary data. */
+  readonly warning?: string;
 }
 
 /** All three members are present while files are on, and absent otherwise. */

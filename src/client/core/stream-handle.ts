@@ -29,13 +29,18 @@ export interface Retention {
   readonly retentionBytes: number | null;
 }
 
-export interface StreamSettings extends Retention, FilesSettings {
+export interface ContentTypeSetting {
+  /** Only `application/octet-stream`, the default, can be changed, and that cannot be undone. An older server does not report it. */
+  readonly contentType?: string;
+}
+
+export interface StreamSettings extends ContentTypeSetting, Retention, FilesSettings {
   /** 1 for a plain stream. */
   readonly partitions: number;
 }
 
 /** An absent member keeps its value, and null removes a limit. */
-export type SettingsChanges = Partial<Retention> & FilesChanges;
+export type SettingsChanges = ContentTypeSetting & Partial<Retention> & FilesChanges;
 
 export interface CreateOptions extends CallOptions, FilesCreateOptions {
   /**

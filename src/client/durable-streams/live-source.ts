@@ -1,5 +1,6 @@
 /** Plain, long-poll and SSE reads (Durable Streams protocol, sections 5.6 to 5.8). Each call makes one attempt. */
 import { EMPTY_BYTES, utf8Decoder } from "../../lib/bytes.ts";
+import { OCTET_STREAM } from "../../lib/mime.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
 import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";
@@ -23,7 +24,9 @@ export class DurableLiveSource implements LiveSource<string, DurablePage> {
   readonly #identity: StreamIdentity;
   #cursor: string | null = null;
   /** Remembered from the last page, because event streams and empty responses do not report the stream's type. */
-  #contentType = "application/octet-stream";
+  #contentType = OCTET_STREAM;
+  /** The last event stream was in base64. If the next is not, the content type has changed. */
+  #wasBase64 = false;
 
   constructor(transport: Transport, path: string, identity: StreamIdentity) {
     this.#transport = transport;
@@ -49,6 +52,13 @@ export class DurableLiveSource implements LiveSource<string, DurablePage> {
     const path = withQuery(this.#path, { offset: from, live: "sse", cursor: this.#cursor ?? undefined });
     const response = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
     const isBase64 = response.headers.get(NAMES.sseDataEncoding)?.toLowerCase() === "base64";
+    if (this.#wasBase64 && !isBase64) {
+      await this.readPage("tail", signal).catch((error: unknown) => {
+        response.close();
+        throw error;
+      });
+    }
+    this.#wasBase64 = isBase64;
     return new SsePages(response, new SseParser(), (data, control) => this.#readEvents(data, control, isBase64));
   }
 

@@ -28,6 +28,7 @@ export function readFilesSettings(document: Readonly<Record<string, unknown>>): 
       fileCount: readInteger(status, "fileCount"),
       lagRecords: typeof status.lagRecords === "number" ? status.lagRecords : null,
       error: typeof status.error === "string" ? status.error : null,
+      ...(typeof status.warning === "string" ? { warning: status.warning } : {}),
     },
   };
 }

@@ -1,7 +1,7 @@
 /** Retention and `/_streams/{name}`, the same in both protocols except for the header names. */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
-import type { CreateOptions, Retention, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
+import type { ContentTypeSetting, CreateOptions, Retention, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
 import { assertWholeStream } from "../core/stream-path.ts";
 import { isObject, parseJson } from "../core/values.ts";
 import { checkFileFormat, readFilesSettings } from "./files-members.ts";
@@ -40,7 +40,7 @@ export async function patchSettings(
   signal: AbortSignal | undefined,
 ): Promise<SettingsDocument> {
   // Settings that were read can be sent back, with their status.
-  const { files, filesStatus: _status, ...limits }: SettingsDocument = { ...changes };
+  const { contentType: _type, files, filesStatus: _status, ...limits }: SettingsDocument = { ...changes };
   checkFileFormat(files);
   checkLimits(limits);
   const headers = { "content-type": "application/json" };
@@ -82,10 +82,15 @@ export function toStreamSettings(document: SettingsDocument): StreamSettings {
   if (typeof document.partitions !== "number") throw topicError();
   return {
     partitions: document.partitions,
+    ...readContentTypeSetting(document),
     retentionMs: readLimit(document, "retentionMs"),
     retentionBytes: readLimit(document, "retentionBytes"),
     ...readFilesSettings(document),
   };
+}
+
+export function readContentTypeSetting({ contentType }: SettingsDocument): ContentTypeSetting {
+  return typeof contentType === "string" ? { contentType } : {};
 }
 
 export function readLimit(document: SettingsDocument, name: string): number | null {

@@ -25,7 +25,7 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
   readonly #path: string;
   readonly #options: PicoPageOptions;
   readonly #identity: StreamIdentity;
-  readonly #format = new PageFormat(readBinaryPage, readJsonPage);
+  readonly #format: PageFormat<PicoRecord>;
   #cursor: string | null = null;
 
   constructor(transport: Transport, path: string, identity: StreamIdentity, options: PicoPageOptions) {
@@ -33,6 +33,7 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
     this.#path = path;
     this.#identity = identity;
     this.#options = options;
+    this.#format = new PageFormat(readBinaryPage, readJsonPage, options);
   }
 
   isEmpty(page: PicoPage): boolean {

@@ -1,12 +1,14 @@
 /**
  * Chooses the format in which a reader requests pages. The binary one is faster, but only JSON shows whether a body that looks like
  * a claim check is one. So a reader starts with binary, and at the first such body requests that page again and stays with JSON.
+ * Event times are only in JSON too.
  */
 
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { resemblesClaimCheck } from "../../lib/claim-check.ts";
 import { decodeBase64, encodeBase64 } from "../core/base64.ts";
 import type { HttpResponse } from "../http/transport.ts";
+import type { PicoPageOptions } from "./page.ts";
 import type { PicoRecord } from "./records.ts";
 
 /** A stream's tag is `name:format:id` in base64. Programs store it, so it must not depend on the format that a reader has reached. */
@@ -15,12 +17,15 @@ export function toBinaryTag(jsonTag: string): string {
 }
 
 export class PageFormat<SomeRecord extends PicoRecord> {
-  #isJson = false;
+  #isJson: boolean;
 
   constructor(
     private readonly readBinary: (body: Uint8Array) => SomeRecord[],
     private readonly readJson: (text: string) => SomeRecord[],
-  ) {}
+    { withEventTimes = false }: PicoPageOptions,
+  ) {
+    this.#isJson = withEventTimes;
+  }
 
   async read(
     get: (format: "binary" | "json") => Promise<HttpResponse>,

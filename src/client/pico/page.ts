@@ -7,10 +7,12 @@ export interface PicoPage extends Page<number> {
   readonly records: readonly PicoRecord[];
 }
 
-/** Size limits for one page. The server always returns the first record, and at most 4 MiB beyond it. */
+/** The size and the contents of one page. The server always returns the first record, and at most 4 MiB beyond it. */
 export interface PicoPageOptions {
   /** Maximum number of records. @default unlimited */
   readonly recordsMax?: number;
   /** Maximum total size of keys, headers and bodies. @default the server's setting, normally 65536 */
   readonly bytesMax?: number;
+  /** Also reads each record's `eventTimeMs`, which takes a slower encoding. @default false */
+  readonly withEventTimes?: boolean;
 }

@@ -38,6 +38,8 @@ export class PicoRecord {
     readonly body: Uint8Array | null,
     /** Set if the record refers to a payload, which `PicoClient.payload` downloads. The body is then a small JSON description of it. */
     readonly payload: PayloadReference | null = null,
+    /** The timestamp that a Kafka producer gave the record, in milliseconds since 1970. To get it, read `withEventTimes`. */
+    readonly eventTimeMs?: number,
   ) {}
 
   /** Decodes the body as UTF-8, replacing invalid bytes with U+FFFD. Returns an empty string for a tombstone. */
@@ -80,6 +82,7 @@ export function readJsonRecord(item: unknown): PicoRecord {
     headers.map(readJsonHeader),
     readBytes(item, "body"),
     item.payload === undefined ? null : readPayload(item.payload),
+    item.event_time === undefined ? undefined : readInteger(item, "event_time"),
   );
 }
 

@@ -10,16 +10,17 @@ import { type PicoHeader, PicoRecord, readJsonRecord } from "./records.ts";
 
 const BINARY_VERSION = 2;
 
-type RecordFields = Pick<PicoRecord, "seq" | "timestampMs" | "key" | "headers" | "body"> & Partial<Pick<PicoRecord, "payload">>;
+type RecordFields = Pick<PicoRecord, "seq" | "timestampMs" | "key" | "headers" | "body"> &
+  Partial<Pick<PicoRecord, "payload" | "eventTimeMs">>;
 
 /** A record read from a topic. Its `seq` counts within its segment. */
 export class TopicRecord extends PicoRecord {
   constructor(
     /** The id of the segment or partition that holds the record. */
     readonly segment: number,
-    { seq, timestampMs, key, headers, body, payload }: RecordFields,
+    { seq, timestampMs, key, headers, body, payload, eventTimeMs }: RecordFields,
   ) {
-    super(seq, timestampMs, key, headers, body, payload);
+    super(seq, timestampMs, key, headers, body, payload, eventTimeMs);
   }
 }
 

@@ -33,13 +33,14 @@ export class TopicLiveSource implements LiveSource<string, TopicPage> {
   readonly #name: string;
   readonly #path: string;
   readonly #options: PicoPageOptions;
-  readonly #format = new PageFormat(readBinaryTopicPage, readJsonTopicPage);
+  readonly #format: PageFormat<TopicRecord>;
 
   constructor(transport: Transport, name: string, options: PicoPageOptions) {
     this.#transport = transport;
     this.#name = name;
     this.#path = pathOf(name);
     this.#options = options;
+    this.#format = new PageFormat(readBinaryTopicPage, readJsonTopicPage, options);
   }
 
   isEmpty(page: TopicPage): boolean {

@@ -1,8 +1,8 @@
 /** A topic's kind, size, retention and policy. */
 import type { FilesChanges, FilesSettings } from "../core/files.ts";
-import type { Retention } from "../core/stream-handle.ts";
+import type { ContentTypeSetting, Retention } from "../core/stream-handle.ts";
 import { readFilesSettings } from "../http/files-members.ts";
-import { readLimit, type SettingsDocument } from "../http/stream-settings.ts";
+import { readContentTypeSetting, readLimit, type SettingsDocument } from "../http/stream-settings.ts";
 
 /** A plain stream counts as a topic with one partition. */
 export type TopicKind = "elastic" | "partitioned" | "stream";
@@ -27,10 +27,10 @@ export interface TopicPolicy {
 }
 
 /** The size limit of retention applies to each segment. */
-export interface TopicSettings extends TopicShape, Retention, TopicPolicy, FilesSettings {}
+export interface TopicSettings extends TopicShape, ContentTypeSetting, Retention, TopicPolicy, FilesSettings {}
 
 /** An absent member keeps its value. Null removes a retention limit, and resets a member of the policy to its default. */
-export interface TopicSettingsChanges extends Partial<Retention>, Partial<TopicPolicy>, FilesChanges {
+export interface TopicSettingsChanges extends ContentTypeSetting, Partial<Retention>, Partial<TopicPolicy>, FilesChanges {
   /** Grows a partitioned topic or a plain stream. This remaps keys, so a key's later records may be in another partition. */
   readonly partitions?: number;
   readonly minSegments?: number;
@@ -47,6 +47,7 @@ export function toTopicSettings(document: SettingsDocument): TopicSettings {
   const member = (name: keyof TopicSettings) => readLimit(document, name);
   return {
     ...shapeOf(member("partitions"), member("minSegments"), member("maxSegments")),
+    ...readContentTypeSetting(document),
     retentionMs: member("retentionMs"),
     retentionBytes: member("retentionBytes"),
     splitRecordsPerSec: member("splitRecordsPerSec"),

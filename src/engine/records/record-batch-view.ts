@@ -259,6 +259,12 @@ export class RecordCursor {
   }
 
   record(): StoredRecord {
+    const record = this.#recordWithoutEventTime();
+    // In Kafka, a negative timestamp stands for none.
+    return this.#hasCreateTimes && this.#createTimeMs >= 0 ? Object.assign(record, { eventTimeMs: this.#createTimeMs }) : record;
+  }
+
+  #recordWithoutEventTime(): StoredRecord {
     const { offset, timestampMs } = this;
     if (this.batch.isPlain) return { offset, timestampMs, key: null, headers: NO_HEADERS, body: this.body() };
     const end = this.#at;

@@ -19,4 +19,6 @@ export interface StoredRecord extends NewRecord {
   readonly offset: number;
   /** Server time of the append, in Unix ms. Never decreases within a stream. */
   readonly timestampMs: number;
+  /** The timestamp that a Kafka producer gave the record, in Unix ms. Absent for other records. */
+  readonly eventTimeMs?: number | undefined;
 }

@@ -16,6 +16,7 @@ import type { Command, Outcome } from "../commands/command.ts";
 import { done, rejected } from "../commands/outcome.ts";
 import type { MetadataState } from "../tables/state.ts";
 import { applyGcHold, applyRaiseIds } from "./cluster.ts";
+import { applySetContentType } from "./content-type.ts";
 import type { ApplyContext } from "./context.ts";
 import { applyFailFile, applyFinishFile, applyFlushFiles, applyPlanFile, applySetFiles } from "./files.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./node.ts";
@@ -102,6 +103,8 @@ function applyCommand(state: MetadataState, row: CommandRow, command: Command): 
       return applyExpire(context, command);
     case "trim_stream":
       return applyTrim(context, command);
+    case "set_content_type":
+      return applySetContentType(context, command);
     case "set_retention":
       return applySetRetention(context, command);
     case "trim_for_retention":

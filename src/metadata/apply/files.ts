@@ -15,7 +15,10 @@ import type { View } from "../state/view.ts";
 import type { ApplyContext } from "./context.ts";
 import { isRejection, ownedStream } from "./stream.ts";
 
-/** The size in a plan whose first records were trimmed while the export was off. Its file may have been written with or without them. */
+/**
+ * The size in a plan whose file can be written in two ways: with or without records that were trimmed while the export was off, or by
+ * nodes of two versions.
+ */
 export const FILE_SIZE_UNKNOWN = 0;
 
 /** Returns the plain stream, or all segments of the topic. Empty if it is deleted. */

@@ -53,7 +53,7 @@ import { readTokenFields, writeTokenFields } from "./token-commands.ts";
 import { readTopicFields, writeTopicFields } from "./topic-command-format.ts";
 
 /** The highest command version that this build reads and writes. */
-export const COMMAND_VERSION = 7;
+export const COMMAND_VERSION = 8;
 
 /** The version from which a node reads what the Kafka listener stores: in commands, records, tail states and groups. */
 export const KAFKA_COMMAND_VERSION = 7;
@@ -90,6 +90,7 @@ const VERSIONS: Partial<Readonly<Record<StoredType, number>>> = {
   issue_token: 6,
   revoke_token: 6,
   enable_kafka: KAFKA_COMMAND_VERSION,
+  set_content_type: 8,
 };
 
 const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
@@ -114,6 +115,7 @@ const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
   create_stream_with_retention: 26,
   set_retention: 27,
   trim_for_retention: 28,
+  set_content_type: 29,
   prepare_objects: 32,
   commit: 33,
   compact: 34,
@@ -260,6 +262,10 @@ function writeFields(writer: ByteWriter, command: Command): void {
       writer.varint(command.streamId);
       writer.varint(command.startOffset);
       return;
+    case "set_content_type":
+      writer.varint(command.scopeId);
+      writer.text(command.contentType);
+      return;
     case "set_retention":
       writer.varint(command.streamId);
       writeRetentionChange(writer, command.change);
@@ -369,6 +375,8 @@ function readFields(reader: ByteReader, type: StoredType): Command {
       return { type, streamId: reader.varint(), deadlineMs: reader.varint() };
     case "trim_stream":
       return { type, streamId: reader.varint(), startOffset: reader.varint() };
+    case "set_content_type":
+      return { type, scopeId: reader.varint(), contentType: reader.text() };
     case "set_retention":
       return { type, streamId: reader.varint(), change: readRetentionChange(reader) };
     case "trim_for_retention":

@@ -29,11 +29,12 @@ export interface Addresses {
 }
 
 export interface StreamSettings {
+  /** It can change once, from the default type to another. */
   readonly contentType: string;
   /** Sliding TTL in seconds (a u64), or null for none. Mutually exclusive with `expiresAtMs`. */
   readonly ttlSeconds: bigint | null;
   readonly expiresAtMs: number | null;
-  /** Absent if the stream keeps all its records. The only setting that can change. */
+  /** Absent if the stream keeps all its records. */
   readonly retention?: Retention;
 }
 
@@ -112,6 +113,8 @@ export type Command =
   /** Rejected before `deadlineMs`, which is the deadline according to the owner or, for an unowned stream, the state. */
   | { readonly type: "expire_stream"; readonly streamId: number; readonly deadlineMs: number }
   | { readonly type: "trim_stream"; readonly streamId: number; readonly startOffset: number }
+  /** The scope is a plain stream or a whole topic. Changes nothing unless it has the default type. */
+  | { readonly type: "set_content_type"; readonly scopeId: number; readonly contentType: string }
   | { readonly type: "set_retention"; readonly streamId: number; readonly change: RetentionChange }
   | {
       readonly type: "trim_for_retention";

@@ -15,7 +15,7 @@ export interface FilePlan {
   readonly to: number;
   readonly key: string;
   readonly format: FileFormat;
-  /** Tells this file from another that has its key. 0 if it is unknown, because some of the records were trimmed meanwhile. */
+  /** Tells this file from another that has its key. 0 if it is unknown (`FILE_SIZE_UNKNOWN`). */
   readonly sizeBytes: number;
 }
 

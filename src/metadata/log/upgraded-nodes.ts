@@ -18,7 +18,8 @@ function requireVersion(view: View, feature: string, version: number): void {
   if (nodeId !== null) throw unavailable(`${feature} cannot be used yet: node ${nodeId} runs an older version; upgrade it first`);
 }
 
-function olderNodeId(view: View, version: number): number | null {
+/** Returns a live node that reads only lower command versions, or null if there is none. */
+export function olderNodeId(view: View, version: number): number | null {
   for (const { name, state, commandVersion } of view.unendedRegistrations()) {
     if (state === "live" && commandVersion < version) return name.nodeId;
   }

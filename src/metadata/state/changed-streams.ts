@@ -13,6 +13,8 @@ export function streamIdsOf(command: Command, view: View): readonly number[] {
       return [command.topicId, ...idsOf(command.added)];
     case "configure_topic":
       return Object.keys(command.retention).length === 0 ? [] : idsOf([...view.topics.segmentsOf(command.topicId)]);
+    case "set_content_type":
+      return view.topics.byId(command.scopeId) === null ? [command.scopeId] : idsOf([...view.topics.segmentsOf(command.scopeId)]);
     case "reshape":
       return [...idsOf(command.parents), ...idsOf(command.children)];
     default:

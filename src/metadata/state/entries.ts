@@ -34,6 +34,8 @@ export interface StreamEntry {
   readonly segment?: SegmentDetails;
   /** Absent unless the export as files has ever been configured. */
   readonly files?: FileExport;
+  /** Present if the content type has changed, so that readers may hold the same records in another form. */
+  readonly isRetyped?: true;
 }
 
 export interface SegmentEntry extends StreamEntry {

@@ -61,7 +61,7 @@ const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = {
   counters: 2,
   node: 1,
   registration: 1,
-  stream: 4,
+  stream: 5,
   object: 1,
   topic: 1,
   payloads: 1,
@@ -157,6 +157,7 @@ export function encodeRowValue(row: StateRow): Uint8Array {
 function lowestVersionOf(row: StateRow): number {
   if (row.kind === "counters") return row.entry.gcHeldUntilMs === null ? 1 : 2;
   if (row.kind !== "stream") return 1;
+  if (row.entry.isRetyped) return 5;
   if (row.entry.files !== undefined) return 4;
   if (row.entry.segment !== undefined) return 3;
   return row.entry.settings.retention === undefined ? 1 : 2;
@@ -311,7 +312,12 @@ function writeStreamEntry(writer: ByteWriter, entry: StreamEntry): void {
     target.varint(transfer.deadlineMs);
   });
   const { retention = null } = entry.settings;
-  if (entry.files !== undefined) {
+  if (entry.isRetyped) {
+    writeOptional(writer, retention, writeRetention);
+    writeOptional(writer, entry.segment ?? null, writeSegmentDetails);
+    writeOptional(writer, entry.files ?? null, writeFileExport);
+    writeFlag(writer, entry.isRetyped);
+  } else if (entry.files !== undefined) {
     writeOptional(writer, retention, writeRetention);
     writeOptional(writer, entry.segment ?? null, writeSegmentDetails);
     writeFileExport(writer, entry.files);
@@ -342,7 +348,15 @@ function readStreamEntry(reader: ByteReader, streamId: number, version: number):
   const settings = withRetention(entry.settings, readOptional(reader, readRetention) ?? undefined);
   if (version === 3) return { ...entry, settings, segment: readSegmentDetails(reader) };
   const segment = readOptional(reader, readSegmentDetails);
-  return { ...entry, settings, ...(segment === null ? {} : { segment }), files: readFileExport(reader) };
+  const files = version === 4 ? readFileExport(reader) : readOptional(reader, readFileExport);
+  const isRetyped = version >= 5 && readFlag(reader);
+  return {
+    ...entry,
+    settings,
+    ...(segment === null ? {} : { segment }),
+    ...(files === null ? {} : { files }),
+    ...(isRetyped ? { isRetyped } : {}),
+  };
 }
 
 function writeObjectEntry(writer: ByteWriter, entry: ObjectEntry): void {

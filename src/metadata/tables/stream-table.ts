@@ -119,7 +119,8 @@ export class StreamTable {
   }
 }
 
-function isPlain({ deadlineMs, startOffset, fork, forkCount, isDeleted, transfer, segment, files }: StreamEntry): boolean {
+function isPlain({ deadlineMs, startOffset, fork, forkCount, isDeleted, transfer, segment, files, isRetyped }: StreamEntry): boolean {
+  if (isRetyped) return false;
   const isAlone = fork === null && forkCount === 0 && segment === undefined;
   return isAlone && deadlineMs === null && startOffset === 0 && !isDeleted && transfer === null && files === undefined;
 }

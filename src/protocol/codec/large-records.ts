@@ -5,7 +5,7 @@ import { ByteWriter, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 import { base64Chunks, CHUNK_BYTES, type Chunks } from "./chunks.ts";
 import { jsonStringChunks } from "./json-string.ts";
 import { encodePicoBinaryRecord } from "./pico-binary-batch.ts";
-import { encodePicoJsonRecord } from "./pico-json-batch.ts";
+import { encodePicoJsonRecord, encodePositionMembers } from "./pico-json-batch.ts";
 
 /** The length of the body ends a binary record that has an empty one. */
 const BODY_LENGTH_BYTES = 4;
@@ -17,7 +17,7 @@ export function* picoJsonRecordChunks(record: StoredRecord, opening = "{"): Chun
     yield utf8Encoder.encode(`${opening}${encodePicoJsonRecord(record).slice(1)}`);
     return;
   }
-  yield utf8Encoder.encode(`${opening}"seq":${record.offset},"timestamp":${record.timestampMs}`);
+  yield utf8Encoder.encode(`${opening}${encodePositionMembers(record)}`);
   if (record.key !== null) yield* memberChunks("key", record.key);
   for (const [index, { name, value }] of record.headers.entries()) {
     yield utf8Encoder.encode(`${index === 0 ? ',"headers":[' : ","}{"name":${JSON.stringify(name)}`);

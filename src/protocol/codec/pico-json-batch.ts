@@ -71,9 +71,14 @@ export function encodePicoJsonRecord(record: StoredRecord): string {
   return `${encodeBodyless(record)}${encodeBytes("body", record.body)}}`;
 }
 
+/** The first members of a record, without a brace or a comma around them. */
+export function encodePositionMembers({ offset, timestampMs, eventTimeMs }: StoredRecord): string {
+  return `"seq":${offset},"timestamp":${timestampMs}${eventTimeMs === undefined ? "" : `,"event_time":${eventTimeMs}`}`;
+}
+
 /** Encodes the part of a record that precedes its body. */
 function encodeBodyless(record: StoredRecord): string {
-  let text = `{"seq":${record.offset},"timestamp":${record.timestampMs}`;
+  let text = `{${encodePositionMembers(record)}`;
   if (record.key !== null) text += `,${encodeBytes("key", record.key)}`;
   if (record.headers.length > 0) text += `,"headers":[${record.headers.map(encodeHeader).join(",")}]`;
   // The claim check is an object whose only member is `payload`.

@@ -8,8 +8,8 @@ import { quoteInput } from "../wire/quote-input.ts";
 type JsonObject = Readonly<Record<string, unknown>>;
 
 const RECORD_DATA = ["key", "key_b64", "headers", "body", "body_b64"];
-/** A record read from a page also has `seq` and `timestamp`. */
-const RECORD_MEMBERS: ReadonlySet<string> = new Set([...RECORD_DATA, "seq", "timestamp"]);
+/** A record read from a page also has `seq` and its times. */
+const RECORD_MEMBERS: ReadonlySet<string> = new Set([...RECORD_DATA, "seq", "timestamp", "event_time"]);
 const HEADER_MEMBERS: ReadonlySet<string> = new Set(["name", "value", "value_b64"]);
 const BATCH_MEMBERS: ReadonlySet<string> = new Set(["records"]);
 /** A longer name is not a misspelling of any member. */

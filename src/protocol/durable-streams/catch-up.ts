@@ -125,7 +125,7 @@ async function bufferBody(body: ReadableStream<Uint8Array>): Promise<Blob> {
 /** Adds the cache headers to `head`. Returns a 304 if the client has this response, otherwise null. */
 function notModified(exchange: Exchange, read: DurableStreamsRead, first: ReadPage, end: PageEnd, head: ResponseHeaders): Response | null {
   if (isRelativePosition(read.request.from)) return null;
-  const etag = durableStreamsEtag(first.info.streamId, first.from, end.next, end.isEnd);
+  const etag = durableStreamsEtag(first.info, first.from, end.next, end.isEnd);
   head.etag = etag;
   if (!end.isUpToDate && end.next > first.from) {
     head["cache-control"] = CACHEABLE;

@@ -45,6 +45,7 @@ export interface DurableStreamsEventsOptions {
 export class DurableStreamsEvents implements PageEvents {
   readonly isBase64: boolean;
   readonly #isText: boolean;
+  readonly #contentType: string;
   readonly #cursor: () => bigint;
   readonly #work: WorkQueue;
   #carry: Uint8Array;
@@ -52,7 +53,8 @@ export class DurableStreamsEvents implements PageEvents {
   #isEncodingUnconfirmed: boolean;
 
   constructor({ first, carry, cursor, work, mayHoldPartialCharacter }: DurableStreamsEventsOptions) {
-    const mime = mimeOf(first.info.settings.contentType);
+    this.#contentType = first.info.settings.contentType;
+    const mime = mimeOf(this.#contentType);
     const mayNeedBase64 = mayHoldPartialCharacter && carry.length === 0 && isText(first);
     this.isBase64 =
       (!mime.startsWith("text/") && mime !== "application/json") || (mayNeedBase64 && startsInsideCharacter(dataParts(first)));
@@ -63,8 +65,9 @@ export class DurableStreamsEvents implements PageEvents {
     this.#work = work;
   }
 
-  /** The encoding is announced in a header, so changing it takes a new response. */
+  /** The encoding is announced in a header, so changing it, or the content type that decides it, takes a new response. */
   needsNewResponse(page: ReadPage): boolean {
+    if (page.info.settings.contentType !== this.#contentType) return true;
     return this.#isEncodingUnconfirmed && startsInsideCharacter(dataParts(page));
   }
 

@@ -30,7 +30,7 @@ export async function longPollDurableStream(
   const head = resumedPageHeaders(page, carry);
   head["Stream-Cursor"] = String(cursorFor(DURABLE_STREAMS_CURSOR, context.clock.nowMs(), cursor, context.random));
   if (page.next === page.from && !hasUnsentBytes(carry)) return durableStreamsResponse(exchange, 204, null, head);
-  if (!isRelativePosition(request.from)) head.etag = durableStreamsEtag(page.info.streamId, page.from, page.next, page.isEnd);
+  if (!isRelativePosition(request.from)) head.etag = durableStreamsEtag(page.info, page.from, page.next, page.isEnd);
   return pageResponse(context.work, exchange, page, carry, head);
 }
 

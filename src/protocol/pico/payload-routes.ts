@@ -2,6 +2,7 @@
 import { PAYLOADS_PATH } from "../../lib/claim-check.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { PAYLOAD_BYTES_MAX, PAYLOAD_CONTENT_TYPE_BYTES_MAX } from "../../lib/limits.ts";
+import { hasMediaTypeSyntax } from "../../lib/mime.ts";
 import type { ReserveRequest, StoredPayload } from "../../payloads/payload-service.ts";
 import { absoluteName, type Exchange, methodNotAllowed, queryOf, type ResponseHeaders, reachedAt } from "../http/exchange.ts";
 import { NO_STORE } from "../http/response.ts";
@@ -16,7 +17,6 @@ import { checkStreamName } from "../wire/stream-name.ts";
 import { picoRedirect, picoResponse } from "./responses.ts";
 
 const RESERVE_EXAMPLE = '{"stream": "/videos", "size": 1048576, "sha256": "<64 hex digits>", "contentType": "video/mp4"}';
-const MEDIA_TYPE = /^[\w!#$&^.+-]+\/[\w!#$&^.+-]+(?: ?;[\x20-\x7e]*)?$/;
 const MEDIA_TYPE_EXPECTED = `a media type such as video/mp4, of at most ${PAYLOAD_CONTENT_TYPE_BYTES_MAX} ASCII characters`;
 
 export function servePayloadRequest(context: ProtocolContext, exchange: Exchange): Promise<Response> {
@@ -62,7 +62,7 @@ function readReservation(body: Uint8Array): ReserveRequest {
 }
 
 function isMediaType(value: unknown): value is string {
-  return typeof value === "string" && value.length <= PAYLOAD_CONTENT_TYPE_BYTES_MAX && MEDIA_TYPE.test(value);
+  return typeof value === "string" && value.length <= PAYLOAD_CONTENT_TYPE_BYTES_MAX && hasMediaTypeSyntax(value);
 }
 
 async function upload({ payloads, bodies }: ProtocolContext, exchange: Exchange, path: string): Promise<Response> {

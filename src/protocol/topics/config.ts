@@ -3,7 +3,7 @@
  * `POST ?flush` exports the stream's records as files now, on any node.
  */
 import { PicoError } from "../../lib/errors.ts";
-import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../lib/limits.ts";
+import { CONTENT_TYPE_BYTES_MAX, PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../lib/limits.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
 import type { FilesChange } from "../../metadata/commands/file-commands.ts";
 import type { Scaling } from "../../metadata/commands/topic-commands.ts";
@@ -23,10 +23,11 @@ import { invalidMember, isWholeNumber, parseObject } from "./json-object.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
 const PATCH_EXAMPLE = '{"retentionMs": 3600000}';
-const NO_CHANGE: ConfigChange = { retention: {}, scaling: {}, partitions: null, files: {} };
+const NO_CHANGE: ConfigChange = { retention: {}, scaling: {}, partitions: null, files: {}, contentType: null };
 
 interface ConfigChange extends TopicChange {
   readonly files: FilesChange;
+  readonly contentType: string | null;
 }
 
 /** Requests with other methods are rejected like those for any reserved name. */
@@ -55,7 +56,8 @@ export function serveStreamConfig(protocol: TopicProtocol, exchange: Exchange, n
       await service.head(name);
       throw new PicoError("bad_request", `${member} applies only to elastic topics, and ${name} is a plain stream`, { what: member });
     }
-    await changeFiles(protocol, name, change);
+    const isSameType = change.contentType !== null && change.contentType === (await service.head(name)).settings.contentType;
+    await changeTypeAndFiles(protocol, name, isSameType ? { ...change, contentType: null } : change);
     if ((change.partitions ?? 1) > 1) return topicResponse(protocol, exchange, await topics.configure(name, change));
     const isChange = Object.keys(change.retention).length > 0;
     const settings = isChange ? await service.setRetention(name, change.retention) : (await service.head(name)).settings;
@@ -66,7 +68,7 @@ export function serveStreamConfig(protocol: TopicProtocol, exchange: Exchange, n
 export async function serveTopicConfig(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
   if (exchange.method === "GET") exchange.operation = "head";
   const change = await readChange(protocol, exchange, name);
-  await changeFiles(protocol, name, change);
+  await changeTypeAndFiles(protocol, name, change);
   return topicResponse(protocol, exchange, await protocol.context.topics.configure(name, change));
 }
 
@@ -88,19 +90,21 @@ interface Config {
   readonly scaling: Scaling | null;
 }
 
-/** This comes first, so that a shorter retention in the same request removes no record before it is exported. */
-async function changeFiles({ context }: TopicProtocol, name: string, { files }: ConfigChange): Promise<void> {
+/** The type comes first, so that the first file has it. A shorter retention comes later, so that it removes no unexported record. */
+async function changeTypeAndFiles({ context }: TopicProtocol, name: string, { contentType, files }: ConfigChange): Promise<void> {
+  if (contentType !== null) await context.topics.setContentType(name, contentType);
   if (Object.keys(files).length > 0) await context.files.configure(name, files);
 }
 
 async function configResponse(
   protocol: TopicProtocol,
   exchange: Exchange,
-  { name, settings: { retention }, partitions, scaling }: Config,
+  { name, settings: { contentType, retention }, partitions, scaling }: Config,
 ): Promise<Response> {
   const { files } = protocol.context;
   return jsonResponse(protocol, exchange, {
     kafkaTopic: scaling === null ? kafkaTopicOf(exchange, name) : null,
+    contentType,
     partitions,
     retentionMs: retention?.ms ?? null,
     retentionBytes: retention?.bytes ?? null,
@@ -134,6 +138,8 @@ function withMember(change: ConfigChange, member: string, value: unknown, kafkaT
   const files = readFilesMember(member, value);
   if (files !== null) return { ...change, files: { ...change.files, ...files } };
   switch (member) {
+    case "contentType":
+      return { ...change, contentType: readContentType(value) };
     case "retentionMs":
       return { ...change, retention: { ...change.retention, ms: readLimit(member, value) } };
     case "retentionBytes":
@@ -156,10 +162,15 @@ function withMember(change: ConfigChange, member: string, value: unknown, kafkaT
       if (value === null || value === kafkaTopic) return change;
       throw invalidMember(member, `${JSON.stringify(kafkaTopic)} or left out, because it follows from the stream's name`, value);
     default: {
-      const known = `retentionMs, retentionBytes, files, filesIntervalMs and partitions can be changed, and for an elastic topic minSegments, maxSegments, ${Object.keys(DEFAULT_POLICY).join(", ")}`;
+      const known = `contentType, retentionMs, retentionBytes, files, filesIntervalMs and partitions can be changed, and for an elastic topic minSegments, maxSegments, ${Object.keys(DEFAULT_POLICY).join(", ")}`;
       throw new PicoError("bad_request", `unknown member ${quoteInput(member)}; ${known}`, { what: "body" });
     }
   }
+}
+
+function readContentType(value: unknown): string {
+  if (typeof value === "string" && value.length <= CONTENT_TYPE_BYTES_MAX && /^[\x20-\x7e]+$/.test(value)) return value;
+  throw invalidMember("contentType", `a media type such as application/json, of at most ${CONTENT_TYPE_BYTES_MAX} ASCII characters`, value);
 }
 
 function readLimit(member: string, value: unknown): number | null {

@@ -1,5 +1,6 @@
 /**
  * Entity tags of pages. They contain the stream's id, so a page of a deleted stream never matches one of a new stream with its name.
+ * If the body or its type follows from the stream's content type, the end position has the suffix `t` once that type has changed.
  *
  * Known limit: after a database is discarded, a new stream with the same name, id and range has the same ETag, so a browser may
  * serve cached pages of the old stream.
@@ -13,31 +14,34 @@ export interface PageIdentity {
   readonly next: number;
   /** The page is empty, and the stream is closed. */
   readonly isClosedEmpty: boolean;
+  readonly isRetyped?: true | undefined;
 }
 
+const RETYPED_SUFFIX = "t";
 const PICO_FORMATS = ["json", "binary", "raw"] as const;
 
 /** `"<base64 of name:format:id>:<from>:<next>"`, with positions of 20 digits, and `:c` for the empty page at the end of a closed stream. */
 export function picoEtag(name: string, format: string, page: PageIdentity): string {
   const text = `${name}:${format}:${page.streamId}`;
   const what = isAscii(text) ? btoa(text) : utf8Encoder.encode(text).toBase64();
-  return `"${what}:${padOffset(page.from)}:${padOffset(page.next)}${page.isClosedEmpty ? ":c" : ""}"`;
+  const suffix = page.isRetyped && format === "raw" ? RETYPED_SUFFIX : "";
+  return `"${what}:${padOffset(page.from)}:${padOffset(page.next)}${suffix}${page.isClosedEmpty ? ":c" : ""}"`;
 }
 
 /** `"<id>:<from>:<next>"`, with `:c` if the page ends a closed stream. */
-export function durableStreamsEtag(streamId: number, from: number, next: number, isEnd: boolean): string {
-  return `"${streamId}:${from}:${next}${isEnd ? ":c" : ""}"`;
+export function durableStreamsEtag(stream: Pick<StreamInfo, "streamId" | "isRetyped">, from: number, next: number, isEnd: boolean): string {
+  return `"${stream.streamId}:${from}:${next}${stream.isRetyped ? RETYPED_SUFFIX : ""}${isEnd ? ":c" : ""}"`;
 }
 
 /** The tag of a Pico read from `from` to the tail. */
 export function picoTailEtag(info: StreamInfo, from = info.startOffset, format = "json"): string {
-  const { name, streamId, nextOffset: next } = info;
-  return picoEtag(name, format, { streamId, from, next, isClosedEmpty: info.isClosed && from === next });
+  const { name, streamId, isRetyped, nextOffset: next } = info;
+  return picoEtag(name, format, { streamId, isRetyped, from, next, isClosedEmpty: info.isClosed && from === next });
 }
 
 /** The tag of a Durable Streams read from `from` to the tail. */
 export function durableStreamsTailEtag(info: StreamInfo, from = info.startOffset): string {
-  return durableStreamsEtag(info.streamId, from, info.nextOffset, info.isClosed);
+  return durableStreamsEtag(info, from, info.nextOffset, info.isClosed);
 }
 
 /** True if a read up to the tail would return `tag` now, in either protocol. */

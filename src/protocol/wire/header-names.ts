@@ -2,6 +2,7 @@
  * The header names and media types of the two stream protocols. Header names are in lower case, as they are looked up. This
  * file has no server dependencies, so that clients can import it.
  */
+import { OCTET_STREAM } from "../../lib/mime.ts";
 
 export const PICO_HEADERS = {
   startSeq: "pico-start-seq",
@@ -69,4 +70,4 @@ export const COMMITTED_READ_HEADER = "pico-read";
 export const PICO_JSON_BATCH_TYPE = "application/vnd.picomq.batch+json";
 export const PICO_BINARY_BATCH_TYPE = "application/vnd.picomq.batch";
 
-export const DEFAULT_CONTENT_TYPE = "application/octet-stream";
+export const DEFAULT_CONTENT_TYPE = OCTET_STREAM;

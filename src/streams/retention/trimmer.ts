@@ -36,7 +36,12 @@ export const RETRY_MS = 30_000;
 /** Allows for this node's estimate of the database's clock being slightly ahead, which would get a trim rejected. */
 const CLOCK_MARGIN_MS = 100;
 
-const CHANGES_WITHOUT_FREEZE: ReadonlySet<Command["type"]> = new Set(["set_retention", "configure_topic", "trim_for_retention"]);
+const CHANGES_WITHOUT_FREEZE: ReadonlySet<Command["type"]> = new Set([
+  "set_retention",
+  "set_content_type",
+  "configure_topic",
+  "trim_for_retention",
+]);
 
 export interface RetentionTrimmerDeps {
   readonly clock: Clock;

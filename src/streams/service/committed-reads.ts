@@ -89,6 +89,6 @@ export class CommittedReads implements CommittedService {
 }
 
 function infoOf(entry: StreamEntry, { nextOffset, isClosed }: CommittedTail): StreamInfo {
-  const { streamId, name, settings, startOffset, fork } = entry;
-  return { streamId, name, settings, startOffset, nextOffset, isClosed, fork };
+  const { streamId, name, settings, startOffset, fork, isRetyped } = entry;
+  return { streamId, name, settings, startOffset, nextOffset, isClosed, fork, isRetyped };
 }

@@ -11,6 +11,7 @@ import { type LoopStats, LoopStatsRecorder } from "../../lib/telemetry/loop-stat
 import type { Outcome, StreamSettings } from "../../metadata/commands/command.ts";
 import type { RetentionChange } from "../../metadata/commands/retention.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import { refreshView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { scopeIdOf } from "../../metadata/state/payload-scope.ts";
 import { StreamLister } from "../listing/list.ts";
@@ -288,12 +289,21 @@ export class Streams implements StreamService {
 
   append(request: AppendRequest): Promise<AppendResult> {
     const startedMs = this.#clock.monotonicMs();
-    return this.#access.use(request.name, (session) => this.#append(session, request, startedMs));
+    return this.#useForAppend(request, (session) => this.#append(session, request, startedMs));
   }
 
   submit(request: AppendRequest): MaybePromise<SubmittedAppend> {
     const startedMs = this.#clock.monotonicMs();
-    return this.#access.use(request.name, (session) => ({ result: this.#append(session, request, startedMs) }));
+    return this.#useForAppend(request, (session) => ({ result: this.#append(session, request, startedMs) }));
+  }
+
+  /** Catches up first if the topic may have got the type of the append on another node. */
+  #useForAppend<T>(request: AppendRequest, use: (session: StreamSession) => T): T | Promise<Awaited<T>>;
+  #useForAppend<T>({ name, mimeType }: AppendRequest, use: (session: StreamSession) => T): unknown {
+    return this.#access.use(name, (session) => {
+      const refreshed = session.mayHaveNewType(mimeType) ? refreshView(this.#metadata) : null;
+      return refreshed === null ? use(session) : refreshed.then(() => this.#access.use(name, use));
+    });
   }
 
   #append(session: StreamSession, request: AppendRequest, startedMs: number): Promise<AppendResult> {

@@ -17,7 +17,7 @@ import type { TailFold } from "../../engine/records/tail-fold.ts";
 import type { ProducerStamp, ProducerState } from "../../engine/records/tail-state.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../lib/limits.ts";
-import { mimeOf } from "../../lib/mime.ts";
+import { mimeOf, OCTET_STREAM } from "../../lib/mime.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import { isSincePosition } from "../read-position.ts";
@@ -60,7 +60,7 @@ const JSON_BYTES_PER_FRAMING_BYTE = 32;
 const NO_WAITS: DurabilityWait[] = [];
 
 export class StreamSession implements AppendState {
-  readonly mimeType: string;
+  mimeType: string;
   /** When the stream expires, in database time, or null if it never does. Touches extend it. */
   deadlineMs: number | null = null;
   /** Settles when a command that may end this node's ownership has its outcome; requests wait for it. */
@@ -105,10 +105,19 @@ export class StreamSession implements AppendState {
   /** Takes the stream's new entry from the view, unless that renames it. The session then ends, and is still known by its old name. */
   update(entry: StreamEntry): void {
     if (entry.name !== this.entry.name) return;
+    if (entry.settings.contentType !== this.entry.settings.contentType) {
+      this.mimeType = mimeOf(entry.settings.contentType);
+      this.releasePage();
+    }
     this.entry = entry;
     if (!this.isSealed) return;
     this.#isDurablyClosed = true;
     this.#wakeReaders();
+  }
+
+  /** Whether an append of this type would be wrongly rejected if another node has just changed the topic's type. */
+  mayHaveNewType(mimeType: string | null): boolean {
+    return mimeType !== null && mimeType !== this.mimeType && this.mimeType === OCTET_STREAM && this.entry.segment !== undefined;
   }
 
   /** Extends a sliding deadline to one TTL after `atMs` (database time). Never shortens it, even if the clock went backwards. */
@@ -192,6 +201,7 @@ export class StreamSession implements AppendState {
       nextOffset: log.durableOffset,
       isClosed: this.#isDurablyClosed,
       fork: entry.fork,
+      isRetyped: entry.isRetyped,
     };
   }
 

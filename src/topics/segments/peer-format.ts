@@ -4,6 +4,8 @@
  *     u8    version, 1
  *     text  the message as JSON, in which each `records` and `hashes` member is 0
  *           the values of those members, in the order in which they occur
+ *
+ * The event times of records are the JSON member `eventTimes` next to `records`, which a node that does not know them ignores.
  */
 
 import { PackedBatch, PackedRecords } from "../../engine/records/packed-records.ts";
@@ -43,6 +45,7 @@ export function encodePeerMessage(message: PeerRequest | PeerReply): Uint8Array 
     if (member === "records") attachments.push((out) => writeRecords(out, value));
     else if (member === "hashes") attachments.push((out) => writeList<number>(out, value, (target, hash) => target.u32(hash)));
     else if (value instanceof PicoError) return { code: value.code, message: value.message, details: value.details };
+    else if (Array.isArray(value?.records)) return withEventTimesMember(value);
     else return typeof value === "bigint" ? { bigint: value.toString() } : value;
     return 0;
   });
@@ -63,10 +66,25 @@ export function decodePeerMessage<Message extends PeerRequest | PeerReply>(bytes
     if (member === "records") return readRecords(reader);
     if (member === "hashes") return readList(reader, (source) => source.u32());
     if (member === "error" && value !== null) return toError(value);
+    if (value?.eventTimes !== undefined) return withoutEventTimesMember(value);
     return typeof value?.bigint === "string" ? BigInt(value.bigint) : value;
   });
   reader.expectEnd();
   return message;
+}
+
+interface RecordsHolder {
+  readonly records: readonly StoredRecord[];
+  readonly eventTimes?: readonly (number | null)[];
+}
+
+function withEventTimesMember(holder: RecordsHolder): RecordsHolder {
+  if (holder.records.every(({ eventTimeMs }) => eventTimeMs === undefined)) return holder;
+  return { ...holder, eventTimes: holder.records.map(({ eventTimeMs }) => eventTimeMs ?? null) };
+}
+
+function withoutEventTimesMember({ eventTimes, ...holder }: RecordsHolder): RecordsHolder {
+  return { ...holder, records: holder.records.map((record, at) => ({ ...record, eventTimeMs: eventTimes?.[at] ?? undefined })) };
 }
 
 function toError({ code, message, details }: { code: ErrorCode; message: string; details: ErrorDetails }): PicoError {

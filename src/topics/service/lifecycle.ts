@@ -3,7 +3,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { MIB } from "../../lib/limits.ts";
-import { mimeOf } from "../../lib/mime.ts";
+import { hasMediaTypeSyntax, isDefaultType, mimeOf, OCTET_STREAM } from "../../lib/mime.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import { sameRetention } from "../../metadata/commands/retention.ts";
 import type { Placement, Scaling } from "../../metadata/commands/topic-commands.ts";
@@ -84,6 +84,31 @@ export class TopicLifecycle {
       if (!outcome.applied) throw unavailable(`topic ${name} cannot be changed now`);
     }
     return currentTopic(metadata.view, topic);
+  }
+
+  async setContentType(name: string, contentType: string): Promise<void> {
+    const { metadata } = this.deps;
+    await refreshView(metadata);
+    const before = this.#typeOf(name);
+    if (isDefaultType(before.contentType) && !isDefaultType(contentType)) {
+      // Stricter than a create, because a mistake cannot be undone.
+      if (!hasMediaTypeSyntax(contentType))
+        throw invalid("contentType", `${JSON.stringify(contentType)} is not a media type; use one such as application/json or text/plain`);
+      const outcome = await this.#propose({ type: "set_content_type", scopeId: before.scopeId, contentType }, name);
+      if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`${name} cannot be changed now`);
+    }
+    // A concurrent request may have come first.
+    const current = this.#typeOf(name).contentType;
+    if (mimeOf(current) === mimeOf(contentType)) return;
+    const problem = `${name} has the content type ${current}, and only ${OCTET_STREAM} can be changed`;
+    throw new PicoError("conflict", `${problem}; copy the records to a new stream of type ${contentType}`, { contentType: current });
+  }
+
+  #typeOf(name: string): { readonly scopeId: number; readonly contentType: string } {
+    const { view } = this.deps.metadata;
+    const found = view.topics.byName(name) ?? view.streamByName(name);
+    if (found === null) throw notFound(name);
+    return { scopeId: "topicId" in found ? found.topicId : found.streamId, contentType: found.settings.contentType };
   }
 
   async #growStream(name: string, partitions: number): Promise<void> {

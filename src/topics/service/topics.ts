@@ -55,6 +55,7 @@ export class Topics implements TopicService {
   readonly drain: () => Promise<void>;
   readonly create: TopicService["create"];
   readonly configure: TopicService["configure"];
+  readonly setContentType: TopicService["setContentType"];
   readonly reshape: TopicService["reshape"];
   readonly close: TopicService["close"];
   readonly delete: TopicService["delete"];
@@ -83,6 +84,7 @@ export class Topics implements TopicService {
     this.drain = () => appender.drain();
     this.create = (request) => lifecycle.create(request);
     this.configure = (name, change) => lifecycle.configure(name, change);
+    this.setContentType = (name, contentType) => lifecycle.setContentType(name, contentType);
     this.reshape = (name, segmentIds) => reshapeByHand({ ...deps, watch }, name, segmentIds);
     this.close = (name) => lifecycle.close(name);
     this.delete = (name) => lifecycle.delete(name);

@@ -195,6 +195,7 @@ describe("settings", () => {
     await run("topic set --retention none");
     expect(JSON.parse(await run("topic describe --json"))).toEqual({
       name,
+      contentType: "application/octet-stream",
       partitions: 1,
       retentionMs: null,
       retentionBytes: 10 * 2 ** 30,

@@ -42,6 +42,25 @@ test.each([
   });
 });
 
+test.each([1, 2])("with %d partitions, files for the default content type get a warning until the type is set", async (partitions) => {
+  const name = `/untyped-${partitions}`;
+  const remedy = `pico topic set ${name} --content-type application/json\n`;
+  expect((await succeed(`create ${name} --partitions ${partitions} --files jsonl`)).errors).toEndWith(`${remedy}created=true\n`);
+  expect((await succeed(`topic set ${name} --files jsonl`)).errors).toEndWith(remedy);
+  await succeed(`append ${name} --key k`, { input: '{"n":1}\n' });
+  expect((await succeed(`export ${name} -o untyped`)).errors).toContain(remedy);
+  expect((await client().topic(name).flushFiles()).warning).toContain("binary data");
+  const changed = await succeed(`topic set ${name} --content-type application/json --files jsonl`);
+  expect(changed).toMatchObject({ errors: "", output: expect.stringContaining("\ncontent-type=application/json\n") });
+  await succeed(`append ${name} --key k`, { input: '{"n":2}\n' });
+  expect(await client().topic(name).flushFiles()).not.toHaveProperty("warning");
+  expect(rowsIn(`data/files${name}`).map(({ value }) => value)).toEqual([null, { n: 2 }]);
+  expect(await pico(`topic set ${name} --content-type text/plain`)).toMatchObject({
+    exitCode: 1,
+    errors: expect.stringContaining("has the content type application/json"),
+  });
+});
+
 test.each([
   ["--files csv", /csv.* use one of parquet, jsonl, off/],
   ["--files-interval 1m", /1m.* add --files parquet/],
@@ -84,7 +103,7 @@ test("export refuses the server's files root, also through links, and accepts a 
 test.each([1, 2])("with %d partitions, export fills the payload columns as the server does", async (partitions) => {
   const name = `videos-${partitions}`;
   const topic = client().topic(`/${name}`);
-  await topic.create({ partitions, files: "jsonl" });
+  await topic.create({ partitions, contentType: "video/mp4", files: "jsonl" });
   await topic.partition(0).appendPayload(new Blob(["a video"]));
   // A copy of a claim check is an ordinary body.
   await topic.partition(0).append((await topic.partition(0).read()).records.map(({ body }) => ({ body })));

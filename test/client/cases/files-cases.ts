@@ -6,7 +6,7 @@ import { PASS } from "../case-stage.ts";
 import { type ClientCase, expectError } from "../client-suite.ts";
 
 const DAY_MS = 86_400_000;
-const NO_FILES = { partitions: 1, retentionMs: null, retentionBytes: null };
+const NO_FILES = { partitions: 1, contentType: "application/octet-stream", retentionMs: null, retentionBytes: null };
 
 /** A slow machine may need more than one flush. */
 async function flushed(handle: { flushFiles(): Promise<FilesStatus> }, attempts = 5): Promise<FilesStatus> {
@@ -28,7 +28,7 @@ const streamCases = (["pico", "durable"] as const).flatMap((protocol): ClientCas
       await stream.updateSettings({ filesIntervalMs: DAY_MS });
       await stream.append("one");
       const { location, ...counts } = await flushed(stream);
-      equal(counts, { fileCount: 1, lagRecords: 0, error: null }, "status");
+      equal({ ...counts, warning: typeof counts.warning }, { fileCount: 1, lagRecords: 0, error: null, warning: "string" }, "status");
       equal(location.endsWith(".a~20b~3f"), true, `the directory in ${location}`);
       const settings = await stream.settings();
       equal(settings, { ...NO_FILES, files: "jsonl", filesIntervalMs: DAY_MS, filesStatus: { location, ...counts } }, "settings");

@@ -31,8 +31,9 @@ export const retentionCases: readonly ClientCase[] = (["pico", "durable"] as con
       await expectError(stream.settings(), "not_found");
       await expectError(stream.updateSettings({ retentionMs: 1 }), "not_found");
       await stream.create({ retentionMs: DAY_MS });
-      equal(await stream.updateSettings({ retentionBytes: 500 }), { partitions: 1, retentionMs: DAY_MS, retentionBytes: 500 }, "added");
-      const removed = { partitions: 1, retentionMs: null, retentionBytes: 500 };
+      const added = { partitions: 1, contentType: "application/octet-stream", retentionMs: DAY_MS, retentionBytes: 500 };
+      equal(await stream.updateSettings({ retentionBytes: 500 }), added, "added");
+      const removed = { ...added, retentionMs: null };
       equal(await stream.updateSettings({ retentionMs: null }), removed, "removed");
       for (const retentionBytes of [Number.NaN, Number.POSITIVE_INFINITY, -1, 0.5]) {
         await expectError(stream.updateSettings({ retentionBytes }), "bad_request");

@@ -31,12 +31,13 @@ describeInBrowser("files", () => {
       const panel = page.locator(".files-panel");
       await panel.getByText("The export is failing").waitFor();
       expect(await panel.locator("dd").allTextContents()).toEqual(["Parquet", "1 s", `file://${root}/orders`, "0", "2 records"]);
+      expect(await panel.textContent()).toContain("the files hold the bodies as binary data");
       expect(await dashboard.hasRun(page)).toBe(false);
       await panel.getByRole("button", { name: "Copy" }).click();
       await page.getByText("Copied").waitFor();
       const literal = `${folder.path}/it''s [[]a] <img src=x>`;
       expect(await page.evaluate<string>("navigator.clipboard.readText()")).toBe(
-        `select * from read_parquet('${literal}/orders/date=*/*.parquet') limit 100;`,
+        `select * from read_parquet('${literal}/orders/date=*/*.parquet', union_by_name = true) limit 100;`,
       );
 
       rmSync(join(root, "orders"));
@@ -48,7 +49,9 @@ describeInBrowser("files", () => {
 
       await client.topic("/clicks").create({ partitions: 2, files: "jsonl" });
       await page.goto(`${dashboard.adminUrl}/#/streams/clicks?view=details`);
-      expect(await panel.locator("pre").textContent()).toBe(`select * from read_ndjson('${literal}/clicks/date=*/*.jsonl') limit 100;`);
+      expect(await panel.locator("pre").textContent()).toBe(
+        `select * from read_ndjson('${literal}/clicks/date=*/*.jsonl', union_by_name = true) limit 100;`,
+      );
       expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
     },
     TEST_MS_MAX,

@@ -60,7 +60,8 @@ describe("one log", () => {
     const before = Date.now();
     expect(await produce(client, `in.${compression}`, records, { compression, timestampsMs: [5, -1, 9, 7] })).toBe(0);
     const read = (await (await fetch(`${node.http.pico}/in/${compression}`)).json()) as { timestamp: number }[];
-    expect(read).toEqual(asJson.map((record, seq) => ({ ...record, seq, timestamp: expect.any(Number) })));
+    const eventTimes = [5, undefined, 9, 7];
+    expect(read).toEqual(asJson.map((record, seq) => ({ ...record, seq, timestamp: expect.any(Number), event_time: eventTimes[seq] })));
     expect(read[0]?.timestamp).toBeGreaterThan(before - 60_000);
     expect(await (await fetch(`${node.http.durableStreams}/in/${compression}?offset=-1`)).text()).toBe("ab");
     expect((await fetchFrom(client, { topic: `in.${compression}`, offset: 0 })).records.map((each) => each.timestampMs)).toEqual([

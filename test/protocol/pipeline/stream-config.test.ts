@@ -3,7 +3,7 @@ import { useServedNodes } from "../../support/served-node.ts";
 
 const serve = useServedNodes();
 
-const NO_LIMITS = { kafkaTopic: "s", partitions: 1, retentionMs: null, retentionBytes: null };
+const NO_LIMITS = { kafkaTopic: "s", contentType: "text/plain", partitions: 1, retentionMs: null, retentionBytes: null };
 const HOUR_MS = 3_600_000;
 
 const patch = (url: string, body: string | Uint8Array, headers: Record<string, string> = {}) =>
@@ -39,6 +39,7 @@ describe.each([
     expect(await (await fetch(`${origin}/_streams/new`)).json()).toEqual({
       ...NO_LIMITS,
       kafkaTopic: "new",
+      contentType: "application/octet-stream",
       retentionMs: HOUR_MS,
       retentionBytes: 0,
     });
@@ -89,6 +90,8 @@ describe.each([
     ['{"retentionMs":1,"partitions":1025}', "from 1 to 1024"],
     ['{"partitions":0}', "partitions must be a whole number"],
     ['{"kafkaTopic":"t"}', "follows from the stream"],
+    ['{"retentionMs":1,"contentType":null}', "contentType must be a media type"],
+    ['{"contentType":"text/plain\\r\\nx: y"}', "contentType must be a media type"],
     ['{"retention_ms":1}', "unknown member"],
     ["[]", "JSON object"],
     ["null", "JSON object"],

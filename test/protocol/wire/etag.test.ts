@@ -15,9 +15,9 @@ test("a recreated stream, another format and another range have different tags",
     picoEtag("/a", "raw", page),
     picoEtag("/a", "json", { ...page, streamId: 6 }),
     picoEtag("/a", "json", { ...page, next: 2 }),
-    durableStreamsEtag(5, 0, 1, false),
-    durableStreamsEtag(6, 0, 1, false),
-    durableStreamsEtag(5, 0, 1, true),
+    durableStreamsEtag({ streamId: 5 }, 0, 1, false),
+    durableStreamsEtag({ streamId: 6 }, 0, 1, false),
+    durableStreamsEtag({ streamId: 5 }, 0, 1, true),
   ];
   expect(new Set(tags).size).toBe(tags.length);
 });

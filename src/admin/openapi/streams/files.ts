@@ -20,6 +20,9 @@ export const FILES_MEMBERS = {
         fileCount: t.Integer({ minimum: 0, description: "The files written, without those of segments that have been removed" }),
         lagRecords: t.Union([t.Integer(), t.Null()], { description: "The records not in a file yet; null if an owner does not respond" }),
         error: t.Union([t.String(), t.Null()], { description: "Why the export is failing; null if it is not" }),
+        warning: t.Optional(
+          t.String({ description: "Only while the content type is the default, with which the files hold binary bodies" }),
+        ),
       },
       { description: "Only while files are on: the state of the export" },
     ),

@@ -15,6 +15,7 @@ export const PicoRecord = t.Object(
     segment: t.Optional(t.Integer({ minimum: 0, description: "The segment or partition, in a read of a whole topic" })),
     seq: Offset,
     timestamp: t.Integer({ minimum: 0, description: "Append time, in ms since the Unix epoch" }),
+    event_time: t.Optional(t.Integer({ minimum: 0, description: "The timestamp that a Kafka producer gave the record, in the same unit" })),
     ...bytesAs("key"),
     headers: t.Optional(t.Array(t.Object({ name: t.String(), ...bytesAs("value") }), { maxItems: RECORD_HEADERS_MAX })),
     ...bytesAs("body"),

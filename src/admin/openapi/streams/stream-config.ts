@@ -1,6 +1,6 @@
 /** The OpenAPI description of `/_streams/{name}`, which both stream protocols serve. */
 import { type TSchema, Type as t } from "@sinclair/typebox";
-import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../../lib/limits.ts";
+import { CONTENT_TYPE_BYTES_MAX, PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../../lib/limits.ts";
 import { DEFAULT_POLICY } from "../../../topics/service/lifecycle.ts";
 import { FILES_MEMBERS, FILES_PATCH_MEMBERS, flushOperation } from "./files.ts";
 import { NAME_PARAMETER, type SharedRoute, type StreamOperation } from "./shared.ts";
@@ -11,6 +11,10 @@ const Limit = (description: string) =>
 const MEMBERS = {
   kafkaTopic: t.Union([t.String(), t.Null()], {
     description: "The name for Kafka clients, which follows from the path and cannot be changed. Null if they cannot name it",
+  }),
+  contentType: t.String({
+    maxLength: CONTENT_TYPE_BYTES_MAX,
+    description: "The type of the records. Only `application/octet-stream`, the default, can be changed, and that cannot be undone",
   }),
   partitions: t.Union([t.Integer({ minimum: 1, maximum: PARTITIONS_MAX }), t.Null()], {
     description: "1 for a plain stream, null for an elastic topic. It can only grow, which remaps keys and makes a plain stream a topic",
@@ -40,7 +44,7 @@ const StreamConfigPatch = t.Partial(t.Object({ ...MEMBERS, ...ELASTIC_MEMBERS, .
   $id: "StreamConfigPatch",
 });
 
-const EXAMPLE = { kafkaTopic: "orders", partitions: 1, retentionMs: 86_400_000, retentionBytes: null };
+const EXAMPLE = { kafkaTopic: "orders", contentType: "application/json", partitions: 1, retentionMs: 86_400_000, retentionBytes: null };
 
 export function configOperations(path: string, route: SharedRoute): StreamOperation[] {
   const { tag, responses, gone, tooLarge, badRequest, conflict } = route;
@@ -49,7 +53,7 @@ export function configOperations(path: string, route: SharedRoute): StreamOperat
     tag,
     summary: "Get a stream's configuration",
     description:
-      "Returns the retention, the number of partitions and the state of any files, and for an elastic topic its limits and policy. Does not renew a sliding TTL.",
+      "Returns the content type, the retention, the number of partitions and the state of any files, and for an elastic topic its limits and policy. Does not renew a sliding TTL.",
     parameters: [NAME_PARAMETER],
     responses: {
       ...shared,
@@ -72,7 +76,10 @@ export function configOperations(path: string, route: SharedRoute): StreamOperat
       ...shared,
       200: { description: "The new configuration, which is durable", schema: StreamConfig, example: EXAMPLE },
       400: badRequest("retentionMs must be a whole number from 0 to 2^53-1, or null for no limit; it is -1"),
-      409: conflict("The topic or stream is closed, so it cannot grow", "topic /orders is closed and cannot grow"),
+      409: conflict(
+        "The topic or stream is closed, so it cannot grow; or its content type is not the default, so it cannot change",
+        "topic /orders is closed and cannot grow",
+      ),
       410: gone,
       413: { ...tooLarge, description: "The body is larger than 16 KiB" },
     },

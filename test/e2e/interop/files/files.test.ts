@@ -34,7 +34,7 @@ describe("exported files", () => {
     await succeed(`export ${name}`);
     const base64 = (bytes: Uint8Array | null) => bytes?.toBase64() ?? null;
     expect(JSON.parse(await runScript("read_export.py", pathOf(name), pathOf(`${name}-pyarrow.parquet`)))).toEqual({
-      timestampType: "timestamp[ms, tz=UTC]",
+      timestampType: "timestamp[us, tz=UTC]",
       records: AWKWARD_RECORDS.map(({ key, headers, body }) => ({
         key: base64(key),
         headers: headers.map((header) => ({ name: header.name, value: base64(header.value) })),

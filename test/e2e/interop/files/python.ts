@@ -1,4 +1,4 @@
-/** Runs the Python scripts of this directory, with DuckDB and pyarrow installed under `.cache/` on first use. */
+/** Runs the Python scripts of this directory, with their packages installed under `.cache/` on first use. */
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 

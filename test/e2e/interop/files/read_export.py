@@ -22,6 +22,6 @@ records = [
         "headers": [{"name": header["name"], "value": stored(header, "value")} for header in row["headers"]],
         "body": stored(row, "value"),
     }
-    for row in table.drop_columns("timestamp").to_pylist()
+    for row in table.drop_columns(["timestamp", "event_time"]).to_pylist()
 ]
 print(json.dumps({"timestampType": str(table.schema.field("timestamp").type), "records": records}))
