@@ -112,7 +112,7 @@ export class Producing {
       const batch = decoded instanceof Promise ? await decoded : decoded;
       const earlier = progress.waiting.get(entry.streamId);
       if (earlier !== undefined) await earlier;
-      const appended = this.#append(entry, batch, sent);
+      const appended = this.#append(entry, batch, sent, progress.request.version);
       const accept = this.#acceptor(entry, topic, partition, sent, batch.storage);
       if (!(appended instanceof Promise)) return accept(appended);
       const later = appended.then(accept, refuse);
@@ -178,12 +178,17 @@ export class Producing {
     return batch;
   }
 
-  #append({ name, streamId }: StreamEntry, { records }: ProduceBatch, sent: SentBatch | null): MaybePromise<SubmittedAppend> {
+  #append(
+    { name, streamId }: StreamEntry,
+    { records }: ProduceBatch,
+    sent: SentBatch | null,
+    version: number,
+  ): MaybePromise<SubmittedAppend> {
     const { metadata, streams } = this.context;
     checkTimestamps(records, metadata.databaseNowMs());
     const request = { name, records, close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
     if (sent === null) return streams.submit(request);
-    const ifUnknown = this.#rejected.isOldestRetry(sent, streamId) ? "accept" : "retry";
+    const ifUnknown = this.#rejected.mayBeFirst(sent, streamId, version) ? "accept" : "retry";
     return streams.submit({ ...request, kafka: { stamp: { ...sent.producer, recordCount: records.length }, ifUnknown } });
   }
 }

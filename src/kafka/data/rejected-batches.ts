@@ -16,6 +16,11 @@ const PRODUCERS_MAX = 20_000;
 const REMEMBERED_MS = 120_000;
 /** No topic has a longer name, but a rejected request may. */
 const TOPIC_LENGTH_MAX = 249;
+/**
+ * The Produce version of kafkajs, which must not be made to retry: if one partition of a request fails, it gives the sequences of the
+ * others to its next request, whose records then pass for duplicates. It never has two batches of a partition in flight.
+ */
+const KAFKAJS_VERSION = 7;
 
 export interface SentBatch {
   readonly topic: string;
@@ -36,9 +41,10 @@ export class RejectedBatches {
 
   constructor(private readonly clock: Pick<Clock, "monotonicMs">) {}
 
-  /** Whether this batch was rejected before, and no earlier one was. */
-  isOldestRetry(batch: SentBatch, streamId: number): boolean {
-    return this.#oldestSequence(batch, streamId) === batch.producer.baseSequence;
+  /** Whether a stream that does not know the producer may write the batch. `version` is that of the Produce request. */
+  mayBeFirst(batch: SentBatch, streamId: number, version: number): boolean {
+    const oldest = this.#oldestSequence(batch, streamId);
+    return oldest === null ? version === KAFKAJS_VERSION : oldest === batch.producer.baseSequence;
   }
 
   /** For a batch whose records the client may send again. */

@@ -235,6 +235,16 @@ describe("an idempotent producer", () => {
     expect((await fetchFrom(client, { topic, offset: 0 })).values).toEqual([...others, "2", "3", "4"]);
   });
 
+  test("need not retry with the version of kafkajs, unless an earlier batch was rejected", async () => {
+    const send = async (sequence: number, producerId: bigint) => {
+      const body = produceBody("seventh", buildBatch([textRecord("a")], from(sequence, 0, producerId)));
+      return (await client.request("Produce", 7, body)).responses[0]?.partitionResponses[0]?.errorCode;
+    };
+    expect(await send(5, 1n)).toBe(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
+    await createStream(node, "seventh");
+    expect([await send(6, 1n), await send(6, 2n)]).toEqual([ERROR_CODES[NOT_LEADER], ERROR_CODES.NONE]);
+  });
+
   test("cannot overtake a batch that arrived while its topic did not exist", async () => {
     const send = (sequence: number) => produce(client, "between", ["a"], from(sequence));
     expect(await send(5)).toBe("UNKNOWN_TOPIC_OR_PARTITION");

@@ -151,6 +151,20 @@ describe.each(CLIENTS)("$name", ({ name, run, codecs, produced = RECORDS }) => {
   });
 });
 
+test.concurrent.each([
+  // Overlapping calls of `send` have no order.
+  { name: "kafkajs", run: kafkajs, keepsOrder: false },
+  { name: "confluent-kafka", run: confluentKafka, keepsOrder: true },
+])("an idempotent $name producer writes each record once after its topic is created again", async ({ name, run, keepsOrder }) => {
+  const topic = `recreated-${name}`;
+  const values = [..."abcdefghijkl"];
+  await run({ name: "recreate", address: server.address, topic, partitions: PARTITIONS.length, values });
+  for (const partition of PARTITIONS) {
+    const stored = (await readThroughPico(server.picoUrl, topic, partition)).map(({ value }) => value);
+    expect(keepsOrder ? stored : stored.toSorted()).toEqual(values);
+  }
+});
+
 describe.each([
   { name: "confluent-kafka", run: confluentKafka, badLogin: "_AUTHENTICATION", denied: /(TOPIC|GROUP)_AUTHORIZATION_FAILED/ },
   { name: "java", run: java.run, badLogin: "SaslAuthenticationException", denied: /(Topic|Group)AuthorizationException/ },

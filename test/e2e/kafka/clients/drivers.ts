@@ -28,6 +28,11 @@ export interface Login {
 
 export type Command = { readonly address: string; readonly topic: string; readonly login?: Login } & (
   | { readonly name: "produce"; readonly records: readonly TextRecord[]; readonly codec?: Compression }
+  /**
+   * One idempotent producer writes to each partition, deletes the topic, creates it again, and sends the values to every partition
+   * without waiting. Only the drivers for confluent-kafka and kafkajs support it.
+   */
+  | { readonly name: "recreate"; readonly partitions: number; readonly values: readonly string[] }
   /** Joins the group, reads at least `count` records, commits and leaves. */
   | { readonly name: "consume"; readonly group: string; readonly count: number }
 );
@@ -62,6 +67,7 @@ export const kcat: Driver = async (command) => {
     const options = ["-G", command.group, "-X", "auto.offset.reset=earliest", "-c", String(command.count), "-J"];
     return (await runProgram([...common, ...options, command.topic])).trim().split("\n").map(parseKcatRecord);
   }
+  if (command.name !== "produce") throw new Error(`kcat has no command ${command.name}`);
   // Headers are flags, so each record needs its own process.
   for (const { key, value, headers } of command.records) {
     const options = [

@@ -5,7 +5,7 @@ const { CompressionTypes, Kafka, logLevel } = kafkajs;
 
 const command = JSON.parse(process.argv[2]);
 const kafka = new Kafka({ brokers: [command.address], logLevel: logLevel.NOTHING });
-console.log(JSON.stringify(await (command.name === "produce" ? produce(command) : consume(command))));
+console.log(JSON.stringify(await { produce, recreate, consume }[command.name](command)));
 
 async function produce({ topic, codec, records }) {
   const producer = kafka.producer();
@@ -17,6 +17,23 @@ async function produce({ topic, codec, records }) {
   });
   await producer.send({ topic, messages, compression: codec === "gzip" ? CompressionTypes.GZIP : undefined });
   await producer.disconnect();
+  return [];
+}
+
+async function recreate({ topic, partitions, values }) {
+  const [admin, producer] = [kafka.admin(), kafka.producer({ idempotent: true })];
+  await Promise.all([admin.connect(), producer.connect()]);
+  const create = () => admin.createTopics({ topics: [{ topic, numPartitions: partitions }] });
+  const messagesOf = (value) => Array.from({ length: partitions }, (_, partition) => ({ partition, value }));
+  await create();
+  await producer.send({ topic, messages: messagesOf("deleted") });
+  await admin.deleteTopics({ topics: [topic] });
+  await create();
+  // Requests that share only some partitions, so that one of them could fail in part.
+  const messages = values.flatMap(messagesOf);
+  const pairs = Array.from({ length: Math.ceil(messages.length / 2) }, (_, at) => messages.slice(2 * at, 2 * at + 2));
+  await Promise.all(pairs.map((pair) => producer.send({ topic, messages: pair })));
+  await Promise.all([admin.disconnect(), producer.disconnect()]);
   return [];
 }
 

@@ -4,6 +4,7 @@ import json
 import sys
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
+from confluent_kafka.admin import AdminClient, NewTopic
 
 
 def on_error(error):
@@ -24,6 +25,29 @@ def produce(command, settings):
         )
     while len(outcomes) < len(command["records"]):
         producer.poll(0.1)
+    for error in outcomes:
+        if error is not None:
+            raise KafkaException(error)
+    return []
+
+
+def recreate(command, settings):
+    topic, partitions = command["topic"], command["partitions"]
+    admin = AdminClient(settings)
+    # Small batches, so that several are in flight.
+    producer = Producer({**settings, "enable.idempotence": True, "batch.num.messages": 2})
+    outcomes = []
+
+    def create_and_send(values):
+        admin.create_topics([NewTopic(topic, partitions)])[topic].result()
+        for value in values:
+            for partition in range(partitions):
+                producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: outcomes.append(error))
+        producer.flush()
+
+    create_and_send(["deleted"])
+    admin.delete_topics([topic])[topic].result()
+    create_and_send(command["values"])
     for error in outcomes:
         if error is not None:
             raise KafkaException(error)
@@ -68,7 +92,7 @@ def main():
         settings["sasl.username"] = login["user"]
         settings["sasl.password"] = login["password"]
         settings["ssl.ca.location"] = login["caPath"]
-    run = produce if command["name"] == "produce" else consume
+    run = {"produce": produce, "recreate": recreate, "consume": consume}[command["name"]]
     print(json.dumps(run(command, settings)))
 
 
