@@ -45,6 +45,7 @@ public class GoldenBytes {
 
   static void addMessage(ArrayNode messages, String name, short version, String variant) throws Exception {
     JsonNode definition = JSON.readTree(Errors.class.getResourceAsStream("/common/message/" + name + ".json"));
+    for (JsonNode common : definition.path("commonStructs")) inline(definition.get("fields"), common);
     String dataClass = "org.apache.kafka.common.message." + name + (definition.has("apiKey") ? "Data" : "");
     counter = version;
     ObjectNode value = NODES.objectNode();
@@ -64,6 +65,14 @@ public class GoldenBytes {
       bytes = MessageUtil.toVersionPrefixedByteBuffer(version, message);
     }
     messages.addObject().put("name", name).put("version", version).put("variant", variant).put("hex", hex(bytes)).set("value", typed(value));
+  }
+
+  /** A field may name a struct that is defined at the end of its message. */
+  static void inline(JsonNode fields, JsonNode common) {
+    for (JsonNode field : fields) {
+      if (field.has("fields")) inline(field.get("fields"), common);
+      else if (field.get("type").asText().replace("[]", "").equals(common.get("name").asText())) ((ObjectNode) field).set("fields", common.get("fields"));
+    }
   }
 
   /** With `nulls`, nullable fields other than arrays of structs are null, and tagged fields are left out. */

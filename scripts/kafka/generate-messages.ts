@@ -25,6 +25,7 @@ interface SourceMessage {
   readonly validVersions: string;
   readonly flexibleVersions: string;
   readonly fields: readonly SourceField[];
+  readonly commonStructs?: readonly Pick<SourceField, "name" | "fields">[];
 }
 
 type Range = readonly [first: number, last: number];
@@ -75,6 +76,14 @@ function describeOptions({ from, to, default: value }: FieldOptions, [first]: Ra
 
 const interfaces = new Map<string, string>();
 
+/** A field may name a struct that is defined at the end of its message. */
+function inlineStructs(sources: readonly SourceField[], message: SourceMessage): SourceField[] {
+  return sources.map((source) => {
+    const fields = source.fields ?? message.commonStructs?.find(({ name }) => name === source.type.replace("[]", ""))?.fields;
+    return fields === undefined ? source : { ...source, fields: inlineStructs(fields, message) };
+  });
+}
+
 /** Returns the fields that exist in `range`, and adds the struct's interface. */
 function convertStruct(message: string, typeName: string, sources: readonly SourceField[], range: Range): Field[] {
   if (interfaces.has(typeName)) throw new Error(`two structs are named ${typeName}`);
@@ -89,7 +98,7 @@ function convertStruct(message: string, typeName: string, sources: readonly Sour
     const name = source.name.charAt(0).toLowerCase() + source.name.slice(1);
     const element = source.type.replace("[]", "");
     const nullable = intersect(parseRange(source.nullableVersions), versions);
-    const isUnsupported = source.fields === undefined ? !(element in TYPES) : nullable !== null && element === source.type;
+    const isUnsupported = source.fields === undefined && !(element in TYPES);
     if (isUnsupported) throw new Error(`${message}.${name}: the codec does not support this use of ${source.type}`);
     const fallback = parseDefault(source);
     const options: FieldOptions = {
@@ -125,7 +134,7 @@ for (const [name, offered] of messages) {
   const text = await readFromJar(`common/message/${name}.json`);
   licenceHeader ||= text.slice(0, text.indexOf("\n\n"));
   const source = JSON.parse(text.replace(/^\s*\/\/.*$/gm, "")) as SourceMessage;
-  const fields = convertStruct(name, name, source.fields, offered ?? parseRange(source.validVersions));
+  const fields = convertStruct(name, name, inlineStructs(source.fields, source), offered ?? parseRange(source.validVersions));
   const flexibleFrom = source.flexibleVersions === "none" ? null : parseRange(source.flexibleVersions)[0];
   definitions.push(`${name}: (): MessageDefinition => (${JSON.stringify({ flexibleFrom, fields })}),`);
 }

@@ -1,6 +1,7 @@
 /** The APIs of consumer groups and their offsets. */
 import { FormatGate } from "../data/format-gate.ts";
 import type { Call, Handlers, KafkaContext } from "../handler.ts";
+import { ERROR_CODES } from "../wire/errors.ts";
 import { deleteGroups, describeGroups, listGroups } from "./administration.ts";
 import { findCoordinator } from "./find-coordinator.ts";
 import { GroupCall } from "./group-call.ts";
@@ -22,5 +23,11 @@ export function groupHandlers(context: KafkaContext): Handlers {
     DescribeGroups: (request, call) => describeGroups(request, groupCall(call)),
     ListGroups: (request, call) => listGroups(request, groupCall(call)),
     DeleteGroups: (request, call) => deleteGroups(request, groupCall(call)),
+    ConsumerGroupHeartbeat: () => ({
+      errorCode: ERROR_CODES.UNSUPPORTED_VERSION,
+      errorMessage: "PicoMQ does not support the consumer group protocol; set group.protocol=classic",
+      memberEpoch: 0,
+      heartbeatIntervalMs: 0,
+    }),
   };
 }

@@ -39,6 +39,8 @@ export const APIS = {
   IncrementalAlterConfigs: { key: 44, minVersion: 0, maxVersion: 1 },
   OffsetDelete: { key: 47, minVersion: 0, maxVersion: 0 },
   DescribeCluster: { key: 60, minVersion: 0, maxVersion: 2 },
+  // Always refused. Unless it is announced, librdkafka waits silently for a broker that has it.
+  ConsumerGroupHeartbeat: { key: 68, minVersion: 0, maxVersion: 1 },
 } as const satisfies Record<string, Api>;
 
 export type ApiName = keyof typeof APIS;

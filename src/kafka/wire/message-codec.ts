@@ -156,13 +156,24 @@ function lengthPrefixed<T>(length: Codec<number>, content: Content<T>, isNullabl
   };
 }
 
+/** A struct that may be null follows a byte that is negative if it is. */
+function nullable(struct: Codec<Struct>): Codec<Struct | null> {
+  return {
+    read: (reader) => (reader.int8() < 0 ? null : struct.read(reader)),
+    write(writer, value) {
+      FIXED_WIDTH.int8.write(writer, value === null ? -1 : 1);
+      if (value !== null) struct.write(writer, value);
+    },
+  };
+}
+
 function fieldCodec([name, type, options = {}]: Field, version: Version): Codec {
   const isNullable = version.number >= (options.nullableFrom ?? Infinity);
   const isCompact = version.isFlexible && options.neverCompact !== true;
   if (options.array === true) {
     return lengthPrefixed(isCompact ? COMPACT_LENGTH : INT32, arrayOf(fieldCodec([name, type], version), type !== "int32"), isNullable);
   }
-  if (typeof type !== "string") return structCodec(type, version);
+  if (typeof type !== "string") return isNullable ? nullable(structCodec(type, version)) : structCodec(type, version);
   if (type === "string") return lengthPrefixed(isCompact ? COMPACT_LENGTH : INT16, STRING, isNullable);
   if (type === "bytes" || type === "records") return lengthPrefixed(isCompact ? COMPACT_LENGTH : INT32, BYTES, isNullable);
   return FIXED_WIDTH[type];

@@ -75,6 +75,8 @@ export interface Messages {
   OffsetDeleteResponse: OffsetDeleteResponse;
   DescribeClusterRequest: DescribeClusterRequest;
   DescribeClusterResponse: DescribeClusterResponse;
+  ConsumerGroupHeartbeatRequest: ConsumerGroupHeartbeatRequest;
+  ConsumerGroupHeartbeatResponse: ConsumerGroupHeartbeatResponse;
   RequestHeader: RequestHeader;
   ResponseHeader: ResponseHeader;
   ConsumerProtocolSubscription: ConsumerProtocolSubscription;
@@ -955,6 +957,43 @@ export interface DescribeClusterBroker {
   readonly port: number;
   readonly rack?: string | null; // default null
   readonly isFenced?: boolean; // v2+
+}
+
+export interface ConsumerGroupHeartbeatRequest {
+  readonly groupId: string;
+  readonly memberId: string;
+  readonly memberEpoch: number;
+  readonly instanceId: string | null; // default null
+  readonly rackId: string | null; // default null
+  readonly rebalanceTimeoutMs: number; // default -1
+  readonly subscribedTopicNames: readonly string[] | null; // default null
+  readonly subscribedTopicRegex: string | null; // v1+, default null
+  readonly serverAssignor: string | null; // default null
+  readonly topicPartitions: readonly ConsumerGroupHeartbeatRequestTopicPartitions[] | null; // default null
+}
+
+export interface ConsumerGroupHeartbeatRequestTopicPartitions {
+  readonly topicId: Uuid;
+  readonly partitions: readonly number[];
+}
+
+export interface ConsumerGroupHeartbeatResponse {
+  readonly throttleTimeMs?: number;
+  readonly errorCode?: number;
+  readonly errorMessage?: string | null; // default null
+  readonly memberId?: string | null; // default null
+  readonly memberEpoch: number;
+  readonly heartbeatIntervalMs: number;
+  readonly assignment?: ConsumerGroupHeartbeatResponseAssignment | null; // default null
+}
+
+export interface ConsumerGroupHeartbeatResponseAssignment {
+  readonly topicPartitions: readonly ConsumerGroupHeartbeatResponseTopicPartitions[];
+}
+
+export interface ConsumerGroupHeartbeatResponseTopicPartitions {
+  readonly topicId: Uuid;
+  readonly partitions: readonly number[];
 }
 
 export interface RequestHeader {

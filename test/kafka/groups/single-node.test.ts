@@ -51,6 +51,13 @@ test("a commit of -2, with which kafkajs resets a group, stores the partition's 
   expect([await tool.commit({ 0: 3 }), await tool.commit({ 0: -2 }), await tool.offsets()]).toEqual(["NONE", "NONE", "rewound/0=1:"]);
 });
 
+test("the consumer group protocol is announced and refused, so that librdkafka reports an error", async () => {
+  const connection = await node.connect();
+  expect((await connection.request("ApiVersions", 3, {})).apiKeys).toContainEqual({ apiKey: 68, minVersion: 0, maxVersion: 1 });
+  const { errorCode, errorMessage } = await connection.request("ConsumerGroupHeartbeat", 1, { groupId: "next", memberId: "m" });
+  expect([errorName(errorCode), errorMessage]).toEqual(["UNSUPPORTED_VERSION", expect.stringContaining("group.protocol=classic")]);
+});
+
 test("a group that is being deleted does not fail the list", async () => {
   const [owner, lister] = [await clientOf("brief"), await node.connect()];
   const errors = new Set<string>();

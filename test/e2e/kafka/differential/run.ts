@@ -108,9 +108,9 @@ async function awaitCoordinators(port: number): Promise<void> {
   await eventually("Kafka has producer ids", hasIds, 120_000);
 }
 
-/** Neither server has SASL turned on. */
+/** Neither server has SASL turned on, and ConsumerGroupHeartbeat is announced only to be refused. */
 function offeredVersions(): string[] {
-  return API_NAMES.filter((api) => !api.startsWith("Sasl")).flatMap((api) => {
+  return API_NAMES.filter((api) => !api.startsWith("Sasl") && api !== "ConsumerGroupHeartbeat").flatMap((api) => {
     const { minVersion, maxVersion } = APIS[api];
     return Array.from({ length: maxVersion - minVersion + 1 }, (_, i) => `${api} v${minVersion + i}`);
   });
