@@ -40,7 +40,7 @@ export {
   DurableStream,
   type DurableStreamOptions,
 } from "./durable-streams/stream.ts";
-export type { GroupBatch } from "./group/consumer.ts";
+export type { GroupBatch } from "./group/batch.ts";
 export type { GroupDescription, GroupMember, GroupOffset, GroupUnit } from "./group/documents.ts";
 export type { GroupStart } from "./group/options.ts";
 export type { GroupListOptions } from "./group/routes.ts";

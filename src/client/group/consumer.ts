@@ -1,36 +1,14 @@
 /** The loop of a group's consumer: joins, yields batches, joins again if the member is removed, and leaves at the end. */
 import { Deadline } from "../core/deadline.ts";
+import { type GroupBatch, toGroupBatch } from "./batch.ts";
 import { type Joined, Member, type MemberDeps } from "./member.ts";
 import type { ConsumerSettings } from "./options.ts";
 import { isMembershipLost } from "./routes.ts";
-import type { UnitLocation } from "./unit-name.ts";
 
 /** After an abort, a join in flight has this long to complete, so that the new member can leave instead of timing out. */
 const JOIN_GRACE_MS = 2000;
 
-/** Consecutive records of one unit. */
-export interface GroupBatch<Item> extends UnitLocation {
-  /** For example `/logs`, `/orders?partition=1` or `/orders?segment=3`. */
-  readonly unit: string;
-  /** Empty only if the batch reports `skipped` or, without `autoCommit`, `isEnd`. */
-  readonly records: readonly Item[];
-  /** The position after the batch. */
-  readonly next: number;
-  /** The number of records before this batch that were trimmed before the group read them. */
-  readonly skipped: number;
-  /** True if the batch reached the unit's tail at the time it was read. */
-  readonly isUpToDate: boolean;
-  /** True at the end of a sealed segment or a closed stream. A segment's children are assigned only after its end is committed. */
-  readonly isEnd: boolean;
-  /**
-   * Commits this batch and the earlier ones of its unit, and resolves once that is durable.
-   *
-   * Errors: `conflict` if the member no longer holds the unit. The loop can continue after that.
-   */
-  commit(): Promise<void>;
-}
-
-export async function* consumeBatches<Item>(
+export async function* consumeBatches<Item extends { readonly seq: number }>(
   deps: MemberDeps<Item>,
   settings: ConsumerSettings,
 ): AsyncGenerator<GroupBatch<Item>, void, undefined> {
@@ -49,16 +27,13 @@ export async function* consumeBatches<Item>(
   }
 }
 
-async function* batchesOf<Item>(member: Member<Item>): AsyncGenerator<GroupBatch<Item>, void, undefined> {
+async function* batchesOf<Item extends { readonly seq: number }>(member: Member<Item>): AsyncGenerator<GroupBatch<Item>, void, undefined> {
   for (;;) {
-    const fetched = await member.next();
-    if (fetched === null) return;
-    const { unit: held, page, skipped } = fetched;
-    const { unit, name, segment } = held;
-    const { records, next, isUpToDate, isEnd } = page;
-    yield { unit, name, segment, records, next, skipped, isUpToDate, isEnd, commit: () => member.commit(held, next) };
+    const delivery = await member.next();
+    if (delivery === null) return;
+    yield toGroupBatch(member, delivery);
     // A loop that breaks or throws does not resume here, so its last batch is not committed.
-    member.finish(fetched);
+    member.finish(delivery);
   }
 }
 

@@ -37,7 +37,11 @@ export class Heartbeats {
 
   /** False if the member may have timed out, so that another member may hold its units. */
   get hasLease(): boolean {
-    return this.#deps.transport.seams.clock.monotonicMs() < this.#leaseEndMs;
+    return this.leaseLeftMs > 0;
+  }
+
+  get leaseLeftMs(): number {
+    return this.#leaseEndMs - this.#deps.transport.seams.clock.monotonicMs();
   }
 
   /** True from `refresh` until the next assignment. */

@@ -3,9 +3,11 @@
  *
  * Invariants:
  * - A page is handed to the loop only while its unit is assigned and the session is known to be alive.
+ * - A batch whose `signal` has aborted, or whose records were cut short, is never committed beyond what the loop has done.
  * - A revoked unit is released only after the loop has finished its batch and the unit's commits are acknowledged.
  */
 import { Deadline } from "../core/deadline.ts";
+import type { ClientTimer } from "../core/environment.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 import { Committer } from "./committer.ts";
@@ -35,6 +37,14 @@ export interface Joined {
   readonly sentMs: number;
 }
 
+/** A page that has been handed to the loop. */
+export interface Delivery<Item> extends FetchedPage<Item> {
+  /** The position to commit for the whole batch. It is lowered if the loop takes single records, and stops early. */
+  end: number;
+  /** Exists only if the loop has asked for the batch's signal. */
+  loss: AbortController | null;
+}
+
 export class Member<Item> {
   readonly #deps: MemberDeps<Item>;
   readonly #settings: ConsumerSettings;
@@ -47,8 +57,9 @@ export class Member<Item> {
   /** By id, including the revoked units. */
   readonly #held = new Map<number, HeldUnit>();
   readonly #revoked = new Set<HeldUnit>();
-  /** The unit of the batch that the loop is working on. */
-  #current: HeldUnit | null = null;
+  /** The batch that the loop is working on. */
+  #current: Delivery<Item> | null = null;
+  #leaseTimer: ClientTimer | null = null;
   #isLeaving = false;
   #waiters: (() => void)[] = [];
 
@@ -61,6 +72,8 @@ export class Member<Item> {
   readonly #end = (reason: unknown): void => {
     this.#ended.abort(reason);
     this.#fetcher.stopAll();
+    this.#leaseTimer?.cancel();
+    if (this.#current !== null && !this.#isLeaving) this.#current.loss?.abort(lost(this.#current.unit, reason));
     this.#notify();
   };
 
@@ -95,7 +108,7 @@ export class Member<Item> {
   }
 
   /** Waits for a page, which the caller must `finish` before it asks again. Returns null if `live` is off and everything is read. */
-  async next(): Promise<FetchedPage<Item> | null> {
+  async next(): Promise<Delivery<Item> | null> {
     const { signal, live } = this.#settings;
     const fetcher = this.#fetcher;
     const canDeliver = () => fetcher.hasPage && this.#heartbeats.hasLease;
@@ -104,8 +117,8 @@ export class Member<Item> {
       await this.#until(() => canDeliver() || isDone(), signal);
       const fetched = canDeliver() ? fetcher.take() : null;
       if (fetched !== null) {
-        this.#current = fetched.unit;
-        return fetched;
+        this.#current = { ...fetched, end: fetched.page.next, loss: null };
+        return this.#current;
       }
       if (!isDone()) continue;
       // The last commits may unlock segments, which only a later assignment shows.
@@ -117,9 +130,49 @@ export class Member<Item> {
     }
   }
 
-  finish({ unit, page }: FetchedPage<Item>): void {
+  /** Called before the loop gets a single record. Returns false if the unit is moving or lost, or the consumer is stopping. */
+  async mayContinue(delivery: Delivery<Item>): Promise<boolean> {
+    if (delivery !== this.#current) return true;
+    const { signal } = this.#settings;
+    const mustStop = () => signal?.aborted === true || this.#ended.signal.aborted || this.#revoked.has(delivery.unit);
+    while (!mustStop() && !this.#heartbeats.hasLease) await new Promise<void>((wake) => this.#waiters.push(wake));
+    return !mustStop();
+  }
+
+  /** With `autoCommit`, commits the position in the background. */
+  noteDone({ unit, loss }: Delivery<Item>, position: number): void {
+    if (this.#settings.autoCommit && loss?.signal.aborted !== true && this.#held.get(unit.id) === unit) this.#committer.add(unit, position);
+  }
+
+  /** Returns a signal that aborts if another member may be given the batch while the loop is still working on it. */
+  lossSignal(delivery: Delivery<Item>): AbortSignal {
+    if (delivery.loss !== null) return delivery.loss.signal;
+    delivery.loss = new AbortController();
+    if (this.#ended.signal.aborted) delivery.loss.abort(lost(delivery.unit, this.#ended.signal.reason));
+    else if (delivery === this.#current) this.#watchLease(delivery);
+    return delivery.loss.signal;
+  }
+
+  /** A member that is cut off from the coordinator cannot be told that it was removed, so it assumes that when its lease ends. */
+  #watchLease(delivery: Delivery<Item>): void {
+    const { leaseLeftMs } = this.#heartbeats;
+    if (leaseLeftMs > 0) {
+      this.#leaseTimer = this.#deps.transport.seams.clock.schedule(Math.ceil(leaseLeftMs), () => this.#watchLease(delivery));
+      return;
+    }
+    // If the member turns out to be in the group still, it reads the unit again from the last commit.
+    this.#revoke(delivery.unit);
+    delivery.loss?.abort(lost(delivery.unit, new StreamError("transport", "no heartbeat has succeeded for the session timeout")));
+    this.#notify();
+  }
+
+  finish(delivery: Delivery<Item>): void {
+    const { unit } = delivery;
     this.#current = null;
-    if (this.#settings.autoCommit) this.#committer.add(unit, page.next);
+    this.#leaseTimer?.cancel();
+    this.noteDone(delivery, delivery.end);
+    // Releasing the unit discards what was read ahead. If it is still assigned, it is then read again from the last commit.
+    if (delivery.end < delivery.page.next && this.#held.get(unit.id) === unit) this.#revoke(unit);
     if (this.#revoked.has(unit) || !this.#fetcher.isReading(unit)) this.#committer.flush();
     this.#releaseRevoked();
   }
@@ -204,7 +257,7 @@ export class Member<Item> {
 
   #releaseRevoked(): void {
     for (const unit of this.#revoked) {
-      if (unit === this.#current || this.#committer.isPending(unit)) continue;
+      if (unit === this.#current?.unit || this.#committer.isPending(unit)) continue;
       this.#revoked.delete(unit);
       this.#held.delete(unit.id);
       this.#heartbeats.refresh();
@@ -221,4 +274,10 @@ export class Member<Item> {
       await new Promise<void>((wake) => this.#waiters.push(wake));
     }
   }
+}
+
+function lost({ unit }: HeldUnit, cause: unknown): StreamError {
+  return new StreamError("conflict", `the member has lost ${unit}; its next holder reads the records after the last commit again`, {
+    cause,
+  });
 }

@@ -17,7 +17,7 @@ export type GroupStart = "start" | "tail" | { readonly since: Date | number };
 export interface ConsumerOptions extends CallOptions {
   /** Where to start in a stream or topic for which the group has no offsets. @default "start" */
   readonly from?: GroupStart;
-  /** Commits each batch after the loop asks for the next one. If false, only `batch.commit()` commits. @default true */
+  /** Commits each batch, or each record of `for await (const record of batch)`, after the loop asks for the next one. If false, only `batch.commit()` commits. @default true */
   readonly autoCommit?: boolean;
   /** `off` ends the loop when the member's units are up to date, including the segments that its commits unlock. @default "long-poll" */
   readonly live?: "long-poll" | "off";
@@ -31,7 +31,11 @@ export interface ConsumerOptions extends CallOptions {
   readonly clientId?: string;
   /** The member loses its units after this many milliseconds without a heartbeat, 1,000 to 300,000. @default 30000 */
   readonly sessionTimeoutMs?: number;
-  /** The member is removed if the loop holds a batch for this many milliseconds after its unit was revoked. @default 300000 */
+  /**
+   * The member is removed if the loop holds a batch for this many milliseconds after its unit was revoked. Work that takes longer is
+   * done twice, unless it is committed on the way.
+   * @default no limit
+   */
   readonly rebalanceTimeoutMs?: number;
   /** Retry limits for each outage. @default the client's `retry`, or else any number of attempts within 60 s, at most 1 s apart */
   readonly retry?: RetryOptions;
@@ -45,7 +49,7 @@ export type ConsumerSettings = Required<Omit<ConsumerOptions, "signal">> & {
 /** Throws `bad_request`. */
 export function toConsumerSettings(names: readonly string[], options: ConsumerOptions, clientRetry: RetryOptions): ConsumerSettings {
   const { from = "start", autoCommit = true, live = "long-poll", clientId = "pico", signal } = options;
-  const { readsMax = READS_MAX_DEFAULT, sessionTimeoutMs = 30_000, rebalanceTimeoutMs = 300_000 } = options;
+  const { readsMax = READS_MAX_DEFAULT, sessionTimeoutMs = 30_000, rebalanceTimeoutMs = Number.MAX_SAFE_INTEGER } = options;
   if (names.length === 0) throw new StreamError("bad_request", 'a consumer needs at least one stream or topic, such as ["/orders"]');
   if (live !== "long-poll" && live !== "off") {
     throw new StreamError("bad_request", `invalid live ${JSON.stringify(live)}: expected "long-poll" or "off"`);

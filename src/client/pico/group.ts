@@ -3,7 +3,8 @@ import type { CallOptions } from "../core/options.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import { StreamIdentity } from "../core/stream-identity.ts";
 import { normalizeName, partPathOf } from "../core/stream-path.ts";
-import { consumeBatches, type GroupBatch } from "../group/consumer.ts";
+import type { GroupBatch } from "../group/batch.ts";
+import { consumeBatches } from "../group/consumer.ts";
 import type { GroupDescription, GroupOffset } from "../group/documents.ts";
 import { type ConsumerOptions, checkGroupStart, checkInteger, type GroupStart, toConsumerSettings } from "../group/options.ts";
 import { GroupRoutes, type UnitCommit } from "../group/routes.ts";
@@ -56,6 +57,8 @@ export class PicoGroup {
    * A batch is committed after the loop asks for the next one, so a `break` or an exception leaves it for the next member. The member
    * leaves when the loop ends. If `signal` aborts, the loop first finishes its batch, and then rejects with the signal's reason.
    *
+   * For slow work, use `for await (const record of batch)`. The same rules then apply to each record instead of the whole batch.
+   *
    * Errors: `bad_request` for invalid options; `capacity_exceeded` if the group is at one of its limits.
    *
    * @example
@@ -65,7 +68,7 @@ export class PicoGroup {
    * const client = new PicoClient({ url: "http://127.0.0.1:4437" });
    * await client.stream("/emails").create({ body: "welcome" });
    * for await (const batch of client.group("mailers").consume(["/emails"], { live: "off" })) {
-   *   for (const record of batch.records) console.log(batch.unit, record.seq, record.text());
+   *   for await (const record of batch) console.log(batch.unit, record.seq, record.text());
    * }
    * ```
    */
