@@ -25,8 +25,8 @@ const CHANGES_UNITS: ReadonlySet<Command["type"]> = new Set([
 /** A subscribed name, or the stream id of a unit. A deleted stream is known only by its id. */
 type WatchKey = string | number;
 
-export interface CoordinatorTableDeps extends Pick<CoordinatorDeps, "clock" | "log" | "streams"> {
-  readonly metadata: Pick<Metadata, "view" | "onApplied">;
+export interface CoordinatorTableDeps extends Pick<CoordinatorDeps, "clock" | "log" | "streams" | "topics"> {
+  readonly metadata: CoordinatorDeps["metadata"] & Pick<Metadata, "onApplied">;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
 }
@@ -40,9 +40,9 @@ export class CoordinatorTable {
   readonly #coordinatorDeps: CoordinatorDeps;
 
   constructor(private readonly deps: CoordinatorTableDeps) {
-    const { clock, log, streams, metadata, stopping } = deps;
+    const { metadata, stopping } = deps;
     const watch = (coordinator: Coordinator, keys: readonly WatchKey[]) => this.#watch(coordinator, keys);
-    this.#coordinatorDeps = { clock, log, streams, view: metadata.view, watch, onEnded: (coordinator) => this.#forget(coordinator) };
+    this.#coordinatorDeps = { ...deps, view: metadata.view, watch, onEnded: (coordinator) => this.#forget(coordinator) };
     metadata.onApplied((commands, outcomes) => {
       // An acquire that is rejected as expired deletes its stream.
       if (this.#byStreamId.size > 0)

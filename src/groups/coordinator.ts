@@ -8,8 +8,10 @@
 import { type Clock, settlesWithin, type Timer } from "../lib/clock.ts";
 import { PicoError, unavailable } from "../lib/errors.ts";
 import { GROUP_UNITS_MAX } from "../lib/limits.ts";
-import { requireKafkaVersion } from "../metadata/log/upgraded-nodes.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
+import { olderNodeId, requireKafkaVersion } from "../metadata/log/upgraded-nodes.ts";
 import type { View } from "../metadata/state/view.ts";
+import { isSegment } from "../metadata/tables/topic-table.ts";
 import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
 import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import { ClassicMembership, emptyClassicGroup, withoutMembers } from "./classic/membership.ts";
@@ -25,14 +27,24 @@ import type {
 } from "./group-service.ts";
 import { heldBy, type Member, Membership } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
-import { GROUP_RECORD_VERSION, type GroupRecord, groupRecordVersion, type StoredMembership } from "./record-format.ts";
+import {
+  GROUP_RECORD_VERSION,
+  type GroupRecord,
+  groupRecordVersion,
+  type StoredMembership,
+  type StoredTotal,
+  TOPIC_TOTALS_COMMAND_VERSION,
+} from "./record-format.ts";
+import { findRewinds, type RestoreCheckDeps } from "./restore-check.ts";
+import { TrimmedSegments } from "./trimmed-segments.ts";
 import { unitName, unitsOf } from "./units.ts";
 
 /** A coordinator without members leaves memory after this long without a request. */
 const IDLE_MS = 60_000;
 const NO_MEMBERS: StoredMembership = { generation: 0, members: [] };
 
-export interface CoordinatorDeps extends StateLogDeps {
+export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
+  readonly log: Logger;
   readonly clock: Clock;
   readonly view: View;
   /** Reports the names and stream ids whose changes must lead to `refreshUnits`. */
@@ -53,6 +65,7 @@ export class Coordinator {
     readonly membership: Membership,
     public classic: ClassicMembership,
     readonly offsets: GroupOffsets,
+    private readonly trimmed: TrimmedSegments,
   ) {
     this.#lastUsedMs = deps.clock.monotonicMs();
   }
@@ -60,6 +73,7 @@ export class Coordinator {
   /** Call `refreshUnits` to start it. */
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
     const offsets = new GroupOffsets(deps.view);
+    const trimmed = new TrimmedSegments(deps.view, offsets);
     let stored = NO_MEMBERS;
     let classic = emptyClassicGroup(0);
     const apply = (record: GroupRecord) => {
@@ -68,10 +82,29 @@ export class Coordinator {
       if (record.classicLeft !== undefined) classic = withoutMembers(classic, record.classicLeft);
       offsets.apply(record.offsets ?? []);
       offsets.delete(record.deletedOffsets ?? []);
+      trimmed.apply(record.topicTotals ?? []);
     };
     const log = await StateLog.open(deps, streamName, GROUP_RECORD_VERSION, apply, groupRecordVersion);
+    const positions = Array.from(offsets.byStreamId, ([streamId, { position }]) => [streamId, position] as const);
+    const rewinds = await findRewinds(deps, log, positions);
+    if (rewinds.length > 0) {
+      // Members that outlived the restore hold the wrong positions too. Once they are removed, they join again and get the new ones.
+      const moved = rewinds.map(
+        ([streamId, position]) => [streamId, position, offsets.byStreamId.get(streamId)?.metadata ?? null] as const,
+      );
+      const record: GroupRecord = {
+        ...(classic.protocolType === ""
+          ? { membership: { ...stored, members: [] } }
+          : { classic: { ...emptyClassicGroup(classic.generation), protocolType: classic.protocolType } }),
+        offsets: moved,
+        ...withTotals(trimmed.isInUse ? trimmed.settle(moved, true) : []),
+      };
+      apply(record);
+      log.write(record);
+      await log.whenDurable();
+    }
     const nowMs = deps.clock.monotonicMs();
-    return new Coordinator(deps, log, new Membership(stored, nowMs), new ClassicMembership(classic, nowMs), offsets);
+    return new Coordinator(deps, log, new Membership(stored, nowMs), new ClassicMembership(classic, nowMs), offsets, trimmed);
   }
 
   /** Requests that are waiting get `unavailable`. */
@@ -198,19 +231,22 @@ export class Coordinator {
       const foreign = entries.find(({ streamId }) => held?.has(streamId) === false);
       if (foreign !== undefined)
         throw new PicoError("conflict", `the member does not hold ${unitName(view, foreign)}, so nothing was committed`);
-      this.changeOffsets({ offsets, deletedOffsets: [] });
+      this.changeOffsets({ offsets, deletedOffsets: [] }, claim !== null);
     });
   }
 
   /** Call it within `respond`. */
-  changeOffsets({ offsets, deletedOffsets }: OffsetChanges): void {
+  changeOffsets({ offsets, deletedOffsets }: OffsetChanges, isByMember = true): void {
     const { view } = this.deps;
     const deleted = deletedOffsets.filter((streamId) => this.offsets.byStreamId.has(streamId));
     if (deleted.length > 0) requireKafkaVersion(view, "deleting offsets");
     this.offsets.checkCapacity(offsets);
+    const canStoreTotals = this.trimmed.isInUse || olderNodeId(view, TOPIC_TOTALS_COMMAND_VERSION) === null;
+    const totals = canStoreTotals ? this.trimmed.settle(offsets, isByMember) : [];
     this.offsets.apply(offsets);
     this.offsets.delete(deleted);
-    this.log.write(deleted.length === 0 ? { offsets } : { offsets, deletedOffsets: deleted });
+    this.trimmed.apply(totals);
+    this.log.write({ offsets, ...(deleted.length === 0 ? {} : { deletedOffsets: deleted }), ...withTotals(totals) });
     // Only the offset of a sealed segment decides which units there are.
     if (offsets.some(([streamId]) => view.streamById(streamId)?.segment?.seal)) this.refreshUnits();
     else this.#snapshotIfDue();
@@ -222,8 +258,9 @@ export class Coordinator {
       const entry = liveEntry(view, streamId);
       if (entry === null) return [];
       const committed = this.offsets.byStreamId.get(streamId)?.position ?? null;
-      const skippedCount = committed === null ? 0 : Math.max(0, entry.startOffset - committed);
-      return [{ unit: unitName(view, entry), streamId, position: committed === null ? null : committed + skippedCount, skippedCount }];
+      const position = committed === null ? null : Math.max(committed, entry.startOffset);
+      const skippedCount = (position ?? 0) - (committed ?? 0) + (isSegment(entry) ? this.trimmed.reportedBy(entry) : 0);
+      return [{ unit: unitName(view, entry), streamId, position, skippedCount }];
     });
     units.sort((left, right) => (left.unit < right.unit ? -1 : 1));
     return { memberId, generation, revision, units, memberIds: [...this.membership.members.keys()].sort() };
@@ -241,6 +278,10 @@ export class Coordinator {
         .values()
         .map((name) => [name, readyIds(name)]),
     );
+    if (this.trimmed.isInUse) {
+      const heldIds = new Set(this.membership.members.values().flatMap(({ stored }) => heldBy(stored)));
+      for (const [name, streamIds] of units) this.trimmed.chooseReporter(name, streamIds, heldIds);
+    }
     this.membership.setUnits(units);
     watch(this, [...units.keys(), ...[...units.values()].flat()]);
     this.#reconcile();
@@ -273,7 +314,7 @@ export class Coordinator {
   #snapshotIfDue(): void {
     if (!this.log.isSnapshotDue) return;
     const members = this.kind === "kafka" ? { classic: this.classic.stored } : { membership: this.membership.stored };
-    this.log.writeSnapshot([{ ...members, offsets: this.offsets.prune() }]);
+    this.log.writeSnapshot([{ ...members, offsets: this.offsets.prune(), ...withTotals(this.trimmed.prune()) }]);
   }
 
   /** Also resolves after `timeoutMs`, when `signal` aborts, and when the coordinator ends. */
@@ -291,4 +332,9 @@ export class Coordinator {
     }
     signal.removeEventListener("abort", wake);
   }
+}
+
+/** A record without totals keeps its lower version. */
+function withTotals(topicTotals: readonly StoredTotal[]): GroupRecord {
+  return topicTotals.length === 0 ? {} : { topicTotals };
 }

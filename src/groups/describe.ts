@@ -44,8 +44,10 @@ export async function describeGroup(view: View, coordinator: Coordinator, findTa
   const tails = await findTails(units.flatMap(({ entry }) => (entry.segment?.seal ? [] : [entry.streamId])));
   const described = units.map(({ entry, ...unit }): UnitDescription => {
     const nextOffset = entry.segment?.seal?.finalOffset ?? tails.get(entry.streamId) ?? null;
+    const beyondTail = nextOffset === null ? 0 : (unit.position ?? 0) - nextOffset;
     return {
       ...unit,
+      ...(beyondTail > 0 ? { beyondTail } : {}),
       nextOffset,
       lag: nextOffset === null ? null : Math.max(0, nextOffset - Math.max(entry.startOffset, unit.position ?? 0)),
     };

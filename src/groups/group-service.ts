@@ -77,7 +77,7 @@ export interface AssignedUnit {
   readonly streamId: number;
   /** Where to read next: the committed offset, but at least the trim point. Null if the group has committed nothing. */
   readonly position: number | null;
-  /** The records between the committed offset and the trim point. */
+  /** The records between the committed offset and the trim point, and any that the group missed in earlier segments of the topic. */
   readonly skippedCount: number;
 }
 
@@ -110,6 +110,8 @@ export interface UnitDescription {
   /** The unit's tail and its unread records. Both are null if its owner does not respond. */
   readonly nextOffset: number | null;
   readonly lag: number | null;
+  /** Present if the position is beyond the tail: the number of new records that the group would skip. */
+  readonly beyondTail?: number;
   /** The parents that must be finished before the unit is assigned. */
   readonly blockedBy: readonly string[];
 }

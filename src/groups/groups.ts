@@ -32,7 +32,7 @@ export interface GroupsDeps extends CoordinatorTableDeps {
   readonly random: Random;
   readonly metadata: Metadata;
   readonly streams: StreamService;
-  readonly topics: Pick<TopicService, "tailsOf">;
+  readonly topics: Pick<TopicService, "tailsOf" | "firstOffsetsSince">;
 }
 
 export class Groups implements GroupService {

@@ -10,12 +10,18 @@
  * - `classicLeft`: the ids of members that have left the Kafka group, which is now preparing a rebalance.
  * - `deletedOffsets`: a list of stream ids.
  *
+ * Version 3 adds this in the same way:
+ *
+ * - `topicTotals`: a list of `[topic id, total]` for elastic topics, which replace those of the same topics (`trimmed-segments.ts`).
+ *
  * A record with the members and all offsets is a snapshot. The records before it are trimmed.
  */
 import type { ClassicGroup } from "./classic/protocol.ts";
 
 /** The highest version. */
-export const GROUP_RECORD_VERSION = 2;
+export const GROUP_RECORD_VERSION = 3;
+/** Nodes read version 3 from this command version on. */
+export const TOPIC_TOTALS_COMMAND_VERSION = 8;
 
 export interface StoredMember {
   readonly memberId: string;
@@ -43,15 +49,19 @@ export interface StoredMembership {
 
 export type StoredOffset = readonly [streamId: number, position: number, metadata: string | null];
 
+export type StoredTotal = readonly [topicId: number, total: number];
+
 export interface GroupRecord {
   readonly membership?: StoredMembership;
   readonly offsets?: readonly StoredOffset[];
   readonly classic?: ClassicGroup;
   readonly classicLeft?: readonly string[];
   readonly deletedOffsets?: readonly number[];
+  readonly topicTotals?: readonly StoredTotal[];
 }
 
 /** The lowest version that has the record's fields, so that older nodes can still coordinate HTTP groups. */
-export function groupRecordVersion({ classic, classicLeft, deletedOffsets }: GroupRecord): number {
+export function groupRecordVersion({ classic, classicLeft, deletedOffsets, topicTotals }: GroupRecord): number {
+  if (topicTotals !== undefined) return 3;
   return (classic ?? classicLeft ?? deletedOffsets) === undefined ? 1 : 2;
 }

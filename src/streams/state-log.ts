@@ -37,6 +37,8 @@ export class StateLog<Change extends object> {
     readonly streamId: number,
     tail: number,
     private bytesSinceSnapshot: number,
+    /** The timestamp of the last record that was stored when the log was opened, or 0 if there was none. */
+    readonly lastWrittenAtMs: number,
   ) {
     this.#tail = tail;
     this.#acceptedTail = tail;
@@ -53,14 +55,17 @@ export class StateLog<Change extends object> {
     const read = (from: number | "start") => deps.streams.read({ name, from, recordsMax: 0, bytesMax: PAGE_BYTES_MAX });
     let page: ReadPage = await read("start");
     const { streamId } = page.info;
+    let lastWrittenAtMs = 0;
     for (let sizeBytes = 0; ; page = await read(page.next)) {
       if (page.info.streamId !== streamId) throw changed(name);
       for (const { batch, from, to } of page.slices) {
-        for (const { offset, body } of batch.records(from).take(to - from))
+        for (const { offset, body, timestampMs } of batch.records(from).take(to - from)) {
           apply(decodeStateRecord<Change>(version, body, `record ${offset} of ${name}`));
+          lastWrittenAtMs = timestampMs;
+        }
       }
       sizeBytes += page.sizeBytes;
-      if (page.isUpToDate) return new StateLog(deps, name, versionOf, streamId, page.next, sizeBytes);
+      if (page.isUpToDate) return new StateLog(deps, name, versionOf, streamId, page.next, sizeBytes, lastWrittenAtMs);
     }
   }
 

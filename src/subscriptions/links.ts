@@ -121,6 +121,10 @@ export class Links {
   /** Forgets the streams that are deleted or no longer linked, and returns the other cursors. */
   prune(): StoredCursor[] {
     for (const streamId of this.#cursors.keys()) if (this.#linkedEntry(streamId) === null) this.#cursors.delete(streamId);
+    return this.cursors();
+  }
+
+  cursors(): StoredCursor[] {
     return Array.from(this.#cursors, ([streamId, { position }]) => [streamId, position]);
   }
 

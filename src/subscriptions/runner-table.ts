@@ -24,7 +24,7 @@ const CHANGES_NODES: ReadonlySet<Command["type"]> = new Set(["register", "fence"
 /** The commands that can finish a segment, and so let its children be delivered. */
 const FINISHES_SEGMENT: ReadonlySet<Command["type"]> = new Set(["trim_stream", "trim_for_retention"]);
 
-export interface RunnerTableDeps extends Omit<RunnerDeps, "onEnded">, Omit<TailWatchDeps, "onTails" | "onGap"> {
+export interface RunnerTableDeps extends Omit<RunnerDeps, "onEnded" | "metadata">, Omit<TailWatchDeps, "onTails" | "onGap" | "metadata"> {
   readonly metadata: Metadata;
   readonly isOwn: (registration: RegistrationName) => boolean;
 }

@@ -13,6 +13,7 @@
  * Its successor starts from what is stored, and gives a lease its full length again.
  */
 
+import { findRewinds, type RestoreCheckDeps } from "../groups/restore-check.ts";
 import { assert } from "../lib/assert.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
@@ -63,12 +64,12 @@ const LEASE_OVERDUE = "a worker has held the lease for an hour without an ack th
 
 export const INITIAL_STATE: WakeState = { generation: 0, wake: null, failure: null };
 
-export interface RunnerDeps extends StateLogDeps {
+export interface RunnerDeps extends StateLogDeps, RestoreCheckDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
   readonly view: View;
-  readonly topics: Pick<TopicService, "tailsOf">;
+  readonly topics: Pick<TopicService, "tailsOf" | "firstOffsetsSince">;
   readonly keys: SubscriptionKeys;
   readonly notifier: Pick<Notifier, "notify">;
   readonly onEnded: (runner: Runner) => void;
@@ -124,6 +125,14 @@ export class Runner {
     if (config === undefined) throw new PicoError("corrupt", `${streamName} does not begin with a configuration`, { where: streamName });
     const runner = new Runner(deps, log, config);
     for (const record of records) runner.#apply(record);
+    const rewinds = await findRewinds(deps, log, runner.links.cursors());
+    if (rewinds.length > 0) {
+      // A worker that outlived the restore could acknowledge the wrong positions again, so its wake ends.
+      const record = { state: { ...runner.#state, wake: null }, cursors: rewinds };
+      runner.#apply(record);
+      log.write(record);
+      await log.whenDurable();
+    }
     return runner;
   }
 

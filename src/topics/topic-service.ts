@@ -7,6 +7,7 @@
 import type { NewRecords } from "../engine/records/packed-records.ts";
 import type { StoredRecord } from "../engine/records/record.ts";
 import type { ProducerStamp } from "../engine/records/tail-state.ts";
+import type { PicoError } from "../lib/errors.ts";
 import type { ImportProducer } from "../lib/import-producer.ts";
 import type { HashRange } from "../lib/key-hash.ts";
 import type { Retention, RetentionChange } from "../metadata/commands/retention.ts";
@@ -193,6 +194,8 @@ export interface TopicService {
   wait(page: Pick<TopicPage, "topic" | "tails">, listener: ListenerKind, timeoutMs: number, signal: AbortSignal): Promise<void>;
   /** Returns the durable tails of any streams, by id, wherever they are. Leaves out those whose owners do not respond. */
   tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>>;
+  /** Returns for each stream its first offset at or after `sinceMs`, its tail if that is null, or the reason why it cannot be found. */
+  firstOffsetsSince(streamIds: readonly number[], sinceMs: number | null): Promise<ReadonlyMap<number, number | PicoError>>;
   /** Handles a message from another node's `PeerTransport`, and returns the reply. */
   servePeer(message: Uint8Array, signal: AbortSignal): Promise<Uint8Array>;
 }

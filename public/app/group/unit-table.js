@@ -19,11 +19,12 @@ export function makeUnitTable() {
     const structure = shown.map(({ unit, memberId, blockedBy }) => [unit, memberId, blockedBy]);
     renderWhenChanged(body, structure, () => shown.map((unit) => unitRow(unit, subscribed)));
     // The numbers change in place, so that a refresh takes no click or selection from the names.
-    for (const [at, { position, nextSeq, lag }] of shown.entries()) {
+    for (const [at, { position, nextSeq, lag, beyondTail }] of shown.entries()) {
       const [positionCell, tailCell, lagCell] = body.rows[at].querySelectorAll(".number");
       setText(positionCell, position === null ? "not committed" : formatCount(position));
       setText(tailCell, nextSeq === null ? "unknown" : formatCount(nextSeq));
-      setText(lagCell, lag === null ? "unknown" : formatCount(lag));
+      if (beyondTail !== undefined) setText(lagCell, `${formatCount(beyondTail)} beyond the tail`);
+      else setText(lagCell, lag === null ? "unknown" : formatCount(lag));
     }
     panel.showEmpty(units.length === 0 ? "Nothing to read. Units appear when a member subscribes to a stream or topic that exists." : null);
     omittedNote.hidden = shown.length === units.length;
@@ -32,9 +33,9 @@ export function makeUnitTable() {
   return { node: panel.node, show };
 }
 
-/** Returns the units that fit the table, in their original order. An unknown lag counts as the greatest. */
+/** Returns the units that fit the table, in their original order. An unknown lag, or a position beyond the tail, ranks first. */
 function furthestBehind(units) {
-  const rank = ({ lag }) => lag ?? Number.MAX_SAFE_INTEGER;
+  const rank = ({ lag, beyondTail }) => (lag === null || beyondTail !== undefined ? Number.MAX_SAFE_INTEGER : lag);
   const kept = new Set(units.toSorted((left, right) => rank(right) - rank(left)).slice(0, ROWS_MAX));
   return units.filter((unit) => kept.has(unit));
 }

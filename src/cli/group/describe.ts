@@ -2,8 +2,10 @@
 import { isStreamError } from "../../client/core/stream-error.ts";
 import type { GroupDescription, GroupUnit } from "../../client/group/documents.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { formatCount } from "../../lib/format-count.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { printNote } from "../framework/print-note.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { alignColumns } from "../output/table.ts";
 import { GROUP_OPERAND, openGroupOperand } from "./group-operand.ts";
@@ -30,6 +32,11 @@ export const GROUP_DESCRIBE_COMMAND: CommandDefinition = {
       throw new PicoError("not_found", `there is no group ${JSON.stringify(group.name)}; pico group ls lists the groups`, {}, error);
     });
     await printLines(call.self, call.values.isOn("--json") ? [toJson(description)] : toLines(description));
+    for (const { unit, beyondTail } of description.units) {
+      if (beyondTail === undefined) continue;
+      const problem = `the position in ${unit} is beyond the tail, so the group will skip the next ${formatCount(beyondTail, "record")}`;
+      printNote(call.self, `${problem}; move it back with pico group reset`);
+    }
     return 0;
   },
 };

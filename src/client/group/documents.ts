@@ -33,6 +33,8 @@ export interface GroupUnit {
   readonly tail: number | null;
   /** The number of readable records after the committed position. */
   readonly lag: number | null;
+  /** Present if the position is beyond the tail: the number of new records that the group would skip. `reset` moves it back. */
+  readonly beyondTail?: number;
   /** The parent segments that the group must finish first. */
   readonly blockedBy: readonly string[];
 }
@@ -104,6 +106,7 @@ export function readDescription(document: JsonObject): GroupDescription {
       position: readOptionalInteger(item, "position"),
       tail: readOptionalInteger(item, "nextSeq"),
       lag: readOptionalInteger(item, "lag"),
+      ...(item.beyondTail === undefined ? {} : { beyondTail: readInteger(item, "beyondTail") }),
       blockedBy: readTexts(item, "blockedBy"),
     })),
   };

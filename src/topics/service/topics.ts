@@ -31,6 +31,9 @@ import { TopicLifecycle } from "./lifecycle.ts";
 import { reshapeByHand } from "./manual-reshape.ts";
 import { SegmentWorker } from "./segment-worker.ts";
 
+/** The number of streams that one message asks about. */
+const LOOKUP_BATCH_SIZE = 256;
+
 export interface TopicsDeps {
   readonly clock: Clock;
   readonly random: Random;
@@ -100,6 +103,28 @@ export class Topics implements TopicService {
     return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value.offset]] : [])));
   }
 
+  async firstOffsetsSince(streamIds: readonly number[], sinceMs: number | null): Promise<ReadonlyMap<number, number | PicoError>> {
+    const found = new Map<number, number | PicoError>();
+    for (let from = 0; from < streamIds.length; from += LOOKUP_BATCH_SIZE) {
+      const batches = Map.groupBy(streamIds.slice(from, from + LOOKUP_BATCH_SIZE), (streamId) => this.#ownerListener(streamId));
+      for (const [listener, batch] of batches) {
+        const results = await this.#dispatcher.send("locate", { parts: batch.map((streamId) => ({ streamId })), sinceMs }, listener);
+        for (const [at, result] of results.entries()) {
+          if (result.kind === "done") found.set(batch[at] ?? 0, result.value.offset);
+          else found.set(batch[at] ?? 0, result.kind === "failed" ? result.error : unavailable("the stream has just moved"));
+        }
+      }
+    }
+    return found;
+  }
+
+  /** A node need not have both listeners. */
+  #ownerListener(streamId: number): ListenerKind {
+    const { view } = this.#deps.metadata;
+    const entry = view.streamById(streamId);
+    return entry !== null && view.ownerOf(entry)?.owner.addresses.pico === null ? "durableStreams" : "pico";
+  }
+
   /** Runs `Streams.peek` on the owners of any streams. Leaves out those for which it fails. */
   async peekTails(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, TailSummary>> {
     const results = await this.#dispatcher.send("peek", { parts: streamIds.map((streamId) => ({ streamId })) }, listener);
@@ -110,8 +135,7 @@ export class Topics implements TopicService {
   async scanPayloads(request: PayloadScanRequest): Promise<PayloadScanPage> {
     const { view } = this.#deps.metadata;
     const entry = view.streamById(request.streamId);
-    const listener = entry !== null && view.ownerOf(entry)?.owner.addresses.pico === null ? "durableStreams" : "pico";
-    const [result] = await this.#dispatcher.send("scanPayloads", { parts: [request] }, listener);
+    const [result] = await this.#dispatcher.send("scanPayloads", { parts: [request] }, this.#ownerListener(request.streamId));
     if (result?.kind === "done") return result.value;
     throw result?.kind === "failed"
       ? result.error
@@ -126,8 +150,7 @@ export class Topics implements TopicService {
       const message = `the stream's owner, node ${owner.name.nodeId}, runs an older version; upgrade it first`;
       throw new PicoError("unavailable", message, { retryAfterSeconds: 60 });
     }
-    const listener = owner?.addresses.pico === null ? "durableStreams" : "pico";
-    const [result] = await this.#dispatcher.send("change", { parts: [{ streamId }], change }, listener);
+    const [result] = await this.#dispatcher.send("change", { parts: [{ streamId }], change }, this.#ownerListener(streamId));
     if (result?.kind === "failed") throw result.error;
     if (result?.kind !== "done") throw unavailable("the stream was moved or changed by another request");
   }

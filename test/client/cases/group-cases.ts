@@ -259,6 +259,155 @@ export const groupCases: readonly ClientCase[] = [
     },
   },
   {
+    name: "group: unread records that are trimmed from sealed segments are reported once, also after the segments are removed",
+    async run({ pico, name }) {
+      const [topic, group] = [pico.topic(name), pico.group(name)];
+      const skippedBy = async (reader: PicoGroup) =>
+        (await all(reader.consume([name], { live: "off" }))).reduce((sum, { skipped }) => sum + skipped, 0);
+      const removeSealed = async () => {
+        for (const { id, state } of (await topic.describe()).segments) {
+          if (state === "sealed") await topic.segment(id).trim((await topic.segment(id).head()).tail);
+        }
+        await until(async () => (await topic.describe()).segments.every(({ state }) => state !== "sealed"));
+      };
+      await topic.create(ELASTIC);
+      await topic.append(numbered(0, 5));
+      await drain(group, name);
+      await topic.append(numbered(5, 15));
+      await topic.split(0);
+      await removeSealed();
+      equal([await skippedBy(group), await skippedBy(group)], [15, 0], "after a split");
+      // The group never sees the merged segment.
+      await topic.append(numbered(20, 20));
+      await topic.merge(1, 2);
+      await topic.append(numbered(40, 7));
+      await topic.split(3);
+      await topic.append(numbered(47, 3));
+      await removeSealed();
+      equal([await skippedBy(group), await skippedBy(group)], [27, 0], "after two more generations");
+      equal(await skippedBy(pico.group(`${name}/new`)), 0, "a new group");
+      await topic.merge(4, 5);
+      await removeSealed();
+      equal(await skippedBy(group), 0, "segments that the group had finished");
+    },
+  },
+  {
+    name: "group: single records are committed as they are done, and the rest repeats after a break or an exception",
+    async run({ pico, name }) {
+      const group = pico.group(name);
+      await pico.stream(name).create();
+      await pico.stream(name).append(numbered(0, 6));
+      const seen: number[] = [];
+      for await (const batch of group.consume([name], { live: "off" })) {
+        try {
+          for await (const { seq } of batch) {
+            const isRepeat = seen.includes(seq);
+            seen.push(seq);
+            if (seq === 1 && !isRepeat) throw new Error("failed");
+            if (seq === 3 && !isRepeat) break;
+            if (seq === 5) await until(async () => (await positionsOf(group))[name] === 5);
+          }
+        } catch (error) {
+          equal(String(error), "Error: failed", "the error");
+        }
+      }
+      equal([seen, await positionsOf(group)], [[0, 1, 1, 2, 3, 3, 4, 5], { [name]: 6 }], "records and position");
+    },
+  },
+  {
+    name: "group: a loop over single records hands its unit over, and stops, in the middle of a batch",
+    async run({ pico, name }) {
+      const group = pico.group(name);
+      const [busy, idle] = [`${name}/busy`, `${name}/idle`];
+      for (const stream of [busy, idle]) await pico.stream(stream).create();
+      await pico.stream(busy).append(numbered(0, 500));
+      const stopping = new AbortController();
+      const values: number[] = [];
+      const work = async (names: string[], onRecord: (seq: number) => unknown, options: GroupConsumeOptions) => {
+        for await (const batch of group.consume(names, { ...options, autoCommit: false })) {
+          for await (const { seq } of batch) {
+            values.push(seq);
+            await onRecord(seq);
+          }
+          await batch.commit();
+        }
+      };
+      const abortAtTen = (seq: number) => seq === 10 && stopping.abort();
+      await work([busy], abortAtTen, { signal: stopping.signal }).catch((error) => isTrue(error === stopping.signal.reason, "aborted"));
+      equal(await positionsOf(group), { [busy]: 11 }, "after the abort");
+      const rest: number[] = [];
+      let stop: (() => Promise<void>) | undefined;
+      const waitForOther = async () => {
+        stop ??= startMember(group, busy, rest);
+        await until(async () => (await group.describe()).members.length === 2);
+      };
+      await work([busy, idle], waitForOther, { live: "off" });
+      await until(() => rest.at(-1) === 499);
+      await stop?.();
+      equal([...values, ...rest], range(0, 500), "records");
+    },
+  },
+  {
+    name: "group: a batch can be committed up to a record, and its signal aborts when the member is removed",
+    async run({ pico, name }) {
+      const group = pico.group(name);
+      const [busy, idle] = [`${name}/busy`, `${name}/idle`];
+      for (const stream of [busy, idle]) await pico.stream(stream).create();
+      await pico.stream(busy).append(numbered(0, 6));
+      const batches = group.consume([busy, idle], { rebalanceTimeoutMs: 1000 });
+      const held = await nextBatch(batches);
+      await expectError(held.commit({ upTo: { seq: 99 } as never }), "bad_request");
+      await held.commit({ upTo: held.records[1] as never });
+      const values: number[] = [];
+      const stop = startMember(group, busy, values);
+      await until(() => held.signal.aborted && values.length === 4);
+      await expectError(Promise.reject(held.signal.reason), "conflict");
+      await expectError(held.commit(), "conflict");
+      await batches.return();
+      await stop();
+      equal(values, range(2, 4), "the next holder");
+    },
+  },
+  {
+    name: "group: a batch's signal aborts when the member is cut off, and the batch is then not committed",
+    async run({ server, pico, name }) {
+      await pico.stream(name).create({ body: "0" });
+      const link = { isCut: false };
+      const cutting: Fetch = (url, init) => (link.isCut ? Promise.reject(new Error("cut off")) : fetch(url, init));
+      const group = new PicoClient({ url: server.picoUrl, seams: { fetch: cutting } }).group(name);
+      // The lease is the shorter of the two timeouts, so it ends while the member is still in the group.
+      const batches = group.consume([name], { sessionTimeoutMs: 300_000, rebalanceTimeoutMs: 1000, retry: { pauseMsMax: 20 } });
+      const first = await nextBatch(batches);
+      link.isCut = true;
+      await until(() => first.signal.aborted);
+      link.isCut = false;
+      equal(valuesOf([await nextBatch(batches)]), [0], "the same batch again");
+      await batches.return();
+    },
+  },
+  {
+    name: "group: by default, a member is not removed however long it holds a batch",
+    async run({ server, pico, name }) {
+      await pico.stream(name).create({ body: "0" });
+      const timeouts: number[] = [];
+      const watching: Fetch = (url, init) => {
+        if (url.endsWith("/members")) timeouts.push(JSON.parse(new TextDecoder().decode(init.body as Uint8Array)).rebalanceTimeoutMs);
+        return fetch(url, init);
+      };
+      equal(await drain(new PicoClient({ url: server.picoUrl, seams: { fetch: watching } }).group(name), name), [0], "records");
+      equal(timeouts, [Number.MAX_SAFE_INTEGER], "the timeout in the join");
+    },
+  },
+  {
+    name: "group: a position beyond the tail is shown as such",
+    async run({ pico, name }) {
+      await pico.stream(name).create({ body: "0" });
+      await pico.group(name).commit({ [name]: 4 });
+      const [unit] = (await pico.group(name).describe()).units;
+      equal([unit?.tail, unit?.lag, unit?.beyondTail], [1, 0, 3], "the unit");
+    },
+  },
+  {
     name: "group: the loop follows a stream that is created again, and one that grows into partitions",
     async run({ pico, name }) {
       const [stream, group] = [pico.stream(name), pico.group(name)];

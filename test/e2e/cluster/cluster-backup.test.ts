@@ -3,10 +3,13 @@
  * before both is present, or the nodes refuse to start and say why. No stream is silently truncated.
  */
 import { expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { MinioServer } from "../../../scripts/minio.ts";
+import { PicoClient } from "../../../src/client/index.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { describeWithPostgresTools } from "../../support/postgres.ts";
+import { pendingOf, SubscriptionRequests } from "../../support/subscription-requests.ts";
 import { ClusterClient } from "./cluster-client.ts";
 import { DatabaseDump, emptyBucket, syncBuckets } from "./cluster-copies.ts";
 import { eventually } from "./eventually.ts";
@@ -171,6 +174,49 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         for (const [stream, body] of expected) expect([stream, found.get(stream)]).toEqual([stream, known.includes(stream) ? body : "404"]);
         expect(await restored.scrub()).toMatch(/missing=0 wrongSize=0 damaged=0/);
         await restored.write("later");
+      },
+      TEST_MS,
+    );
+
+    test(
+      "a group and a subscription whose WAL was copied later than their stream's get every record that is appended after the restore",
+      async () => {
+        await using backup = await setUp("readers-ahead", NO_UPLOADS);
+        const urlOf = ({ nodes }: Cluster, at: number, listener: "pico" | "durableStreams") =>
+          `http://127.0.0.1:${nodes[at]?.ports[listener]}`;
+        const subscription = new SubscriptionRequests(urlOf(backup.cluster, 0, "durableStreams"));
+        const name = `${subscription.root}/events/a`;
+        const append = (cluster: Cluster, bodies: string[]) =>
+          new PicoClient({ url: urlOf(cluster, 1, "pico") }).stream(name).append(bodies);
+        const consume = async (cluster: Cluster) => {
+          const group = new PicoClient({ url: urlOf(cluster, 0, "pico") }).group("g");
+          return (await Array.fromAsync(group.consume([name], { live: "off" }))).flatMap(({ records }) => records.map((one) => one.text()));
+        };
+        await backup.cluster.hold();
+        await backup.cluster.nodes[1]?.create(name);
+        await subscription.createPullWake();
+        await append(backup.cluster, ["copied"]);
+        await consume(backup.cluster);
+        await backup.takeDump();
+        await backup.copyBucket();
+        await append(backup.cluster, ["lost", "lost"]);
+        expect(await consume(backup.cluster)).toEqual(["lost", "lost"]);
+        for (let acked = 0; acked < 3; ) {
+          const wake = await subscription.claim();
+          expect((await subscription.ack(wake)).status).toBe(200);
+          acked = Number(wake.streams[0]?.tail_offset);
+        }
+        await syncBuckets(minio(), backup.bucket, backup.copy, /\/wal\/0*1[-/]/);
+
+        await using restored = await backup.loseAndRestore();
+        await restored.start();
+        await eventually("the stream is served", async () => (await restored.read([name])).get(name) === "copied");
+        await append(restored, ["a", "b", "c"]);
+        expect(await consume(restored)).toEqual(["a", "b", "c"]);
+        subscription.base = urlOf(restored, 0, "durableStreams");
+        expect(pendingOf(await subscription.claim())).toEqual(["events/a 1-4"]);
+        const moves = restored.nodes.flatMap((node) => readFileSync(node.logPath, "utf8").match(/moving a reader back/g) ?? []);
+        expect(moves).toHaveLength(2);
       },
       TEST_MS,
     );

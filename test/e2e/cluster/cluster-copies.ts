@@ -52,11 +52,11 @@ export class DatabaseDump implements Disposable {
 }
 
 /** Copies the keys that `to` lacks, like `aws s3 sync`. Skips keys that are deleted meanwhile. */
-export async function syncBuckets(minio: MinioServer, from: string, to: string): Promise<void> {
+export async function syncBuckets(minio: MinioServer, from: string, to: string, only = /./): Promise<void> {
   const client = minio.client();
   const there = new Set(await keysOf(client, to));
   for (const key of await keysOf(client, from)) {
-    if (there.has(key)) continue;
+    if (there.has(key) || !only.test(key)) continue;
     await client.send(new CopyObjectCommand({ Bucket: to, Key: key, CopySource: `${from}/${key}` })).catch((error: unknown) => {
       if (!(error instanceof Error) || error.name !== "NoSuchKey") throw error;
     });

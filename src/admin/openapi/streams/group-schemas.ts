@@ -125,6 +125,7 @@ export const Group = t.Object(
         position: Position,
         nextSeq: Nullable(Count("The unit's tail"), NO_OWNER),
         lag: Nullable(Count("Records that the group has not committed"), NO_OWNER),
+        beyondTail: t.Optional(Count("Present if the position is beyond the tail: the new records that the group would skip")),
         blockedBy: Texts("The parents that must be finished before it is assigned"),
       }),
       { description: "The unfinished units of everything that the group subscribes to or has committed for" },
