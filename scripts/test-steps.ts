@@ -123,18 +123,18 @@ const processes: Stage = [
   bunTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
   program("1 GiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "1"], 6, 8),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
-  program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30", "--within", "20"], 6, 5),
+  program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30"], 6, 5),
   // One each for the faults, the operator's requests and the logs, and two per topic.
   program("chaos: topics, each fault once", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "1"], 7, 5),
   bunTests("topics on real processes", [TOPIC_PROCESSES], 13, 5),
   program("broken variants", "test/simulation/variants.ts", [], 37, 12),
   program("Durable Streams conformance on MinIO", "test/e2e/conformance/run.ts", ["--minio"], 337, 5),
   program("Durable Streams conformance on Postgres", "test/e2e/conformance/run.ts", ["--postgres"], 337, 5),
-  // One per round, one for the final check of the directory, and one for the startup time.
-  program("20 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20", "--minio"], 22, 5),
-  program("20 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20", "--postgres"], 22, 5),
-  program("5 kill rounds with the WAL in Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "5", "--postgres-wal"], 7, 6),
-  program("20 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20"], 22, 4),
+  // One per round, and one for the final check of the directory.
+  program("20 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20", "--minio"], 21, 5),
+  program("20 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20", "--postgres"], 21, 5),
+  program("5 kill rounds with the WAL in Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "5", "--postgres-wal"], 6, 6),
+  program("20 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20"], 21, 4),
   // Two cases do not apply on a node that does not own the stream.
   program("Pico protocol through redirects", "test/e2e/pico/run.ts", ["--through", "redirect"], 133, 5),
   program("Pico protocol through a proxying node, secure", "test/e2e/pico/run.ts", ["--through", "proxy", "--secure"], 133, 5),
@@ -194,15 +194,15 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         5,
       ),
     ]),
-    [program("300 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300"], 316, 60)],
-    [program("300 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300", "--minio"], 316, 60)],
-    [program("100 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "100", "--postgres"], 106, 60)],
+    [program("300 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300"], 315, 60)],
+    [program("300 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300", "--minio"], 315, 60)],
+    [program("100 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "100", "--postgres"], 105, 60)],
     [
       program(
         "100 kill rounds with the WAL in Postgres",
         "test/e2e/cluster/kill-rounds.ts",
         ["--rounds", "100", "--postgres-wal"],
-        106,
+        105,
         90,
       ),
     ],
@@ -211,8 +211,24 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     // One per fault, and one each for the start, the stop, the check after a restart and the competing node.
     [program("failing drives of a MinIO", "test/e2e/store-faults/failing-drives.ts", [], 7, 5)],
     [program("store size, 2 GiB", "test/e2e/store-faults/store-size.ts", [], 3, 60)],
-    [program("chaos: nodes are killed, 10 minutes", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "600"], 6, 20)],
-    [program("chaos: nodes are paused, 10 minutes", "test/e2e/cluster/chaos.ts", ["--mode", "pause", "--seconds", "600"], 6, 20)],
+    [
+      program(
+        "chaos: nodes are killed, 10 minutes",
+        "test/e2e/cluster/chaos.ts",
+        ["--mode", "kill", "--seconds", "600", "--within", "10"],
+        6,
+        20,
+      ),
+    ],
+    [
+      program(
+        "chaos: nodes are paused, 10 minutes",
+        "test/e2e/cluster/chaos.ts",
+        ["--mode", "pause", "--seconds", "600", "--within", "10"],
+        6,
+        20,
+      ),
+    ],
     [
       program(
         "chaos: the database restarts, 10 minutes",

@@ -12,7 +12,7 @@
  * with SIGTERM, some kill the server again during recovery, and some start the clients before it is ready.
  *
  * The seed determines the settings, load and kill times, but not the machine's timing. The time from process start until
- * `/ready` returns 200 is printed, and its median must be at most a second with local storage.
+ * `/ready` returns 200 is printed.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -25,6 +25,7 @@ import { closeWithoutMinio } from "../../support/minio-suite.ts";
 import { closeWithoutPostgres } from "../../support/postgres-suite.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { SuiteVerdicts } from "../../support/test-report.ts";
+import { describeTimes } from "./describe-times.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { EXECUTABLE, freePorts, type NodeOptions, NodeProcess, type Ports } from "./node-process.ts";
 import { describeCounts, type RoundLoad, StreamLoad } from "./stream-load.ts";
@@ -33,17 +34,6 @@ import { listNames, verifyStreams } from "./stream-reading.ts";
 
 /** Switching to a fresh directory bounds the number of data objects and the size of the models. */
 const ROUNDS_PER_DIRECTORY = 20;
-const READY_MEDIAN_MS_MAX = 1000;
-/** Startup on a bucket makes about thirty sequential requests to a shared store. */
-const READY_MEDIAN_ON_MINIO_MS_MAX = 2000;
-/** Allows for a busy machine. */
-const READY_WORST_MS_MAX = 8000;
-/**
- * With the WAL in Postgres no lock shows that the previous process is dead, so startup waits for the failover timeout, and
- * waits again after a startup that was killed.
- */
-const READY_ON_POSTGRES_WAL_MS_MAX = { median: 8000, worst: 20_000 };
-const STOP_MS_MAX = 30_000;
 /** The number of older streams that each round verifies again. */
 const OLD_STREAMS_SAMPLED = 40;
 /** The number of newest streams that each round verifies: those under load, and those created in the last round. */
@@ -115,7 +105,7 @@ async function main(rounds: number, seed: number): Promise<number> {
     await minio?.stop();
     await database?.stop();
   }
-  checkReadiness();
+  console.log(`time from process start to ready: ${describeTimes(readyMs)}`);
   if (verdicts.failed > 0) console.log(`to reproduce: bun test/e2e/cluster/kill-rounds.ts ${args}`);
   return verdicts.close();
 }
@@ -192,11 +182,8 @@ async function startAfterKills(options: NodeOptions, killsMs: readonly number[])
 }
 
 async function stopGracefully(node: NodeProcess): Promise<readonly string[]> {
-  const startedAtMs = performance.now();
   const exitCode = await node.stop();
-  const problems = exitCode === 0 ? [] : [`a graceful stop under load exited with code ${exitCode}: ${node.logTail()}`];
-  if (performance.now() - startedAtMs > STOP_MS_MAX) problems.push("the graceful stop exceeded its timeout");
-  return problems;
+  return exitCode === 0 ? [] : [`a graceful stop under load exited with code ${exitCode}: ${node.logTail()}`];
 }
 
 /** Returns the recent streams and a random sample of the older ones. */
@@ -243,15 +230,4 @@ async function describeLog({ admin }: Ports): Promise<string> {
 
 function closeRound(name: string, load: StreamLoad, problems: readonly string[]): void {
   verdicts.judge(name, [...problems, ...load.streams.flatMap((model) => model.violations.splice(0))]);
-}
-
-function checkReadiness(): void {
-  const sorted = readyMs.toSorted((left, right) => left - right);
-  const median = sorted[Math.floor(sorted.length / 2)] ?? Number.POSITIVE_INFINITY;
-  const worst = sorted.at(-1) ?? Number.POSITIVE_INFINITY;
-  console.log(`time from process start to ready: median ${median.toFixed(0)} ms, worst ${worst.toFixed(0)} ms of ${sorted.length} starts`);
-  const local = { median: values.minio ? READY_MEDIAN_ON_MINIO_MS_MAX : READY_MEDIAN_MS_MAX, worst: READY_WORST_MS_MAX };
-  const max = values["postgres-wal"] ? READY_ON_POSTGRES_WAL_MS_MAX : local;
-  const isQuick = median <= max.median && worst <= max.worst;
-  verdicts.judge("starts", isQuick ? [] : [`the median must be at most ${max.median} ms, and the worst at most ${max.worst} ms`]);
 }

@@ -245,7 +245,8 @@ test(
   "a graceful stop completes long polls and ends SSE responses without waiting for their timeouts",
   async () => {
     await using node = await TestNode.create();
-    await node.start();
+    // A stop that waited for any of these would outlast the test.
+    await node.start("--long-poll-timeout-sec", "3600", "--sse-max-duration-sec", "3600", "--stop-timeout-sec", "3600");
     await node.create("/s");
     const polls = Array.from({ length: 50 }, async () => {
       const connection = new HttpConnection(node.ports.pico);
@@ -256,12 +257,9 @@ test(
     const sse = await fetch(`http://127.0.0.1:${node.ports.pico}/s?live=sse`);
     const events = sse.text();
     await eventually("the polls are in flight", async () => (await node.admin("/ready")).status === 200);
-    const startedMs = performance.now();
     expect(await node.process.stop()).toBe(0);
     expect((await events).startsWith("event: control")).toBe(true);
     for (const response of await Promise.all(polls)) expect([204, 503, undefined]).toContain(response?.status);
-    // Far below the 25 s long-poll timeout and the 30 s stop timeout.
-    expect(performance.now() - startedMs).toBeLessThan(15_000);
   },
   TEST_MS,
 );

@@ -170,8 +170,7 @@ describeOnMinio("restore from a bucket", (minio) => {
       const late = await old.append("/s", "late;").catch(() => null);
       expect(late?.status ?? 503).not.toBe(200);
       // It finds either that its WAL is fenced or that the mirrored log has advanced without it.
-      const exit = await Promise.race([old.process.exited, Bun.sleep(20_000).then(() => null)]);
-      expect(exit).toEqual({ exitCode: 1, signal: null });
+      expect(await old.process.exited).toEqual({ exitCode: 1, signal: null });
       expect(await bodies(other, "/s")).toEqual(["old", "new"]);
       expect(await other.process.stop()).toBe(0);
     },

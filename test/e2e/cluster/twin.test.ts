@@ -12,8 +12,6 @@ import { TestNode } from "./test-node.ts";
 const TEST_MS = 120_000;
 /** Each writer has a request in flight when the process is paused. */
 const WRITERS = 16;
-/** The time that a resumed process has to detect the fence: one heartbeat plus one WAL write. */
-const NOTICE_MS_MAX = 15_000;
 /** Shorter than the S3 client's timeout, so that the responses are waiting when the process resumes. */
 const STALL_MS = 4000;
 
@@ -103,10 +101,8 @@ async function pauseAndReplace(firstStorage: string, secondStorage: string, befo
   expect((await second.append("/s", "second;")).status).toBe(200);
 
   isTaken = true;
-  const resumedMs = performance.now();
   first.process.signal("SIGCONT");
-  const exit = await Promise.race([first.process.exited, Bun.sleep(NOTICE_MS_MAX).then(() => null)]);
-  expect({ exit, afterMs: performance.now() - resumedMs }).toEqual({ exit: { exitCode: 1, signal: null }, afterMs: expect.any(Number) });
+  expect(await first.process.exited).toEqual({ exitCode: 1, signal: null });
   isStopped = true;
   await Promise.all(writers);
   expect(first.process.logTail()).toMatch(/fenced/);

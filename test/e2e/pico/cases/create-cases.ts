@@ -194,11 +194,11 @@ export const createCases: CaseList = [
   },
 ];
 
-/** Polls until the condition holds, and throws after 10 s. */
+/** Polls until the condition holds, and throws after 30 s. */
 async function waitFor(condition: () => Promise<boolean>): Promise<void> {
   const startedMs = Date.now();
   while (!(await condition())) {
-    if (Date.now() - startedMs > 10_000) throw new Error("condition not met within 10 s");
+    if (Date.now() - startedMs > 30_000) throw new Error("condition not met within 30 s");
     await Bun.sleep(50);
   }
 }

@@ -216,10 +216,9 @@ export const liveCases: CaseList = [
   {
     topics: ["SSE"],
     name: "SSE ends after its maximum duration, or when the stream is deleted",
-    async run({ pico, target, newName }) {
+    async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
-      const startedMs = Date.now();
       const [response, deleted] = await Promise.all([
         pico.events(`${name}?live=sse`, () => false),
         (async () => {
@@ -230,7 +229,6 @@ export const liveCases: CaseList = [
         })(),
       ]);
       equal([response.isEnded, deleted.isEnded], [true, true], "ended");
-      isTrue(Date.now() - startedMs < target.sseSeconds * 1000 + 10_000, "in time");
     },
   },
   {

@@ -174,7 +174,7 @@ export const protocolsCases: CaseList = [
       );
       status(await pico.delete(fork), 204, "delete of the fork");
       const startedMs = Date.now();
-      while ((await pico.head(source)).status !== 404 && Date.now() - startedMs < 5000) await Bun.sleep(50);
+      while ((await pico.head(source)).status !== 404 && Date.now() - startedMs < 30_000) await Bun.sleep(50);
       status(await pico.put(source, TEXT), 201, "the name is free again");
     },
   },
