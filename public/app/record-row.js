@@ -71,7 +71,12 @@ function fillBody(container, record, { name, segment, mode, size }) {
       "p",
       { class: "record-note" },
       note === null ? "" : `${note} `,
-      downloadLink({ name, href, fileName: `record-${record.seq}`, label: record.payload ? "Download the payload" : "Download" }),
+      downloadLink({
+        name,
+        href,
+        fileName: record.payload?.fileName ?? `record-${record.seq}`,
+        label: record.payload ? "Download the payload" : "Download",
+      }),
     ),
   );
 }

@@ -100,7 +100,9 @@ export class Authenticator {
       return this.#remember(credential, new Grant(this.#source, "signed", signer, scopeOf(signer, claims as ScopeClaims, expiresAtMs)));
     }
     if (claims.request !== requestHash?.() || this.deps.clock.nowMs() >= expiresAtMs) {
-      throw unauthenticated("the access_token of a redirect is valid only briefly, and only for that request; send the token itself");
+      throw unauthenticated(
+        "the access_token of a redirect or a payload is valid only briefly, and only for that request; get a new URL, or send the token itself",
+      );
     }
     // The redirect's expiry limits when the request may begin. A live read then lasts as long as the token.
     return new Grant(this.#source, "stored", signer, signer.scope);

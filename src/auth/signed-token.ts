@@ -16,7 +16,7 @@ export interface ScopeClaims {
   readonly aud: readonly Audience[];
 }
 
-/** The whole scope of the signing token, for one request that was redirected. */
+/** The whole scope of the signing token, for one request: one that was redirected, or the download of a payload. */
 export interface RedirectClaims {
   /** A hash of the listener, the method, the path and the headers that select an operation. */
   readonly request: string;

@@ -19,6 +19,11 @@ export interface SignRequest {
   readonly audience: Audience;
 }
 
+export interface SignResult {
+  readonly token: string;
+  readonly expiresAtMs: number;
+}
+
 export class Signer {
   constructor(
     private readonly authenticator: Authenticator,
@@ -26,15 +31,27 @@ export class Signer {
   ) {}
 
   /** Rejects with `permission_denied` unless the request lies within the grant. The result expires no later than the grant. */
-  async sign(grant: Grant, request: SignRequest): Promise<{ readonly token: string; readonly expiresAtMs: number }> {
+  async sign(grant: Grant, request: SignRequest): Promise<SignResult> {
     if (grant.kind !== "stored") throw grant.refusal("cannot sign tokens");
     const ops = request.ops ?? (grant.allows("head") ? ["read", "head"] : ["read"]);
     for (const operation of ops) grant.require(operation);
     const streams = request.streams.map((matcher) => resolveMatcher(grant, matcher));
     const aud = grant.scope.audiences.filter((each) => each === "pico" || each === "durable_streams" || each === request.audience);
-    const expiresAtMs = Math.min(Math.round(this.clock.nowMs()) + request.ttlMs, grant.scope.expiresAtMs ?? Number.POSITIVE_INFINITY);
+    const expiresAtMs = this.#expiryOf(grant, request.ttlMs);
     const token = await signToken(this.authenticator.clusterSecret, grant.token, { claims: { streams, ops, aud }, expiresAtMs });
     return { token, expiresAtMs };
+  }
+
+  /** Returns a token for one request, which the caller has checked against the grant. It expires no later than the grant. */
+  async signRequest(grant: Grant, requestHash: string, ttlMs: number): Promise<SignResult> {
+    if (grant.kind !== "stored") throw grant.refusal("cannot sign tokens");
+    const expiresAtMs = this.#expiryOf(grant, ttlMs);
+    const token = await signToken(this.authenticator.clusterSecret, grant.token, { claims: { request: requestHash }, expiresAtMs });
+    return { token, expiresAtMs };
+  }
+
+  #expiryOf(grant: Grant, ttlMs: number): number {
+    return Math.min(Math.round(this.clock.nowMs()) + ttlMs, grant.scope.expiresAtMs ?? Number.POSITIVE_INFINITY);
   }
 
   /** Returns a token that repeats one request of a stored token on another node. */

@@ -44,7 +44,7 @@ export type { GroupBatch } from "./group/batch.ts";
 export type { GroupDescription, GroupMember, GroupOffset, GroupUnit } from "./group/documents.ts";
 export type { GroupStart } from "./group/options.ts";
 export type { GroupListOptions } from "./group/routes.ts";
-export type { SignedToken, SignedUrl, SignedUrlOptions, SignOptions, StreamOperation } from "./http/sign.ts";
+export type { PayloadUrl, PayloadUrlOptions, SignedToken, SignedUrl, SignedUrlOptions, SignOptions, StreamOperation } from "./http/sign.ts";
 export { PayloadDownload, type PayloadReference } from "./payload/download.ts";
 export type { PayloadProgress, PayloadSource, PayloadTransferOptions, PayloadUploadOptions } from "./payload/source.ts";
 export { PicoClient, type PicoListOptions } from "./pico/client.ts";

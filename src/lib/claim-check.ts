@@ -22,6 +22,16 @@ export interface ClaimCheck {
   readonly url: string;
 }
 
+/** What a JSON record says about its payload: the claim check, and the name from the record's header, which `url` then has too. */
+export interface PayloadReference extends ClaimCheck {
+  /** The name that the writer gave, if any. Do not use it as a path without checking it. */
+  readonly fileName?: string;
+}
+
+export function withFileName(claim: ClaimCheck, fileName: string): PayloadReference {
+  return { ...claim, url: `${claim.url}&name=${encodeURIComponent(fileName)}`, fileName };
+}
+
 export function encodeClaimCheck(path: string, size: number, sha256: string, contentType: string): Uint8Array {
   const payload: ClaimCheck = { size, sha256, contentType, url: `${PAYLOADS_PATH}/${path}?type=${encodeURIComponent(contentType)}` };
   return utf8Encoder.encode(JSON.stringify({ payload }));

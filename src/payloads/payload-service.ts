@@ -57,8 +57,8 @@ export interface PayloadService {
   check(records: readonly SentRecord[], signal: AbortSignal): Promise<CheckedRecords>;
   /** Returns the streams whose records may refer to the payload: its own stream or topic, and the forks of that. None if it is unknown. */
   streamsOf(path: string): Promise<readonly string[]>;
-  /** Returns a short-lived URL at the store, or null if downloads go through the node. Throws `not_found`. */
-  presignDownload(path: string, contentType: string): Promise<string | null>;
+  /** Returns a short-lived URL at the store, or null if downloads go through the node. `fileName` may be empty. Throws `not_found`. */
+  presignDownload(path: string, contentType: string, fileName: string): Promise<string | null>;
   /** Throws `not_found`. */
   locate(path: string): Promise<StoredPayload>;
 }

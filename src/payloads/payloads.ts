@@ -183,11 +183,16 @@ export class Payloads implements PayloadService {
     return [...(own === null ? [] : [own]), ...forks].map(({ name }) => name);
   }
 
-  async presignDownload(path: string, contentType: string): Promise<string | null> {
+  async presignDownload(path: string, contentType: string, fileName: string): Promise<string | null> {
     const { clusterId, endpoint: origin } = this.#deps;
     const presigner = this.#presigner;
     if (presigner === undefined) return null;
-    return presigner.download(payloadKey(clusterId, await this.#nameOf(path)), contentType, { validSeconds: DOWNLOAD_URL_SECONDS, origin });
+    return presigner.download(
+      payloadKey(clusterId, await this.#nameOf(path)),
+      contentType,
+      { validSeconds: DOWNLOAD_URL_SECONDS, origin },
+      fileName,
+    );
   }
 
   async locate(path: string): Promise<StoredPayload> {

@@ -66,8 +66,8 @@ export interface PresignedUpload {
 export interface Presigner {
   /** The upload cannot replace an object or have another size. Some stores accept other bytes, and then report no checksum. */
   upload(key: string, digest: Digest, options: PresignOptions): Promise<PresignedUpload>;
-  /** Returns a URL whose response is an attachment of this content type. */
-  download(key: string, contentType: string, options: PresignOptions): Promise<string>;
+  /** Returns a URL whose response is an attachment of this content type, with the file name if one is given. */
+  download(key: string, contentType: string, options: PresignOptions, fileName?: string): Promise<string>;
 }
 
 export interface ObjectStore {

@@ -1,9 +1,10 @@
 /** `pico append --file`: uploads a file as a payload, and appends one record that refers to it. */
 import { openAsBlob } from "node:fs";
 import fs from "node:fs/promises";
-import { resolve } from "node:path";
+import { basename, resolve } from "node:path";
 import type { PayloadRecordOptions } from "../../client/pico/payload-record.ts";
 import { messageOf } from "../../lib/errors.ts";
+import { FILE_NAME_HEADER } from "../../lib/file-name.ts";
 import { formatBytes } from "../../lib/format-count.ts";
 import { PAYLOAD_BYTES_MAX } from "../../lib/limits.ts";
 import { errnoOf } from "../../storage/file/errors.ts";
@@ -35,6 +36,8 @@ export async function appendFile({ operands: [name = ""], values, self }: Comman
   const options: PayloadRecordOptions = {
     key: "fixed" in key ? key.fixed : null,
     headers,
+    // A name in --header takes precedence.
+    fileName: headers.some(({ name: header }) => header === FILE_NAME_HEADER) ? null : basename(file.text),
     contentType: values.text("--content-type")?.text ?? contentTypeOfFile(file.text),
     onProgress: (state) => progress.show(() => formatProgressBar(state)),
   };

@@ -10,6 +10,7 @@ import { PicoClient } from "../../client/pico/client.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
 import { TopicRecord } from "../../client/pico/topic-page.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { toSafeFileName } from "../../lib/file-name.ts";
 import { randomHex } from "../../lib/random.ts";
 import { hashChunks } from "../../storage/chunks.ts";
 import { fileError, isPathMissing, withFileErrors } from "../../storage/file/errors.ts";
@@ -32,13 +33,25 @@ export const SAVE_FLAG: FlagDefinition = defineCallFlag(
   null,
 );
 
+export const KEEP_NAMES_FLAG: FlagDefinition = defineCallFlag(
+  "--keep-names",
+  null,
+  "with --save, use the file names that the writers gave",
+  null,
+);
+
+/** File systems allow 255, and the position and the suffix of a temporary file need the rest. */
+const KEPT_NAME_BYTES_MAX = 200;
+
 /** Returns null without `--save`. Throws `unsupported` over Durable Streams. */
 export function openPayloadSaver({ values, self }: CommandCall, settings: ClientSettings, notice: OutageNotice): PayloadSaver | null {
   const directory = values.text(SAVE_FLAG.flag);
+  const keepsNames = values.isOn(KEEP_NAMES_FLAG.flag);
+  if (directory === null && keepsNames) throw new PicoError("settings", "--keep-names needs --save DIR", { flag: KEEP_NAMES_FLAG.flag });
   if (directory === null) return null;
   if (settings.protocol === "ds")
     throw unsupported("--save: Durable Streams does not show which records are payloads; use --protocol pico");
-  return new PayloadSaver(self, new PicoClient(toClientOptions(settings, notice)), directory.text);
+  return new PayloadSaver(self, new PicoClient(toClientOptions(settings, notice)), directory.text, keepsNames);
 }
 
 export class PayloadSaver {
@@ -48,6 +61,7 @@ export class PayloadSaver {
     private readonly self: ProgramProcess,
     private readonly client: PicoClient,
     private readonly directory: string,
+    private readonly keepsNames: boolean,
   ) {
     this.#progress = new ProgressLine(self);
   }
@@ -56,11 +70,22 @@ export class PayloadSaver {
   async save(page: ReadPage, signal?: AbortSignal): Promise<void> {
     for (const record of "records" in page ? page.records : []) {
       if (record.payload === null) continue;
-      const shown = join(this.directory, fileNameOf(record, record.payload));
-      const path = resolve(this.self.workingDirectory, shown);
-      if (!(await isSaved(path, record.payload))) await this.#download(path, record.payload, signal).finally(() => this.#progress.clear());
+      const shown = await this.#saveOne(fileNamesOf(record, record.payload, this.keepsNames), record.payload, signal);
       this.self.errors.write(`saved ${toPlainLine(shown)}\n`);
     }
+  }
+
+  /** Uses the first name that no other file has, and returns its path. Throws `conflict` if there is none. */
+  async #saveOne(names: readonly string[], payload: PayloadReference, signal: AbortSignal | undefined): Promise<string> {
+    let path = "";
+    for (const name of names) {
+      const shown = join(this.directory, name);
+      path = resolve(this.self.workingDirectory, shown);
+      const found = await inspectFile(path, payload);
+      if (found === "absent") await this.#download(path, payload, signal).finally(() => this.#progress.clear());
+      if (found !== "other") return shown;
+    }
+    throw new PicoError("conflict", `${path} exists and is not this record's payload; move it, or save to another directory`);
   }
 
   /** The file gets its name only when it is complete. */
@@ -82,18 +107,23 @@ export class PayloadSaver {
   }
 }
 
-/** `17.mp4`, or `3-17.mp4` for a record of segment 3. Nothing that a writer chose is part of it. */
-function fileNameOf(record: PicoRecord, { contentType }: PayloadReference): string {
-  return `${record instanceof TopicRecord ? `${record.segment}-` : ""}${record.seq}${extensionOfType(contentType)}`;
+/**
+ * `17.mp4`, or `3-17.mp4` for a record of segment 3. Nothing that a writer chose is part of it unless `keepsNames` is set. The names
+ * are then `big.mp4` and `17-big.mp4`, in the order in which to try them.
+ */
+function fileNamesOf(record: PicoRecord, { contentType, fileName = "" }: PayloadReference, keepsNames: boolean): string[] {
+  const position = `${record instanceof TopicRecord ? `${record.segment}-` : ""}${record.seq}`;
+  const kept = keepsNames ? toSafeFileName(fileName) : "";
+  if (kept === "" || Buffer.byteLength(kept) > KEPT_NAME_BYTES_MAX) return [position + extensionOfType(contentType)];
+  return [kept, `${position}-${kept}`];
 }
 
-/** Throws `conflict` if the file exists with other bytes. */
-async function isSaved(path: string, { size, sha256 }: PayloadReference): Promise<boolean> {
+async function inspectFile(path: string, { size, sha256 }: PayloadReference): Promise<"absent" | "saved" | "other"> {
   try {
-    if ((await fs.stat(path)).size === size && (await hashChunks(createReadStream(path))) === sha256) return true;
+    const stats = await fs.stat(path);
+    return stats.isFile() && stats.size === size && (await hashChunks(createReadStream(path))) === sha256 ? "saved" : "other";
   } catch (error) {
-    if (isPathMissing(error)) return false;
+    if (isPathMissing(error)) return "absent";
     throw fileError("read", path, null, error);
   }
-  throw new PicoError("conflict", `${path} exists and is not this record's payload; move it, or save to another directory`);
 }

@@ -3,7 +3,7 @@
 import { RETRY_FLAG } from "../connection/client-flags.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
-import { SAVE_FLAG } from "../payload/save.ts";
+import { KEEP_NAMES_FLAG, SAVE_FLAG } from "../payload/save.ts";
 import { PART_FLAGS } from "./part-flags.ts";
 import { printGroupRecords } from "./print-group-records.ts";
 import { printRecords } from "./print-records.ts";
@@ -20,7 +20,8 @@ export const READ_COMMAND: CommandDefinition = {
     "With --group, the command joins a consumer group, prints its share of the records that the group has not read, and commits what " +
       "it has written. With --follow too, it runs until it is interrupted.",
     "With --save, each payload is downloaded, verified and stored as SEQUENCE.EXTENSION, or SEGMENT-SEQUENCE.EXTENSION in a read of a " +
-      "whole topic, before its record is printed. A file that is already complete is not downloaded again.",
+      "whole topic, before its record is printed. A file that is already complete is not downloaded again. With --keep-names, a " +
+      "payload gets the name of the file that was appended, after its position if another file has that name.",
     "Over Durable Streams, each line holds one server response, and its position is the offset after that data.",
     "If the server restarts, the command resumes after the last record it printed.",
   ],
@@ -35,6 +36,7 @@ export const READ_COMMAND: CommandDefinition = {
     FOLLOW_FLAG,
     ...FORMAT_FLAGS,
     SAVE_FLAG,
+    KEEP_NAMES_FLAG,
     RETRY_FLAG,
   ],
   isClient: true,

@@ -38,14 +38,27 @@ export interface SignedUrl extends SignedToken {
   readonly url: string;
 }
 
+export type PayloadUrlOptions = Omit<SignedUrlOptions<never>, "from">;
+
+export interface PayloadUrl {
+  /** For `<img src>`, `<video src>` or `<a href>`. */
+  readonly url: string;
+  /** Null if the server runs without auth, so that the URL has no token. */
+  readonly expiresAtMs: number | null;
+}
+
 export async function sign(transport: Transport, { streams, ops, ttlSeconds, signal }: SignOptions): Promise<SignedToken> {
   const matchers = streams.map((item) => (typeof item === "string" ? normalizeName(item) : { prefix: normalizePrefix(item.prefix) }));
-  const body = toBytes(JSON.stringify({ streams: matchers, ops, ttlSeconds }));
+  return requestToken(transport, { streams: matchers, ops, ttlSeconds }, signal);
+}
+
+async function requestToken(transport: Transport, members: object, signal: AbortSignal | undefined): Promise<SignedToken> {
+  const body = toBytes(JSON.stringify(members));
   const request = { method: "POST", path: "/_sys/sign", headers: { "content-type": "application/json" }, body, signal } as const;
   const response = await transport.request({ ...request, isRepeatable: true }).catch((error: unknown) => {
-    // A server without the route takes the path for a reserved stream name.
-    const isMissing = isStreamError(error, "bad_request") && error.message.includes("/_sys/sign");
-    throw isMissing ? new StreamError("unsupported", "the server cannot sign tokens; upgrade it", { cause: error }) : error;
+    // A server without the route takes the path for a reserved stream name. A later one knows it, but not for payloads.
+    const isMissing = isStreamError(error, "bad_request") && /\/_sys\/sign|unknown member "payload"/.test(error.message);
+    throw isMissing ? new StreamError("unsupported", "the server cannot sign such tokens; upgrade it", { cause: error }) : error;
   });
   const document = parseJson(new TextDecoder().decode(response.body));
   if (!isObject(document) || typeof document.token !== "string") throw malformed("the response has no token");
@@ -59,9 +72,25 @@ export async function signEventStreamUrl(
   start: Readonly<Record<string, string | number>>,
   { from: _, publicUrl, ...options }: SignedUrlOptions<unknown>,
 ): Promise<SignedUrl> {
-  const base = publicUrl === undefined ? transport.base : parseAddress(publicUrl).href.replace(/\/+$/, "");
+  const base = publicBaseOf(transport, publicUrl);
   const signed = await sign(transport, { ...options, streams: [name], ops: ["read"] });
   return { ...signed, url: base + withQuery(pathOf(normalizeName(name)), { ...start, live: "sse", access_token: signed.token }) };
+}
+
+/** `path` is the checked `url` of a payload. */
+export async function signPayloadUrl(transport: Transport, path: string, options: PayloadUrlOptions): Promise<PayloadUrl> {
+  const url = publicBaseOf(transport, options.publicUrl) + path;
+  try {
+    const { token, expiresAtMs } = await requestToken(transport, { payload: path, ttlSeconds: options.ttlSeconds }, options.signal);
+    return { url: `${url}${path.includes("?") ? "&" : "?"}access_token=${token}`, expiresAtMs };
+  } catch (error) {
+    if (isStreamError(error, "bad_request") && error.message.includes("without --auth required")) return { url, expiresAtMs: null };
+    throw error;
+  }
+}
+
+function publicBaseOf(transport: Transport, publicUrl: string | undefined): string {
+  return publicUrl === undefined ? transport.base : parseAddress(publicUrl).href.replace(/\/+$/, "");
 }
 
 /** An empty prefix is more often an unset variable than a wish to share every stream. */

@@ -1,6 +1,6 @@
 /** Downloads a payload and verifies it against its record. */
 import { concatBytes } from "../../lib/bytes.ts";
-import { type ClaimCheck, PAYLOADS_PATH } from "../../lib/claim-check.ts";
+import { PAYLOADS_PATH, type PayloadReference } from "../../lib/claim-check.ts";
 import { StreamError } from "../core/stream-error.ts";
 import type { StreamingResponse, Transport } from "../http/transport.ts";
 import { newSha256 } from "./sha256.ts";
@@ -8,8 +8,14 @@ import { collect, type PayloadTransferOptions, streamOf } from "./source.ts";
 
 const RANGE_NOT_SATISFIABLE = 416;
 
-/** What a record says about its payload. */
-export type PayloadReference = ClaimCheck;
+export type { PayloadReference };
+
+/** Returns the URL of a payload. Throws `bad_request` for any other, because it is appended to the server's and gets a token. */
+export function urlOfPayload(reference: PayloadReference): string {
+  const url: unknown = reference?.url;
+  if (typeof url === "string" && url.startsWith(`${PAYLOADS_PATH}/`) && !/[%.\\]/.test(url.split("?")[0] ?? "")) return url;
+  throw new StreamError("bad_request", `${JSON.stringify(url)} is not the URL of a payload; pass a record's payload unchanged`);
+}
 
 /**
  * A payload, returned by `PicoClient.payload`. Each method downloads it, and continues where a broken connection ended.
@@ -23,13 +29,7 @@ export class PayloadDownload {
 
   /** Use `PicoClient.payload` instead of calling this constructor. */
   constructor(transport: Transport, reference: PayloadReference, options: PayloadTransferOptions) {
-    // The URL is appended to the server's, and the request has the token.
-    if (!reference.url.startsWith(`${PAYLOADS_PATH}/`) || /[%.\\]/.test(reference.url.split("?")[0] ?? "")) {
-      throw new StreamError(
-        "bad_request",
-        `${JSON.stringify(reference.url)} is not the URL of a payload; pass a record's payload unchanged`,
-      );
-    }
+    urlOfPayload(reference);
     this.#transport = transport;
     this.#reference = reference;
     this.#options = options;

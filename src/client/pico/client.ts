@@ -4,10 +4,20 @@ import type { CallOptions, ClientOptions } from "../core/options.ts";
 import type { From } from "../core/stream-handle.ts";
 import { normalizeName, queryOf } from "../core/stream-path.ts";
 import { type GroupListOptions, listGroups } from "../group/routes.ts";
-import { type SignedToken, type SignedUrl, type SignedUrlOptions, type SignOptions, sign, signEventStreamUrl } from "../http/sign.ts";
+import {
+  type PayloadUrl,
+  type PayloadUrlOptions,
+  type SignedToken,
+  type SignedUrl,
+  type SignedUrlOptions,
+  type SignOptions,
+  sign,
+  signEventStreamUrl,
+  signPayloadUrl,
+} from "../http/sign.ts";
 import { Transport } from "../http/transport.ts";
 import { toSearchParameters } from "../live/start-search.ts";
-import { PayloadDownload, type PayloadReference } from "../payload/download.ts";
+import { PayloadDownload, type PayloadReference, urlOfPayload } from "../payload/download.ts";
 import type { PayloadTransferOptions } from "../payload/source.ts";
 import { picoError } from "./errors.ts";
 import { PicoGroup } from "./group.ts";
@@ -76,6 +86,14 @@ export class PicoClient {
   /** Signs a token that can read one stream or topic, and returns the URL of its event stream. A string in `from` is a topic's position. */
   async signedUrl(name: string, options: SignedUrlOptions<From<number | string>> = {}): Promise<SignedUrl> {
     return signEventStreamUrl(this.#transport, name, startParameters(options.from ?? "start"), options);
+  }
+
+  /**
+   * Returns a URL that downloads one payload and allows nothing else, for `<img>`, `<video>` or a link. The client's token must be able
+   * to read the payload's stream. If the server runs without auth, the URL has no token.
+   */
+  async signedPayloadUrl(reference: PayloadReference, options: PayloadUrlOptions = {}): Promise<PayloadUrl> {
+    return signPayloadUrl(this.#transport, urlOfPayload(reference), options);
   }
 
   /** Returns the handle of a consumer group without sending a request. Throws `bad_request` if the name is invalid. */

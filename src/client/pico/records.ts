@@ -88,7 +88,8 @@ export function readJsonRecord(item: unknown): PicoRecord {
 
 function readPayload(item: unknown): PayloadReference {
   if (isObject(item) && typeof item.sha256 === "string" && typeof item.contentType === "string" && typeof item.url === "string") {
-    return { size: readInteger(item, "size"), sha256: item.sha256, contentType: item.contentType, url: item.url };
+    const claim = { size: readInteger(item, "size"), sha256: item.sha256, contentType: item.contentType, url: item.url };
+    return typeof item.fileName === "string" ? { ...claim, fileName: item.fileName } : claim;
   }
   throw malformed("the payload of a record has no hash, content type or URL");
 }

@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import type { Authenticator } from "../../auth/authenticator.ts";
 import type { Grant } from "../../auth/grant.ts";
 import { isSignedToken } from "../../auth/signed-token.ts";
-import { Signer } from "../../auth/signer.ts";
+import { Signer, type SignResult } from "../../auth/signer.ts";
 import type { Audience } from "../../lib/auth/scope.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
@@ -12,7 +12,7 @@ import { type Exchange, queryOf, targetOf } from "../http/exchange.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../wire/header-names.ts";
 
 /** The query parameter of RFC 6750. */
-const TOKEN_PARAMETER = "access_token";
+export const TOKEN_PARAMETER = "access_token";
 const BEARER = "Bearer ";
 /** The headers that decide which operations a request needs. */
 const OPERATION_HEADERS = [PICO_HEADERS.trimSeq, PICO_HEADERS.closed, DURABLE_STREAMS_HEADERS.closed, DURABLE_STREAMS_HEADERS.forkedFrom];
@@ -53,6 +53,12 @@ export class RequestAuthenticator {
     return targetOf({ rawPath: exchange.rawPath, rawQuery: [...others, `${TOKEN_PARAMETER}=${token}`].join("&") });
   }
 
+  /** Returns a token that allows only a GET of this path, with any query. The caller has checked that the grant allows it. */
+  signDownload(grant: Grant, audience: Audience, rawPath: string, ttlMs: number): Promise<SignResult> {
+    const hash = requestHashOf({ method: "GET", rawPath, request: { headers: new Headers() } }, audience);
+    return this.signer.signRequest(grant, hash, ttlMs);
+  }
+
   /** This node runs without auth, but the next one may have been restarted with it already. */
   async #findGrant(exchange: Exchange, audience: Audience): Promise<Grant | null> {
     try {
@@ -73,8 +79,10 @@ function bearerOf({ headers: { authorization } }: Exchange): string | null {
   throw new PicoError("unauthenticated", "header Authorization must have the form Bearer TOKEN");
 }
 
+type HashedRequest = Pick<Exchange, "method" | "rawPath"> & { readonly request: Pick<Request, "headers"> };
+
 /** Clients differ in which characters of a `Location` they escape, so escapes do not count. */
-function requestHashOf({ method, rawPath, request }: Exchange, audience: Audience): string {
+function requestHashOf({ method, rawPath, request }: HashedRequest, audience: Audience): string {
   const path = targetOf({ rawPath, rawQuery: "" })
     .replace(/%(?!2f|25)[0-7][0-9a-f]/gi, decodeURIComponent)
     .replace(/%../g, (escaped) => escaped.toUpperCase());

@@ -5,9 +5,10 @@
 
 import { isUtf8 } from "node:buffer";
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
-import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
-import { TICKET_PREFIX } from "../../lib/claim-check.ts";
+import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { decodeClaimCheck, type PayloadReference, TICKET_PREFIX, withFileName } from "../../lib/claim-check.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { FILE_NAME_BYTES_MAX, FILE_NAME_HEADER } from "../../lib/file-name.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { BYTE_ORDER_MARK, findMemberArrays } from "./json-split.ts";
 import { checkBatchMembers, checkHeaderMembers, checkRecordMembers } from "./pico-json-members.ts";
@@ -81,9 +82,16 @@ function encodeBodyless(record: StoredRecord): string {
   let text = `{${encodePositionMembers(record)}`;
   if (record.key !== null) text += `,${encodeBytes("key", record.key)}`;
   if (record.headers.length > 0) text += `,"headers":[${record.headers.map(encodeHeader).join(",")}]`;
-  // The claim check is an object whose only member is `payload`.
-  if (record.isReference === true && record.body !== null) text += `,${utf8Decoder.decode(record.body).slice(1, -1)}`;
+  if (record.isReference === true && record.body !== null) text += `,"payload":${JSON.stringify(referenceOf(record.body, record.headers))}`;
   return `${text},`;
+}
+
+/** A header whose value cannot be a file name stays an ordinary header. */
+function referenceOf(claimCheck: Uint8Array, headers: readonly RecordHeader[]): PayloadReference {
+  const claim = decodeClaimCheck(claimCheck);
+  const bytes = headers.findLast(({ name }) => name === FILE_NAME_HEADER)?.value ?? null;
+  const fileName = bytes === null || bytes.length > FILE_NAME_BYTES_MAX ? null : decodeUtf8(bytes);
+  return fileName === null || fileName === "" ? claim : withFileName(claim, fileName);
 }
 
 function decodeRecord(value: unknown, index: number): NewRecord & { readonly ticket?: string } {

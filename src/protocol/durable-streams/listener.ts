@@ -82,9 +82,9 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
     },
     forwardHeaders: () => base.forwardHeaders,
   };
-  const { settings, clock, observers, startGate, onInvariantBroken } = base;
+  const { clock, observers, startGate, onInvariantBroken } = base;
   const pipeline = new Pipeline(protocol, {
-    policy: originPolicyOf(settings),
+    policy: originPolicyOf(base),
     clock,
     observer: observers?.durableStreams,
     startGate,

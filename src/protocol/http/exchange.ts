@@ -49,6 +49,8 @@ export interface Exchange {
   releaseBody: (() => void) | null;
   /** The `Access-Control-Allow-Origin` of the response, or null to send no CORS headers. */
   allowOrigin: string | null;
+  /** True if a page of another origin may use the response without CORS, as in an `<img>`. */
+  isEmbeddable: boolean;
   /** The stream or topic that the request is for, once that is known, and the id of the topic that had this name then. */
   name: string | null;
   topicId: number | null;
@@ -86,6 +88,7 @@ export function openExchange(request: Request, server: Server<unknown> | null): 
     body: null,
     releaseBody: null,
     allowOrigin: null,
+    isEmbeddable: false,
     name: null,
     topicId: null,
     operation: operationOf(request.method),

@@ -7,6 +7,8 @@
  *
  * Over plain HTTP, the same-origin reads of such a page have neither header. They are recognized by other headers that browsers
  * send, and only their host is checked. The origin is never compared with `Host`, which the page controls.
+ *
+ * An `<img>`, a `<video>` and a link send no `Origin`. On the stream listeners, `isEmbeddingAllowed` decides about such reads.
  */
 
 export interface OriginPolicy {
@@ -20,6 +22,8 @@ export interface OriginPolicy {
   readonly isEveryHostAllowed: boolean;
   /** Host names without port, lower case. */
   readonly hosts: ReadonlySet<string>;
+  /** Absent if no other page may embed this listener's responses. */
+  readonly embedding?: { readonly isAuthRequired: boolean };
 }
 
 export interface OriginSettings {
@@ -40,6 +44,8 @@ export interface OriginInfo {
   readonly isUnmarkedBrowser: boolean;
   /** The request's host and port, or null if it has none. */
   readonly authority: string | null;
+  /** True for a read that passes without an origin; see `isEmbeddingAllowed`. @default false */
+  readonly isEmbeddable?: boolean;
 }
 
 export type OriginCheckResult =
@@ -73,8 +79,22 @@ export function checkOrigin(policy: OriginPolicy, claim: OriginInfo): OriginChec
     return { isAllowed: false, reason: `origin is not allowed; add it with ${policy.originFlag}` };
   }
   // Without `Origin`, allow only a navigation by the user or a same-origin page. Anything else comes from another site.
-  const isOwn = fetchSite === "same-origin" || fetchSite === "none" || policy.isEveryOriginAllowed;
-  return isOwn ? ALLOWED_WITHOUT_CORS : { isAllowed: false, reason: "cross-origin request without an Origin header is not allowed" };
+  const isOwn = fetchSite === "same-origin" || fetchSite === "none" || policy.isEveryOriginAllowed || claim.isEmbeddable === true;
+  if (isOwn) return ALLOWED_WITHOUT_CORS;
+  const remedy =
+    policy.embedding === undefined ? "" : `; sign the URL, or add the page's origin with ${policy.originFlag} and let it send Referer`;
+  return { isAllowed: false, reason: `cross-origin request without an Origin header is not allowed${remedy}` };
+}
+
+/**
+ * Decides about a read without `Origin`. A page can omit `Referer` but cannot forge it, so it identifies an allowed page. A token in the
+ * URL is a permission that the page was given, unlike the browser's access to this host; it counts only if the listener verifies it.
+ */
+export function isEmbeddingAllowed(policy: OriginPolicy, referer: string | undefined, hasToken: boolean): boolean {
+  if (policy.embedding === undefined) return false;
+  if (policy.isEveryOriginAllowed || (hasToken && policy.embedding.isAuthRequired)) return true;
+  const origin = referer === undefined ? undefined : parseUrl(referer)?.origin;
+  return origin !== undefined && origin !== "null" && isOriginAllowed(policy, origin);
 }
 
 function isOriginAllowed(policy: OriginPolicy, origin: string): boolean {

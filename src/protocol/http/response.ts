@@ -26,6 +26,7 @@ const SHARED_BODY_BYTES_MIN = 8 * KIB;
  */
 export function buildResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders, exposed: string): Response {
   Object.assign(head, SECURITY_HEADERS);
+  if (exchange.isEmbeddable) head["cross-origin-resource-policy"] = "cross-origin";
   if (exchange.allowOrigin !== null) addCorsHeaders(exchange, head, exposed);
   if (exchange.grant !== null) keepPrivate(head);
   if (status === 401) head["www-authenticate"] = "Bearer";

@@ -8,10 +8,10 @@ import { picoProtocol } from "./handler.ts";
 
 export function createPicoListener(base: ProtocolContext): HttpListener {
   const context = openPicoContext(base);
-  const { settings, log, clock, startGate, onInvariantBroken } = base;
+  const { log, clock, startGate, onInvariantBroken } = base;
   const protocol = picoProtocol(() => context, log);
   const pipeline = new Pipeline(protocol, {
-    policy: originPolicyOf(settings),
+    policy: originPolicyOf(base),
     clock,
     observer: base.observers?.pico,
     startGate,

@@ -1,9 +1,11 @@
 /** `POST /_sys/payloads` reserves a payload. `PUT`, `GET` and `HEAD` below that path upload and download one. */
 import { PAYLOADS_PATH } from "../../lib/claim-check.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { attachmentOf, FILE_NAME_BYTES_MAX } from "../../lib/file-name.ts";
 import { PAYLOAD_BYTES_MAX, PAYLOAD_CONTENT_TYPE_BYTES_MAX } from "../../lib/limits.ts";
 import { hasMediaTypeSyntax } from "../../lib/mime.ts";
 import type { ReserveRequest, StoredPayload } from "../../payloads/payload-service.ts";
+import { requirePayload } from "../access/payload-access.ts";
 import { absoluteName, type Exchange, methodNotAllowed, queryOf, type ResponseHeaders, reachedAt } from "../http/exchange.ts";
 import { NO_STORE } from "../http/response.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
@@ -74,24 +76,25 @@ async function upload({ payloads, bodies }: ProtocolContext, exchange: Exchange,
 }
 
 async function download({ payloads }: ProtocolContext, exchange: Exchange, path: string): Promise<Response> {
-  const { grant } = exchange;
-  if (grant !== null && !grant.coversAllStreams && !(await payloads.streamsOf(path)).some((name) => grant.covers(name))) {
-    throw grant.refusal("does not cover the stream of this payload, or that stream is deleted");
-  }
+  if (exchange.grant !== null) await requirePayload(payloads, exchange.grant, path);
   const contentType = queryOf(exchange).get("type") ?? DEFAULT_CONTENT_TYPE;
   if (!isMediaType(contentType)) throw invalidField("parameter", "type", MEDIA_TYPE_EXPECTED, contentType);
+  const fileName = queryOf(exchange).get("name") ?? "";
+  if (Buffer.byteLength(fileName) > FILE_NAME_BYTES_MAX) {
+    throw invalidField("parameter", "name", `a file name of at most ${FILE_NAME_BYTES_MAX} bytes`, fileName);
+  }
   // A presigned URL is valid for one method only.
-  const url = exchange.method === "GET" ? await payloads.presignDownload(path, contentType) : null;
-  return url === null ? payloadResponse(exchange, await payloads.locate(path), contentType) : picoRedirect(exchange, url);
+  const url = exchange.method === "GET" ? await payloads.presignDownload(path, contentType, fileName) : null;
+  return url === null ? payloadResponse(exchange, await payloads.locate(path), contentType, fileName) : picoRedirect(exchange, url);
 }
 
-function payloadResponse(exchange: Exchange, { sizeBytes, sha256, open }: StoredPayload, contentType: string): Response {
+function payloadResponse(exchange: Exchange, { sizeBytes, sha256, open }: StoredPayload, contentType: string, fileName: string): Response {
   const { method, headers, request } = exchange;
   const etag = `"${sha256}"`;
   const head: ResponseHeaders = {
     "content-type": contentType,
     // The bytes and their type come from clients, so a browser must never run them in this origin.
-    "content-disposition": "attachment",
+    "content-disposition": attachmentOf(fileName),
     "content-security-policy": "sandbox",
     "cache-control": NO_STORE,
     "accept-ranges": "bytes",

@@ -1,18 +1,21 @@
 /** Applies a listener's origin policy to a request. */
-import type { Exchange, HeaderRecord } from "../http/exchange.ts";
+
+import { TOKEN_PARAMETER } from "../access/request-authenticator.ts";
+import { type Exchange, type HeaderRecord, queryOf } from "../http/exchange.ts";
 import type { ForwardHeaders } from "../http/forward-headers.ts";
-import { checkOrigin, makeOriginPolicy, type OriginCheckResult, type OriginPolicy } from "../http/origin-policy.ts";
-import type { ProtocolSettings } from "./context.ts";
+import { checkOrigin, isEmbeddingAllowed, makeOriginPolicy, type OriginCheckResult, type OriginPolicy } from "../http/origin-policy.ts";
+import type { ProtocolContext } from "./context.ts";
 
 /** The policy of the two stream listeners. */
-export function originPolicyOf(settings: ProtocolSettings): OriginPolicy {
+export function originPolicyOf({ settings, access }: ProtocolContext): OriginPolicy {
   const { pico, durableStreams, admin } = settings.advertisedUrls;
-  return makeOriginPolicy({
+  const policy = makeOriginPolicy({
     originFlag: "--cors-origin",
     corsOrigins: settings.corsOrigins,
     allowedHosts: settings.allowedHosts,
     advertisedUrls: [pico, durableStreams, admin].filter((url) => url !== null),
   });
+  return { ...policy, embedding: { isAuthRequired: access !== undefined } };
 }
 
 /**
@@ -21,6 +24,7 @@ export function originPolicyOf(settings: ProtocolSettings): OriginPolicy {
  */
 export function checkRequestOrigin(policy: OriginPolicy, exchange: Exchange, marks: ForwardHeaders | undefined): OriginCheckResult {
   exchange.forwarded = marks?.read(exchange.headers) ?? null;
+  exchange.isEmbeddable = isEmbeddable(policy, exchange);
   if (exchange.forwarded !== null) {
     exchange.allowOrigin = exchange.forwarded.allowOrigin;
     return { isAllowed: true, allowOrigin: exchange.allowOrigin };
@@ -28,9 +32,24 @@ export function checkRequestOrigin(policy: OriginPolicy, exchange: Exchange, mar
   const origin = exchange.headers.origin;
   const fetchSite = exchange.headers["sec-fetch-site"];
   const isUnmarkedBrowser = isFromUnmarkedBrowser(exchange.headers);
-  const result = checkOrigin(policy, { origin, fetchSite, isUnmarkedBrowser, authority: exchange.authority });
+  const result = checkOrigin(policy, {
+    origin,
+    fetchSite,
+    isUnmarkedBrowser,
+    authority: exchange.authority,
+    isEmbeddable: exchange.isEmbeddable,
+  });
   if (result.isAllowed) exchange.allowOrigin = result.allowOrigin;
   return result;
+}
+
+/** A forwarded request keeps its query and `Referer`, so the owner decides as the first node did, unless that was its admin listener. */
+function isEmbeddable(policy: OriginPolicy, exchange: Exchange): boolean {
+  const { method, headers, rawQuery, forwarded } = exchange;
+  if ((method !== "GET" && method !== "HEAD") || headers.origin !== undefined || (forwarded?.basePath ?? "") !== "") return false;
+  // With an `Authorization` header, the token in the query is not verified.
+  const hasToken = !headers.authorization && rawQuery.includes(TOKEN_PARAMETER) && queryOf(exchange).get(TOKEN_PARAMETER) !== undefined;
+  return isEmbeddingAllowed(policy, headers.referer, hasToken);
 }
 
 /**

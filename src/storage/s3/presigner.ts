@@ -1,4 +1,5 @@
 /** Presigns the uploads and downloads of single objects. */
+import { attachmentOf } from "../../lib/file-name.ts";
 import { checkObjectKey } from "../object-key.ts";
 import type { Digest, PresignedUpload, Presigner, PresignOptions } from "../object-store.ts";
 import { encryptionHeaders } from "./conditional-put.ts";
@@ -21,8 +22,8 @@ export class S3Presigner implements Presigner {
     return { url: await this.#presign({ ...options, method: "PUT", key, headers: signed, parameters: {} }), headers };
   }
 
-  download(key: string, contentType: string, options: PresignOptions): Promise<string> {
-    const parameters = { "response-content-disposition": "attachment", "response-content-type": contentType };
+  download(key: string, contentType: string, options: PresignOptions, fileName = ""): Promise<string> {
+    const parameters = { "response-content-disposition": attachmentOf(fileName), "response-content-type": contentType };
     return this.#presign({ ...options, method: "GET", key, headers: {}, parameters });
   }
 

@@ -57,8 +57,11 @@ function testRoundTrip({ pico, path }: ReturnType<typeof useNode>): void {
       expect(read).toMatchObject({ exitCode: 0, errors: "saved out/1.mp4\n" });
       expect(JSON.parse(read.output.split("\n")[1] ?? "")).toMatchObject({
         key: "u7",
-        headers: [{ name: "a", value: "b" }],
-        payload: { size: BYTES.length, contentType: "video/mp4" },
+        headers: [
+          { name: "a", value: "b" },
+          { name: "pico-file-name", value: "big.mp4" },
+        ],
+        payload: { size: BYTES.length, contentType: "video/mp4", fileName: "big.mp4" },
       });
       await pico("create /clips --partitions 3");
       expect((await pico("append /clips --file big.mp4 --partition 2 --content-type a/b")).errors).toBe("start=0 next=1\n");
@@ -109,7 +112,23 @@ describe("on a directory", () => {
     TEST_MS_MAX,
   );
 
+  test(
+    "--keep-names uses the writers' names, stays in the directory, and never replaces a file",
+    async () => {
+      await pico("create /named");
+      await pico("append /named --file ./big.mp4");
+      writeFileSync(path("small.txt"), "small");
+      for (const name of ["big.mp4", "../.hidden", ".."]) await pico(`append /named --file small.txt --header pico-file-name=${name}`);
+      const names = ["big.mp4", "1-big.mp4", "hidden", "3.txt"];
+      const saved = names.map((name) => `saved named/${name}\n`).join("");
+      for (let run = 0; run < 2; run++) expect((await pico("read /named --save named --keep-names")).errors).toBe(saved);
+      expect(readdirSync(path("named")).sort()).toEqual(names.sort());
+    },
+    TEST_MS_MAX,
+  );
+
   test.each([
+    ["read /videos --keep-names", 2, "--keep-names needs --save"],
     ["append /videos --file absent.mp4", 2, '--file "absent.mp4" does not exist'],
     ["append /videos --file data", 2, "is not a regular file"],
     ["append /videos --file big.mp4 --batch 5", 2, "--batch"],

@@ -11,8 +11,17 @@ const Sha256 = t.String({ pattern: "^[0-9a-fA-F]{64}$", description: "SHA-256 in
 const ContentType = t.String({ maxLength: PAYLOAD_CONTENT_TYPE_BYTES_MAX, description: "Media type, such as `video/mp4`" });
 
 export const PayloadReference = t.Object(
-  { size: Size, sha256: Sha256, contentType: ContentType, url: t.String({ description: "Path and query of the download" }) },
-  { $id: "PayloadReference", description: "Present only if the record refers to a payload. Its body is then this object as a claim check" },
+  {
+    size: Size,
+    sha256: Sha256,
+    contentType: ContentType,
+    url: t.String({ description: "Path and query of the download" }),
+    fileName: t.Optional(t.String({ description: "The value of the record's header `pico-file-name`" })),
+  },
+  {
+    $id: "PayloadReference",
+    description: "Present only if the record refers to a payload. Its body is then this object, without the file name, as a claim check",
+  },
 );
 
 const Reserve = t.Object(
@@ -112,6 +121,7 @@ export function payloadOperations({ tag, responses, error }: PayloadRoutes): Str
     parameters: [
       ...OBJECT_PARAMETERS,
       { name: "type", in: "query", description: "The content type of the response.", schema: ContentType },
+      { name: "name", in: "query", description: "The file name under which a browser saves it.", schema: t.String() },
       { name: "Range", in: "header", description: "One range of bytes, such as `bytes=100-`.", schema: t.String() },
     ],
     responses: {

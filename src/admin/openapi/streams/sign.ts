@@ -9,10 +9,15 @@ const CLOSED = { additionalProperties: false } as const;
 
 const SignRequest = t.Object(
   {
-    streams: t.Array(t.Union([t.String(), t.Object({ prefix: t.String() }, CLOSED), t.Object({ exact: t.String() }, CLOSED)]), {
-      minItems: 1,
-      description: "Names of streams and topics, or prefixes",
-    }),
+    streams: t.Optional(
+      t.Array(t.Union([t.String(), t.Object({ prefix: t.String() }, CLOSED), t.Object({ exact: t.String() }, CLOSED)]), {
+        minItems: 1,
+        description: "Names of streams and topics, or prefixes. Required unless `payload` is given",
+      }),
+    ),
+    payload: t.Optional(
+      t.String({ description: "The `url` of a record's payload. The token then allows only a `GET` of it, as `access_token`" }),
+    ),
     ops: t.Optional(
       t.Array(OneOf([...OPERATION_GROUPS.stream.read, ...OPERATION_GROUPS.stream.write], "An operation"), {
         minItems: 1,
