@@ -67,6 +67,24 @@ describeInBrowser("EventSource", () => {
     expect(await page.textContent("#answer")).toBe("Café <b>au</b>\nlait");
   });
 
+  test("the documented page ends if the model fails, and gives up on a stream that never appears", async () => {
+    const { publish } = await import(`data:text/javascript;base64,${btoa(example("js"))}`);
+    const url = `${node.pico}/answers/42`;
+    await fetch(url, { method: "DELETE" });
+    const { page, statuses } = await openPage("/example");
+    await eventually("the page finds no stream", async () => statuses.includes(404));
+    await page.evaluate("Date.now = ((now) => () => now() + 3_600_000)(Date.now)");
+    await page.waitForSelector("#status:has-text('no response')");
+    function* tokens() {
+      yield "Half";
+      throw new Error("the model failed");
+    }
+    await expect(publish(url, tokens())).rejects.toThrow("the model failed");
+    await page.reload();
+    await page.waitForSelector("#status:text('failed')");
+    expect(await page.textContent("#answer")).toBe("Half");
+  });
+
   // Each case mostly waits for the browser's delay before it reconnects.
   test.concurrent.each([
     ["pico", "seq=0"],

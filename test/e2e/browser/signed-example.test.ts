@@ -13,7 +13,7 @@ const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/ai-responses.
 const example = (language: string, at: number) => DOCUMENT.split(`\`\`\`${language}\n`)[at + 1]?.split("```")[0] ?? "";
 
 describeInBrowser("the documented page with tokens", () => {
-  test("shows each record once while its signed tokens expire", async () => {
+  test("shows each record once while its signed tokens expire and requests for them fail", async () => {
     await using node = await MemoryNode.start({ auth: AUTH });
     const backend = await issue(node, { ...READ_WRITE, streams: [{ prefix: "/answers/" }] });
     const { signForPage } = await import(`data:text/javascript;base64,${btoa(example("js", 1).replace("600", "2"))}`);
@@ -35,6 +35,7 @@ describeInBrowser("the documented page with tokens", () => {
     await ok(backend, `${node.pico}/answers/42`, { method: "PUT", body: "one " });
     const page = await browser.newPage();
     page.setDefaultTimeout(60_000);
+    await page.route("**/answer-token", (route) => route.abort(), { times: 1 });
     await page.goto(site.url.href);
     await page.waitForSelector("#status:text('streaming')");
     const before = signedCount;
