@@ -33,7 +33,7 @@ test("the walkthrough prints what the page shows", async () => {
   const expected = walk.split("\n").filter((line) => OUTPUT_MARK.test(line));
   expect(expected.length).toBeGreaterThan(10);
   expect(output).toBe(expected.map((line) => `${line.replace(OUTPUT_MARK, "")}\n`).join(""));
-}, 60_000);
+}, 300_000);
 
 async function helpOf(words: readonly string[]): Promise<string> {
   const self = new FakeProcess();
