@@ -1,13 +1,14 @@
 /** What the handler of a Kafka API is given, and what it must do. */
 import type { Grant } from "../auth/grant.ts";
 import type { GroupService } from "../groups/group-service.ts";
+import type { MaybePromise } from "../lib/async/maybe-promise.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
 import type { WorkQueue } from "../protocol/codec/work-queue.ts";
 import type { ResponseBudget } from "../protocol/http/response-budget.ts";
-import type { MaybePromise, StreamService } from "../streams/stream-service.ts";
+import type { StreamService } from "../streams/stream-service.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import type { Brokers } from "./brokers.ts";
 import type { FailureReporter } from "./error-mapping.ts";

@@ -1,5 +1,6 @@
 /** Finds the streams behind Kafka's topics and partitions, and checks that the client may use them and that this node leads them. */
 import type { Grant } from "../auth/grant.ts";
+import type { MaybePromise } from "../lib/async/maybe-promise.ts";
 import type { Permission } from "../lib/auth/scope.ts";
 import type { StreamSettings } from "../metadata/commands/command.ts";
 import type { Metadata } from "../metadata/log/metadata.ts";
@@ -7,7 +8,6 @@ import { refreshView } from "../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../metadata/state/entries.ts";
 import type { Router } from "../ownership/router.ts";
 import type { OwnershipGate } from "../streams/ownership-gate.ts";
-import type { MaybePromise } from "../streams/stream-service.ts";
 import { streamNameOf } from "./topic-names.ts";
 import { KafkaError } from "./wire/errors.ts";
 

@@ -15,14 +15,13 @@ import type { KafkaStamp } from "../engine/records/kafka-producers.ts";
 import type { NewRecords } from "../engine/records/packed-records.ts";
 import type { ProducerStamp } from "../engine/records/tail-state.ts";
 import type { CreateTimePosition, CreateTimeQuery } from "../engine/search/create-time-search.ts";
+import type { MaybePromise } from "../lib/async/maybe-promise.ts";
 import type { ClaimCheck } from "../lib/claim-check.ts";
 import type { PicoError } from "../lib/errors.ts";
 import type { ForkOrigin, StreamSettings } from "../metadata/commands/command.ts";
 import type { Retention, RetentionChange } from "../metadata/commands/retention.ts";
 import type { TopicEntry } from "../metadata/state/topic-entries.ts";
 import type { ReadPosition } from "./read-position.ts";
-
-export type MaybePromise<T> = T | Promise<T>;
 
 export interface StreamInfo {
   readonly streamId: number;

@@ -7,6 +7,7 @@
 import type { NewRecords } from "../engine/records/packed-records.ts";
 import type { StoredRecord } from "../engine/records/record.ts";
 import type { ProducerStamp } from "../engine/records/tail-state.ts";
+import type { MaybePromise } from "../lib/async/maybe-promise.ts";
 import type { PicoError } from "../lib/errors.ts";
 import type { ImportProducer } from "../lib/import-producer.ts";
 import type { HashRange } from "../lib/key-hash.ts";
@@ -17,7 +18,7 @@ import type { SegmentEntry } from "../metadata/state/entries.ts";
 import type { TopicEntry } from "../metadata/state/topic-entries.ts";
 import type { ListenerKind, RouteElsewhere } from "../ownership/router.ts";
 import type { LastPosition, SincePosition } from "../streams/read-position.ts";
-import type { AppendResult, MaybePromise, PayloadTerms } from "../streams/stream-service.ts";
+import type { AppendResult, PayloadTerms } from "../streams/stream-service.ts";
 
 export type TopicShape = { readonly partitions: number } | Pick<Scaling, "minSegments" | "maxSegments">;
 

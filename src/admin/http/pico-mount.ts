@@ -3,6 +3,7 @@
  * for the pages served here, which may not call any other origin. The admin listener's origin policy applies.
  */
 import type { InvariantError } from "../../lib/assert.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { type Exchange, mountedAt } from "../../protocol/http/exchange.ts";
@@ -14,7 +15,6 @@ import type { ProtocolContext } from "../../protocol/pipeline/context.ts";
 import { Pipeline } from "../../protocol/pipeline/pipeline.ts";
 import type { StartGate } from "../../protocol/pipeline/start-gate.ts";
 import { quoteInput } from "../../protocol/wire/quote-input.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 
 export const PICO_PATH = "/pico";
 

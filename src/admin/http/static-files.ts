@@ -3,10 +3,10 @@
  * own scripts and connect only to this listener.
  */
 
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Exchange, ResponseHeaders } from "../../protocol/http/exchange.ts";
 import type { Body } from "../../protocol/http/response.ts";
 import type { EmbeddedAsset } from "../../storage/file/embedded-assets.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import { adminResponse, methodNotAllowedResponse } from "./responses.ts";
 
 const CONTENT_TYPES: Readonly<Record<string, string>> = {

@@ -3,12 +3,13 @@
  * next request starts once all have their offsets. So they share WAL writes, and each partition gets them in the order sent.
  */
 import type { PackedRecords } from "../../engine/records/packed-records.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { KAFKA_TIMESTAMP_AHEAD_MS_MAX, KIB, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
 import { freeBuffer } from "../../lib/memory.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Job } from "../../protocol/codec/work-queue.ts";
-import type { MaybePromise, SubmittedAppend } from "../../streams/stream-service.ts";
+import type { SubmittedAppend } from "../../streams/stream-service.ts";
 import { type FailureReporter, toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { BackgroundDecompressor } from "../records/compression.ts";

@@ -4,9 +4,10 @@
  *
  * Any failure closes the connection, after the responses that precede it.
  */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { messageOf } from "../../lib/errors.ts";
 import type { Release, ResponseBudget } from "../../protocol/http/response-budget.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, Handler, Handlers, KafkaContext } from "../handler.ts";
 import { AUTHENTICATION_MS_MAX, IDLE_MS_MAX, PIPELINE_DEPTH_MAX, STALL_MS_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX } from "../limits.ts";

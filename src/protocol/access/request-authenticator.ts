@@ -4,10 +4,10 @@ import type { Authenticator } from "../../auth/authenticator.ts";
 import type { Grant } from "../../auth/grant.ts";
 import { isSignedToken } from "../../auth/signed-token.ts";
 import { Signer, type SignResult } from "../../auth/signer.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Audience } from "../../lib/auth/scope.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import { type Exchange, queryOf, targetOf } from "../http/exchange.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../wire/header-names.ts";
 

@@ -6,9 +6,10 @@
 import type { PageSlice } from "../../engine/read/page-builder.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import { KIB, PAGE_BYTES_MAX } from "../../lib/limits.ts";
-import type { MaybePromise, ReadPage } from "../../streams/stream-service.ts";
+import type { ReadPage } from "../../streams/stream-service.ts";
 import type { Chunks } from "./chunks.ts";
 import { picoBinaryRecordParts, picoJsonRecordChunks } from "./large-records.ts";
 import { encodePicoBinaryHeader, encodePicoBinaryRecord } from "./pico-binary-batch.ts";

@@ -5,9 +5,10 @@
  * Each kind of job has a lane, and the lanes take turns. Within a lane jobs run in order of arrival, so a job that has not
  * started holds no partial result. A full lane rejects new jobs with `unavailable`.
  */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { unavailable } from "../../lib/errors.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 
 /** Yields after each step, which should take about 0.1 ms. After yielding a promise, a job resumes once that has settled. */
 export type Job<T> = Generator<Promise<unknown> | undefined, T, void>;

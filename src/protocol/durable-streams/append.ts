@@ -1,11 +1,12 @@
 /** `POST {stream}`: append and close (Durable Streams protocol, sections 5.2 and 5.3). */
 import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { freeBuffer } from "../../lib/memory.ts";
 import { isJsonMime, mimeOf } from "../../lib/mime.ts";
-import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/stream-service.ts";
+import type { AppendRequest, AppendResult } from "../../streams/stream-service.ts";
 import { splitJsonBody } from "../codec/json-split.ts";
 import { parseBody } from "../codec/work-queue.ts";
 import type { Exchange, HeaderRecord } from "../http/exchange.ts";

@@ -5,9 +5,11 @@
  * headers must name the offset at which it ends. The pages are therefore walked twice: once to find that offset, and again, usually
  * from the caches, as the client takes them. A request holds one page at a time, and the first one.
  */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { unavailable } from "../../lib/errors.ts";
 import { isRelativePosition } from "../../streams/read-position.ts";
-import type { MaybePromise, ReadPage } from "../../streams/stream-service.ts";
+import type { ReadPage } from "../../streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
 import { partsOf } from "../codec/page-encoding.ts";
 import { takeTurn } from "../codec/work-queue.ts";

@@ -1,7 +1,9 @@
 /** The Durable Streams listener, which dispatches by method to `create.ts`, `append.ts`, `read.ts` and `live.ts`. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { WAITERS_MAX } from "../../lib/limits.ts";
-import type { MaybePromise, StreamInfo } from "../../streams/stream-service.ts";
+import type { StreamInfo } from "../../streams/stream-service.ts";
 import { isCommittedRead, markCommitted } from "../http/committed-read.ts";
 import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
 import { createHttpListener, type HttpListener } from "../http/listener.ts";

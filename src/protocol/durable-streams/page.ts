@@ -1,7 +1,9 @@
 /** Pages of the Durable Streams protocol: the headers and bodies that catch-up reads and live reads share. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { concatBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { isJsonMime, mimeOf } from "../../lib/mime.ts";
-import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
+import type { ReadPage, ReadRequest } from "../../streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
 import { isOversized, PageCache, partsOf, runEncoder, SteppedPageCache } from "../codec/page-encoding.ts";
 import { runInline, type Steps, type WorkQueue } from "../codec/work-queue.ts";

@@ -1,9 +1,10 @@
 /** `GET {stream}`: parses the request and selects the read mode. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { ReadPosition } from "../../streams/read-position.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import { rejectLiveRead } from "../http/committed-read.ts";
 import { type Exchange, queryOf } from "../http/exchange.ts";
 import { budgetOf } from "../http/response-budget.ts";

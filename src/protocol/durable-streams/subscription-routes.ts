@@ -1,7 +1,8 @@
 /** The routes under `{root}/__ds`. Any node serves the keys and the list. The others go to the owner of the subscription's stream. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import {
   foreignToken,
   type SubscriptionDescription,

@@ -1,8 +1,8 @@
 /** The routes under `/_groups`. Any node serves the list. The others are routed to the owner of the group's hidden stream. */
 import { type GroupService, groupStreamName } from "../../groups/group-service.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
 import { suspendIdleTimer } from "../http/listener.ts";
 import { NO_STORE } from "../http/response.ts";

@@ -4,9 +4,9 @@
  */
 import type { Server } from "bun";
 import type { Grant } from "../../auth/grant.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { OwnershipGate } from "../../streams/ownership-gate.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import { NO_QUERY, QueryParameters } from "../wire/query.ts";
 import { checkStreamName, parseStreamName } from "../wire/stream-name.ts";
 import { type Operation, operationOf } from "./request-stats.ts";

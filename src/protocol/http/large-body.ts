@@ -1,5 +1,5 @@
 /** A response whose encoding may be several times as large as its records, and is therefore produced as the client takes it. */
-import type { MaybePromise } from "../../streams/stream-service.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { type Chunks, collectPieces, piecesOf } from "../codec/chunks.ts";
 import type { WorkQueue } from "../codec/work-queue.ts";
 import { type Exchange, needsContentLength } from "./exchange.ts";

@@ -10,10 +10,11 @@
  * The runtime aborts an upload that averages less than 16 KiB/s over the idle timeout. This file restarts the timeout at 1
  * KiB/s, so that clients on slow links succeed, while a client that holds budget must keep sending.
  */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { KIB, REQUEST_BODIES_BYTES_MAX } from "../../lib/limits.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import { parseStrictSize } from "../wire/integers.ts";
 import type { Exchange } from "./exchange.ts";
 import { IDLE_SECONDS } from "./listener.ts";

@@ -10,9 +10,9 @@
  * requests for 30 MiB records take 1.4 GB for a second.
  */
 import type { Server, UnderlyingSource } from "bun";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { MIB, PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX } from "../../lib/limits.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { Exchange } from "./exchange.ts";
 
 /** The approximate total of all shares. A share shrinks as requests are added, but never below the default page size. */

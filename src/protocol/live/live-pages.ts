@@ -3,8 +3,10 @@
  * stream is closed and drained, deleted, or moved to another node. Records appended with a close are sent before the close is
  * reported.
  */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import type { MaybePromise, ReadPage, ReadRequest, StreamService, Waiter, WaitOutcome } from "../../streams/stream-service.ts";
+import type { ReadPage, ReadRequest, StreamService, Waiter, WaitOutcome } from "../../streams/stream-service.ts";
 import { type Chunks, type NextPiece, piecesOf } from "../codec/chunks.ts";
 import { isOversized } from "../codec/page-encoding.ts";
 import { takeTurn, type WorkQueue } from "../codec/work-queue.ts";

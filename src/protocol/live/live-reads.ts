@@ -7,10 +7,10 @@
  * may take repeated short responses for the end of the data.
  */
 import type { Grant } from "../../auth/grant.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { SSE_HEARTBEAT_MS } from "../../lib/limits.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { NextPiece } from "../codec/chunks.ts";
 import { SSE_COMMENT } from "../codec/sse-encoder.ts";
 import type { LiveReadObserver } from "../http/request-stats.ts";

@@ -2,11 +2,12 @@
 
 import { PackedRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { freeBuffer } from "../../lib/memory.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import type { SentRecord } from "../../payloads/payload-service.ts";
-import type { AppendRequest, AppendResult, MaybePromise } from "../../streams/stream-service.ts";
+import type { AppendRequest, AppendResult } from "../../streams/stream-service.ts";
 import { picoBinaryBatchSteps } from "../codec/pico-binary-batch.ts";
 import { picoJsonBatchSteps } from "../codec/pico-json-batch.ts";
 import { packPicoBinaryBatch, packPicoJsonBatch } from "../codec/pico-packed-batch.ts";

@@ -3,8 +3,8 @@
  * by the Pico listener, and by the admin listener under a path prefix.
  */
 
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import { serveGroupRequest } from "../groups/routes.ts";
 import { isCommittedRead, markCommitted } from "../http/committed-read.ts";
 import { type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";

@@ -1,5 +1,7 @@
 /** `HEAD` and `DELETE` of a stream. */
-import type { MaybePromise, StreamInfo } from "../../streams/stream-service.ts";
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
+import type { StreamInfo } from "../../streams/stream-service.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { isNotModified, preconditionOf } from "../http/preconditions.ts";
 import { bodyOfUnknownLength, NO_STORE } from "../http/response.ts";

@@ -1,9 +1,10 @@
 /** `GET /`: lists streams. */
 import type { Grant } from "../../auth/grant.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { ByteWriter, decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../lib/limits.ts";
-import type { ListItem, ListRequest, ListResult, MaybePromise, StreamService } from "../../streams/stream-service.ts";
+import type { ListItem, ListRequest, ListResult, StreamService } from "../../streams/stream-service.ts";
 import { type Job, waitFor } from "../codec/work-queue.ts";
 import { type Exchange, queryOf } from "../http/exchange.ts";
 import { readU64 } from "../http/header-values.ts";

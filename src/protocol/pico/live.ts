@@ -1,8 +1,10 @@
 /** Live reads of the Pico protocol: long polls and server-sent events. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
-import type { MaybePromise, ReadPage, StreamService } from "../../streams/stream-service.ts";
+import type { ReadPage, StreamService } from "../../streams/stream-service.ts";
 import type { Chunks } from "../codec/chunks.ts";
 import { encodePicoJsonPage, PageCache, picoJsonChunks } from "../codec/page-encoding.ts";
 import { encodeSseEvent, SSE_COMMENT, sseEventChunks, writeSseEvent } from "../codec/sse-encoder.ts";

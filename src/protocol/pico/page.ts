@@ -1,6 +1,8 @@
 /** Requests and encodes one page of a Pico read. Shared by catch-up and live reads. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
+import type { ReadPage, ReadRequest } from "../../streams/stream-service.ts";
 import { collectPieces } from "../codec/chunks.ts";
 import {
   encodePicoBinaryItems,

@@ -1,7 +1,9 @@
 /** `GET /{name}`: parses a read, serves catch-up reads, and passes live reads to `live.ts`. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { OFFSET_MAX, PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import { isRelativePosition } from "../../streams/read-position.ts";
-import type { MaybePromise, ReadPage, ReadRequest } from "../../streams/stream-service.ts";
+import type { ReadPage, ReadRequest } from "../../streams/stream-service.ts";
 import { rejectLiveRead } from "../http/committed-read.ts";
 import { type Exchange, queryOf, type ResponseHeaders } from "../http/exchange.ts";
 import { readU64 } from "../http/header-values.ts";

@@ -1,8 +1,9 @@
 /** The event stream of a whole topic. Each page is a data event and a control event, whose id is the position after the page. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { TopicPage, TopicReadRequest, TopicService } from "../../topics/topic-service.ts";
 import { type Chunks, piecesOf } from "../codec/chunks.ts";
 import { isOversized, isSmallPage } from "../codec/page-encoding.ts";

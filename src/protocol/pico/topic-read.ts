@@ -1,8 +1,9 @@
 /** `GET /{topic}`: reads a whole topic, in pages, by long poll or as an event stream. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import { segmentNoun, type TopicEntry } from "../../metadata/state/topic-entries.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { TopicPage, TopicReadRequest, TopicStart } from "../../topics/topic-service.ts";
 import { isOversized } from "../codec/page-encoding.ts";
 import { encodeTopicBinary, encodeTopicJson, encodeTopicRaw, topicJsonChunks } from "../codec/topic-page.ts";

@@ -5,9 +5,10 @@
  * name was not in the view yet, another node created it first, or it has moved. The request has had no effect at that point, so
  * it is routed once more.
  */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../ownership/router.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { RequestAuthenticator } from "../access/request-authenticator.ts";
 import { type Exchange, targetOf } from "../http/exchange.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";

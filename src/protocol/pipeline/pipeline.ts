@@ -11,9 +11,9 @@
  * A handler that does not wait is served without creating a promise.
  */
 import { InvariantError } from "../../lib/assert.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import { dropBody, type Exchange, type ExchangeHandler } from "../http/exchange.ts";
 import type { ForwardHeaders } from "../http/forward-headers.ts";
 import type { OriginPolicy } from "../http/origin-policy.ts";

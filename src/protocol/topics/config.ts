@@ -2,13 +2,14 @@
  * `GET` and `PATCH /_streams/{name}`: the configuration as a JSON document. A stream's owner serves it, and any node a topic's.
  * `POST ?flush` exports the stream's records as files now, on any node.
  */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { CONTENT_TYPE_BYTES_MAX, PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../lib/limits.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
 import type { FilesChange } from "../../metadata/commands/file-commands.ts";
 import type { Scaling } from "../../metadata/commands/topic-commands.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import { DEFAULT_POLICY } from "../../topics/service/lifecycle.ts";
 import type { TopicChange } from "../../topics/topic-service.ts";
 import type { Exchange } from "../http/exchange.ts";

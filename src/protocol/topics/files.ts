@@ -1,10 +1,10 @@
 /** The parts of requests that concern a stream's files: the header of a PUT, and the members of its configuration. */
 import type { FilesStatus } from "../../export/file-service.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { FILES_INTERVAL_MS_MAX, FILES_INTERVAL_MS_MIN } from "../../lib/limits.ts";
 import { FILE_FORMATS, type FileFormat, type FilesChange } from "../../metadata/commands/file-commands.ts";
 import { FILES_INTERVAL_MS_DEFAULT } from "../../metadata/state/file-export.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { invalidField } from "../wire/schema-check.ts";
 import { invalidMember, isWholeNumber } from "./json-object.ts";

@@ -4,10 +4,11 @@
  * The decision is made from this node's view, which may lag. A request that then fails without effect is decided once more if the
  * name turns out to belong to another topic, or to none.
  */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { SegmentEntry } from "../../metadata/state/entries.ts";
 import { segmentNoun, type TopicEntry } from "../../metadata/state/topic-entries.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import { isCommittedRead } from "../http/committed-read.ts";
 import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../http/exchange.ts";
 import { ownedElsewhere } from "../pipeline/owner-routing.ts";

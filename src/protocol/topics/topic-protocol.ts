@@ -1,7 +1,8 @@
 /** What each protocol contributes to the handling of topics. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
 import type { ListenerKind } from "../../ownership/router.ts";
-import type { MaybePromise } from "../../streams/stream-service.ts";
 import type { Exchange, ResponseHeaders } from "../http/exchange.ts";
 import type { Body } from "../http/response.ts";
 import type { LiveReads } from "../live/live-reads.ts";

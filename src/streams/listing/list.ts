@@ -1,4 +1,6 @@
 /** Lists streams and topics by name, from the view. Works on any node. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
@@ -9,7 +11,7 @@ import type { View } from "../../metadata/state/view.ts";
 import { sortKeyOf } from "../../metadata/tables/name-index.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
-import type { ListItem, ListRequest, ListResult, MaybePromise } from "../stream-service.ts";
+import type { ListItem, ListRequest, ListResult } from "../stream-service.ts";
 
 export type NamedEntry = StreamEntry | TopicEntry;
 

@@ -11,6 +11,7 @@ import { type NewRecords, PackedRecords } from "../../engine/records/packed-reco
 import type { TailState } from "../../engine/records/tail-state.ts";
 import { emptyTailState } from "../../engine/records/tail-state-format.ts";
 import { assert } from "../../lib/assert.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
@@ -20,7 +21,7 @@ import { type Retention, sameRetention, withRetention } from "../../metadata/com
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { StreamSession } from "../sessions/session.ts";
 import { forkTailState, type SessionTable, settle } from "../sessions/session-table.ts";
-import type { CreateRequest, CreateResult, MaybePromise, StreamInfo } from "../stream-service.ts";
+import type { CreateRequest, CreateResult, StreamInfo } from "../stream-service.ts";
 import { writeFirstEntry } from "./first-entry.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
 import { forkLifetime, matchesSettings } from "./settings-match.ts";

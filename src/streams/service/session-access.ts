@@ -1,9 +1,10 @@
 /** How a request reaches a stream's session, and how its result waits for the ownership check. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
-import type { MaybePromise } from "../stream-service.ts";
 
 export class SessionAccess {
   /** Set once the node has stopped serving. */

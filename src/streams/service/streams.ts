@@ -3,6 +3,7 @@
 import type { Engine } from "../../engine/engine.ts";
 import type { ProducerState } from "../../engine/records/tail-state.ts";
 import type { CreateTimePosition, CreateTimeQuery } from "../../engine/search/create-time-search.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, type PicoError, unavailable } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
@@ -28,7 +29,6 @@ import type {
   CreateResult,
   ListRequest,
   ListResult,
-  MaybePromise,
   PayloadScanPage,
   PayloadScanRequest,
   Precondition,

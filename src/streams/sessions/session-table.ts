@@ -15,6 +15,7 @@ import type { Engine } from "../../engine/engine.ts";
 import { TailFold } from "../../engine/records/tail-fold.ts";
 import type { TailState } from "../../engine/records/tail-state.ts";
 import { emptyTailState, withKafkaState } from "../../engine/records/tail-state-format.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
@@ -24,7 +25,6 @@ import type { Metadata, Proposal } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
-import type { MaybePromise } from "../stream-service.ts";
 import { type SessionEvents, StreamSession } from "./session.ts";
 
 /** A session is dropped after this long without requests, once its last entry is uploaded. */

@@ -15,22 +15,14 @@ import type { StreamLog } from "../../engine/log-cache/stream-log.ts";
 import type { PageBuilder } from "../../engine/read/page-builder.ts";
 import type { TailFold } from "../../engine/records/tail-fold.ts";
 import type { ProducerStamp, ProducerState } from "../../engine/records/tail-state.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../lib/limits.ts";
 import { mimeOf, OCTET_STREAM } from "../../lib/mime.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import { isSincePosition } from "../read-position.ts";
-import type {
-  AppendRequest,
-  AppendResult,
-  KafkaTerms,
-  MaybePromise,
-  ReadPage,
-  ReadRequest,
-  StreamInfo,
-  WaitOutcome,
-} from "../stream-service.ts";
+import type { AppendRequest, AppendResult, KafkaTerms, ReadPage, ReadRequest, StreamInfo, WaitOutcome } from "../stream-service.ts";
 import { type AppendState, decideAppend } from "./append-decision.ts";
 import { deadlineAfter } from "./expiry.ts";
 import { decideKafkaAppend } from "./kafka-append.ts";

@@ -1,6 +1,7 @@
 /** Carries out requests for the segments that this node owns, or can acquire. */
 import type { StoredRecord } from "../../engine/records/record.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { isPicoError } from "../../lib/errors.ts";
@@ -11,7 +12,7 @@ import type { View } from "../../metadata/state/view.ts";
 import { isSegment } from "../../metadata/tables/topic-table.ts";
 import type { Streams } from "../../streams/service/streams.ts";
 import { notFound } from "../../streams/sessions/session-table.ts";
-import type { AppendResult, MaybePromise, ReadPage, StreamInfo } from "../../streams/stream-service.ts";
+import type { AppendResult, ReadPage, StreamInfo } from "../../streams/stream-service.ts";
 import { type Cut, LoadSample } from "./load-sample.ts";
 import { type MergeLimits, mergeRuns } from "./merge-runs.ts";
 import {

@@ -4,7 +4,8 @@
  */
 import type { NodeCore } from "../../../src/core/node-core.ts";
 import { PackedRecords } from "../../../src/engine/records/packed-records.ts";
-import type { MaybePromise, StreamInfo } from "../../../src/streams/stream-service.ts";
+import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
+import type { StreamInfo } from "../../../src/streams/stream-service.ts";
 import type { OwnershipChecker } from "../checkers/ownership-checker.ts";
 import type { TopicModel } from "../model/topics/topic-model.ts";
 import type { NodeEnvironment } from "./build-node.ts";

@@ -1,0 +1,2 @@
+/** The result of a call that does not wait when it has the answer at hand. */
+export type MaybePromise<T> = T | Promise<T>;
