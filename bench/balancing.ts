@@ -9,7 +9,7 @@
  * streams are not spread within 60 s, if one moves in the `--watch` seconds after that, or if a record is lost.
  */
 import { parseArgs } from "node:util";
-import type { ClusterResponse, NodesResponse, StreamResponse } from "../src/admin/schemas/cluster.ts";
+import type { ClusterResponse, NodesResponse, StreamResponse } from "../src/node/admin/schemas/cluster.ts";
 import { type BenchNode, fetchJson, LocalCluster } from "./lib/local-cluster.ts";
 import { renderTable } from "./lib/report.ts";
 import { sum } from "./lib/statistics.ts";

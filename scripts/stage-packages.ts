@@ -1,7 +1,7 @@
 /** Copies the third-party static files to `.cache/packages`, each under its URL path, for `compile.sh` to embed. */
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { PACKAGE_FILES, STAGED_DIRECTORY, VENDORED_FILES } from "../src/storage/file/embedded-assets.ts";
+import { PACKAGE_FILES, STAGED_DIRECTORY, VENDORED_FILES } from "../src/io/storage/file/embedded-assets.ts";
 
 const root = join(import.meta.dir, "..");
 const target = join(root, ".cache", STAGED_DIRECTORY);

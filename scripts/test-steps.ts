@@ -79,21 +79,11 @@ const lint: Step = {
 const build: Step = { kind: "check", name: "build", command: ["./compile.sh"], minutesMax: 3 };
 
 /** Tests of whole nodes and real databases. They mostly wait, so they run concurrently with the unit tests. */
-const NODE_DIRECTORIES = [
-  "test/node",
-  "test/core",
-  "test/config",
-  "test/backends",
-  "test/backup",
-  "test/restore",
-  "test/doctor",
-  "test/sql",
-  "test/mirror",
-];
+const NODE_DIRECTORIES = ["test/node", "test/io/sql", "test/metadata/mirror"];
 
 /** The unit tests run as three steps, because one process uses only one core. */
-const ENGINE_DIRECTORIES = ["test/engine", "test/streams", "test/simulation"];
-const PROTOCOL_DIRECTORIES = ["test/protocol", "test/admin"];
+const ENGINE_DIRECTORIES = ["test/engine", "test/services/streams", "test/simulation"];
+const PROTOCOL_DIRECTORIES = ["test/api/http", "test/wire"];
 
 const units: Step = {
   kind: "bun-test",
@@ -163,7 +153,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
       units,
       bunTests("nodes and databases", NODE_DIRECTORIES, 300, 8),
       bunTests("engine, streams and simulator", ENGINE_DIRECTORIES, 900, 8),
-      bunTests("protocols and admin API", PROTOCOL_DIRECTORIES, 500, 8),
+      bunTests("HTTP protocols", PROTOCOL_DIRECTORIES, 300, 8),
       program("Durable Streams conformance", "test/e2e/conformance/run.ts", [], 337, 4),
       bunTests("client under Bun", ["test/client"], 89, 4),
       bunTests("compatibility with the release", ["test/e2e/compatibility"], 33, 6),

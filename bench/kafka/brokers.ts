@@ -1,9 +1,9 @@
 /** The servers that the Kafka benchmark compares. Each keeps its data in its own directory on the same disk. */
 import { join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
-import { startKafkaBroker } from "../../test/kafka/support/broker.ts";
-import { KAFKA_VERSION } from "../../test/kafka/support/jars.ts";
-import { RawKafkaClient } from "../../test/kafka/support/raw-client.ts";
+import { startKafkaBroker } from "../../test/api/kafka/support/broker.ts";
+import { KAFKA_VERSION } from "../../test/api/kafka/support/jars.ts";
+import { RawKafkaClient } from "../../test/api/kafka/support/raw-client.ts";
 import { ageSecondsOf, cpuSecondsOf, memoryBytesOf } from "../lib/process-stats.ts";
 import { ServerProcess } from "../lib/server-process.ts";
 import { ourServer } from "../lib/subjects.ts";

@@ -1,5 +1,5 @@
 /** Runs Kafka's performance tools with their default client settings, and reads their results. */
-import { spawnJava } from "../../test/kafka/support/java.ts";
+import { spawnJava } from "../../test/api/kafka/support/java.ts";
 
 /** The flags that `kafka-run-class.sh` sets. */
 export const JVM_FLAGS = [

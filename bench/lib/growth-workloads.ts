@@ -1,6 +1,6 @@
 /** The workloads of `bench/growth.ts`. Each takes its size as a parameter. */
 import { MIB } from "../../src/lib/limits.ts";
-import { encodePicoBinaryAppend } from "../../src/protocol/codec/pico-binary-batch.ts";
+import { encodePicoBinaryAppend } from "../../src/wire/pico-binary-batch.ts";
 import { runFanOut } from "./fan-out.ts";
 import { createStream, forEachParallel } from "./stream-client.ts";
 import { runWrk } from "./wrk.ts";

@@ -1,12 +1,12 @@
 /** Opens the metadata benchmark's database. Its location is a single string, so that it can be passed to a child process. */
 import { POSTGRES_DATABASE, POSTGRES_PASSWORD, POSTGRES_USER } from "../../scripts/postgres.ts";
+import { openPostgresStore } from "../../src/io/sql/postgres/open.ts";
+import type { SqlStore } from "../../src/io/sql/sql-store.ts";
+import { SqliteStore } from "../../src/io/sql/sqlite/sqlite-store.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { silentLogger } from "../../src/lib/telemetry/log.ts";
 import { MetadataLog } from "../../src/metadata/metadata-log.ts";
-import { openPostgresStore } from "../../src/sql/postgres/open.ts";
-import type { SqlStore } from "../../src/sql/sql-store.ts";
-import { SqliteStore } from "../../src/sql/sqlite/sqlite-store.ts";
 
 /** `postgres:PORT` for a server started by `scripts/postgres.ts`, or the path of a SQLite file. */
 export type DatabaseLocation = string;

@@ -8,8 +8,8 @@
  * checked. Exits with 1 if a goal is missed. `scripts/flood-chart.ts` draws the run.
  */
 import { parseArgs } from "node:util";
-import type { NodesResponse } from "../../src/admin/schemas/cluster.ts";
 import { messageOf } from "../../src/lib/errors.ts";
+import type { NodesResponse } from "../../src/node/admin/schemas/cluster.ts";
 import { fetchJson, LocalCluster } from "../lib/local-cluster.ts";
 import { renderTable } from "../lib/report.ts";
 import { sum } from "../lib/statistics.ts";

@@ -6,9 +6,9 @@
  */
 import { join } from "node:path";
 import { $ } from "bun";
-import { API_NAMES, APIS } from "../../src/kafka/wire/apis.ts";
-import type { Field, FieldOptions, Primitive } from "../../src/kafka/wire/schema.ts";
-import { KAFKA_VERSION, kafkaJars } from "../../test/kafka/support/jars.ts";
+import { API_NAMES, APIS } from "../../src/api/kafka/wire/apis.ts";
+import type { Field, FieldOptions, Primitive } from "../../src/api/kafka/wire/schema.ts";
+import { KAFKA_VERSION, kafkaJars } from "../../test/api/kafka/support/jars.ts";
 
 interface SourceField {
   readonly name: string;
@@ -46,7 +46,7 @@ const TYPES: Readonly<Record<Primitive, string>> = {
 const USUALLY_ZERO = ["errorCode", "throttleTimeMs"];
 
 const root = join(import.meta.dir, "../..");
-const target = join(root, "src/kafka/wire");
+const target = join(root, "src/api/kafka/wire");
 const jar = join(await kafkaJars(), `kafka-clients-${KAFKA_VERSION}.jar`);
 const readFromJar = (path: string): Promise<string> => $`unzip -p ${jar} ${path}`.text();
 

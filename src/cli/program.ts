@@ -3,9 +3,9 @@
  * any other failure. A failure prints one line on stderr.
  */
 import { Argument, Command, CommanderError, type Help } from "commander";
-import { hidePostgresUrl } from "../config/postgres-uri.ts";
 import { utf8Encoder } from "../lib/bytes.ts";
 import { isPicoError, PicoError } from "../lib/errors.ts";
+import { hidePostgresUrl } from "../node/config/postgres-uri.ts";
 import { completionCommand } from "./completion/completion.ts";
 import { GLOBAL_FLAGS } from "./connection/client-flags.ts";
 import type { CommandDefinition } from "./framework/command-definition.ts";

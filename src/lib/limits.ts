@@ -1,6 +1,6 @@
 /**
  * The limits that clients can observe, and the constants that several top-level folders share. Any other constant lives beside the
- * code that uses it. `core/limit-checks.ts` asserts the relations between them.
+ * code that uses it. `node/core/limit-checks.ts` asserts the relations between them.
  */
 
 export const KIB = 1024;

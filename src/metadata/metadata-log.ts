@@ -10,6 +10,8 @@
  * - `onFatal` is called at most once. Nothing is applied or proposed afterwards.
  * - Outcomes are settled before listeners run. A listener that throws does not affect other listeners or the log.
  */
+
+import type { Lease, SqlStore } from "../io/sql/sql-store.ts";
 import { assert } from "../lib/assert.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -21,7 +23,6 @@ import { type Random, randomHex } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
-import type { Lease, SqlStore } from "../sql/sql-store.ts";
 import type { CommandRow } from "./apply/apply.ts";
 import type { Command, Outcome } from "./commands/command.ts";
 import { commandVersionOf, type StoredType, storedTypeOf } from "./commands/command-format.ts";

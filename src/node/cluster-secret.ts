@@ -3,12 +3,13 @@
  * there. A database that cannot be written, for example on a full disk, does not block startup. Until the secret is loaded, this
  * node neither forwards requests nor trusts forwarded ones.
  */
+
+import { CLUSTER_SECRET_BYTES, type SqlStore } from "../io/sql/sql-store.ts";
 import { backoffMs } from "../lib/async/backoff.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
 import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
 import { type Random, randomHex } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
-import { CLUSTER_SECRET_BYTES, type SqlStore } from "../sql/sql-store.ts";
 
 export interface ClusterSecretDeps {
   readonly sql: Pick<SqlStore, "clusterSecret">;

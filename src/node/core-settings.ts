@@ -1,6 +1,6 @@
 /** Selects the settings that a node's core needs. */
-import type { Settings } from "../config/settings.ts";
-import type { NodeCoreSettings } from "../core/options.ts";
+import type { Settings } from "./config/settings.ts";
+import type { NodeCoreSettings } from "./core/options.ts";
 
 const UPLOAD_SEGMENTS_DEFAULT = 1000;
 

@@ -1,18 +1,19 @@
 /** Builds the Kafka listener on a node's core, and binds it. */
-import { formatListenAddress, type KafkaListenerSettings, type Settings } from "../config/settings.ts";
-import type { NodeCore } from "../core/node-core.ts";
-import { Brokers } from "../kafka/brokers.ts";
-import type { KafkaContext } from "../kafka/handler.ts";
-import { Notices } from "../kafka/notices.ts";
-import { Partitions } from "../kafka/partitions.ts";
-import { createHandlers } from "../kafka/server/dispatch-table.ts";
-import { KafkaListener, type KafkaListenerDeps } from "../kafka/server/listener.ts";
-import { bindSystemPort } from "../kafka/server/socket.ts";
+
+import type { StartGate } from "../api/http/pipeline/start-gate.ts";
+import { bindError } from "../api/http/server/listener.ts";
+import type { ListenerTls } from "../api/http/server/renewing-server.ts";
+import { Brokers } from "../api/kafka/brokers.ts";
+import type { KafkaContext } from "../api/kafka/handler.ts";
+import { Notices } from "../api/kafka/notices.ts";
+import { Partitions } from "../api/kafka/partitions.ts";
+import { createHandlers } from "../api/kafka/server/dispatch-table.ts";
+import { KafkaListener, type KafkaListenerDeps } from "../api/kafka/server/listener.ts";
+import { bindSystemPort } from "../api/kafka/server/socket.ts";
 import { systemClock } from "../lib/clock.ts";
 import { systemRandom } from "../lib/random.ts";
-import { bindError } from "../protocol/http/listener.ts";
-import type { ListenerTls } from "../protocol/http/renewing-server.ts";
-import type { StartGate } from "../protocol/pipeline/start-gate.ts";
+import { formatListenAddress, type KafkaListenerSettings, type Settings } from "./config/settings.ts";
+import type { NodeCore } from "./core/node-core.ts";
 
 export interface KafkaDeps
   extends Pick<KafkaContext, "log" | "work" | "stopping">,

@@ -10,16 +10,39 @@
  * until its peers know that it has ended, and only then stops accepting connections.
  */
 
-import { PicoMount } from "../admin/http/pico-mount.ts";
-import { createAdminListener } from "../admin/listener.ts";
-import { MetricsCollector } from "../admin/metrics/collector.ts";
-import { RecentErrorLogger } from "../admin/metrics/recent-errors.ts";
-import { createAdminService } from "../admin/service/node-admin-service.ts";
-import { Authenticator } from "../auth/authenticator.ts";
-import { awaitDatabase } from "../backends/await-database.ts";
-import { type OpenedBackends, openBackends } from "../backends/open.ts";
-import { makeDatabasePrivate } from "../backends/private-database.ts";
-import { automaticRangeWarning } from "../config/node-id.ts";
+import { RequestAuthenticator } from "../api/http/access/request-authenticator.ts";
+import { createDurableStreamsListener } from "../api/http/durable-streams/listener.ts";
+import { createPicoListener } from "../api/http/pico/listener.ts";
+import type { ProtocolContext } from "../api/http/pipeline/context.ts";
+import { StartGate } from "../api/http/pipeline/start-gate.ts";
+import { RequestForwarder } from "../api/http/proxy/forwarder.ts";
+import { PeerClient } from "../api/http/proxy/peer-client.ts";
+import { ForwardHeaders } from "../api/http/server/forward-headers.ts";
+import type { HttpListener, ListenOptions } from "../api/http/server/listener.ts";
+import { makeOriginPolicy } from "../api/http/server/origin-policy.ts";
+import { RequestBodies } from "../api/http/server/request-body.ts";
+import { WebhookClient } from "../api/http/webhooks/client.ts";
+import { WebhookPolicy } from "../api/http/webhooks/policy.ts";
+import { findEmbeddedAssets } from "../io/storage/file/embedded-assets.ts";
+import { openTlsSources, type TlsSettings, type TlsSources } from "../io/tls/sources.ts";
+import { WorkQueue } from "../lib/async/work-queue.ts";
+import { sleep, systemClock } from "../lib/clock.ts";
+import { PicoError } from "../lib/errors.ts";
+import { systemRandom } from "../lib/random.ts";
+import type { Logger } from "../lib/telemetry/log.ts";
+import type { Addresses } from "../metadata/commands/command.ts";
+import { Authenticator } from "../services/auth/authenticator.ts";
+import { BuilderThread } from "../services/export/formats/builder-thread.ts";
+import { PicoMount } from "./admin/http/pico-mount.ts";
+import { createAdminListener } from "./admin/listener.ts";
+import { MetricsCollector } from "./admin/metrics/collector.ts";
+import { RecentErrorLogger } from "./admin/metrics/recent-errors.ts";
+import { createAdminService } from "./admin/service/node-admin-service.ts";
+import { awaitDatabase } from "./backends/await-database.ts";
+import { type OpenedBackends, openBackends } from "./backends/open.ts";
+import { makeDatabasePrivate } from "./backends/private-database.ts";
+import { ClusterSecret } from "./cluster-secret.ts";
+import { automaticRangeWarning } from "./config/node-id.ts";
 import {
   adminUrlsOf,
   authWarning,
@@ -29,36 +52,13 @@ import {
   type Settings,
   type StreamListenerSettings,
   unreachableAddressWarning,
-} from "../config/settings.ts";
-import { advertisedUrlWarnings } from "../config/tls-warnings.ts";
-import { retryWhileIdTaken } from "../core/automatic-id.ts";
-import { assertLimitsAgree } from "../core/limit-checks.ts";
-import { END_NOTICE_MS } from "../core/limits.ts";
-import { NodeCore } from "../core/node-core.ts";
-import type { NodeDeps } from "../core/options.ts";
-import { BuilderThread } from "../files/builder-thread.ts";
-import { sleep, systemClock } from "../lib/clock.ts";
-import { PicoError } from "../lib/errors.ts";
-import { systemRandom } from "../lib/random.ts";
-import type { Logger } from "../lib/telemetry/log.ts";
-import type { Addresses } from "../metadata/commands/command.ts";
-import { RequestAuthenticator } from "../protocol/access/request-authenticator.ts";
-import { WorkQueue } from "../protocol/codec/work-queue.ts";
-import { createDurableStreamsListener } from "../protocol/durable-streams/listener.ts";
-import { ForwardHeaders } from "../protocol/http/forward-headers.ts";
-import type { HttpListener, ListenOptions } from "../protocol/http/listener.ts";
-import { makeOriginPolicy } from "../protocol/http/origin-policy.ts";
-import { RequestBodies } from "../protocol/http/request-body.ts";
-import { createPicoListener } from "../protocol/pico/listener.ts";
-import type { ProtocolContext } from "../protocol/pipeline/context.ts";
-import { StartGate } from "../protocol/pipeline/start-gate.ts";
-import { RequestForwarder } from "../protocol/proxy/forwarder.ts";
-import { PeerClient } from "../protocol/proxy/peer-client.ts";
-import { WebhookClient } from "../protocol/webhooks/client.ts";
-import { WebhookPolicy } from "../protocol/webhooks/policy.ts";
-import { findEmbeddedAssets } from "../storage/file/embedded-assets.ts";
-import { openTlsSources, type TlsSettings, type TlsSources } from "../tls/sources.ts";
-import { ClusterSecret } from "./cluster-secret.ts";
+} from "./config/settings.ts";
+import { advertisedUrlWarnings } from "./config/tls-warnings.ts";
+import { retryWhileIdTaken } from "./core/automatic-id.ts";
+import { assertLimitsAgree } from "./core/limit-checks.ts";
+import { END_NOTICE_MS } from "./core/limits.ts";
+import { NodeCore } from "./core/node-core.ts";
+import type { NodeDeps } from "./core/options.ts";
 import { coreSettings } from "./core-settings.ts";
 import { HeapTrimmer, systemHeap } from "./heap-trimmer.ts";
 import { startKafka } from "./kafka.ts";

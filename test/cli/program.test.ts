@@ -2,10 +2,10 @@ import { expect, test } from "bun:test";
 import type { Environment } from "../../src/cli/framework/flag-values.ts";
 import { OutputClosed, type ProgramProcess } from "../../src/cli/framework/program-process.ts";
 import { runProgram } from "../../src/cli/program.ts";
-import type { Settings } from "../../src/config/settings.ts";
 import { utf8Decoder } from "../../src/lib/bytes.ts";
 import type { Timer } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
+import type { Settings } from "../../src/node/config/settings.ts";
 import type { RunningNode, StartNode } from "../../src/node/node.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 

@@ -1,7 +1,7 @@
 /** Runs the client with short-lived tokens against two nodes. Streams are created on one, and used through the other, which redirects. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { DurableStreamsClient, PicoClient } from "../../src/client/index.ts";
-import { issue, ok, READ_WRITE, ROOT, revoke, type SecureCluster, startSecureCluster } from "../auth/secure-cluster.ts";
+import { issue, ok, READ_WRITE, ROOT, revoke, type SecureCluster, startSecureCluster } from "../services/auth/secure-cluster.ts";
 
 const CASE_MS_MAX = 60_000;
 let cluster: SecureCluster;

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import { assertReplaceable } from "../../src/config/node-id.ts";
-import type { Settings } from "../../src/config/settings.ts";
 import { formatToken, generateToken } from "../../src/lib/auth/token-format.ts";
 import { MIB } from "../../src/lib/limits.ts";
+import { assertReplaceable } from "../../src/node/config/node-id.ts";
+import type { Settings } from "../../src/node/config/settings.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 import { readShipped, run } from "./deploy-files.ts";

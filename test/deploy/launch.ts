@@ -2,7 +2,7 @@
 import { variablesOf } from "../../src/cli/framework/flag-definition.ts";
 import { runProgram } from "../../src/cli/program.ts";
 import { SERVE_FLAGS } from "../../src/cli/server/serve-flags.ts";
-import type { Settings } from "../../src/config/settings.ts";
+import type { Settings } from "../../src/node/config/settings.ts";
 import { FakeProcess } from "../cli/fake-process.ts";
 import { readShipped } from "./deploy-files.ts";
 

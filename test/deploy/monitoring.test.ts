@@ -1,7 +1,7 @@
 /** The alert rules and the Grafana dashboard refer to metrics that exist, and promtool accepts their queries. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import { METRICS } from "../../src/admin/metrics/definitions.ts";
+import { METRICS } from "../../src/node/admin/metrics/definitions.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 import { parsePrometheusText } from "../support/prometheus-text.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { WIRE_ERRORS } from "../../src/protocol/wire/error-table.ts";
+import { WIRE_ERRORS } from "../../src/wire/error-table.ts";
 
 const root = dirname(dirname(import.meta.dir));
 const page = readFileSync(join(root, "docs/errors.md"), "utf8");

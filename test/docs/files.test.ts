@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { COLUMNS } from "../../src/files/columns.ts";
+import { COLUMNS } from "../../src/services/export/formats/columns.ts";
 import { serveNode } from "../support/command.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 

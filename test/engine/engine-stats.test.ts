@@ -1,8 +1,8 @@
 /** Checks the engine's stats after a known amount of work. */
 import { describe, expect, test } from "bun:test";
+import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { MIB } from "../../src/lib/limits.ts";
-import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { gate } from "../support/gated-wal.ts";
 import { ManualClock, quiet, settled } from "../support/manual-clock.ts";
 import { TestNode } from "../support/test-node.ts";

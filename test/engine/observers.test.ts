@@ -1,9 +1,9 @@
 import { describe, expect, test } from "bun:test";
 import { TailFold } from "../../src/engine/records/tail-fold.ts";
 import { emptyTailState } from "../../src/engine/records/tail-state-format.ts";
+import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import { createLogger } from "../../src/lib/telemetry/log.ts";
-import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 import { codeOf } from "../support/code-of.ts";
 import { gate } from "../support/gated-wal.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";

@@ -1,8 +1,5 @@
 /** A `SqlStore` with fault injection, backed by the real SQLite statements on an in-memory database. */
 import type { Database } from "bun:sqlite";
-import type { Clock } from "../../src/lib/clock.ts";
-import { PicoError } from "../../src/lib/errors.ts";
-import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import type {
   BatchInsert,
   BatchOutcome,
@@ -14,9 +11,12 @@ import type {
   SnapshotRow,
   SnapshotWrite,
   SqlStore,
-} from "../../src/sql/sql-store.ts";
-import { openMemoryDatabase } from "../../src/sql/sqlite/open.ts";
-import { SqliteStatements } from "../../src/sql/sqlite/statements.ts";
+} from "../../src/io/sql/sql-store.ts";
+import { openMemoryDatabase } from "../../src/io/sql/sqlite/open.ts";
+import { SqliteStatements } from "../../src/io/sql/sqlite/statements.ts";
+import type { Clock } from "../../src/lib/clock.ts";
+import { PicoError } from "../../src/lib/errors.ts";
+import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 
 /**
  * - `refuse`: the call definitely fails.

@@ -7,8 +7,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
-import { encodePicoBinaryAppend } from "../../src/protocol/codec/pico-binary-batch.ts";
-import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../src/protocol/wire/header-names.ts";
+import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../src/wire/header-names.ts";
+import { encodePicoBinaryAppend } from "../../src/wire/pico-binary-batch.ts";
 import { cleanEnvironment } from "../support/clean-environment.ts";
 
 /** All appends together fill less than half of the first WAL files, so that no further file is prepared meanwhile. */

@@ -1,9 +1,9 @@
 /** The listeners and the admin API of a node with an automatic id. */
 import { expect, spyOn, test } from "bun:test";
 import { freePort } from "../../scripts/free-port.ts";
-import { AUTOMATIC_NODE_ID_MIN } from "../../src/config/node-id.ts";
-import { NodeIdTakenError } from "../../src/core/automatic-id.ts";
-import { NodeCore } from "../../src/core/node-core.ts";
+import { AUTOMATIC_NODE_ID_MIN } from "../../src/node/config/node-id.ts";
+import { NodeIdTakenError } from "../../src/node/core/automatic-id.ts";
+import { NodeCore } from "../../src/node/core/node-core.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 
 test("a node that loses the race for its id starts again on the same ports, and reports an id only once it has one", async () => {

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
-import { append, bodies, create, NodeGroup } from "../ownership/node-group.ts";
+import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
+import { append, bodies, create, NodeGroup } from "../services/ownership/node-group.ts";
 import { holdUpload } from "../support/held-upload.ts";
 import { quiet, settled } from "../support/manual-clock.ts";
 

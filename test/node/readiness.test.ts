@@ -1,16 +1,16 @@
 /** Health and readiness probes while a node is in a long recovery, or hangs. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import type { ReadyResponse } from "../../src/admin/schemas/cluster.ts";
-import { describeReadiness } from "../../src/admin/service/node-admin-service.ts";
-import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/backends/incarnation-lock.ts";
-import { NodeCore } from "../../src/core/node-core.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
+import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
 import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { MIB } from "../../src/lib/limits.ts";
-import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
+import type { ReadyResponse } from "../../src/node/admin/schemas/cluster.ts";
+import { describeReadiness } from "../../src/node/admin/service/node-admin-service.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/node/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/node/core/node-core.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { openAdmin } from "../support/admin-listener.ts";
 import { coreSettings, NO_ADDRESSES } from "../support/core-settings.ts";

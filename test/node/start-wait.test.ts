@@ -1,9 +1,9 @@
 /** Requests that arrive while a node is starting. */
 import { expect, spyOn, test } from "bun:test";
 import { freePort } from "../../scripts/free-port.ts";
-import { NodeCore } from "../../src/core/node-core.ts";
+import { StartGate } from "../../src/api/http/pipeline/start-gate.ts";
+import { NodeCore } from "../../src/node/core/node-core.ts";
 import { logSlowStart } from "../../src/node/slow-start-log.ts";
-import { StartGate } from "../../src/protocol/pipeline/start-gate.ts";
 import { eventually } from "../e2e/cluster/eventually.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { MemoryNode } from "../support/memory-node.ts";

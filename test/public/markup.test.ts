@@ -5,7 +5,7 @@
 import { expect, test } from "bun:test";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { PACKAGE_FILES } from "../../src/storage/file/embedded-assets.ts";
+import { PACKAGE_FILES } from "../../src/io/storage/file/embedded-assets.ts";
 
 const root = dirname(dirname(import.meta.dir));
 const directory = join(root, "public");

@@ -1,14 +1,15 @@
 /** An admin listener on loopback. A request fails if it needs a source method that the test did not provide. */
-import type { AdminContext } from "../../src/admin/http/context.ts";
-import { PicoMount } from "../../src/admin/http/pico-mount.ts";
-import { createAdminListener } from "../../src/admin/listener.ts";
-import type { AdminService } from "../../src/admin/service/admin-service.ts";
+
+import type { HttpListener } from "../../src/api/http/server/listener.ts";
+import { makeOriginPolicy } from "../../src/api/http/server/origin-policy.ts";
+import type { RequestObserver } from "../../src/api/http/server/request-stats.ts";
+import type { EmbeddedAsset } from "../../src/io/storage/file/embedded-assets.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
-import type { HttpListener } from "../../src/protocol/http/listener.ts";
-import { makeOriginPolicy } from "../../src/protocol/http/origin-policy.ts";
-import type { RequestObserver } from "../../src/protocol/http/request-stats.ts";
-import type { EmbeddedAsset } from "../../src/storage/file/embedded-assets.ts";
+import type { AdminContext } from "../../src/node/admin/http/context.ts";
+import { PicoMount } from "../../src/node/admin/http/pico-mount.ts";
+import { createAdminListener } from "../../src/node/admin/listener.ts";
+import type { AdminService } from "../../src/node/admin/service/admin-service.ts";
 import { silentLog } from "./silent-log.ts";
 
 export interface TestAdminOptions {

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect } from "node:tls";
-import { type CertificatePair, parseCertificatePair } from "../../src/tls/certificate-pair.ts";
+import { type CertificatePair, parseCertificatePair } from "../../src/io/tls/certificate-pair.ts";
 
 const NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"];
 const LOOPBACK_NAMES = "DNS:localhost,IP:127.0.0.1,IP:::1";

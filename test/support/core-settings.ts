@@ -1,7 +1,7 @@
 /** Settings of a node without sockets: small caches, and uploads only when a test asks for one. */
 
-import type { NodeCoreSettings } from "../../src/core/options.ts";
 import { BACKLOG_BYTES_DEFAULT, MIB, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
+import type { NodeCoreSettings } from "../../src/node/core/options.ts";
 
 export const NO_ADDRESSES = { pico: null, durableStreams: null, admin: null };
 

@@ -1,6 +1,7 @@
 /** An in-memory store that counts calls and can throttle the creation of data objects. */
+
+import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import { type Clock, sleep } from "../../src/lib/clock.ts";
-import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
 
 export class CountingStore extends MemoryObjectStore {
   creates = 0;

@@ -1,9 +1,10 @@
 /** An in-memory store that records each call, with hooks to fail calls, lose responses and hide keys. */
+
+import { verifiedChunks } from "../../src/io/storage/chunks.ts";
+import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
+import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../../src/io/storage/object-store.ts";
 import { concatBytes } from "../../src/lib/bytes.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { verifiedChunks } from "../../src/storage/chunks.ts";
-import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
-import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../../src/storage/object-store.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 export class FaultyStore implements ObjectStore {

@@ -1,5 +1,5 @@
+import { S3_RETRY_MS_MAX } from "../../src/io/storage/s3/transport/retry.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
-import { S3_RETRY_MS_MAX } from "../../src/storage/s3/transport/retry.ts";
 
 /**
  * A system clock that shortens retry delays to almost nothing, for stores on a real socket. Timeouts keep their length unless a

@@ -1,5 +1,5 @@
 /** Blocks the creation of data objects in a store until released. Other calls pass through. */
-import type { ObjectStore } from "../../src/storage/object-store.ts";
+import type { ObjectStore } from "../../src/io/storage/object-store.ts";
 
 export interface HeldUpload {
   /** Resolves when the first create of a data object begins. */

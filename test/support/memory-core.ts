@@ -1,7 +1,8 @@
 /** Starts a node's core, without listeners, on in-memory stores. */
-import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/backends/incarnation-lock.ts";
-import { NodeCore } from "../../src/core/node-core.ts";
+
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/node/backends/incarnation-lock.ts";
+import { NodeCore } from "../../src/node/core/node-core.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { coreSettings, NO_ADDRESSES } from "./core-settings.ts";
 import { CountingStore } from "./counting-store.ts";

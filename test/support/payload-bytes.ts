@@ -1,5 +1,5 @@
 /** Bytes for tests of large objects and payloads. */
-import type { Digest } from "../../src/storage/object-store.ts";
+import type { Digest } from "../../src/io/storage/object-store.ts";
 
 export function digestOf(bytes: Uint8Array): Digest {
   return { sizeBytes: bytes.length, sha256: new Bun.CryptoHasher("sha256").update(bytes).digest("hex") };

@@ -1,5 +1,5 @@
+import { S3_RETRY_MS_MAX } from "../../src/io/storage/s3/transport/retry.ts";
 import type { Timer } from "../../src/lib/clock.ts";
-import { S3_RETRY_MS_MAX } from "../../src/storage/s3/transport/retry.ts";
 import { HastyClock } from "./hasty-clock.ts";
 import { ManualClock } from "./manual-clock.ts";
 

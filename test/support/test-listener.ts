@@ -3,18 +3,18 @@
  * as the clock and the live-read limits.
  */
 
+import { createDurableStreamsListener } from "../../src/api/http/durable-streams/listener.ts";
+import { createPicoListener } from "../../src/api/http/pico/listener.ts";
+import type { ProtocolContext, ProtocolSettings } from "../../src/api/http/pipeline/context.ts";
+import { RequestBodies } from "../../src/api/http/server/request-body.ts";
 import { CATCH_UP_BYTES } from "../../src/cli/server/serve-settings.ts";
+import { WorkQueue } from "../../src/lib/async/work-queue.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { WorkQueue } from "../../src/protocol/codec/work-queue.ts";
-import { createDurableStreamsListener } from "../../src/protocol/durable-streams/listener.ts";
-import { RequestBodies } from "../../src/protocol/http/request-body.ts";
-import { createPicoListener } from "../../src/protocol/pico/listener.ts";
-import type { ProtocolContext, ProtocolSettings } from "../../src/protocol/pipeline/context.ts";
-import type { OwnershipGate } from "../../src/streams/ownership-gate.ts";
-import { notFound } from "../../src/streams/sessions/session-table.ts";
-import type { StreamService } from "../../src/streams/stream-service.ts";
+import type { OwnershipGate } from "../../src/services/streams/ownership-gate.ts";
+import { notFound } from "../../src/services/streams/sessions/session-table.ts";
+import type { StreamService } from "../../src/services/streams/stream-service.ts";
 import { silentLog } from "./silent-log.ts";
 
 export interface TestListeners {

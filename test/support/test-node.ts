@@ -3,7 +3,6 @@
  * new incarnation on the same store and state, as after `kill -9`.
  */
 
-import { RECOVERY_BATCH_BYTES } from "../../src/core/limits.ts";
 import { Engine, type EngineSettings } from "../../src/engine/engine.ts";
 import { DeleteGuard } from "../../src/engine/gc/delete-guard.ts";
 import { BlockCache } from "../../src/engine/read/block-cache.ts";
@@ -12,17 +11,18 @@ import { SelfRecovery } from "../../src/engine/recovery/self-recovery.ts";
 import { Uploader } from "../../src/engine/upload/uploader.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../src/engine/wal/wal-store.ts";
+import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
+import type { ObjectStore } from "../../src/io/storage/object-store.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
 import { BACKLOG_BYTES_DEFAULT, MIB, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
-import { MemoryObjectStore } from "../../src/storage/memory-object-store.ts";
-import type { ObjectStore } from "../../src/storage/object-store.ts";
-import { OPEN_GATE, type OwnershipGate } from "../../src/streams/ownership-gate.ts";
-import { StreamIdAllocator } from "../../src/streams/service/id-allocator.ts";
-import { Streams } from "../../src/streams/service/streams.ts";
-import type { AppendRequest, CreateRequest, ReadPage } from "../../src/streams/stream-service.ts";
+import { RECOVERY_BATCH_BYTES } from "../../src/node/core/limits.ts";
+import { OPEN_GATE, type OwnershipGate } from "../../src/services/streams/ownership-gate.ts";
+import { StreamIdAllocator } from "../../src/services/streams/service/id-allocator.ts";
+import { Streams } from "../../src/services/streams/service/streams.ts";
+import type { AppendRequest, CreateRequest, ReadPage } from "../../src/services/streams/stream-service.ts";
 import { DirectMetadata } from "./direct-metadata.ts";
 import { silentLog } from "./silent-log.ts";
 

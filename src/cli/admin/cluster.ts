@@ -1,5 +1,5 @@
 /** `pico admin cluster`: the cluster as one node sees it. */
-import type { ClusterResponse } from "../../admin/schemas/cluster.ts";
+import type { ClusterResponse } from "../../node/admin/schemas/cluster.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { AdminClient } from "./client.ts";

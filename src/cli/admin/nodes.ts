@@ -1,7 +1,8 @@
 /** `pico admin nodes`: the nodes of the cluster. */
-import type { NodesResponse } from "../../admin/schemas/cluster.ts";
+
 import { formatCount } from "../../lib/format-count.ts";
 import { OWNER_SILENCE_MS } from "../../lib/limits.ts";
+import type { NodesResponse } from "../../node/admin/schemas/cluster.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { AdminClient } from "./client.ts";

@@ -1,9 +1,10 @@
 /** `pico admin scrub`: starts a scrub on a node and waits for its result. */
-import type { ScrubRunResponse } from "../../admin/schemas/scrub.ts";
+
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { SCRUB_AGE_SECONDS_DEFAULT, SCRUB_AGE_SECONDS_MAX, SCRUB_AGE_SECONDS_MIN } from "../../lib/limits.ts";
+import type { ScrubRunResponse } from "../../node/admin/schemas/scrub.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";

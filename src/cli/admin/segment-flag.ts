@@ -1,5 +1,5 @@
 /** The flag that selects one segment or partition of a topic in an admin command. */
-import { SEGMENT_ID_MAX } from "../../admin/schemas/topic.ts";
+import { SEGMENT_ID_MAX } from "../../node/admin/schemas/topic.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 

@@ -1,5 +1,5 @@
 /** `pico admin stream`: shows a stream's owner and metadata. */
-import type { StreamResponse } from "../../admin/schemas/cluster.ts";
+import type { StreamResponse } from "../../node/admin/schemas/cluster.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { AdminClient } from "./client.ts";
 import { printReply, textOrDash } from "./output.ts";

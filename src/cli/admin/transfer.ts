@@ -1,7 +1,8 @@
 /** `pico admin transfer`: moves a stream, or one segment of a topic, to another node. */
-import type { TransferResponse } from "../../admin/schemas/transfer.ts";
+
 import { sleep } from "../../lib/clock.ts";
 import { NODE_ID_MAX, NODE_ID_MIN, TRANSFER_TIMEOUT_MS } from "../../lib/limits.ts";
+import type { TransferResponse } from "../../node/admin/schemas/transfer.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { requireNumber } from "../framework/flag-values.ts";

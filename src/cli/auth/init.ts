@@ -1,9 +1,10 @@
 /** `pico auth init`: makes a root token without having one, by showing the node a token signed with the cluster secret alone. */
-import { signToken } from "../../auth/signed-token.ts";
-import { readStoredSecret } from "../../backends/stored-secret.ts";
-import type { MetadataSettings } from "../../config/settings.ts";
+
 import { ROOT_SCOPE } from "../../lib/auth/scope.ts";
 import type { PicoError } from "../../lib/errors.ts";
+import { readStoredSecret } from "../../node/backends/stored-secret.ts";
+import type { MetadataSettings } from "../../node/config/settings.ts";
+import { signToken } from "../../services/auth/signed-token.ts";
 import { AdminClient, AdminError } from "../admin/client.ts";
 import { ADMIN_FLAGS, type AdminSettings, readAdminSettings } from "../admin/flags.ts";
 import { isProfileTarget, parseTokenId } from "../connection/credential.ts";

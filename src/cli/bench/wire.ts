@@ -11,8 +11,8 @@ import type { HttpResponse } from "../../client/http/transport.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import { ByteReader, utf8Encoder } from "../../lib/bytes.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
-import { encodePicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
-import { DURABLE_STREAMS_HEADERS, PICO_BINARY_BATCH_TYPE, PICO_HEADERS } from "../../protocol/wire/header-names.ts";
+import { DURABLE_STREAMS_HEADERS, PICO_BINARY_BATCH_TYPE, PICO_HEADERS } from "../../wire/header-names.ts";
+import { encodePicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 import type { BenchSettings } from "./settings.ts";
 
 export interface CountedPage {

@@ -1,9 +1,9 @@
 /** Chooses the token that a command sends: the flag, then the variable, then the profile's stored token. */
 import { isStreamError } from "../../client/core/stream-error.ts";
-import { isLoopback } from "../../config/settings.ts";
 import { parseToken, TOKEN_ID_BYTES_MAX } from "../../lib/auth/token-format.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { isLoopback } from "../../node/config/settings.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { printNote } from "../framework/print-note.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";

@@ -8,7 +8,7 @@ import { type DurablePage, isJsonType } from "../../client/durable-streams/page.
 import { DurableStream } from "../../client/durable-streams/stream.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { TopicHandle } from "../../client/topic/handle.ts";
-import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS } from "../../protocol/wire/header-names.ts";
+import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS } from "../../wire/header-names.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import { unlessDenied } from "./credential.ts";

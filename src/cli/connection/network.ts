@@ -1,9 +1,9 @@
 /** How the CLI connects: the certificate authorities that it trusts, and the HTTP version. */
 import { dirname, resolve } from "node:path";
 import { type Fetch, STREAMED_UPLOAD, type Upload } from "../../client/core/environment.ts";
-import { errnoOf } from "../../storage/file/errors.ts";
-import { readNamedFile } from "../../storage/file/named-file.ts";
-import { parseCertificates } from "../../tls/pem.ts";
+import { errnoOf } from "../../io/storage/file/errors.ts";
+import { readNamedFile } from "../../io/storage/file/named-file.ts";
+import { parseCertificates } from "../../io/tls/pem.ts";
 import type { FlagValues, RawValue } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { type NamedProfile, requireConfigPath } from "../profiles/config-file.ts";

@@ -7,7 +7,7 @@ import { PicoClient } from "../../client/pico/client.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import { TopicHandle } from "../../client/topic/handle.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { DURABLE_STREAMS_HEADERS } from "../../protocol/wire/header-names.ts";
+import { DURABLE_STREAMS_HEADERS } from "../../wire/header-names.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import { DurableStreamClient } from "./durable-stream-client.ts";
 import type { OutageNotice } from "./outage-notice.ts";

@@ -10,7 +10,7 @@ import { picoError } from "../../client/pico/errors.ts";
 import { PicoStream } from "../../client/pico/stream.ts";
 import { PicoTopic } from "../../client/pico/topic.ts";
 import { MIB, OFFSET_MAX } from "../../lib/limits.ts";
-import { PICO_HEADERS } from "../../protocol/wire/header-names.ts";
+import { PICO_HEADERS } from "../../wire/header-names.ts";
 import { invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";

@@ -9,7 +9,7 @@ import { type PicoRecordInput, toNewRecord } from "../../client/pico/record-inpu
 import { generateEpoch } from "../../client/producer/epochs.ts";
 import { Producer, type ProducerLink } from "../../client/producer/producer.ts";
 import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../../client/topic/append.ts";
-import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
+import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 import type { LineOptions, LineProducer } from "./stream-client.ts";
 import { toAcks } from "./topic-lines.ts";
 

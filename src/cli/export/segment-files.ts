@@ -1,9 +1,10 @@
 /** Distributes records over files: one series for each topic segment, in which a file ends at midnight UTC or at its size limit. */
-import type { FileRecord } from "../../files/columns.ts";
-import type { CreateEncoder, FileEncoder } from "../../files/encoder.ts";
-import { dayEndMs, filePath } from "../../files/paths.ts";
+
 import { MIB } from "../../lib/limits.ts";
 import type { FileFormat } from "../../metadata/commands/file-commands.ts";
+import type { FileRecord } from "../../services/export/formats/columns.ts";
+import type { CreateEncoder, FileEncoder } from "../../services/export/formats/encoder.ts";
+import { dayEndMs, filePath } from "../../services/export/formats/paths.ts";
 import type { StagedFile, StagedFiles } from "./staged-files.ts";
 
 /** The memory that the encoders of all segments may hold together. */

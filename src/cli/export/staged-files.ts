@@ -4,11 +4,11 @@
  */
 import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { durableMkdir, syncDirectory } from "../../io/storage/file/durable-mkdir.ts";
+import { errnoOf } from "../../io/storage/file/errors.ts";
+import { statPath } from "../../io/storage/file/path-info.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
-import { durableMkdir, syncDirectory } from "../../storage/file/durable-mkdir.ts";
-import { errnoOf } from "../../storage/file/errors.ts";
-import { statPath } from "../../storage/file/path-info.ts";
 
 /** What link(2) returns on a file system without hard links, such as exFAT. */
 const NO_HARD_LINKS = ["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS"];

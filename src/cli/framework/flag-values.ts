@@ -6,9 +6,9 @@
  * Invalid input throws a `settings` error that names the flag or variable, its value and the remedy.
  */
 
-import { isLoopback, type ListenAddress } from "../../config/settings.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { redactUrl } from "../../lib/plain-text.ts";
+import { isLoopback, type ListenAddress } from "../../node/config/settings.ts";
 
 /** A raw value and its source, such as `--node-id` or `PICO_NODE_ID`. */
 export interface RawValue {

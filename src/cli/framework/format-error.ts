@@ -1,7 +1,7 @@
 /** Formats errors for the user. A client error has the known parts of `<code> (<status>): <message> [next=<pos>]`. */
 import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
+import { errnoOf } from "../../io/storage/file/errors.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
-import { errnoOf } from "../../storage/file/errors.ts";
 import { accessRemedyOf, withoutHeaderAdvice } from "./access-remedy.ts";
 import { hideTokens } from "./hide-tokens.ts";
 import { shellQuote } from "./shell-quote.ts";

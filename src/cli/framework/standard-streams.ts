@@ -1,8 +1,8 @@
 /** Standard input and output as byte streams with backpressure. At most one chunk is held in memory. */
 import fs from "node:fs";
+import { errnoOf } from "../../io/storage/file/errors.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { messageOf } from "../../lib/errors.ts";
-import { errnoOf } from "../../storage/file/errors.ts";
 import { type DataInput, type DataOutput, OutputClosed } from "./program-process.ts";
 
 /** The retry delay after EAGAIN, if another process made the descriptor non-blocking. Writes back off up to the maximum. */

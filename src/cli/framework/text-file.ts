@@ -1,7 +1,8 @@
 /** Small text files that people write by hand, in whatever encoding their editor or shell chose. */
+
+import { decodeSavedText } from "../../io/storage/file/named-file.ts";
 import { concatBytes } from "../../lib/bytes.ts";
 import { KIB, MIB } from "../../lib/limits.ts";
-import { decodeSavedText } from "../../storage/file/named-file.ts";
 import type { DataInput } from "./program-process.ts";
 
 const INPUT_BYTES_MAX = 1 * MIB;

@@ -2,7 +2,7 @@
 import { PRODUCER_BATCH_BYTES } from "../../client/core/limits.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX } from "../../lib/limits.ts";
-import { encodePicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
+import { encodePicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 
 /** The lengths and counts in a binary batch. */
 const RECORD_FRAMING_BYTES = 12;

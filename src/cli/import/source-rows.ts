@@ -1,9 +1,10 @@
 /** Reads one file as the records to append, with their keys, and names the file in every error. */
-import { isJson, membersOf } from "../../files/json-text.ts";
+
+import { errnoOf } from "../../io/storage/file/errors.ts";
 import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
-import { errnoOf } from "../../storage/file/errors.ts";
+import { isJson, membersOf } from "../../services/export/formats/json-text.ts";
 import { InvalidInput } from "../append/invalid-input.ts";
 import { keyOfValue } from "../append/record-key.ts";
 import { encodedBytesOf } from "./batches.ts";

@@ -1,7 +1,7 @@
 /** Turns the FILE operands into a list of files. */
 import { dirname, join, resolve } from "node:path";
+import { listDirectory, statPath } from "../../io/storage/file/path-info.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { listDirectory, statPath } from "../../storage/file/path-info.ts";
 import { formatOfName } from "./file-format.ts";
 
 /** What Hive, Spark and pyarrow write for a null value in a directory's name. */

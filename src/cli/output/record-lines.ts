@@ -1,9 +1,9 @@
 /** Prints records in the formats of `pico read` and `pico tail`. */
 import { isUtf8 } from "node:buffer";
+import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
 import { TopicRecord } from "../../client/pico/topic-page.ts";
 import { concatBytes, decodeUtf8, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
-import { encodePicoJsonRecord } from "../../protocol/codec/pico-json-batch.ts";
 import type { DataChunk, ReadPage } from "../connection/stream-client.ts";
 import { unsupported } from "../framework/format-error.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";

@@ -2,7 +2,7 @@
 import type { Retention } from "../../client/core/stream-handle.ts";
 import type { TopicShape } from "../../client/topic/settings.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { formatTimestamp } from "../../protocol/wire/rfc3339.ts";
+import { formatTimestamp } from "../../wire/rfc3339.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { formatDuration, formatSize } from "../framework/quantities.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";

@@ -1,7 +1,7 @@
 /** The content types of common file extensions. */
 import { extname } from "node:path";
 import { mimeOf } from "../../lib/mime.ts";
-import { DEFAULT_CONTENT_TYPE } from "../../protocol/wire/header-names.ts";
+import { DEFAULT_CONTENT_TYPE } from "../../wire/header-names.ts";
 
 /** The first extension of a type is the one that files get. */
 const TYPES: ReadonlyMap<string, string> = new Map([

@@ -1,9 +1,9 @@
 /** Reads and writes the CLI's private TOML files. The parser is loaded only if there is a file, to keep startup fast. */
 import fs from "node:fs/promises";
 import { dirname } from "node:path";
+import { errnoOf, isPathMissing } from "../../io/storage/file/errors.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
-import { errnoOf, isPathMissing } from "../../storage/file/errors.ts";
 import { decodeText } from "../framework/text-file.ts";
 
 export type TomlTable = Readonly<Record<string, unknown>>;

@@ -1,11 +1,11 @@
 /** `pico backup`: copies a running node's state to a directory. Prints a report on stdout, and progress on stderr if it is a terminal. */
 import { resolve } from "node:path";
-import { type BackupReport, backUp } from "../../backup/backup.ts";
-import type { StateLocations } from "../../config/settings.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { createLogger } from "../../lib/telemetry/log.ts";
+import type { StateLocations } from "../../node/config/settings.ts";
+import { type BackupReport, backUp } from "../../node/ops/backup/backup.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import type { FlagDefinition } from "../framework/flag-definition.ts";
 import { ProgressLine } from "../framework/progress-line.ts";

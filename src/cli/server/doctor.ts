@@ -1,9 +1,9 @@
 /** `pico doctor`: checks for problems that would keep a node from starting or running well, and prints one line per finding. */
 
-import { runChecks } from "../../doctor/doctor.ts";
-import type { Finding } from "../../doctor/finding.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatCount } from "../../lib/format-count.ts";
+import { runChecks } from "../../node/ops/doctor/doctor.ts";
+import type { Finding } from "../../node/ops/doctor/finding.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { hasColors, paint } from "../framework/terminal-colors.ts";
 import { SERVE_FLAGS } from "./serve-flags.ts";

@@ -3,8 +3,8 @@
  * each has to find its own address.
  */
 import type { NetworkInterfaceInfo } from "node:os";
-import { formatListenAddress, type ListenAddress } from "../../config/settings.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { formatListenAddress, type ListenAddress } from "../../node/config/settings.ts";
 
 /** The machine's addresses, by interface name. */
 export type NetworkInterfaces = Readonly<

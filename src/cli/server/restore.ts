@@ -2,9 +2,9 @@
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { createLogger } from "../../lib/telemetry/log.ts";
-import type { RestoreProgress } from "../../restore/options.ts";
-import type { RestoreReport } from "../../restore/restore.ts";
-import { restoreToFile } from "../../restore/to-file.ts";
+import type { RestoreProgress } from "../../node/ops/restore/options.ts";
+import type { RestoreReport } from "../../node/ops/restore/restore.ts";
+import { restoreToFile } from "../../node/ops/restore/to-file.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { ProgressLine } from "../framework/progress-line.ts";

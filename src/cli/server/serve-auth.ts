@@ -1,9 +1,9 @@
 /** Reads the auth flags of `pico serve`. No error repeats a token, even one that was given to the wrong flag. */
 import { resolve } from "node:path";
-import type { AuthSettings } from "../../config/settings.ts";
+import { decodeSavedText, invalidFile, readNamedFile } from "../../io/storage/file/named-file.ts";
 import { parseToken, type Token } from "../../lib/auth/token-format.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { decodeSavedText, invalidFile, readNamedFile } from "../../storage/file/named-file.ts";
+import type { AuthSettings } from "../../node/config/settings.ts";
 import type { FlagValues, RawValue } from "../framework/flag-values.ts";
 
 const TOKEN_FLAG = "--auth-bootstrap-token";

@@ -1,8 +1,8 @@
 /** `pico serve`: runs a node until it receives a stop signal. */
 
-import type { Settings } from "../../config/settings.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { createLogger } from "../../lib/telemetry/log.ts";
+import type { Settings } from "../../node/config/settings.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { serve } from "./serve.ts";
 import { SERVE_FLAGS } from "./serve-flags.ts";

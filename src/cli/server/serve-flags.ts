@@ -4,20 +4,20 @@
  */
 
 import {
-  BLOCK_CACHE_BYTES_DEFAULT,
-  LOG_CACHE_BYTES_DEFAULT,
-  SCRUB_INTERVAL_SECONDS_DEFAULT,
-  STOP_TIMEOUT_SECONDS_DEFAULT,
-  UPLOAD_BYTES_DEFAULT,
-  UPLOAD_INTERVAL_MS_DEFAULT,
-} from "../../config/limits.ts";
-import {
   FAILOVER_TIMEOUT_MS_DEFAULT,
   LONG_POLL_SECONDS_DEFAULT,
   PAGE_BYTES_DEFAULT,
   REQUEST_BYTES_DEFAULT,
   SSE_SECONDS_DEFAULT,
 } from "../../lib/limits.ts";
+import {
+  BLOCK_CACHE_BYTES_DEFAULT,
+  LOG_CACHE_BYTES_DEFAULT,
+  SCRUB_INTERVAL_SECONDS_DEFAULT,
+  STOP_TIMEOUT_SECONDS_DEFAULT,
+  UPLOAD_BYTES_DEFAULT,
+  UPLOAD_INTERVAL_MS_DEFAULT,
+} from "../../node/config/limits.ts";
 import { PROTOCOL_FLAG } from "../connection/client-flags.ts";
 import { defineFlag, type FlagDefinition, flagGroup } from "../framework/flag-definition.ts";
 

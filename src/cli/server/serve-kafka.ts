@@ -1,13 +1,13 @@
 /** Reads the Kafka flags of `pico serve`. Without any of them, the listener must never keep a node from starting. */
 import { hostname } from "node:os";
+import { PicoError } from "../../lib/errors.ts";
 import {
   formatListenAddress,
   isWildcardAddress,
   type KafkaListenerSettings,
   type ListenAddress,
   type Settings,
-} from "../../config/settings.ts";
-import { PicoError } from "../../lib/errors.ts";
+} from "../../node/config/settings.ts";
 import { assertBindAllowed, type FlagValues, invalidFlagValue, parseListenAddress, type RawValue } from "../framework/flag-values.ts";
 import { type NetworkInterfaces, reachableHosts } from "./own-address.ts";
 

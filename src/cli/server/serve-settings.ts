@@ -2,34 +2,7 @@
 
 import { networkInterfaces } from "node:os";
 import { join, resolve } from "node:path";
-import { type BucketUri, hideCredentials, parseBucketUri, STORAGE_ID_DEFAULT } from "../../config/bucket-uri.ts";
-import {
-  BLOCK_CACHE_BYTES_DEFAULT,
-  FAILOVER_TIMEOUT_MS_MIN,
-  LOG_CACHE_BYTES_DEFAULT,
-  SCRUB_INTERVAL_SECONDS_DEFAULT,
-  STOP_TIMEOUT_SECONDS_DEFAULT,
-  UPLOAD_BYTES_DEFAULT,
-  UPLOAD_INTERVAL_MS_DEFAULT,
-} from "../../config/limits.ts";
-import { AUTOMATIC_NODE_ID_MIN, assertReplaceable } from "../../config/node-id.ts";
-import { isPostgresUrl, postgresConfigFromUrl, postgresWalFromUri } from "../../config/postgres-uri.ts";
-import {
-  assertDirectoriesDisjoint,
-  defaultWalFor,
-  defaultWalId,
-  formatListenAddress,
-  isWildcardAddress,
-  type ListenAddress,
-  type MetadataSettings,
-  type Settings,
-  type StateLocations,
-  type StreamListenerSettings,
-  schemeOf,
-  storageFromUri,
-  type WalSettings,
-  walFromUri,
-} from "../../config/settings.ts";
+import { isWebhookTarget } from "../../api/http/webhooks/policy.ts";
 import { PicoError } from "../../lib/errors.ts";
 import {
   FAILOVER_TIMEOUT_MS_DEFAULT,
@@ -45,8 +18,35 @@ import {
   SSE_SECONDS_DEFAULT,
 } from "../../lib/limits.ts";
 import { LOG_FORMATS, LOG_LEVELS } from "../../lib/telemetry/log.ts";
-import { ROUTING_MODES } from "../../ownership/router.ts";
-import { isWebhookTarget } from "../../protocol/webhooks/policy.ts";
+import { type BucketUri, hideCredentials, parseBucketUri, STORAGE_ID_DEFAULT } from "../../node/config/bucket-uri.ts";
+import {
+  BLOCK_CACHE_BYTES_DEFAULT,
+  FAILOVER_TIMEOUT_MS_MIN,
+  LOG_CACHE_BYTES_DEFAULT,
+  SCRUB_INTERVAL_SECONDS_DEFAULT,
+  STOP_TIMEOUT_SECONDS_DEFAULT,
+  UPLOAD_BYTES_DEFAULT,
+  UPLOAD_INTERVAL_MS_DEFAULT,
+} from "../../node/config/limits.ts";
+import { AUTOMATIC_NODE_ID_MIN, assertReplaceable } from "../../node/config/node-id.ts";
+import { isPostgresUrl, postgresConfigFromUrl, postgresWalFromUri } from "../../node/config/postgres-uri.ts";
+import {
+  assertDirectoriesDisjoint,
+  defaultWalFor,
+  defaultWalId,
+  formatListenAddress,
+  isWildcardAddress,
+  type ListenAddress,
+  type MetadataSettings,
+  type Settings,
+  type StateLocations,
+  type StreamListenerSettings,
+  schemeOf,
+  storageFromUri,
+  type WalSettings,
+  walFromUri,
+} from "../../node/config/settings.ts";
+import { ROUTING_MODES } from "../../services/ownership/router.ts";
 import { readClusterId } from "../connection/cluster-id.ts";
 import {
   assertBindAllowed,

@@ -1,8 +1,8 @@
 /** Reads the TLS flags of `pico serve`. The files are read when the node starts. */
 import { resolve } from "node:path";
+import type { NamedFile } from "../../io/storage/file/named-file.ts";
+import type { TlsSettings } from "../../io/tls/sources.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { NamedFile } from "../../storage/file/named-file.ts";
-import type { TlsSettings } from "../../tls/sources.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 
 /** PEM text, also in base64 as Kubernetes shows secrets. */

@@ -6,8 +6,8 @@
  * recovers as after a crash. SIGHUP reloads the TLS files; without any, it keeps its default of ending the process.
  */
 
-import { type Settings, schemeOf } from "../../config/settings.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { type Settings, schemeOf } from "../../node/config/settings.ts";
 import type { RunningNode, StartNode } from "../../node/node.ts";
 import type { ServeProcess } from "../framework/program-process.ts";
 

@@ -1,6 +1,6 @@
 /** Converts stream names to request paths. */
 import { isPicoError } from "../../lib/errors.ts";
-import { checkStreamName, encodeStreamPath } from "../../protocol/wire/stream-name.ts";
+import { checkStreamName, encodeStreamPath } from "../../wire/stream-name.ts";
 import { StreamError } from "./stream-error.ts";
 
 /** Adds a leading slash if it is missing. Throws `bad_request` if the name is invalid. */

@@ -3,7 +3,7 @@
  * (PicoMQ's 503 has a JSON body, as on a Pico listener). `code` uses the Pico names so that programs can handle both protocols
  * alike; `wireCode` is the name that other Durable Streams clients use.
  */
-import { DURABLE_STREAMS_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
+import { DURABLE_STREAMS_HEADERS as NAMES } from "../../wire/header-names.ts";
 import type { StreamError, StreamErrorCode, StreamErrorFacts } from "../core/stream-error.ts";
 import { codeByStatus, parseErrorBody, toStreamError } from "../http/error-response.ts";
 import { readFlag, tryNumber } from "../http/headers.ts";

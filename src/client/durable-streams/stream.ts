@@ -1,7 +1,7 @@
 /** A stream over Durable Streams: bytes, or JSON values, at opaque offsets. */
 import { concatBytes } from "../../lib/bytes.ts";
-import { DURABLE_STREAMS_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
-import { formatTimestamp } from "../../protocol/wire/rfc3339.ts";
+import { DURABLE_STREAMS_HEADERS as NAMES } from "../../wire/header-names.ts";
+import { formatTimestamp } from "../../wire/rfc3339.ts";
 import type { FilesStatus } from "../core/files.ts";
 import { type BytesInput, initialBody, rejectDataInOptions, toBytes } from "../core/input.ts";
 import { encodeJson, listOfValues } from "../core/json-input.ts";

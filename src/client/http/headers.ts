@@ -1,5 +1,5 @@
 /** Parses and validates response headers. A missing or invalid value is a protocol violation. */
-import { parseTimestamp } from "../../protocol/wire/rfc3339.ts";
+import { parseTimestamp } from "../../wire/rfc3339.ts";
 import { malformed, StreamError } from "../core/stream-error.ts";
 
 const DIGITS = /^\d{1,16}$/;

@@ -1,6 +1,6 @@
 /** Reserves a payload and uploads its bytes, to the object store or to the node, whichever the reservation names. */
 import { PAYLOADS_PATH } from "../../lib/claim-check.ts";
-import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../protocol/wire/header-names.ts";
+import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../wire/header-names.ts";
 import { Deadline } from "../core/deadline.ts";
 import { globalUpload, IS_BROWSER } from "../core/environment.ts";
 import { toBytes } from "../core/input.ts";

@@ -1,5 +1,5 @@
 /** Parses Pico error responses: a JSON body, which some errors lack, and details in headers. */
-import { PICO_HEADERS as NAMES } from "../../protocol/wire/header-names.ts";
+import { PICO_HEADERS as NAMES } from "../../wire/header-names.ts";
 import type { StreamError, StreamErrorCode, StreamErrorFacts } from "../core/stream-error.ts";
 import { codeByStatus, parseErrorBody, toStreamError } from "../http/error-response.ts";
 import { readFlag, tryNumber } from "../http/headers.ts";

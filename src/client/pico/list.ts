@@ -1,5 +1,5 @@
 /** Parses the Pico protocol's list of streams. */
-import { parseTimestamp } from "../../protocol/wire/rfc3339.ts";
+import { parseTimestamp } from "../../wire/rfc3339.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { Retention } from "../core/stream-handle.ts";
 import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";

@@ -2,7 +2,7 @@
 
 import { baseNameOf, FILE_NAME_BYTES_MAX, FILE_NAME_HEADER } from "../../lib/file-name.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
-import { PICO_JSON_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
+import { PICO_JSON_BATCH_TYPE } from "../../wire/header-names.ts";
 import { encodeBase64 } from "../core/base64.ts";
 import { invalidInput, toBytes } from "../core/input.ts";
 import type { HttpRequest, HttpResponse, Transport } from "../http/transport.ts";

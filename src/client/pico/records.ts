@@ -2,7 +2,7 @@
 
 import type { StoredRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { decodePicoBinaryPage } from "../../protocol/codec/pico-binary-batch.ts";
+import { decodePicoBinaryPage } from "../../wire/pico-binary-batch.ts";
 import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";
 import { isObject, parseJson, readInteger } from "../core/values.ts";

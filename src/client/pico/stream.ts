@@ -1,9 +1,9 @@
 /** A stream over the Pico protocol: numbered records with keys and headers. */
 
 import type { NewRecord } from "../../engine/records/record.ts";
-import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
-import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
-import { formatTimestamp } from "../../protocol/wire/rfc3339.ts";
+import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../wire/header-names.ts";
+import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
+import { formatTimestamp } from "../../wire/rfc3339.ts";
 import type { FilesStatus } from "../core/files.ts";
 import { initialBody } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";

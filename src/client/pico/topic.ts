@@ -1,8 +1,8 @@
 /** A topic over the Pico protocol: one name for several streams, with order per key. */
 
 import type { NewRecord } from "../../engine/records/record.ts";
-import { encodePicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
-import { PICO_HEADERS } from "../../protocol/wire/header-names.ts";
+import { PICO_HEADERS } from "../../wire/header-names.ts";
+import { encodePicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 import { toBytes } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
 import { readOutcome } from "../core/stream-error.ts";

@@ -1,6 +1,6 @@
 /** An append to a topic over the Pico protocol: the request, its response, and where each record went. */
 import { type HashRange, partitionOf } from "../../lib/key-hash.ts";
-import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../protocol/wire/header-names.ts";
+import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../wire/header-names.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { ProducerStamp } from "../core/stream-handle.ts";
 import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";

@@ -1,6 +1,6 @@
 /** The operations on a whole topic that both listeners serve: everything except appends and reads. */
 import { utf8Encoder } from "../../lib/bytes.ts";
-import type { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../protocol/wire/header-names.ts";
+import type { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../wire/header-names.ts";
 import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
 import { rejectDataInOptions } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";

@@ -6,7 +6,7 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { hashKeyless } from "../../lib/key-hash.ts";
-import { joinPicoBinaryAppend } from "../../protocol/codec/pico-binary-batch.ts";
+import { joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 import { CLIENT_ATTEMPTS_MAX } from "../core/limits.ts";
 import type { RetryOptions } from "../core/retry.ts";
 import { isStreamError, readOutcome } from "../core/stream-error.ts";

@@ -10,7 +10,7 @@
 import type { NewRecord } from "../../engine/records/record.ts";
 import { hashKey } from "../../lib/key-hash.ts";
 import { PRODUCER_ID_BYTES_MAX } from "../../lib/limits.ts";
-import { encodePicoNewRecord } from "../../protocol/codec/pico-binary-batch.ts";
+import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
 import type { ClientTimer } from "../core/environment.ts";
 import { PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS, PRODUCER_CALLS_WAITING_MAX, PRODUCER_QUEUE_BYTES } from "../core/limits.ts";
 import { readOutcome, StreamError } from "../core/stream-error.ts";

@@ -8,6 +8,8 @@
  *   missing from the response, stays listed and is retried with backoff.
  * - The first error ends a round. No further delete is sent in it.
  */
+
+import type { DeleteOutcome, ObjectStore } from "../../io/storage/object-store.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
@@ -18,7 +20,6 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { objectKey } from "../../metadata/state/entries.ts";
-import type { DeleteOutcome, ObjectStore } from "../../storage/object-store.ts";
 import type { DeleteGuard } from "./delete-guard.ts";
 import { type DeleteAttempt, type GcPlan, planGc } from "./plan.ts";
 

@@ -11,6 +11,8 @@
  *   of the cluster's history than this one, and an operator must decide how to continue.
  * - The guard sends no request to the store until a caller asks for a delete or a marker.
  */
+
+import type { DeleteFailure, ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { OBJECT_DELETE_KEYS_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
@@ -19,7 +21,6 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { LOST_HISTORY } from "../../metadata/log/tailer.ts";
-import type { DeleteFailure, ObjectStore } from "../../storage/object-store.ts";
 import { findLostMarkers } from "./lost-markers.ts";
 import { encodeMarker, listMarkers, markerKey, readMarker, type StoreMarker } from "./markers.ts";
 

@@ -2,9 +2,10 @@
  * Compares the markers in a store with the command log, to find those that record commands the log is missing. Some node had
  * applied those commands, so the database was rolled back. It may since have reused their indexes for other commands.
  */
+
+import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import type { ObjectStore } from "../../storage/object-store.ts";
 import { readMarker, type StoreMarker } from "./markers.ts";
 
 /** How many of the highest markers are compared. There are only a few, unless the store rejects deletes. */

@@ -22,10 +22,11 @@
  *
  * Known limit: nodes keep no spare object to delete first, so a bucket that is too full for a marker cannot be freed by deletes.
  */
+
+import { listAll, type ObjectStore } from "../../io/storage/object-store.ts";
 import { ByteReader, ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { listAll, type ObjectStore } from "../../storage/object-store.ts";
 
 export interface StoreMarker {
   /** The command log was applied up to here. */

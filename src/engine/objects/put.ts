@@ -8,6 +8,8 @@
  * - Abandoned objects are destroyed by a command, and only while they are prepared. A live object is never abandoned, even
  *   if the commit's result was lost.
  */
+
+import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { equalBytes } from "../../lib/bytes.ts";
@@ -20,7 +22,6 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { ObjectSummary } from "../../metadata/commands/command.ts";
 import type { Metadata, Proposal } from "../../metadata/log/metadata.ts";
 import { objectKey } from "../../metadata/state/entries.ts";
-import type { ObjectStore } from "../../storage/object-store.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "./limits.ts";
 import type { DataObjectDraft } from "./writer.ts";
 

@@ -4,10 +4,11 @@
  * `corrupt` and `incompatible` errors name the object's key and byte range and carry the detail `objectId`. Store errors
  * keep their code and message. A missing object throws `MissingObject`.
  */
+
+import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
-import type { ObjectStore } from "../../storage/object-store.ts";
 
 export interface ScanDeps {
   readonly store: ObjectStore;

@@ -8,6 +8,8 @@
  * Invariant: the records returned belong to the requested stream and are in offset order. None that the object has between the
  * first and the last is omitted.
  */
+
+import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
 import { ByteReader, concatBytes } from "../../lib/bytes.ts";
@@ -16,7 +18,6 @@ import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
-import type { ObjectStore } from "../../storage/object-store.ts";
 import { checkHead, DataObjectHead, headStart } from "../objects/footer.ts";
 import { DIRECTORY_ENTRY_BYTES, findPart, IndexEntries, type IndexEntry, PART_COUNT_BYTES } from "../objects/format.ts";
 import { OBJECT_HEAD_READ_BYTES } from "../objects/limits.ts";

@@ -14,6 +14,7 @@
  * - Memory is bounded by the ids of the live objects, `SCRUB_ORPHANS_MAX` orphans and one read of one object.
  */
 
+import type { ListedObject, ListPage, ObjectStore } from "../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import type { ClaimCheck } from "../../lib/claim-check.ts";
@@ -25,7 +26,6 @@ import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
-import type { ListedObject, ListPage, ObjectStore } from "../../storage/object-store.ts";
 import { classifyKey, type KeyClassification } from "./classify-key.ts";
 import { type DeletionBlocker, ScrubReport, type ScrubRequest, type ScrubRun } from "./report.ts";
 import { verifyObject } from "./verify-object.ts";

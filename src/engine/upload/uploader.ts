@@ -13,6 +13,7 @@
  * - The objects of a failed attempt are abandoned, unless its commit may have been applied.
  */
 
+import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
@@ -25,7 +26,6 @@ import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import type { ObjectStore } from "../../storage/object-store.ts";
 import { type CachedSegment, nextSegmentIndex } from "../log-cache/cached-segment.ts";
 import type { StreamChanges } from "../log-cache/stream-log.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "../objects/limits.ts";

@@ -12,8 +12,8 @@
  * - Tombstones are stored like segments, and `trim` never deletes one.
  */
 
+import type { ObjectStore } from "../../io/storage/object-store.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import type { ObjectStore } from "../../storage/object-store.ts";
 
 /**
  * The `upTo` that trims a whole WAL. Use it once the registration has ended, when it has a tombstone unless it ended

@@ -12,6 +12,8 @@
  * Known limit: a node's own commands get no priority: with 20,000 creates and deletes waiting for a slow database, an upload's
  * commands queue after them or are rejected, and the backlog fills up.
  */
+
+import type { BatchInsert, BatchOutcome, LogRow, SqlStore } from "../../io/sql/sql-store.ts";
 import { InvariantError } from "../../lib/assert.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -21,7 +23,6 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { COMMANDS_PER_BATCH_MAX, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
-import type { BatchInsert, BatchOutcome, LogRow, SqlStore } from "../../sql/sql-store.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import { BATCH_OVERHEAD_BYTES, encodeBatch, encodeCommand } from "../commands/command-format.ts";
 import { rejected } from "../commands/outcome.ts";

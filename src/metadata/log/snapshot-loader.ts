@@ -3,8 +3,9 @@
  * log must contain the row that the head refers to. Any mismatch throws `corrupt`, so a missing row is never mistaken for a
  * deleted entry.
  */
+
+import type { SnapshotHead, SqlStore } from "../../io/sql/sql-store.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { SnapshotHead, SqlStore } from "../../sql/sql-store.ts";
 import { decodeRow } from "../state/state-format.ts";
 import { type HashedRows, RowSum } from "../state/state-hash.ts";
 import { MetadataState } from "../tables/state.ts";

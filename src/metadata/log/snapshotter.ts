@@ -14,9 +14,10 @@
  *
  * Known limit: a new lease holder reads the whole snapshot once.
  */
+
+import type { SnapshotHead, SnapshotRow, SqlStore } from "../../io/sql/sql-store.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { SnapshotHead, SnapshotRow, SqlStore } from "../../sql/sql-store.ts";
 import { encodeRowValue, type StateRow } from "../state/state-format.ts";
 import type { MetadataState } from "../tables/state.ts";
 import { verifySnapshot } from "./snapshot-loader.ts";

@@ -7,10 +7,11 @@
  *   diverged stops the tailer. Everything that uses the state must then stop too, and delete nothing.
  * - An error while decoding or applying a row stops the tailer permanently, and the state is not used again.
  */
+
+import type { LogPage, LogRow, SqlStore } from "../../io/sql/sql-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { LOG_PAGE_ROWS } from "../../lib/limits.ts";
-import type { LogPage, LogRow, SqlStore } from "../../sql/sql-store.ts";
 import { apply, type CommandRow, isRepeat } from "../apply/apply.ts";
 import type { Outcome } from "../commands/command.ts";
 import { decodeBatch } from "../commands/command-format.ts";

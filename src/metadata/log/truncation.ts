@@ -5,7 +5,7 @@
  *
  * Known limit: the log is truncated without waiting for a mirror that cannot keep up.
  */
-import type { SqlStore } from "../../sql/sql-store.ts";
+import type { SqlStore } from "../../io/sql/sql-store.ts";
 import type { LiveNodes } from "../state/live-nodes.ts";
 
 /** Log rows younger than this survive truncation. */

@@ -5,10 +5,11 @@
  *
  * Invariant: memory is bounded by the number of registrations that have not ended.
  */
+
+import type { Heartbeat, SqlStore } from "../../io/sql/sql-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import { HEARTBEAT_POLL_MS } from "../../lib/limits.ts";
-import type { Heartbeat, SqlStore } from "../../sql/sql-store.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
 import type { View } from "../state/view.ts";
 import { type HeartbeatObservation, type HeartbeatPoll, observe } from "./failure-detector.ts";

@@ -2,8 +2,9 @@
  * The JSON payload in a heartbeat's `load` column. It is used for operator stats, stream placement, the divergence check,
  * recovery and stepping down. Other builds may send more or fewer fields, so a missing or malformed field decodes as null.
  */
+
+import type { SqlStore } from "../../io/sql/sql-store.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import type { SqlStore } from "../../sql/sql-store.ts";
 import type { StateMark } from "./divergence-check.ts";
 import { decodeTraffic, encodeTraffic, type TrafficReport } from "./heartbeat-traffic.ts";
 

@@ -2,6 +2,8 @@
  * The components that run for the lifetime of a registration: the proposer, heartbeats, the lease, and the lease holder's loops
  * (snapshots, truncation and maintenance).
  */
+
+import type { LogRow, SqlStore } from "../../io/sql/sql-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -10,7 +12,6 @@ import { formatRegistration, type RegistrationName } from "../../lib/identity/re
 import { HEARTBEAT_POLL_MS, OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import type { LogRow, SqlStore } from "../../sql/sql-store.ts";
 import { Proposer } from "../log/proposer.ts";
 import type { Snapshotter } from "../log/snapshotter.ts";
 import { LogTruncation } from "../log/truncation.ts";

@@ -10,11 +10,12 @@
  *   four times that poll's duration. A live process sends several heartbeats in that time, and a consistently slow database
  *   cannot restart the wait forever.
  */
+
+import type { SqlStore } from "../../io/sql/sql-store.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
 import { formatRegistration, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import type { SqlStore } from "../../sql/sql-store.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
 import { PREDECESSOR_POLL_MS, PREDECESSOR_WATCH_MS_MAX } from "./limits.ts";
 

@@ -4,9 +4,10 @@
  * A node counts as live if its registration is neither fenced nor ended and its heartbeat counter changed within the last
  * minute, by this node's monotonic clock. A newly seen node counts as live for a minute, even without a heartbeat.
  */
+
+import type { Heartbeat } from "../../io/sql/sql-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { formatRegistration } from "../../lib/identity/registration.ts";
-import type { Heartbeat } from "../../sql/sql-store.ts";
 import { HEARTBEAT_LIVE_MS } from "./limits.ts";
 import type { View } from "./view.ts";
 

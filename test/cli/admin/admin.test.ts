@@ -1,11 +1,11 @@
 /** `pico admin`: its requests, output and error messages. */
 import { describe, expect, test } from "bun:test";
-import type { ClusterResponse } from "../../../src/admin/schemas/cluster.ts";
-import type { ScrubRunResponse } from "../../../src/admin/schemas/scrub.ts";
-import type { AdminService } from "../../../src/admin/service/admin-service.ts";
 import { describeProgress } from "../../../src/cli/admin/scrub.ts";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
+import type { ClusterResponse } from "../../../src/node/admin/schemas/cluster.ts";
+import type { ScrubRunResponse } from "../../../src/node/admin/schemas/scrub.ts";
+import type { AdminService } from "../../../src/node/admin/service/admin-service.ts";
 import { openAdmin } from "../../support/admin-listener.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { UNHEARD_NODE } from "../../support/unheard-node.ts";

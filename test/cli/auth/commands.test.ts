@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { ok, ROOT, type SecureCluster, startSecureCluster } from "../../auth/secure-cluster.ts";
+import { ok, ROOT, type SecureCluster, startSecureCluster } from "../../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { User } from "../config/user.ts";
 

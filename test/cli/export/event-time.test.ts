@@ -4,10 +4,10 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/pico/client.ts";
-import { decodePeerMessage, encodePeerMessage, type PeerReply } from "../../../src/topics/segments/peer-format.ts";
-import { settingsIn } from "../../auth/secure-cluster.ts";
-import { createStream, produce } from "../../kafka/data/requests.ts";
-import { startKafkaNode } from "../../kafka/support/nodes.ts";
+import { decodePeerMessage, encodePeerMessage, type PeerReply } from "../../../src/services/topics/segments/peer-format.ts";
+import { createStream, produce } from "../../api/kafka/data/requests.ts";
+import { startKafkaNode } from "../../api/kafka/support/nodes.ts";
+import { settingsIn } from "../../services/auth/secure-cluster.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { FakeProcess } from "../fake-process.ts";
 

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import { SegmentFiles, type SegmentRecord } from "../../../src/cli/export/segment-files.ts";
-import type { FileEncoder } from "../../../src/files/encoder.ts";
-import { loadEncoder } from "../../../src/files/load-encoder.ts";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
 import type { FileFormat } from "../../../src/metadata/commands/file-commands.ts";
+import type { FileEncoder } from "../../../src/services/export/formats/encoder.ts";
+import { loadEncoder } from "../../../src/services/export/formats/load-encoder.ts";
 
 const MIDNIGHT_MS = Date.parse("2030-02-01");
 

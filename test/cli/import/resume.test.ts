@@ -3,7 +3,7 @@ import { expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { hashKey, partitionOf } from "../../../src/lib/key-hash.ts";
-import { decodePicoBinaryBatch, encodePicoBinaryAppend } from "../../../src/protocol/codec/pico-binary-batch.ts";
+import { decodePicoBinaryBatch, encodePicoBinaryAppend } from "../../../src/wire/pico-binary-batch.ts";
 import { bodiesByKey, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(120_000);

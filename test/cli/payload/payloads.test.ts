@@ -4,7 +4,7 @@ import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/index.ts";
-import { outcomeOf, PayloadRequests } from "../../payloads/payload-cluster.ts";
+import { outcomeOf, PayloadRequests } from "../../services/payloads/payload-cluster.ts";
 import { type ServingNode, serveNode } from "../../support/command.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { sampleBytes } from "../../support/payload-bytes.ts";

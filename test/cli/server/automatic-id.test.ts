@@ -3,8 +3,8 @@ import { expect, test } from "bun:test";
 import { type Environment, FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import type { NetworkInterfaces } from "../../../src/cli/server/own-address.ts";
 import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
-import { automaticRangeWarning } from "../../../src/config/node-id.ts";
-import type { Settings } from "../../../src/config/settings.ts";
+import { automaticRangeWarning } from "../../../src/node/config/node-id.ts";
+import type { Settings } from "../../../src/node/config/settings.ts";
 
 const SHARED = { PICO_NODE_ID: "auto", PICO_META_URL: "postgres://pico@127.0.0.1/pico", PICO_STORAGE: "s3://bucket" };
 const WILDCARD = { PICO_LISTEN: "0.0.0.0:4437", PICO_DS_LISTEN: "0.0.0.0:4438", PICO_INSECURE_ALLOW_REMOTE: "1" };

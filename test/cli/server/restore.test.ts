@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { describeReport } from "../../../src/cli/server/restore.ts";
-import type { RestoreReport } from "../../../src/restore/restore.ts";
+import type { RestoreReport } from "../../../src/node/ops/restore/restore.ts";
 
 const REPORT: RestoreReport = {
   clusterIdentity: "ab".repeat(16),

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { type Environment, FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
-import { adminUrlsOf, authWarning, type Settings, schemeOf, unreachableAddressWarning } from "../../../src/config/settings.ts";
+import { adminUrlsOf, authWarning, type Settings, schemeOf, unreachableAddressWarning } from "../../../src/node/config/settings.ts";
 
 const TLS = { "--tls-cert": "tls.crt", "--tls-key": "/keys/tls.key" };
 const REMOTE = { "--auth": "required", "--listen": "0.0.0.0:4437", "--meta-url": "postgres://u@h/d" };

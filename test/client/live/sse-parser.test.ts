@@ -1,8 +1,8 @@
 /** Parsing of server-sent events, wherever the network splits the bytes. */
 import { expect, test } from "bun:test";
+import { encodeSseEvent, SSE_COMMENT } from "../../../src/api/http/codec/sse-encoder.ts";
 import { isStreamError } from "../../../src/client/core/stream-error.ts";
 import { SseParser } from "../../../src/client/live/sse-parser.ts";
-import { encodeSseEvent, SSE_COMMENT } from "../../../src/protocol/codec/sse-encoder.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 
 const bytesOf = (text: string) => new TextEncoder().encode(text);

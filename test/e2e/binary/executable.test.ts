@@ -8,8 +8,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Value } from "@sinclair/typebox/value";
 import { version } from "../../../package.json";
-import { METRICS } from "../../../src/admin/metrics/definitions.ts";
-import { ActivityResponse } from "../../../src/admin/schemas/activity.ts";
+import { METRICS } from "../../../src/node/admin/metrics/definitions.ts";
+import { ActivityResponse } from "../../../src/node/admin/schemas/activity.ts";
 import { parsePrometheusText } from "../../support/prometheus-text.ts";
 
 const root = join(import.meta.dir, "../../..");

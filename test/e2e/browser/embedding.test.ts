@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { Browser, Page } from "playwright-core";
 import { PicoClient } from "../../../src/client/index.ts";
-import { AUTH, ROOT } from "../../auth/secure-cluster.ts";
+import { AUTH, ROOT } from "../../services/auth/secure-cluster.ts";
 import { launchChromium } from "../../support/chromium.ts";
 import { serveNode } from "../../support/command.ts";
 import { MemoryNode } from "../../support/memory-node.ts";

@@ -1,7 +1,7 @@
 /** XSS payloads in names, records, keys, headers, content types and errors must never run. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
-import { encodeStreamPath } from "../../../src/protocol/wire/stream-name.ts";
+import { encodeStreamPath } from "../../../src/wire/stream-name.ts";
 import { Dashboard, HOSTILE } from "./dashboard.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";

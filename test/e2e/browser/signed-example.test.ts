@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { AUTH, issue, ok, READ_WRITE } from "../../auth/secure-cluster.ts";
+import { AUTH, issue, ok, READ_WRITE } from "../../services/auth/secure-cluster.ts";
 import { launchChromium } from "../../support/chromium.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { eventually } from "../cluster/eventually.ts";

@@ -1,5 +1,5 @@
 /** Creates test streams through the Pico listener. */
-import { encodeStreamPath } from "../../../src/protocol/wire/stream-name.ts";
+import { encodeStreamPath } from "../../../src/wire/stream-name.ts";
 
 /** Number of concurrent requests when creating many streams. */
 const IN_FLIGHT = 64;

@@ -1,7 +1,7 @@
 /** The pages of elastic and partitioned topics, and of their segments. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
-import { encodeStreamPath } from "../../../src/protocol/wire/stream-name.ts";
+import { encodeStreamPath } from "../../../src/wire/stream-name.ts";
 import { Dashboard, HOSTILE, until } from "./dashboard.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 import { append, appendMany, createStream } from "./streams.ts";

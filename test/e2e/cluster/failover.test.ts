@@ -1,8 +1,8 @@
 /** Failover of three nodes on a real Postgres and bucket: a node is killed, paused or cut off, or the database goes down. */
 import { afterAll, expect, test } from "bun:test";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
-import type { ClusterResponse } from "../../../src/admin/schemas/cluster.ts";
-import { startLatencyProxy } from "../../sql/postgres/wire.ts";
+import type { ClusterResponse } from "../../../src/node/admin/schemas/cluster.ts";
+import { startLatencyProxy } from "../../io/sql/postgres/wire.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { ClusterClient, ClusterProducer } from "./cluster-client.ts";

@@ -6,8 +6,8 @@ import { expect, test } from "bun:test";
 import { cpSync, existsSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
 import { Value } from "@sinclair/typebox/value";
-import { ClusterResponse } from "../../../src/admin/schemas/cluster.ts";
-import { pinFile } from "../../storage/file/pinned-file.ts";
+import { ClusterResponse } from "../../../src/node/admin/schemas/cluster.ts";
+import { pinFile } from "../../io/storage/file/pinned-file.ts";
 import { eventually } from "./eventually.ts";
 import { TestNode } from "./test-node.ts";
 

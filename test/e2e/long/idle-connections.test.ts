@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { FakeStream } from "../../protocol/fake-streams.ts";
+import { FakeStream } from "../../api/http/fake-streams.ts";
 import { listenTo } from "../../support/test-listener.ts";
 import { openSocket } from "../cluster/open-sockets.ts";
 

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Page } from "playwright-core";
-import { ok, ROOT } from "../../auth/secure-cluster.ts";
+import { ok, ROOT } from "../../services/auth/secure-cluster.ts";
 import { closeWithoutChromium, launchChromium } from "../../support/chromium.ts";
 import { SuiteVerdicts } from "../../support/test-report.ts";
 import { EXECUTABLE, freePorts, NodeProcess } from "../cluster/node-process.ts";

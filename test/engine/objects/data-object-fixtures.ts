@@ -6,9 +6,9 @@ import { ObjectReader, type ReadableObject } from "../../../src/engine/read/obje
 import type { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
+import type { ObjectStore } from "../../../src/io/storage/object-store.ts";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
 import { OFFSET_MAX } from "../../../src/lib/limits.ts";
-import type { ObjectStore } from "../../../src/storage/object-store.ts";
 import { batchOf, plainRecord } from "../records/record-fixtures.ts";
 
 export const CLUSTER_ID = "cluster0";

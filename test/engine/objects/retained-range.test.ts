@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { retainedRangeOf } from "../../../src/engine/objects/retained-range.ts";
 import { OFFSET_MAX } from "../../../src/lib/limits.ts";
-import { CompactionBench } from "../compaction/compaction-fixture.ts";
+import { CompactionBench } from "../merging/compaction-fixture.ts";
 
 const ALL_FROM = (start: number) => ({ start, end: OFFSET_MAX });
 

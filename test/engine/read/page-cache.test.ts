@@ -1,12 +1,12 @@
 import { expect, test } from "bun:test";
+import { encodePicoJsonPage } from "../../../src/api/http/codec/page-encoding.ts";
 import type { PageSlice } from "../../../src/engine/read/page-builder.ts";
 import { PageCache } from "../../../src/engine/read/page-cache.ts";
 import { encodeRecordBatch } from "../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
+import { runInline } from "../../../src/lib/async/work-queue.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
-import { encodePicoJsonPage } from "../../../src/protocol/codec/page-encoding.ts";
-import { runInline } from "../../../src/protocol/codec/work-queue.ts";
 import { record, TestNode } from "../../support/test-node.ts";
 
 class Holder {

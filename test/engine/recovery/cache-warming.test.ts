@@ -6,7 +6,7 @@ import { InvariantError } from "../../../src/lib/assert.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { StreamEntry } from "../../../src/metadata/state/entries.ts";
-import { create, entryOf, NodeGroup } from "../../ownership/node-group.ts";
+import { create, entryOf, NodeGroup } from "../../services/ownership/node-group.ts";
 
 const STREAM_IDS = Array.from({ length: 2 * OBJECT_READS_MAX + 1 }, (_, at) => at + 1);
 

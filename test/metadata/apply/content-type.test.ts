@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { decodeBatch, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { newFileExport } from "../../../src/metadata/state/file-export.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
-import { append, entryOf, NodeGroup } from "../../ownership/node-group.ts";
+import { append, entryOf, NodeGroup } from "../../services/ownership/node-group.ts";
 import { settled } from "../../support/manual-clock.ts";
 
 const UNTYPED = {

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { periodAt } from "../../../src/metadata/state/payload-scope.ts";
-import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
+import { HOUR_MS, PayloadCluster } from "../../services/payloads/payload-cluster.ts";
 
 test("a period closes only after its window, and a scope is forgotten only after its stream", async () => {
   await using cluster = new PayloadCluster();

@@ -6,7 +6,7 @@ import { ByteReader, ByteWriter } from "../../../src/lib/bytes.ts";
 import { decodeBatch, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import type { TopicCommand } from "../../../src/metadata/commands/topic-commands.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
-import { decodePosition, encodePosition } from "../../../src/topics/read/position-format.ts";
+import { decodePosition, encodePosition } from "../../../src/services/topics/read/position-format.ts";
 import { A, SCALING, TopicFixture } from "../topic-fixture.ts";
 
 const COMMANDS: readonly (readonly [TopicCommand, string])[] = [

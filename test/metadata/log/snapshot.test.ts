@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
+import type { SnapshotWrite } from "../../../src/io/sql/sql-store.ts";
 import { SNAPSHOT_EVERY_COMMANDS } from "../../../src/metadata/log/snapshotter.ts";
 import { LOG_KEEP_MS } from "../../../src/metadata/log/truncation.ts";
 import { LOG_TRUNCATE_INTERVAL_MS } from "../../../src/metadata/membership/membership.ts";
-import type { SnapshotWrite } from "../../../src/sql/sql-store.ts";
 import { A, B, createCommand, LogFixture, type TestNode } from "../log-fixture.ts";
 
 let f: LogFixture;

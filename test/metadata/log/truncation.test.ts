@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
+import type { SqlStore } from "../../../src/io/sql/sql-store.ts";
 import { LOG_KEEP_MS, LOG_ROWS_MAX, LogTruncation } from "../../../src/metadata/log/truncation.ts";
 import type { LiveNodes } from "../../../src/metadata/state/live-nodes.ts";
-import type { SqlStore } from "../../../src/sql/sql-store.ts";
 
 const APPLIED = 150_000;
 

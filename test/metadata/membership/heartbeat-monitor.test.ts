@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
+import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { HeartbeatMonitor } from "../../../src/metadata/membership/heartbeat-monitor.ts";
-import type { Heartbeat } from "../../../src/sql/sql-store.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { MemoryDatabase, MemorySqlStore } from "../memory-sql-store.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { HEARTBEAT_LOAD_BYTES_MAX } from "../../../src/io/sql/sqlite/limits.ts";
 import { decodeLoad, encodeLoad } from "../../../src/metadata/membership/heartbeat-payload.ts";
-import { HEARTBEAT_LOAD_BYTES_MAX } from "../../../src/sql/sqlite/limits.ts";
 
 const LOAD = { isServing: true, takesStreams: true, openStreams: 3, backlogBytes: 7, durableNumber: 9 };
 const DECODED = { ...LOAD, isStoreFailing: null, storeWriteCount: null, kafka: null };

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import type { NodeCore } from "../../../src/core/node-core.ts";
-import { NodeGroup, propose } from "../../ownership/node-group.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
+import { NodeGroup, propose } from "../../services/ownership/node-group.ts";
 
 function slotsOf(node: NodeCore): number | undefined {
   return node.metadata.view.node(2)?.slots;

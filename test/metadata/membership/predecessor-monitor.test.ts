@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
+import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
 import { sleep } from "../../../src/lib/clock.ts";
 import { awaitHeartbeatStall } from "../../../src/metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../../src/metadata/state/entries.ts";
-import type { Heartbeat } from "../../../src/sql/sql-store.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { silentLog } from "../../support/silent-log.ts";

@@ -3,10 +3,10 @@
  * no streams, but garbage collection must wait for it. Occasionally it dies without notice and registers again later.
  */
 
-import { nodeMarkerKey } from "../../../src/core/shared-store-check.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
+import { nodeMarkerKey } from "../../../src/node/core/shared-store-check.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";
 import type { SimDatabase } from "../backends/sim-database.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";

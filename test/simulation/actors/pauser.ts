@@ -1,6 +1,6 @@
 /** Pauses processes in the middle of an operation, like SIGSTOP, for anything from milliseconds to longer than every timeout. */
 
-import { FAILOVER_TIMEOUT_MS_MIN } from "../../../src/config/limits.ts";
+import { FAILOVER_TIMEOUT_MS_MIN } from "../../../src/node/config/limits.ts";
 import { Actor, type Stage } from "../clients/stage.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
 

@@ -4,7 +4,7 @@
  * accepted, a repeat is a duplicate, and there is never a gap.
  */
 import type { ErrorCode } from "../../../src/lib/errors.ts";
-import type { AppendResult } from "../../../src/streams/stream-service.ts";
+import type { AppendResult } from "../../../src/services/streams/stream-service.ts";
 import type { ClientResponse } from "../clients/client.ts";
 import { ClientActor, type StreamPlan } from "../clients/stage.ts";
 import type { Batch } from "../model/batch.ts";

@@ -2,8 +2,8 @@
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { describeWalStore } from "../../engine/wal/stores/wal-store-contract.ts";
-import { CONTRACT_IDENTITY, describeSqlStore } from "../../sql/sql-store-contract.ts";
-import { describeObjectStore } from "../../storage/object-store-contract.ts";
+import { CONTRACT_IDENTITY, describeSqlStore } from "../../io/sql/sql-store-contract.ts";
+import { describeObjectStore } from "../../io/storage/object-store-contract.ts";
 import { Prng } from "../world/prng.ts";
 import { SimProcess } from "../world/process.ts";
 import { World } from "../world/world.ts";

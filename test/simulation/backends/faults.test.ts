@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import type { WalFile } from "../../../src/io/storage/file/wal-directory.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import type { WalFile } from "../../../src/storage/file/wal-directory.ts";
 import { SimProcess } from "../world/process.ts";
 import { World } from "../world/world.ts";
 import { NO_DISK_FAULTS } from "./disk-fault-profile.ts";

@@ -4,8 +4,8 @@
  * only if the receiver has not acted on the message and never will.
  */
 import { isPicoError, PicoError, unavailable } from "../../../src/lib/errors.ts";
-import { isSubscriptionMessage } from "../../../src/subscriptions/peer-format.ts";
-import type { PeerTransport } from "../../../src/topics/topic-service.ts";
+import { isSubscriptionMessage } from "../../../src/services/subscriptions/peer-format.ts";
+import type { PeerTransport } from "../../../src/services/topics/topic-service.ts";
 import type { Serving } from "../clients/client.ts";
 import type { Prng } from "../world/prng.ts";
 import type { SimProcess } from "../world/process.ts";

@@ -5,10 +5,10 @@
  * still needed.
  */
 
+import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange } from "../../../src/io/storage/object-key.ts";
+import type { DeleteOutcome, ListPage } from "../../../src/io/storage/object-store.ts";
 import { checksum64 } from "../../../src/lib/checksum.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange } from "../../../src/storage/object-key.ts";
-import type { DeleteOutcome, ListPage } from "../../../src/storage/object-store.ts";
 import { WALL_ORIGIN_MS } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";
 

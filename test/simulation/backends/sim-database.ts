@@ -2,14 +2,14 @@
  * The simulated database: the real SQLite statements on an in-memory database, with its own clock that can be stepped. Its
  * contents count as durable. Each process accesses it through a `SimSqlStore`.
  *
- * With the kind `postgres`, it imitates the functions in `src/sql/postgres/schema.ts` where they differ from SQLite: a node's
+ * With the kind `postgres`, it imitates the functions in `src/io/sql/postgres/schema.ts` where they differ from SQLite: a node's
  * calls use several connections and can be reordered, and a row gets its timestamp before it becomes visible.
  */
 import type { Database } from "bun:sqlite";
+import type { BatchInsert, BatchOutcome, Heartbeat, ImportPart, LogPage, LogRow, SnapshotWrite } from "../../../src/io/sql/sql-store.ts";
+import { openMemoryDatabase } from "../../../src/io/sql/sqlite/open.ts";
+import { SqliteStatements } from "../../../src/io/sql/sqlite/statements.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
-import type { BatchInsert, BatchOutcome, Heartbeat, ImportPart, LogPage, LogRow, SnapshotWrite } from "../../../src/sql/sql-store.ts";
-import { openMemoryDatabase } from "../../../src/sql/sqlite/open.ts";
-import { SqliteStatements } from "../../../src/sql/sqlite/statements.ts";
 import type { Prng } from "../world/prng.ts";
 import { WALL_ORIGIN_MS } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";

@@ -1,8 +1,9 @@
 /** Where the nodes export files: one directory that all of them share, which each process reaches through its own `ServiceLink`. */
-import type { FileStore } from "../../../src/export/file-service.ts";
+
+import { verifiedChunks } from "../../../src/io/storage/chunks.ts";
+import type { Digest } from "../../../src/io/storage/object-store.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
-import { verifiedChunks } from "../../../src/storage/chunks.ts";
-import type { Digest } from "../../../src/storage/object-store.ts";
+import type { FileStore } from "../../../src/services/export/file-service.ts";
 import type { ServiceLink } from "./service-link.ts";
 
 export class SimFileRoot {

@@ -1,7 +1,8 @@
 /** An open file of one process. Writes go to the page cache immediately, and `sync` makes them durable. */
+
+import type { WalFile } from "../../../src/io/storage/file/wal-directory.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import type { WalFile } from "../../../src/storage/file/wal-directory.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";
 import type { DiskFaultProfile } from "./disk-fault-profile.ts";

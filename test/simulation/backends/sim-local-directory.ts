@@ -1,6 +1,7 @@
 /** The `WalDirectory` of one process, on its host's simulated disk. */
+
+import type { WalDirectory, WalFile } from "../../../src/io/storage/file/wal-directory.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import type { WalDirectory, WalFile } from "../../../src/storage/file/wal-directory.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";
 import { type DiskFaultProfile, NO_DISK_FAULTS } from "./disk-fault-profile.ts";

@@ -1,7 +1,8 @@
 /** The `ObjectStore` of one process. Each call reaches the simulated bucket through a `ServiceLink`. */
+
+import { verifiedChunks } from "../../../src/io/storage/chunks.ts";
+import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../../../src/io/storage/object-store.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
-import { verifiedChunks } from "../../../src/storage/chunks.ts";
-import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../../../src/storage/object-store.ts";
 import type { ServiceLink } from "./service-link.ts";
 import type { SimBucket } from "./sim-bucket.ts";
 

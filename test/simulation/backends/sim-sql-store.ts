@@ -1,7 +1,6 @@
 /** The `SqlStore` of one process. Each method is one call to the simulated database through a `ServiceLink`. */
-import { isPicoError, PicoError } from "../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { AdaptiveTimeout } from "../../../src/sql/postgres/adaptive-timeout.ts";
+
+import { AdaptiveTimeout } from "../../../src/io/sql/postgres/adaptive-timeout.ts";
 import type {
   BatchInsert,
   BatchOutcome,
@@ -13,7 +12,9 @@ import type {
   SnapshotRow,
   SnapshotWrite,
   SqlStore,
-} from "../../../src/sql/sql-store.ts";
+} from "../../../src/io/sql/sql-store.ts";
+import { isPicoError, PicoError } from "../../../src/lib/errors.ts";
+import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { ServiceLink } from "./service-link.ts";
 import type { SimDatabase } from "./sim-database.ts";

@@ -1,5 +1,5 @@
 /** The network between the nodes and the webhooks. A request can be rejected, lost or very late, and its response can be lost. */
-import type { WebhookResponse, WebhookTransport } from "../../../src/subscriptions/subscription-service.ts";
+import type { WebhookResponse, WebhookTransport } from "../../../src/services/subscriptions/subscription-service.ts";
 import type { Prng } from "../world/prng.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";

@@ -2,10 +2,11 @@
  * Counts cluster events by combining the command log with heartbeats. Neither alone shows why a stream moved, or that two nodes
  * worked on the same recovery. It checks nothing.
  */
+
+import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/lib/identity/registration.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import type { View } from "../../../src/metadata/state/view.ts";
-import type { Heartbeat } from "../../../src/sql/sql-store.ts";
 import type { World } from "../world/world.ts";
 
 export class ClusterWatch {

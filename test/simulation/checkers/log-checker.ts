@@ -6,6 +6,7 @@
  * snapshot it checks that the rows equal the state at that index. `store-checker.ts` checks creates and deletes in the store.
  */
 
+import type { LogRow, SnapshotWrite } from "../../../src/io/sql/sql-store.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { apply } from "../../../src/metadata/apply/apply.ts";
 import type { Command, Outcome } from "../../../src/metadata/commands/command.ts";
@@ -13,7 +14,6 @@ import { decodeBatch } from "../../../src/metadata/commands/command-format.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import { type HashedRows, RowSum } from "../../../src/metadata/state/state-hash.ts";
 import { MetadataState } from "../../../src/metadata/tables/state.ts";
-import type { LogRow, SnapshotWrite } from "../../../src/sql/sql-store.ts";
 import { checkInvariants, checkTopics } from "../../support/state-invariants.ts";
 import type { SimService } from "../backends/service-link.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";

@@ -6,10 +6,10 @@
 import { LATE_WRITE_MS } from "../../../src/engine/gc/limits.ts";
 import { decodeMarker, parseMarkerKey, type StoreMarker } from "../../../src/engine/gc/markers.ts";
 import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
+import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import type { MetadataState } from "../../../src/metadata/tables/state.ts";
-import type { Heartbeat } from "../../../src/sql/sql-store.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";
 import type { World } from "../world/world.ts";
 import type { PayloadChecker } from "./payload-checker.ts";

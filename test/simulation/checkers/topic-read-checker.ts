@@ -6,8 +6,8 @@
  * - Only `offset_gone` skips records, and it skips at least one, and only trimmed ones.
  * - A page that is up to date reaches every record that was stored before the request.
  */
-import { decodePosition, type Position } from "../../../src/topics/read/position-format.ts";
-import type { TopicPage, TopicStart } from "../../../src/topics/topic-service.ts";
+import { decodePosition, type Position } from "../../../src/services/topics/read/position-format.ts";
+import type { TopicPage, TopicStart } from "../../../src/services/topics/topic-service.ts";
 import type { SegmentModel, TopicIncarnation } from "../model/topics/segment-model.ts";
 import type { SentRecord } from "../model/topics/topic-batch.ts";
 import type { TopicModel } from "../model/topics/topic-model.ts";

@@ -6,16 +6,16 @@
  * stream at the moment, the client retries after a short delay.
  */
 
-import type { FileService } from "../../../src/export/file-service.ts";
-import type { GroupService } from "../../../src/groups/group-service.ts";
 import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
 import { type ErrorCode, isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import type { Route, Router } from "../../../src/ownership/router.ts";
-import type { PayloadService } from "../../../src/payloads/payload-service.ts";
-import type { StreamService } from "../../../src/streams/stream-service.ts";
-import type { SubscriptionService } from "../../../src/subscriptions/subscription-service.ts";
-import type { TopicService } from "../../../src/topics/topic-service.ts";
+import type { FileService } from "../../../src/services/export/file-service.ts";
+import type { GroupService } from "../../../src/services/groups/group-service.ts";
+import type { Route, Router } from "../../../src/services/ownership/router.ts";
+import type { PayloadService } from "../../../src/services/payloads/payload-service.ts";
+import type { StreamService } from "../../../src/services/streams/stream-service.ts";
+import type { SubscriptionService } from "../../../src/services/subscriptions/subscription-service.ts";
+import type { TopicService } from "../../../src/services/topics/topic-service.ts";
 import type { ServedResponse } from "../checkers/ownership-checker.ts";
 import type { ProducePipelined } from "../cluster/kafka-connection.ts";
 import type { Prng } from "../world/prng.ts";

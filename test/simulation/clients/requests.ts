@@ -12,7 +12,7 @@ import type {
   StreamInfo,
   StreamService,
   WaitOutcome,
-} from "../../../src/streams/stream-service.ts";
+} from "../../../src/services/streams/stream-service.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import type { Batch } from "../model/batch.ts";
 import { isCertain, type Model } from "../model/model.ts";

@@ -1,11 +1,11 @@
 /** The requests about one subscription and its wake stream. Their responses are reported to the model. */
 import { PAGE_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
-import { STATE_STREAM } from "../../../src/streams/state-log.ts";
+import { STATE_STREAM } from "../../../src/services/streams/state-log.ts";
 import {
   type SubscriptionConfig,
   type SubscriptionService,
   subscriptionStreamName,
-} from "../../../src/subscriptions/subscription-service.ts";
+} from "../../../src/services/subscriptions/subscription-service.ts";
 import { type KnownLink, knownLinks, type Wake, type WakeWatch } from "../cluster/watch-wakes.ts";
 import type { SubscriptionModel } from "../model/subscriptions/subscription-model.ts";
 import type { World } from "../world/world.ts";

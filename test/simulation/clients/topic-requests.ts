@@ -1,7 +1,7 @@
 /** The requests that actors send to topics, each through any node. Their responses are reported to the model. */
 import { isPicoError } from "../../../src/lib/errors.ts";
-import type { ReadPage } from "../../../src/streams/stream-service.ts";
-import type { TopicChange, TopicPage, TopicService, TopicStart } from "../../../src/topics/topic-service.ts";
+import type { ReadPage } from "../../../src/services/streams/stream-service.ts";
+import type { TopicChange, TopicPage, TopicService, TopicStart } from "../../../src/services/topics/topic-service.ts";
 import type { TopicRead, TopicReadChecker } from "../checkers/topic-read-checker.ts";
 import type { SegmentModel } from "../model/topics/segment-model.ts";
 import type { TopicBatch } from "../model/topics/topic-batch.ts";

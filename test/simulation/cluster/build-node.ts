@@ -4,14 +4,14 @@
  */
 
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
-import type { FileService } from "../../../src/export/file-service.ts";
-import type { GroupService } from "../../../src/groups/group-service.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import type { Router } from "../../../src/ownership/router.ts";
-import type { PayloadService } from "../../../src/payloads/payload-service.ts";
-import type { StreamService } from "../../../src/streams/stream-service.ts";
-import type { SubscriptionService } from "../../../src/subscriptions/subscription-service.ts";
-import type { TopicService } from "../../../src/topics/topic-service.ts";
+import type { FileService } from "../../../src/services/export/file-service.ts";
+import type { GroupService } from "../../../src/services/groups/group-service.ts";
+import type { Router } from "../../../src/services/ownership/router.ts";
+import type { PayloadService } from "../../../src/services/payloads/payload-service.ts";
+import type { StreamService } from "../../../src/services/streams/stream-service.ts";
+import type { SubscriptionService } from "../../../src/services/subscriptions/subscription-service.ts";
+import type { TopicService } from "../../../src/services/topics/topic-service.ts";
 import type { SimDisk } from "../backends/sim-disk.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { HostTime } from "../world/sim-clock.ts";

@@ -1,10 +1,11 @@
 /** Runs Produce requests through the real handler of a simulated node, as one connection would. */
-import type { NodeCore } from "../../../src/core/node-core.ts";
-import { Producing } from "../../../src/kafka/data/produce.ts";
-import { Partitions } from "../../../src/kafka/partitions.ts";
-import type { ResponseBody } from "../../../src/kafka/wire/frames.ts";
+
+import { Producing } from "../../../src/api/kafka/data/produce.ts";
+import { Partitions } from "../../../src/api/kafka/partitions.ts";
+import type { ResponseBody } from "../../../src/api/kafka/wire/frames.ts";
+import { WorkQueue } from "../../../src/lib/async/work-queue.ts";
 import { type Clock, sleep } from "../../../src/lib/clock.ts";
-import { WorkQueue } from "../../../src/protocol/codec/work-queue.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { isRejection } from "../clients/client.ts";
 import type { World } from "../world/world.ts";
 

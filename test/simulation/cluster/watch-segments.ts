@@ -2,10 +2,11 @@
  * Reports what a node does as the owner of topic segments. Clients reach a segment through any node, so their responses do not
  * show which node served it.
  */
-import type { NodeCore } from "../../../src/core/node-core.ts";
+
 import { PackedRecords } from "../../../src/engine/records/packed-records.ts";
 import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
-import type { StreamInfo } from "../../../src/streams/stream-service.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
+import type { StreamInfo } from "../../../src/services/streams/stream-service.ts";
 import type { OwnershipChecker } from "../checkers/ownership-checker.ts";
 import type { TopicModel } from "../model/topics/topic-model.ts";
 import type { NodeEnvironment } from "./build-node.ts";

@@ -6,7 +6,14 @@
  * the response, and the stream incarnation in the response must have existed at some time during the span.
  */
 import type { PicoError } from "../../../src/lib/errors.ts";
-import type { AppendResult, CreateRequest, CreateResult, ReadPage, StreamInfo, WaitOutcome } from "../../../src/streams/stream-service.ts";
+import type {
+  AppendResult,
+  CreateRequest,
+  CreateResult,
+  ReadPage,
+  StreamInfo,
+  WaitOutcome,
+} from "../../../src/services/streams/stream-service.ts";
 import type { World } from "../world/world.ts";
 import { Batch, type BatchPlan } from "./batch.ts";
 import type { DatabaseTime, StreamHistory, StreamIncarnation } from "./stream-history.ts";

@@ -3,7 +3,7 @@
  * database is lost, and a new one is restored from the bucket, possibly in several attempts. No acknowledged record may be
  * missing, and no id may be reused.
  */
-import { restoreDatabase } from "../../../src/restore/restore.ts";
+import { restoreDatabase } from "../../../src/node/ops/restore/restore.ts";
 import { ServiceLink } from "../backends/service-link.ts";
 import { SimObjectStore } from "../backends/sim-object-store.ts";
 import { SimSqlStore } from "../backends/sim-sql-store.ts";

@@ -1,6 +1,6 @@
 /** Tells the streams of groups, subscriptions and Kafka producers from those that the model of plain streams follows. */
-import { groupStreamName } from "../../../src/groups/group-service.ts";
-import { SUBSCRIPTION_STREAM_PREFIX } from "../../../src/subscriptions/subscription-service.ts";
+import { groupStreamName } from "../../../src/services/groups/group-service.ts";
+import { SUBSCRIPTION_STREAM_PREFIX } from "../../../src/services/subscriptions/subscription-service.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import { WAKE_STREAM_PREFIX } from "./subscription-options.ts";
 

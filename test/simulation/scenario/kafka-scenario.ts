@@ -2,7 +2,7 @@
 
 import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
-import type { ReadPage, ReadRequest, StreamService } from "../../../src/streams/stream-service.ts";
+import type { ReadPage, ReadRequest, StreamService } from "../../../src/services/streams/stream-service.ts";
 import { KafkaProducer } from "../actors/kafka/kafka-producer.ts";
 import { KAFKA_STREAM, type KafkaStage } from "../actors/kafka/kafka-stage.ts";
 import { KafkaStreamKeeper } from "../actors/kafka/kafka-stream-keeper.ts";

@@ -3,7 +3,7 @@
  * printed with the seed, so that a failure report shows its conditions.
  */
 
-import type { CompactionSettings } from "../../../src/engine/compaction/settings.ts";
+import type { CompactionSettings } from "../../../src/engine/merging/settings.ts";
 import { type DiskFaultProfile, drawDiskFaultProfile } from "../backends/disk-fault-profile.ts";
 import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
 import { Prng } from "../world/prng.ts";

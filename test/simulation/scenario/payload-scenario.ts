@@ -4,7 +4,7 @@ import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
 import { decodeClaimCheck, pathOfClaimCheck } from "../../../src/lib/claim-check.ts";
 import { payloadsPrefix } from "../../../src/metadata/state/payload-key.ts";
 import { PAYLOAD_PERIOD_MS } from "../../../src/metadata/state/payload-scope.ts";
-import type { StreamService } from "../../../src/streams/stream-service.ts";
+import type { StreamService } from "../../../src/services/streams/stream-service.ts";
 import { HourSkipper } from "../actors/payloads/hour-skipper.ts";
 import type { PayloadStage, PayloadStream } from "../actors/payloads/payload-stage.ts";
 import { StreamKeeper } from "../actors/payloads/stream-keeper.ts";

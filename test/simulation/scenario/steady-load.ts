@@ -3,7 +3,7 @@
  * threshold. Only the nodes change the layout, and they must settle: the numbers of reshapes and moves have bounds that do not
  * depend on how long the load lasts.
  */
-import { COMPACTION_SETTINGS } from "../../../src/engine/compaction/settings.ts";
+import { COMPACTION_SETTINGS } from "../../../src/engine/merging/settings.ts";
 import { NO_FAULTS } from "../backends/fault-profile.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
 import type { TopicIncarnation } from "../model/topics/segment-model.ts";

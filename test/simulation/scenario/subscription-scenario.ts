@@ -1,6 +1,10 @@
 /** The part of a run that concerns subscriptions: their creation, their workers, and the checks after the faults have ended. */
 import type { Command } from "../../../src/metadata/commands/command.ts";
-import { type Delivery, type SubscriptionConfig, subscriptionStreamName } from "../../../src/subscriptions/subscription-service.ts";
+import {
+  type Delivery,
+  type SubscriptionConfig,
+  subscriptionStreamName,
+} from "../../../src/services/subscriptions/subscription-service.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
 import { Worker } from "../actors/subscriptions/worker.ts";
 import { Operator } from "../clients/operator.ts";

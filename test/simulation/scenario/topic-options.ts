@@ -1,7 +1,7 @@
 /** The options of a run with topics. They are drawn from a separate generator, so that changing them does not affect other runs. */
 import type { Retention } from "../../../src/metadata/commands/retention.ts";
 import type { Scaling } from "../../../src/metadata/commands/topic-commands.ts";
-import type { TopicShape } from "../../../src/topics/topic-service.ts";
+import type { TopicShape } from "../../../src/services/topics/topic-service.ts";
 import { drawRetention } from "../actors/retainer.ts";
 import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
 import { Prng } from "../world/prng.ts";

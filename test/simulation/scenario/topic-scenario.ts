@@ -1,7 +1,7 @@
 /** The part of a run that concerns topics: their actors, and the checks after the faults have ended. */
 import { PAGE_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
 import { firstNeededOffset } from "../../../src/metadata/state/file-export.ts";
-import type { TopicStart } from "../../../src/topics/topic-service.ts";
+import type { TopicStart } from "../../../src/services/topics/topic-service.ts";
 import { KeyedProducer } from "../actors/topics/keyed-producer.ts";
 import { PeerPartitioner } from "../actors/topics/peer-partitioner.ts";
 import { Reshaper } from "../actors/topics/reshaper.ts";

@@ -3,9 +3,9 @@
  * committed position. Commits nothing if other nodes have already committed the whole range.
  */
 
-import type { NodeCore } from "../../../src/core/node-core.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import type { View } from "../../../src/metadata/state/view.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
 
 export function commitAnywhere({ metadata }: NodeCore): void {
   const { view } = metadata;

@@ -1,7 +1,7 @@
 /** Variants in which compaction drops data that it must keep. */
 
-import type { NodeCore } from "../../../src/core/node-core.ts";
 import { DataObjectWriter } from "../../../src/engine/objects/writer.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
 
 /** Drops the tail states of the merged streams. */
 export function dropTailStates(): () => void {

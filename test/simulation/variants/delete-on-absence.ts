@@ -1,8 +1,8 @@
 /** Garbage collection by listing: deletes every data object that the metadata does not list as live. */
 
-import type { NodeCore } from "../../../src/core/node-core.ts";
-import type { NodeDeps } from "../../../src/core/options.ts";
 import { GarbageCollector } from "../../../src/engine/gc/collector.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
+import type { NodeDeps } from "../../../src/node/core/options.ts";
 
 type CurrentNode = Pick<NodeDeps, "store"> & { readonly clusterId: string };
 

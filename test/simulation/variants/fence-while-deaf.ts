@@ -1,8 +1,8 @@
 /** Counts all time since a peer's last observed heartbeat as missed heartbeats, even while the database was unreachable. */
 
-import type { NodeCore } from "../../../src/core/node-core.ts";
 import type { Clock } from "../../../src/lib/clock.ts";
 import type { HeartbeatMonitor } from "../../../src/metadata/membership/heartbeat-monitor.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
 
 type MonitorMethods = Pick<HeartbeatMonitor, "isServing" | "node" | "nodes" | "poll" | "recovery" | "silentForMs" | "takesStreams">;
 

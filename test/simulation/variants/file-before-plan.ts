@@ -1,6 +1,7 @@
 /** A variant that creates a file first, and records its plan afterwards. */
-import { FileWriter } from "../../../src/export/file-writer.ts";
+
 import type { CommandOf } from "../../../src/metadata/commands/outcome.ts";
+import { FileWriter } from "../../../src/services/export/file-writer.ts";
 import { patchMethod } from "./patch-method.ts";
 
 export function writeBeforePlan(): () => void {

@@ -1,6 +1,6 @@
 /** Each sweep drops every settled session, along with the tail state that the log cache holds for it. */
 import { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
-import { SessionTable } from "../../../src/streams/sessions/session-table.ts";
+import { SessionTable } from "../../../src/services/streams/sessions/session-table.ts";
 
 export function forgetSessionsBeforeUpload(): () => void {
   const { sweep } = SessionTable.prototype;

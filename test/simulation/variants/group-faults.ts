@@ -1,7 +1,8 @@
 /** Variants of the coordinator of a consumer group. */
-import { Coordinator } from "../../../src/groups/coordinator.ts";
-import { Membership } from "../../../src/groups/membership.ts";
+
 import type { View } from "../../../src/metadata/state/view.ts";
+import { Coordinator } from "../../../src/services/groups/coordinator.ts";
+import { Membership } from "../../../src/services/groups/membership.ts";
 import { patchMethod } from "./patch-method.ts";
 
 /** The child of a merge waits only for its first parent. The other parent is hidden while the units are worked out. */

@@ -1,5 +1,5 @@
 /** A variant that writes a Kafka producer's batches out of order. */
-import type { NodeCore } from "../../../src/core/node-core.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
 
 /** A producer that the stream does not know may start anywhere, even if its first batch was just rejected. */
 export function acceptAnyFirstSequence({ streams }: NodeCore): void {

@@ -1,9 +1,9 @@
 /** Variants that treat a command that times out as rejected, and keep serving the stream that it may have changed. */
 
-import type { NodeCore } from "../../../src/core/node-core.ts";
 import { type Clock, sleep } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
 
 const TIMEOUT_MS = 300;
 

@@ -1,5 +1,5 @@
 /** Variants that delete a payload that a record refers to. */
-import type { NodeCore } from "../../../src/core/node-core.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
 
 /** A scan covers only the records that the stream itself can still read. */
 export function sweepWithoutForks({ streams, metadata }: NodeCore): void {

@@ -1,7 +1,7 @@
 /** Variants in which retention removes records that are inside the limits. */
 
-import type { NodeCore } from "../../../src/core/node-core.ts";
 import type { CommandOf } from "../../../src/metadata/commands/outcome.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
 
 type Trim = CommandOf<"trim_for_retention">;
 

@@ -1,6 +1,6 @@
 /** Variants of the runner of a subscription. */
-import { StateLog } from "../../../src/streams/state-log.ts";
-import { TailLookup } from "../../../src/subscriptions/tail-lookup.ts";
+import { StateLog } from "../../../src/services/streams/state-log.ts";
+import { TailLookup } from "../../../src/services/subscriptions/tail-lookup.ts";
 import { patchMethod } from "./patch-method.ts";
 
 /** A subscription looks up all its tails when it starts, but not after a gap in a feed or the end of a node. */

@@ -1,6 +1,6 @@
 /** Deletes the whole WAL of an ended registration, including its tombstone. */
 import { ALL_NUMBERS, type WalStore } from "../../../src/engine/wal/wal-store.ts";
-import { listAll } from "../../../src/storage/object-store.ts";
+import { listAll } from "../../../src/io/storage/object-store.ts";
 import { CLUSTER_ID } from "../cluster/cluster.ts";
 import { WalStoreWrapper } from "./wal-store-wrapper.ts";
 

@@ -1,10 +1,11 @@
 /** Variants in which a split or merge breaks exactly-once appends. */
-import type { NodeCore } from "../../../src/core/node-core.ts";
+
 import { TailFold } from "../../../src/engine/records/tail-fold.ts";
 import type { ProducerStamp, TailState } from "../../../src/engine/records/tail-state.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { Dispatcher } from "../../../src/topics/segments/dispatcher.ts";
-import { TopicAppender } from "../../../src/topics/service/appender.ts";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
+import { Dispatcher } from "../../../src/services/topics/segments/dispatcher.ts";
+import { TopicAppender } from "../../../src/services/topics/service/appender.ts";
 import { patchMethod } from "./patch-method.ts";
 
 type Producers = TailState["producers"];

@@ -1,7 +1,7 @@
 /** Variants in which a topic-wide read begins a child too early. Each hides some of a segment's parents from the reader. */
 import type { SegmentDetails } from "../../../src/metadata/state/topic-entries.ts";
 import type { TopicView } from "../../../src/metadata/state/view.ts";
-import { ReadProgress } from "../../../src/topics/read/progress.ts";
+import { ReadProgress } from "../../../src/services/topics/read/progress.ts";
 import { patchMethod } from "./patch-method.ts";
 
 /** The child of a merge waits only for its first parent. */

@@ -3,7 +3,7 @@
  * patches a method while it is installed. The server has no code for variants.
  */
 
-import { COMPACTION_SETTINGS } from "../../../src/engine/compaction/settings.ts";
+import { COMPACTION_SETTINGS } from "../../../src/engine/merging/settings.ts";
 import { NO_FAULTS } from "../backends/fault-profile.ts";
 import type { NodeFactory } from "../cluster/cluster.ts";
 import { composeNodeFactory } from "../cluster/compose-node.ts";

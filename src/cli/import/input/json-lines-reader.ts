@@ -1,6 +1,7 @@
 /** Reads JSON Lines, pretty-printed values, or one array of objects. A value becomes a body as it is written, unless the file is an export. */
-import { membersOf } from "../../../files/json-text.ts";
+
 import { utf8Decoder } from "../../../lib/bytes.ts";
+import { membersOf } from "../../../services/export/formats/json-text.ts";
 import { JsonValues } from "../../append/json-values.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/limits.ts";
 import { splitJsonArray } from "../../output/json-elements.ts";

@@ -1,8 +1,8 @@
 /** Reads Parquet. Each row becomes a JSON object, unless the file is an export. */
 import { type FileMetaData, parquetMetadata, parquetSchema, type RowGroup, type SchemaTree } from "hyparquet";
+import { errnoOf } from "../../../io/storage/file/errors.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import { errnoOf } from "../../../storage/file/errors.ts";
 import { exportedRow, isExport } from "../input/exported-row.ts";
 import type { InputFile } from "../input/input-file.ts";
 import { InvalidFile } from "../input/invalid-file.ts";

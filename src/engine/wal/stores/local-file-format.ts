@@ -27,12 +27,13 @@
  * reused only after all its segments are trimmed and a header with a new salt is synced. If that sync tears the header,
  * the first frame reveals at worst some trimmed segments.
  */
+
+import type { WalFile } from "../../../io/storage/file/wal-directory.ts";
 import { ByteReader } from "../../../lib/bytes.ts";
 import { checksum64 } from "../../../lib/checksum.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import { MIB } from "../../../lib/limits.ts";
-import type { WalFile } from "../../../storage/file/wal-directory.ts";
 
 export const WAL_PAGE_BYTES = 4096;
 export const FRAME_HEADER_BYTES = 48;

@@ -8,11 +8,12 @@
  * Throws `storage_full` if the disk is full and `storage_failed` if too many files are open. The partial file is deleted,
  * immediately or before the next file is created. Any other error is passed to `fail`, which stops the store.
  */
+
+import { isOutOfDescriptors } from "../../../io/storage/file/errors.ts";
+import type { WalDirectory, WalFile } from "../../../io/storage/file/wal-directory.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import type { Random } from "../../../lib/random.ts";
-import { isOutOfDescriptors } from "../../../storage/file/errors.ts";
-import type { WalDirectory, WalFile } from "../../../storage/file/wal-directory.ts";
 import { encodeFileHeader, type FrameLocation, formatWalFileName, WAL_PAGE_BYTES } from "./local-file-format.ts";
 
 /** A file of frames. */

@@ -19,13 +19,14 @@
  *
  * Known limit: a corrupt file that an ended registration left behind stops the node that tries to delete it.
  */
+
+import { isOutOfDescriptors } from "../../../io/storage/file/errors.ts";
+import type { WalDirectory, WalFile } from "../../../io/storage/file/wal-directory.ts";
 import { assert } from "../../../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import { MIB, SEGMENTS_IN_FLIGHT_LOCAL, WAL_FILE_BYTES } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
-import { isOutOfDescriptors } from "../../../storage/file/errors.ts";
-import type { WalDirectory, WalFile } from "../../../storage/file/wal-directory.ts";
 import { isTombstone } from "../segment-format.ts";
 import { ALL_NUMBERS, type WalStore } from "../wal-store.ts";
 import { type EpochFiles, holdsNumber, numbersOf, persistEpochFiles, readEpochFiles } from "./local-epoch-files.ts";

@@ -7,10 +7,11 @@
  * - A trim never deletes a tombstone. It deletes an object only if its size rules out a tombstone or a read shows a
  *   segment. An object that cannot be classified, including one that reads as absent, is kept and reported.
  */
+
+import { type ListedObject, listAll, type ObjectStore } from "../../../io/storage/object-store.ts";
 import { isPicoError, messageOf } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX, SEGMENTS_IN_FLIGHT_OBJECT } from "../../../lib/limits.ts";
-import { type ListedObject, listAll, type ObjectStore } from "../../../storage/object-store.ts";
 import { decodeSegment, TOMBSTONE_BYTES } from "../segment-format.ts";
 import { DELETE_ON_HOLD, type WalStore } from "../wal-store.ts";
 

@@ -8,10 +8,11 @@
  *
  * Known limit: while the WAL's database is unavailable, every retry of a waiting append is logged as an error.
  */
+
+import type { PostgresSegmentTable } from "../../../io/sql/postgres/segment-table.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../lib/identity/registration.ts";
 import { withWalIdentity } from "../../../lib/identity/wal-identity.ts";
-import type { PostgresSegmentTable } from "../../../sql/postgres/segment-table.ts";
 import { isTombstone } from "../segment-format.ts";
 import { ALL_NUMBERS, DELETE_ON_HOLD, type WalStore } from "../wal-store.ts";
 

@@ -1,7 +1,7 @@
 /** A process of Kafka's VerifiableProducer or VerifiableConsumer, whose events go into a history. */
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
-import { type JavaProcess, spawnJava } from "../../../kafka/support/java.ts";
+import { type JavaProcess, spawnJava } from "../../../api/kafka/support/java.ts";
 import type { History } from "./history.ts";
 
 const LIFETIME_MS_MAX = 24 * 3_600_000;

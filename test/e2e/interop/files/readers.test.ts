@@ -2,8 +2,8 @@
 import { beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { loadEncoder } from "../../../../src/files/load-encoder.ts";
 import { concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
+import { loadEncoder } from "../../../../src/services/export/formats/load-encoder.ts";
 import { useFileCommands } from "../../../cli/file-commands.ts";
 import { installPackages, runScript } from "./python.ts";
 

@@ -2,8 +2,8 @@
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
-import { kafkaClientJars } from "../../../kafka/support/jars.ts";
-import { type JavaResult, QUICK_START_FLAGS } from "../../../kafka/support/java.ts";
+import { kafkaClientJars } from "../../../api/kafka/support/jars.ts";
+import { type JavaResult, QUICK_START_FLAGS } from "../../../api/kafka/support/java.ts";
 import { COMMAND_MS_MAX, type Driver } from "./drivers.ts";
 
 export class JavaDriver implements AsyncDisposable {

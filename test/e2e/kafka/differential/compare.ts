@@ -1,5 +1,5 @@
 /** Compares two decoded responses. The order of topics, partitions, groups and members does not count. */
-import { errorName } from "../../../kafka/groups/group-client.ts";
+import { errorName } from "../../../api/kafka/groups/group-client.ts";
 
 export interface Mismatch {
   /** The names of the fields that lead to the value, such as `topics.partitions.errorCode`. */

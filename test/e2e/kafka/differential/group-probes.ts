@@ -1,5 +1,5 @@
 /** Random requests about a group that never wait and never change its members. */
-import { subscriptionTo } from "../../../kafka/groups/group-client.ts";
+import { subscriptionTo } from "../../../api/kafka/groups/group-client.ts";
 import type { Response } from "./peer.ts";
 import type { Session } from "./session.ts";
 

@@ -2,9 +2,9 @@
  * A sequence of requests about one group. Members come and go, and in every phase of each rebalance a few random requests probe
  * the group. Timeouts are too long to expire, so the outcome does not depend on timing.
  */
-import { encodeConsumerMessage } from "../../../../src/kafka/wire/consumer-protocol.ts";
-import { ERROR_CODES } from "../../../../src/kafka/wire/errors.ts";
-import { subscriptionTo } from "../../../kafka/groups/group-client.ts";
+import { encodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
+import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
+import { subscriptionTo } from "../../../api/kafka/groups/group-client.ts";
 import { eventually } from "../../cluster/eventually.ts";
 import { type GroupState, type Member, probeGroup } from "./group-probes.ts";
 import type { Request, Response } from "./peer.ts";

@@ -1,7 +1,7 @@
 /** The differences from Kafka that the test accepts. docs/kafka.md gives the reason for each, under the same name. */
-import type { ApiName } from "../../../../src/kafka/wire/apis.ts";
-import { ZERO_UUID } from "../../../../src/kafka/wire/schema.ts";
-import { invalidBatches } from "../../../kafka/support/invalid-batches.ts";
+import type { ApiName } from "../../../../src/api/kafka/wire/apis.ts";
+import { ZERO_UUID } from "../../../../src/api/kafka/wire/schema.ts";
+import { invalidBatches } from "../../../api/kafka/support/invalid-batches.ts";
 import { isFields, type Mismatch } from "./compare.ts";
 
 export interface Difference extends Mismatch {

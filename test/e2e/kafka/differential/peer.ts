@@ -1,8 +1,8 @@
 /** One of the two servers, as a session sees it. Whatever the server chooses freely, such as ids, is translated to common names. */
-import type { ApiName } from "../../../../src/kafka/wire/apis.ts";
-import type { RequestBody, ResponseBody } from "../../../../src/kafka/wire/frames.ts";
-import { type Decoded, type Sparse, ZERO_UUID } from "../../../../src/kafka/wire/schema.ts";
-import { RawKafkaClient } from "../../../kafka/support/raw-client.ts";
+import type { ApiName } from "../../../../src/api/kafka/wire/apis.ts";
+import type { RequestBody, ResponseBody } from "../../../../src/api/kafka/wire/frames.ts";
+import { type Decoded, type Sparse, ZERO_UUID } from "../../../../src/api/kafka/wire/schema.ts";
+import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
 import { isFields } from "./compare.ts";
 
 export type Request<Api extends ApiName> = Sparse<RequestBody<Api>>;

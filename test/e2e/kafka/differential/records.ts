@@ -1,9 +1,10 @@
 /** A sequence of requests about the records of one topic. */
+
+import { COMPRESSIONS } from "../../../../src/api/kafka/records/compression.ts";
+import type { BatchProducer } from "../../../../src/api/kafka/records/produce-batch.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
-import { COMPRESSIONS } from "../../../../src/kafka/records/compression.ts";
-import type { BatchProducer } from "../../../../src/kafka/records/produce-batch.ts";
-import { buildBatch, readFetchedRecords, TIMESTAMP_MS } from "../../../kafka/support/batches.ts";
-import { invalidBatches } from "../../../kafka/support/invalid-batches.ts";
+import { buildBatch, readFetchedRecords, TIMESTAMP_MS } from "../../../api/kafka/support/batches.ts";
+import { invalidBatches } from "../../../api/kafka/support/invalid-batches.ts";
 import type { Response } from "./peer.ts";
 import type { Pair, Session } from "./session.ts";
 

@@ -9,11 +9,11 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { API_NAMES, APIS } from "../../../../src/kafka/wire/apis.ts";
+import { API_NAMES, APIS } from "../../../../src/api/kafka/wire/apis.ts";
 import { mapConcurrently } from "../../../../src/lib/async/map-concurrently.ts";
-import { GroupClient } from "../../../kafka/groups/group-client.ts";
-import { startKafkaBroker } from "../../../kafka/support/broker.ts";
-import { RawKafkaClient } from "../../../kafka/support/raw-client.ts";
+import { GroupClient } from "../../../api/kafka/groups/group-client.ts";
+import { startKafkaBroker } from "../../../api/kafka/support/broker.ts";
+import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
 import { SuiteVerdicts } from "../../../support/test-report.ts";
 import { eventually } from "../../cluster/eventually.ts";
 import { startKafkaServer } from "../server.ts";

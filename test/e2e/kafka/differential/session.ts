@@ -1,5 +1,5 @@
 /** One seeded sequence of requests, sent to both servers. It ends at the first difference after which their states may differ. */
-import { APIS, type ApiName } from "../../../../src/kafka/wire/apis.ts";
+import { APIS, type ApiName } from "../../../../src/api/kafka/wire/apis.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { eventually } from "../../cluster/eventually.ts";
 import { compare } from "./compare.ts";

@@ -1,7 +1,8 @@
 /** An in-memory `WalDirectory` that tracks what is synced. It can simulate failed calls, a full disk and a power cut. */
+
+import type { WalDirectory, WalFile } from "../../../../src/io/storage/file/wal-directory.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import type { Random } from "../../../../src/lib/random.ts";
-import type { WalDirectory, WalFile } from "../../../../src/storage/file/wal-directory.ts";
 
 const PAGE_BYTES = 4096;
 

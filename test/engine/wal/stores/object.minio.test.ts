@@ -1,8 +1,8 @@
 /** The WAL in a bucket of a real MinIO. */
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
+import { S3ObjectStore } from "../../../../src/io/storage/s3/s3-object-store.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
-import { S3ObjectStore } from "../../../../src/storage/s3/s3-object-store.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { describeWalStore } from "./wal-store-contract.ts";

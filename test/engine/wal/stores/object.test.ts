@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test";
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
+import { FileObjectStore } from "../../../../src/io/storage/file/file-object-store.ts";
+import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
+import type { DeleteOutcome, ListPage, ObjectStore } from "../../../../src/io/storage/object-store.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
-import { FileObjectStore } from "../../../../src/storage/file/file-object-store.ts";
-import { MemoryObjectStore } from "../../../../src/storage/memory-object-store.ts";
-import type { DeleteOutcome, ListPage, ObjectStore } from "../../../../src/storage/object-store.ts";
 import { CountingStore } from "../../../support/counting-store.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 import { codeOf, OWNER, segmentBytes, tombstoneBytes } from "../wal-fixtures.ts";

@@ -1,7 +1,7 @@
 /** An idempotent Kafka producer with up to five batches in flight. It resends them until they are acknowledged, and sometimes after. */
-import { ERROR_CODES } from "../../../../src/kafka/wire/errors.ts";
+import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { unavailable } from "../../../../src/lib/errors.ts";
-import { buildBatch, textRecord } from "../../../kafka/support/batches.ts";
+import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
 import { ClientActor } from "../../clients/stage.ts";
 import type { ProduceResult } from "../../cluster/kafka-connection.ts";
 import { KAFKA_STREAM, KAFKA_TOPIC, type KafkaStage } from "./kafka-stage.ts";

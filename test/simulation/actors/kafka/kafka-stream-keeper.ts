@@ -1,5 +1,5 @@
 /** Creates the Kafka stream, appends to it as HTTP does, trims it, and moves it between nodes. */
-import { textRecord } from "../../../kafka/support/batches.ts";
+import { textRecord } from "../../../api/kafka/support/batches.ts";
 import { ClientActor } from "../../clients/stage.ts";
 import { KAFKA_STREAM, type KafkaStage } from "./kafka-stage.ts";
 

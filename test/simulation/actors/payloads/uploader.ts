@@ -1,7 +1,7 @@
 /** Reserves, uploads and appends payloads. It abandons some, and appends some again much later. */
 import { payloadsPrefix } from "../../../../src/metadata/state/payload-key.ts";
-import type { Reservation } from "../../../../src/payloads/payload-service.ts";
-import type { AppendResult } from "../../../../src/streams/stream-service.ts";
+import type { Reservation } from "../../../../src/services/payloads/payload-service.ts";
+import type { AppendResult } from "../../../../src/services/streams/stream-service.ts";
 import { chunksOf, digestOf } from "../../../support/payload-bytes.ts";
 import type { Serving } from "../../clients/client.ts";
 import { Actor } from "../../clients/stage.ts";

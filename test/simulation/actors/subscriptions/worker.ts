@@ -2,7 +2,7 @@
  * Processes the wakes of one subscription, as its webhook or by claiming them. While there are faults, it acknowledges in steps, reads
  * beyond a wake's tails, stalls and gives up. It sends no request unless a wake or an event has prompted it.
  */
-import type { WebhookResponse } from "../../../../src/subscriptions/subscription-service.ts";
+import type { WebhookResponse } from "../../../../src/services/subscriptions/subscription-service.ts";
 import type { Stage } from "../../clients/stage.ts";
 import type { SubscriptionRequests } from "../../clients/subscription-requests.ts";
 import type { KnownLink, Wake } from "../../cluster/watch-wakes.ts";

@@ -1,5 +1,5 @@
 /** Reads whole topics through any node, in pages and by long poll, from each kind of start and from positions that it saved earlier. */
-import type { TopicStart } from "../../../../src/topics/topic-service.ts";
+import type { TopicStart } from "../../../../src/services/topics/topic-service.ts";
 import type { TopicRead } from "../../checkers/topic-read-checker.ts";
 import { TopicActor } from "./topic-actor.ts";
 

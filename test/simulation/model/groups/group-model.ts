@@ -8,8 +8,9 @@
  * - A member keeps its units until it gives them up or may have timed out, and cannot commit for a unit that has gone to another.
  * - A unit's offset is that of the last acknowledged commit, or of one whose outcome is unknown.
  */
-import type { AssignedUnit, CommittedOffset } from "../../../../src/groups/group-service.ts";
+
 import type { ErrorCode } from "../../../../src/lib/errors.ts";
+import type { AssignedUnit, CommittedOffset } from "../../../../src/services/groups/group-service.ts";
 import type { World } from "../../world/world.ts";
 import type { MemberModel, Tenure } from "./member-model.ts";
 import { OffsetHistory } from "./offset-history.ts";

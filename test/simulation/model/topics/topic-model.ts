@@ -9,7 +9,7 @@
  */
 import type { NewRecord, StoredRecord } from "../../../../src/engine/records/record.ts";
 import type { PicoError } from "../../../../src/lib/errors.ts";
-import type { AppendResult } from "../../../../src/streams/stream-service.ts";
+import type { AppendResult } from "../../../../src/services/streams/stream-service.ts";
 import type { World } from "../../world/world.ts";
 import { identityOf, sameRecord } from "../batch.ts";
 import { isCertain } from "../model.ts";

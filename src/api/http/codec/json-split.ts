@@ -1,0 +1,306 @@
+/**
+ * Checks JSON request bodies (RFC 8259) and splits them, in steps short enough for the work queue. `JSON.parse` cannot
+ * pause, and it builds an object for every value: 32 MiB of empty arrays would block the node for over a second.
+ */
+import { isUtf8 } from "node:buffer";
+import { type PackedRecords, RecordPacker } from "../../../engine/records/packed-records.ts";
+import type { Steps } from "../../../lib/async/work-queue.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { KIB } from "../../../lib/limits.ts";
+import { JsonText } from "./json-text.ts";
+
+/** Bytes scanned per step. */
+const STEP_BYTES = 4 * KIB;
+export const BYTE_ORDER_MARK = [0xef, 0xbb, 0xbf];
+
+const SPACE = 0x20;
+const QUOTE = 0x22;
+const PLUS = 0x2b;
+const COMMA = 0x2c;
+const MINUS = 0x2d;
+const POINT = 0x2e;
+const ZERO = 0x30;
+const COLON = 0x3a;
+const OPEN_BRACKET = 0x5b;
+const BACKSLASH = 0x5c;
+const CLOSE_BRACKET = 0x5d;
+const SMALL_E = 0x65;
+const SMALL_U = 0x75;
+const OPEN_BRACE = 0x7b;
+const CLOSE_BRACE = 0x7d;
+
+/** Tab, line feed, carriage return, space. */
+const WHITE_SPACE: ReadonlySet<number> = new Set([0x09, 0x0a, 0x0d, SPACE]);
+/** The characters allowed after a backslash, other than `u` with its four digits. */
+const ESCAPED: ReadonlySet<number> = new Set([...'"\\/bfnrt'].map((letter) => letter.charCodeAt(0)));
+/** The JSON literals, keyed by their first byte. */
+const LITERALS: ReadonlyMap<number, Uint8Array> = new Map(
+  ["true", "false", "null"].map((literal) => [literal.charCodeAt(0), utf8Encoder.encode(literal)]),
+);
+
+/** The next token. `firstValue` and `firstKey` also allow the end of the array or object that was just opened. */
+type Expected = "value" | "firstValue" | "key" | "firstKey" | "colon" | "commaOrEnd";
+
+/**
+ * The records of a Durable Streams JSON body (section 9.1): one per element of a top-level array, so none for `[]`, and one for any
+ * other value. Only white space between tokens is removed, so member order, repeated members and the text of numbers stay
+ * as sent. Throws `bad_request` unless the body is one JSON value in UTF-8, or with `allowsSequence` several objects or strings in a row.
+ */
+export function* splitJsonBody(body: Uint8Array, allowsSequence = false): Steps<PackedRecords> {
+  const start = startOfJson(body);
+  const packer = new RecordPacker(body);
+  let copiedTo = start;
+  /** Copies everything before `at` that is not copied yet, and skips the byte at `at`. */
+  const drop = (at: number) => {
+    if (at > copiedTo) packer.copy(copiedTo, at);
+    copiedTo = at + 1;
+  };
+  const endRecord = (at: number) => {
+    drop(at);
+    if (packer.openBytes > 0) packer.endRecord();
+  };
+  const onNextValue = (at: number) => {
+    endRecord(at);
+    copiedTo = at;
+  };
+  const scanner = new JsonScanner(body, start, {
+    arrayDepth: 1,
+    onSpace: drop,
+    onArrayMark: endRecord,
+    ...(allowsSequence ? { onNextValue } : {}),
+  });
+  while (!scanner.step()) yield;
+  endRecord(body.length);
+  return packer.finish();
+}
+
+/**
+ * Finds the arrays that are direct members of the top-level value, so that they can be parsed in chunks. For each it returns
+ * the positions of its opening bracket, of a comma between elements every few KiB, and of its closing bracket. Throws
+ * `bad_request` unless the body is one JSON value in UTF-8 that holds at most `valuesMax` values, counting itself.
+ */
+export function* findMemberArrays(body: Uint8Array, valuesMax: number): Steps<number[][]> {
+  const arrays: number[][] = [];
+  let cuts: number[] = [];
+  const onArrayMark = (at: number) => {
+    if (body[at] === OPEN_BRACKET) {
+      cuts = [at];
+      arrays.push(cuts);
+    } else if (body[at] === CLOSE_BRACKET || at - (cuts.at(-1) ?? 0) >= STEP_BYTES) {
+      cuts.push(at);
+    }
+  };
+  const scanner = new JsonScanner(body, startOfJson(body), { arrayDepth: 2, onArrayMark, valuesMax });
+  while (!scanner.step()) yield;
+  return arrays;
+}
+
+const CHECK_ONLY: ScanOptions = { arrayDepth: -1, onArrayMark: () => {} };
+
+/** True if `bytes` is exactly one JSON value in UTF-8. */
+export function* isJsonValue(bytes: Uint8Array): Steps<boolean> {
+  if (!isUtf8(bytes)) return false;
+  const scanner = new JsonScanner(bytes, 0, CHECK_ONLY);
+  try {
+    while (!scanner.step()) yield;
+    return true;
+  } catch (error) {
+    if (error instanceof PicoError) return false;
+    throw error;
+  }
+}
+
+/** Where the JSON text starts: after the byte order mark, if there is one. Throws `bad_request` unless the body is UTF-8. */
+function startOfJson(body: Uint8Array): number {
+  const encoding = wideEncodingOf(body);
+  if (encoding !== null) throw badRequest(`body is ${encoding}, but JSON must be UTF-8; convert it with iconv -f ${encoding} -t UTF-8`);
+  if (!isUtf8(body)) throw badRequest("body is not UTF-8, as JSON must be; convert it from its encoding, such as Latin-1, to UTF-8");
+  return BYTE_ORDER_MARK.every((byte, at) => body[at] === byte) ? BYTE_ORDER_MARK.length : 0;
+}
+
+/** JSON starts with an ASCII character, so without a byte order mark the zero bytes around it give the encoding away. */
+function wideEncodingOf(body: Uint8Array): string | null {
+  if (body.length % 2 !== 0) return null;
+  const [first, second, third, fourth] = [body[0], body[1], body[2], body[3]];
+  const isLittle = (first === 0xff && second === 0xfe) || (first !== 0 && second === 0);
+  if (isLittle) return third === 0 && fourth === 0 ? "UTF-32LE" : "UTF-16LE";
+  if (first === 0 && second === 0) return fourth === 0 || fourth === undefined ? null : "UTF-32BE";
+  return first === 0 || (first === 0xfe && second === 0xff) ? "UTF-16BE" : null;
+}
+
+interface ScanOptions {
+  /** The arrays that `onArrayMark` reports: 1 is a top-level array, 2 are the arrays directly inside the top-level value. */
+  readonly arrayDepth: number;
+  /** Called with the position of each bracket of such an array, and of each comma between its elements. */
+  readonly onArrayMark: (at: number) => void;
+  /** Called with the position of each byte of white space between tokens. */
+  readonly onSpace?: (at: number) => void;
+  /** Allows further top-level values, and is called with the position of each. */
+  readonly onNextValue?: (at: number) => void;
+  readonly valuesMax?: number;
+}
+
+/** Checks the grammar without building values and without recursion. */
+class JsonScanner {
+  /** For each open array or object: 1 for an object. */
+  #open = new Uint8Array(32);
+  #depth = 0;
+  #valueCount = 0;
+  #expected: Expected = "value";
+  /** The previous step ended inside a string. */
+  #isInString = false;
+  #firstValueAt = -1;
+  readonly #text: JsonText;
+
+  constructor(
+    private readonly body: Uint8Array,
+    private at: number,
+    private readonly options: ScanOptions,
+  ) {
+    this.#text = new JsonText(body);
+  }
+
+  /** Scans the next few KiB. Returns true at the end of the body. */
+  step(): boolean {
+    const { body } = this;
+    const { arrayDepth, onArrayMark, onSpace, onNextValue, valuesMax = Number.POSITIVE_INFINITY } = this.options;
+    const stop = Math.min(body.length, this.at + STEP_BYTES);
+    let at = this.#isInString ? this.#scanString(this.at, stop) : this.at;
+    while (at < stop) {
+      const byte = body[at] ?? 0;
+      if (byte <= SPACE) {
+        if (!WHITE_SPACE.has(byte)) throw unexpected(body, at);
+        onSpace?.(at);
+        at += 1;
+        continue;
+      }
+      if (this.#firstValueAt < 0) this.#firstValueAt = at;
+      const depth = this.#depth;
+      const expected = this.#expected;
+      const isInObject = depth > 0 && this.#open[depth - 1] === 1;
+      const mayEnd = expected === "commaOrEnd" ? depth > 0 : expected === (isInObject ? "firstKey" : "firstValue");
+      if (mayEnd && byte === (isInObject ? CLOSE_BRACE : CLOSE_BRACKET)) {
+        if (depth === arrayDepth && !isInObject) onArrayMark(at);
+        this.#depth -= 1;
+        this.#expected = "commaOrEnd";
+        at += 1;
+      } else if (expected === "commaOrEnd" && depth === 0 && onNextValue !== undefined && this.#isSequence(byte)) {
+        onNextValue(at);
+        this.#expected = "value";
+      } else if (expected === "commaOrEnd") {
+        if (byte !== COMMA || depth === 0) throw unexpected(body, at);
+        if (depth === arrayDepth && !isInObject) onArrayMark(at);
+        this.#expected = isInObject ? "key" : "value";
+        at += 1;
+      } else if (expected === "colon") {
+        if (byte !== COLON) throw unexpected(body, at);
+        this.#expected = "value";
+        at += 1;
+      } else if (expected === "key" || expected === "firstKey") {
+        if (byte !== QUOTE) throw unexpected(body, at);
+        this.#expected = "colon";
+        at = this.#scanString(at + 1, stop);
+      } else if (++this.#valueCount > valuesMax) {
+        throw badRequest(`body has more than ${valuesMax} JSON values, the most that a batch can need; remove unknown members`);
+      } else if (byte === OPEN_BRACE || byte === OPEN_BRACKET) {
+        this.#enter(byte === OPEN_BRACE);
+        if (depth + 1 === arrayDepth && byte === OPEN_BRACKET) onArrayMark(at);
+        at += 1;
+      } else {
+        this.#expected = "commaOrEnd";
+        if (byte === QUOTE) at = this.#scanString(at + 1, stop);
+        else at = byte === MINUS || isDigit(byte) ? endOfNumber(body, at) : endOfLiteral(body, at);
+      }
+    }
+    this.at = at;
+    if (at < body.length) return false;
+    if (this.#isInString || this.#depth > 0 || this.#expected !== "commaOrEnd") throw unexpected(body, at);
+    return true;
+  }
+
+  /** Only objects and strings can follow each other unambiguously: `2024-01-02` must not be read as five numbers. */
+  #isSequence(nextByte: number): boolean {
+    const first = this.body[this.#firstValueAt];
+    return (first === OPEN_BRACE || first === QUOTE) && (nextByte === OPEN_BRACE || nextByte === QUOTE);
+  }
+
+  #enter(isObject: boolean): void {
+    if (this.#depth === this.#open.length) {
+      const grown = new Uint8Array(this.#depth * 2);
+      grown.set(this.#open);
+      this.#open = grown;
+    }
+    this.#open[this.#depth++] = isObject ? 1 : 0;
+    this.#expected = isObject ? "firstKey" : "firstValue";
+  }
+
+  /** Scans a string's content. Returns the position after its closing quote, or where to resume once `stop` is reached. */
+  #scanString(from: number, stop: number): number {
+    const { body } = this;
+    let at = from;
+    for (; at < stop; at++) {
+      at = this.#text.skip(at, stop);
+      if (at === stop) break;
+      const byte = body[at] ?? 0;
+      if (byte === QUOTE) {
+        this.#isInString = false;
+        return at + 1;
+      }
+      if (byte !== BACKSLASH) throw unexpected(body, at);
+      at += 1;
+      const escaped = body[at] ?? 0;
+      if (escaped === SMALL_U) {
+        for (const end = at + 4; at < end; ) if (!isHexDigit(body[++at])) throw unexpected(body, at);
+      } else if (!ESCAPED.has(escaped)) {
+        throw unexpected(body, at);
+      }
+    }
+    this.#isInString = true;
+    return at;
+  }
+}
+
+function endOfNumber(body: Uint8Array, start: number): number {
+  let at = body[start] === MINUS ? start + 1 : start;
+  at = body[at] === ZERO ? at + 1 : endOfDigits(body, at);
+  if (body[at] === POINT) at = endOfDigits(body, at + 1);
+  if (((body[at] ?? 0) | SPACE) !== SMALL_E) return at;
+  const sign = body[at + 1];
+  return endOfDigits(body, sign === PLUS || sign === MINUS ? at + 2 : at + 1);
+}
+
+/** Returns the position after a run of digits. Throws if there is no digit at `start`. */
+function endOfDigits(body: Uint8Array, start: number): number {
+  let at = start;
+  while (isDigit(body[at])) at += 1;
+  if (at === start) throw unexpected(body, at);
+  return at;
+}
+
+function endOfLiteral(body: Uint8Array, start: number): number {
+  const literal = LITERALS.get(body[start] ?? 0);
+  if (literal === undefined) throw unexpected(body, start);
+  for (let i = 1; i < literal.length; i++) if (body[start + i] !== literal[i]) throw unexpected(body, start);
+  return start + literal.length;
+}
+
+function isDigit(byte = 0): boolean {
+  return byte >= ZERO && byte < COLON;
+}
+
+function isHexDigit(byte = 0): boolean {
+  const letter = byte | SPACE;
+  return isDigit(byte) || (letter >= 0x61 && letter <= 0x66);
+}
+
+function unexpected(body: Uint8Array, at: number): PicoError {
+  if (at >= body.length) return badRequest("body is not JSON: it ends too early");
+  const byte = body[at] ?? 0;
+  const shown = byte > SPACE && byte < 0x7f ? JSON.stringify(String.fromCharCode(byte)) : `0x${byte.toString(16).padStart(2, "0")}`;
+  return badRequest(`body is not JSON: unexpected ${shown} at byte ${at}`);
+}
+
+function badRequest(message: string): PicoError {
+  return new PicoError("bad_request", message, { what: "body" });
+}

@@ -1,0 +1,57 @@
+/** Records that may be large, in the read formats of the Pico protocol. The bytes are those that the encoders of whole records give. */
+import { isUtf8 } from "node:buffer";
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import { ByteWriter, EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
+import { encodePicoBinaryRecord } from "../../../wire/pico-binary-batch.ts";
+import { base64Chunks, CHUNK_BYTES, type Chunks } from "./chunks.ts";
+import { jsonStringChunks } from "./json-string.ts";
+import { encodePicoJsonRecord, encodePositionMembers } from "./pico-json-batch.ts";
+
+/** The length of the body ends a binary record that has an empty one. */
+const BODY_LENGTH_BYTES = 4;
+
+/** Like `encodePicoJsonRecord`. `opening` replaces the opening brace, so it can add members. */
+export function* picoJsonRecordChunks(record: StoredRecord, opening = "{"): Chunks {
+  // A claim check is always small, and has a member of its own.
+  if (record.isReference === true || sizeOf(record) <= CHUNK_BYTES) {
+    yield utf8Encoder.encode(`${opening}${encodePicoJsonRecord(record).slice(1)}`);
+    return;
+  }
+  yield utf8Encoder.encode(`${opening}${encodePositionMembers(record)}`);
+  if (record.key !== null) yield* memberChunks("key", record.key);
+  for (const [index, { name, value }] of record.headers.entries()) {
+    yield utf8Encoder.encode(`${index === 0 ? ',"headers":[' : ","}{"name":${JSON.stringify(name)}`);
+    yield* memberChunks("value", value);
+    yield utf8Encoder.encode(index === record.headers.length - 1 ? "}]" : "}");
+  }
+  yield* memberChunks("body", record.body);
+  yield utf8Encoder.encode("}");
+}
+
+/** Like `encodePicoBinaryRecord`. The body is not copied. */
+export function picoBinaryRecordParts(record: StoredRecord): readonly Uint8Array[] {
+  const { body } = record;
+  const out = new ByteWriter();
+  encodePicoBinaryRecord(out, { ...record, body: body === null ? null : EMPTY_BYTES });
+  if (body === null) return [out.written()];
+  out.patchU32(out.length - BODY_LENGTH_BYTES, body.length);
+  return [out.written(), body];
+}
+
+/** A member that follows another one. */
+function* memberChunks(name: string, bytes: Uint8Array | null): Chunks {
+  if (bytes === null) {
+    yield utf8Encoder.encode(`,"${name}":null`);
+  } else if (isUtf8(bytes)) {
+    yield utf8Encoder.encode(`,"${name}":`);
+    yield* jsonStringChunks([bytes]);
+  } else {
+    yield utf8Encoder.encode(`,"${name}_b64":"`);
+    yield* base64Chunks([bytes]);
+    yield utf8Encoder.encode('"');
+  }
+}
+
+function sizeOf({ key, headers, body }: StoredRecord): number {
+  return headers.reduce((sum, { value }) => sum + (value?.length ?? 0), (key?.length ?? 0) + (body?.length ?? 0));
+}

@@ -1,0 +1,75 @@
+/**
+ * Finds members of a Pico JSON batch that were meant as data and would be dropped. Other unknown members are ignored, and so
+ * is any member whose value is null.
+ */
+import { PicoError } from "../../../lib/errors.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+
+type JsonObject = Readonly<Record<string, unknown>>;
+
+const RECORD_DATA = ["key", "key_b64", "headers", "body", "body_b64"];
+/** A record read from a page also has `seq` and its times. */
+const RECORD_MEMBERS: ReadonlySet<string> = new Set([...RECORD_DATA, "seq", "timestamp", "event_time"]);
+const HEADER_MEMBERS: ReadonlySet<string> = new Set(["name", "value", "value_b64"]);
+const BATCH_MEMBERS: ReadonlySet<string> = new Set(["records"]);
+/** A longer name is not a misspelling of any member. */
+const NAME_LENGTH_MAX = 16;
+
+export function checkBatchMembers(batch: JsonObject): void {
+  for (const name of unknownMembers(batch, BATCH_MEMBERS)) {
+    if (resembles(name, "records") && typeof batch[name] === "object") throw unknown("batch", name, 'put all records in "records"');
+    if (RECORD_DATA.includes(name)) throw unknown("batch", name, 'it belongs in each element of "records"');
+  }
+}
+
+export function checkRecordMembers(record: JsonObject, at: string): void {
+  for (const name of unknownMembers(record, RECORD_MEMBERS)) {
+    const meant = RECORD_DATA.find((member) => resembles(name, member));
+    if (meant !== undefined && !hasValue(record, meant.replace("_b64", ""))) throw unknown(at, name, `did you mean "${meant}"?`);
+    if (record.body === undefined && record.body_b64 === undefined) throw unknown(at, name, missing("body"));
+  }
+}
+
+export function checkHeaderMembers(header: JsonObject, at: string): void {
+  for (const name of unknownMembers(header, HEADER_MEMBERS)) {
+    const meant = ["value", "value_b64"].find((member) => resembles(name, member));
+    if (meant !== undefined && !hasValue(header, "value")) throw unknown(at, name, `did you mean "${meant}"?`);
+    if (header.value === undefined && header.value_b64 === undefined) throw unknown(at, name, missing("value"));
+  }
+}
+
+function unknownMembers(object: JsonObject, known: ReadonlySet<string>): string[] {
+  return Object.keys(object).filter((name) => !known.has(name) && object[name] !== null);
+}
+
+/** Whether the member is set, as text or as base64. */
+function hasValue(object: JsonObject, member: string): boolean {
+  return (object[member] ?? object[`${member}_b64`] ?? null) !== null;
+}
+
+/** Ignores letter case, separators, a plural, swapped letters and, in a long member, one missing letter. */
+function resembles(name: string, member: string): boolean {
+  if (name.length > NAME_LENGTH_MAX || name[0]?.toLowerCase() !== member[0]) return false;
+  const given = lettersOf(name);
+  const wanted = lettersOf(member);
+  if (given === wanted) return true;
+  return wanted.length > 5 && [...wanted].some((_, at) => wanted.slice(0, at) + wanted.slice(at + 1) === given);
+}
+
+function lettersOf(name: string): string {
+  const stem = name
+    .toLowerCase()
+    .replace("base64", "b64")
+    .replace(/[-_ ]|s$/g, "");
+  return [...stem].sort().join("");
+}
+
+function missing(member: string): string {
+  return `put the data in "${member}" (text) or "${member}_b64" (base64), or send "${member}": null to store none`;
+}
+
+function unknown(at: string, name: string, remedy: string): PicoError {
+  return new PicoError("bad_request", `${at} has the unknown member ${quoteInput(name)}, which would be dropped; ${remedy}`, {
+    what: "body",
+  });
+}

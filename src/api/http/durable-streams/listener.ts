@@ -1,0 +1,196 @@
+/** The Durable Streams listener, which dispatches by method to `create.ts`, `append.ts`, `read.ts` and `live.ts`. */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { WAITERS_MAX } from "../../../lib/limits.ts";
+import type { StreamInfo } from "../../../services/streams/stream-service.ts";
+import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
+import { parseStreamReference, reservedSegmentOf } from "../../../wire/stream-name.ts";
+import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
+import { LiveReads } from "../live/live-reads.ts";
+import { authorize } from "../pipeline/authorize.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
+import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
+import { originPolicyOf } from "../pipeline/origin-check.ts";
+import { OwnerRouting } from "../pipeline/owner-routing.ts";
+import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
+import { findSubscriptionsPath } from "../pipeline/subscriptions-path.ts";
+import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
+import { isCommittedRead, markCommitted } from "../server/committed-read.ts";
+import { durableStreamsTailEtag } from "../server/etag.ts";
+import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
+import { createHttpListener, type HttpListener } from "../server/listener.ts";
+import { isNotModified, preconditionOf } from "../server/preconditions.ts";
+import { bodyOfUnknownLength, NO_STORE } from "../server/response.ts";
+import { notAConfigRequest } from "../topics/config.ts";
+import { createTopic } from "../topics/lifecycle.ts";
+import { routeAgain, routeRequest } from "../topics/routing.ts";
+import type { TopicProtocol } from "../topics/topic-protocol.ts";
+import { appendToDurableStream } from "./append.ts";
+import type { DurableStreamsContext } from "./context.ts";
+import { absoluteLocation, createDurableStream } from "./create.ts";
+import { readCommittedDurableStream, readDurableStream } from "./read.ts";
+import { durableStreamsError, durableStreamsOptions, durableStreamsRedirect, durableStreamsResponse, streamHeaders } from "./responses.ts";
+import { subscriptionError } from "./subscription-responses.ts";
+import { serveSubscriptionRequest } from "./subscription-routes.ts";
+import { appendToDurableTopic, rejectTopicRead } from "./topic.ts";
+
+/** The protocol reserves it (section 6). */
+const CONTROL_PREFIX = /^\/__ds(\/|$)/;
+
+export function createDurableStreamsListener(base: ProtocolContext): HttpListener {
+  const liveReads = new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.durableStreams);
+  const context: DurableStreamsContext = { ...base, liveReads };
+  const { router, forwarder = null, redirectSigner } = base;
+  const routing = { router, forwarder, redirectSigner, listener: "durableStreams", redirect: durableStreamsRedirect } as const;
+  const routed = new OwnerRouting(routing);
+  const forwarded = new OwnerRouting({ ...routing, forwarder: base.tokenForwarder ?? forwarder });
+  const routingOfSubscription = ({ headers }: Exchange) => (headers.authorization === undefined ? routed : forwarded);
+
+  const topicProtocol: TopicProtocol = {
+    context,
+    listener: "durableStreams",
+    names: DURABLE_STREAMS_HEADERS,
+    routing: routed,
+    respond: durableStreamsResponse,
+    locationOf: (exchange, name) => absoluteLocation(context, exchange, name),
+    checkWrite(exchange) {
+      normalizeWriteHeaders(exchange, DURABLE_STREAMS_HEADERS.closed);
+      rejectMisspelledHeaders(exchange.headers, IGNORED_BY_DURABLE_STREAMS);
+    },
+    serveStream(exchange, name) {
+      const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
+      exchange.gate = base.gate ?? null;
+      const serve = () => (isFork ? dispatchFork(topicProtocol, exchange, name) : dispatch(topicProtocol, exchange, name));
+      return routed.route(exchange, name, serve, isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
+    },
+    append: (exchange, topic) => appendToDurableTopic(topicProtocol, exchange, topic),
+    read: (_, topic) => rejectTopicRead(topic),
+  };
+
+  const protocol: PipelineProtocol = {
+    authorize: (exchange) => authorize(base, "durableStreams", exchange),
+    handle(exchange) {
+      const path = findSubscriptionsPath(base, exchange.rawPath);
+      if (path !== null) return serveSubscriptionRequest(base, routingOfSubscription(exchange), exchange, path);
+      return exchange.rawPath === "/" ? rejectRoot(exchange) : routeRequest(topicProtocol, exchange);
+    },
+    preflight: durableStreamsOptions,
+    errorResponse: (exchange, error) =>
+      (findSubscriptionsPath(base, exchange.rawPath) === null ? durableStreamsError : subscriptionError)(exchange, error, base.log),
+    reroute(exchange, error) {
+      if (findSubscriptionsPath(base, exchange.rawPath) === null) return routeAgain(topicProtocol, exchange, error);
+      return routingOfSubscription(exchange).reroute(exchange, error);
+    },
+    forwardHeaders: () => base.forwardHeaders,
+  };
+  const { clock, observers, startGate, onInvariantBroken } = base;
+  const pipeline = new Pipeline(protocol, {
+    policy: originPolicyOf(base),
+    clock,
+    observer: observers?.durableStreams,
+    startGate,
+    onInvariantBroken,
+  });
+  return createHttpListener(base, pipeline.handle, (error) => {
+    base.log.error("request failed before it reached the protocol", { error });
+    return new Response("the server failed; its log has the cause", { status: 500, headers: { "content-type": "text/plain" } });
+  });
+}
+
+function checkTarget(exchange: Exchange, name: string): void {
+  checkReserved(exchange, name);
+  if (exchange.topicId === null && exchange.rawQuery !== "") checkStreamSelector(name, queryOf(exchange));
+}
+
+function dispatch(protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+  const { context } = protocol;
+  checkTarget(exchange, name);
+  if (exchange.method === "POST" || exchange.method === "PUT") protocol.checkWrite(exchange);
+  switch (exchange.method) {
+    case "POST":
+      return appendToDurableStream(context, exchange, name);
+    case "GET":
+      return readDurableStream(context, exchange, name);
+    case "HEAD":
+      return headOfDurableStream(context, exchange, name);
+    case "PUT":
+      if (readShape(exchange.headers, DURABLE_STREAMS_HEADERS) !== null) return createTopic(protocol, exchange, name);
+      return createDurableStream(context, exchange, name);
+    case "DELETE":
+      return context.service
+        .delete(name, preconditionOf(exchange.headers))
+        .then(() => durableStreamsResponse(exchange, 204, null, { "cache-control": NO_STORE }));
+    default:
+      throw methodNotAllowed(exchange);
+  }
+}
+
+async function dispatchCommitted(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
+  checkTarget(exchange, name);
+  if (exchange.method === "GET") return markCommitted(await readCommittedDurableStream(context, exchange, name));
+  return markCommitted(headResponse(exchange, await context.committed.head(name)));
+}
+
+/** The owner of the source creates a fork. If the fork's name already exists, the owner of that name responds instead. */
+async function dispatchFork(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+  const { context, routing } = protocol;
+  const serve = () => dispatch(protocol, exchange, name);
+  const sourceName = absoluteName(exchange, parseStreamReference(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? ""));
+  if ((await context.topics.lookUp(sourceName)) !== null) {
+    throw new PicoError("bad_request", `header Stream-Forked-From names the topic ${sourceName}; only a plain stream can be forked`, {
+      what: DURABLE_STREAMS_HEADERS.forkedFrom,
+    });
+  }
+  const route = await context.router.route(sourceName, "durableStreams");
+  if (route.kind === "here" || (await isTaken(context, name))) return serve();
+  return routing.route(exchange, sourceName, serve);
+}
+
+async function isTaken(context: DurableStreamsContext, name: string): Promise<boolean> {
+  try {
+    await context.service.head(name);
+    return true;
+  } catch (error) {
+    if (isPicoError(error, "not_found")) return false;
+    if (isPicoError(error, "gone")) return true;
+    throw error;
+  }
+}
+
+async function headOfDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
+  return headResponse(exchange, await context.service.head(name));
+}
+
+function headResponse(exchange: Exchange, info: StreamInfo): Response {
+  const head = { ...streamHeaders(info), etag: durableStreamsTailEtag(info) };
+  if (isNotModified(exchange.headers, head.etag)) return durableStreamsResponse(exchange, 304, null, head);
+  return durableStreamsResponse(exchange, 200, bodyOfUnknownLength(), head);
+}
+
+/** Allows reads under `/_sys`. Apart from `/_streams`, the other reserved paths belong to unsupported features. */
+function checkReserved(exchange: Exchange, name: string): void {
+  if (CONTROL_PREFIX.test(name)) {
+    throw new PicoError("not_found", "/__ds is reserved, and has only /subscriptions and /jwks.json", { what: "path" });
+  }
+  const reserved = reservedSegmentOf(name);
+  if (reserved === null) return;
+  const isWrite = exchange.method === "PUT" || exchange.method === "POST" || exchange.method === "DELETE";
+  if (isWrite) throw new PicoError("bad_request", `names under /${reserved} are reserved for the server`, { what: "path" });
+  if (reserved === "_streams") throw notAConfigRequest();
+  if (reserved !== "_sys") throw new PicoError("not_found", "no such stream");
+}
+
+function rejectRoot(exchange: Exchange): Response {
+  switch (exchange.method) {
+    case "GET":
+    case "HEAD":
+    case "DELETE":
+      throw new PicoError("not_found", "/ is not a stream; this protocol has no list of streams");
+    case "PUT":
+    case "POST":
+      throw new PicoError("bad_request", "/ is not a stream; put a stream name in the path", { what: "path" });
+    default:
+      throw methodNotAllowed(exchange);
+  }
+}

@@ -1,0 +1,104 @@
+/** Responses of the Durable Streams protocol: status codes, plain-text errors and stream state headers. */
+import { closedAt } from "../../../lib/errors.ts";
+import type { StreamInfo } from "../../../services/streams/stream-service.ts";
+import { type Rejection, toRejection } from "../../../wire/error-table.ts";
+import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
+import { formatTimestamp } from "../../../wire/rfc3339.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
+import { allowedMethods, preflightHeaders } from "../pipeline/preflight.ts";
+import { addRetentionHeaders } from "../pipeline/retention-headers.ts";
+import { padOffset } from "../server/etag.ts";
+import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
+import { addCorsHeaders, type Body, buildAck, buildResponse, NO_STORE } from "../server/response.ts";
+
+const ALLOWED_HEADERS =
+  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Files, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Retention-Ms, Stream-Retention-Bytes, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read, Stream-Partitions, Stream-Segments";
+const EXPOSED_HEADERS =
+  "Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, Stream-Retention-Ms, Stream-Retention-Bytes, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, Stream-Partitions, Stream-Segments, Stream-Partition, Stream-Segment, Stream-Next-Segments, Stream-Topic-Version, etag, content-type, location, retry-after";
+
+export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
+  return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
+}
+
+export function durableStreamsAck(exchange: Exchange, status: 200 | 204): Response {
+  return buildAck(exchange, status, EXPOSED_HEADERS);
+}
+
+export function durableStreamsRedirect(exchange: Exchange, location: string): Response {
+  const head: ResponseHeaders = { location, "cache-control": NO_STORE };
+  addCorsHeaders(exchange, head, EXPOSED_HEADERS);
+  return new Response(null, { status: 307, headers: head });
+}
+
+export function durableStreamsOptions(exchange: Exchange): Response {
+  return durableStreamsResponse(exchange, 204, null, preflightHeaders(exchange, ALLOWED_HEADERS, EXPOSED_HEADERS));
+}
+
+/** Converts any error to a response. Errors that become a 500 are logged with their cause. */
+export function durableStreamsError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
+  const rejection = closeFirst(toRejection(error));
+  // A deleted stream that still has forks conflicts with recreating or forking it (Durable Streams protocol, section 4.2).
+  const status = rejection.errorCode === "gone" && exchange.method === "PUT" ? 409 : rejection.status;
+  if (status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
+  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection) };
+  if (exchange.method === "HEAD") return durableStreamsResponse(exchange, status, null, head);
+  if (status === 503) {
+    head["content-type"] = "application/json";
+    return durableStreamsResponse(exchange, status, JSON.stringify({ error: rejection.code, message: rejection.message }), head);
+  }
+  head["content-type"] = "text/plain; charset=utf-8";
+  return durableStreamsResponse(exchange, status, rejection.message, head);
+}
+
+/** On a closed stream a producer gets the `closed` error, whatever its sequence (section 5.2.1). */
+function closeFirst(rejection: Rejection): Rejection {
+  const { closedAt: tail } = rejection.details;
+  return typeof tail === "number" ? toRejection(closedAt(tail)) : rejection;
+}
+
+/** The headers that describe a stream's state, sent in response to PUT and HEAD. */
+export function streamHeaders(info: StreamInfo): ResponseHeaders {
+  const head: ResponseHeaders = {
+    "content-type": info.settings.contentType,
+    "cache-control": NO_STORE,
+    "Stream-Next-Offset": padOffset(info.nextOffset),
+  };
+  if (info.settings.ttlSeconds !== null) head["Stream-TTL"] = String(info.settings.ttlSeconds);
+  if (info.settings.expiresAtMs !== null) head["Stream-Expires-At"] = formatTimestamp(info.settings.expiresAtMs);
+  addRetentionHeaders(head, info.settings.retention, DURABLE_STREAMS_HEADERS);
+  if (info.isClosed) head["Stream-Closed"] = "true";
+  return head;
+}
+
+function errorHeaders(exchange: Exchange, { errorCode, details, status }: Rejection): ResponseHeaders {
+  const { headers } = exchange;
+  const head: ResponseHeaders = {};
+  switch (errorCode) {
+    case "closed":
+      head["Stream-Closed"] = "true";
+      if (typeof details.tail === "number") head["Stream-Next-Offset"] = padOffset(details.tail);
+      // The official producer treats every 409 as a gap. Without these headers it assumes that the gap starts at 0 and retries forever.
+      if (headers["producer-seq"] !== undefined) {
+        head["Producer-Expected-Seq"] = headers["producer-seq"];
+        head["Producer-Received-Seq"] = headers["producer-seq"];
+      }
+      break;
+    case "bad_request":
+    case "sequence_gap":
+    case "stale_sequence":
+      if (details.expected === undefined) break;
+      head["Producer-Expected-Seq"] = String(details.expected);
+      head["Producer-Received-Seq"] = String(details.received);
+      break;
+    case "fenced":
+      head["Producer-Epoch"] = String(details.producerEpoch);
+      break;
+    case "method_not_allowed":
+      head.allow = allowedMethods(exchange);
+      break;
+    default:
+      break;
+  }
+  if (status === 503) head["retry-after"] = String(details.retryAfterSeconds ?? 1);
+  return head;
+}

@@ -1,0 +1,44 @@
+/** Appends to a whole topic. This protocol has no keys, so each request goes to one segment, and its offsets are that segment's. */
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
+import { checkFields } from "../../../wire/schema-check.ts";
+import { padOffset } from "../server/etag.ts";
+import type { Exchange } from "../server/exchange.ts";
+import { writeToTopic } from "../topics/append.ts";
+import type { TopicProtocol } from "../topics/topic-protocol.ts";
+import { emptyArray, readAppendRequest, recordsOf, rethrowAsGap } from "./append.ts";
+import { durableStreamsResponse } from "./responses.ts";
+import { durableStreamsAppendHeaders } from "./schemas.ts";
+
+export async function appendToDurableTopic(protocol: TopicProtocol, exchange: Exchange, topic: TopicEntry): Promise<Response> {
+  const { context } = protocol;
+  const body = await context.bodies.read(exchange);
+  checkFields(durableStreamsAppendHeaders, exchange.headers);
+  const { producer, mimeType, close, streamSeq } = readAppendRequest(exchange.headers, topic.name, body);
+  if (streamSeq !== null) {
+    throw new PicoError("bad_request", `header Stream-Seq orders the appends to one stream, and ${topic.name} is a topic; leave it out`, {
+      what: DURABLE_STREAMS_HEADERS.seq,
+    });
+  }
+  const records = mimeType === null ? [] : await recordsOf(context, body, mimeType);
+  if (mimeType !== null && records.length === 0) throw emptyArray();
+  // The official producers pipeline their requests, and drop a batch that is overtaken unless they are told of a gap.
+  const write = { records, producer, mimeType, close, isGapless: producer !== null };
+  return writeToTopic(protocol, exchange, topic, write, ([part], head) => {
+    if (part !== undefined) head["Stream-Next-Offset"] = padOffset(part.result.nextOffset);
+    // For a producer, the status distinguishes new data from a duplicate.
+    return durableStreamsResponse(exchange, producer !== null && typeof part?.result.startOffset === "number" ? 200 : 204, null, head);
+  }).catch((error: unknown) => {
+    if (isPicoError(error, "bad_request") && error.details.expected === "0") return rethrowAsGap(context.clock, error);
+    throw error;
+  });
+}
+
+export function rejectTopicRead(topic: TopicEntry): never {
+  const noun = segmentNoun(topic);
+  const remedy = `add ?${noun}=N with an id from /_sys/topics${topic.name}, or read the whole topic on the Pico listener`;
+  throw new PicoError("bad_request", `${topic.name} is a topic, and this protocol's offsets belong to one ${noun}; ${remedy}`, {
+    what: noun,
+  });
+}

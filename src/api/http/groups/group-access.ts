@@ -1,0 +1,70 @@
+/**
+ * Applies a token to a request about a group. The token must cover every stream that the request names, and every stream that the group
+ * already has. A group whose name begins with a slash also belongs to that part of the namespace, as a stream does.
+ */
+import type { Grant } from "../../../services/auth/grant.ts";
+import type { GroupService } from "../../../services/groups/group-service.ts";
+import { checkStreamName } from "../../../wire/stream-name.ts";
+
+const SEGMENT_QUERY = /\?(?:partition|segment)=\d+$/;
+
+export class GroupAccess {
+  /** `grant` is null if auth is off. */
+  constructor(private readonly grant: Grant | null) {}
+
+  /** Returns the stored name of a group. A token with automatic prefixes has groups of its own. */
+  groupName(given: string): string {
+    const { grant } = this;
+    const name = grant?.resolve(given) ?? given;
+    if (grant !== null && name.startsWith("/") && !grant.covers(name)) throw grant.notCovered(`the group ${JSON.stringify(given)}`);
+    return name;
+  }
+
+  /** Returns the service for one request. */
+  restrict(groups: GroupService): GroupService {
+    const { grant } = this;
+    if (grant === null || grant.coversAllStreams) return groups;
+    return groups.guardedBy((streams) => {
+      if (!streams.every((name) => grant.covers(name))) throw grant.refusal("does not cover all streams of this group; use another group");
+    });
+  }
+
+  /** Returns the absolute name of a stream or topic in the request. */
+  streamName(given: string): string {
+    const name = this.grant?.resolve(given) ?? given;
+    checkStreamName(name);
+    this.grant?.require("read", name);
+    return name;
+  }
+
+  /**
+   * Like `streamName`, for a name that may have the query of a partition or segment. If a stream has that whole name, it is the one
+   * meant, which `isNameTaken` tells.
+   */
+  unitName(given: string, isNameTaken: (name: string) => boolean): string {
+    const { grant } = this;
+    if (grant === null) return given;
+    const unit = grant.resolve(given);
+    grant.require("read", isNameTaken(unit) ? unit : unit.replace(SEGMENT_QUERY, ""));
+    return unit;
+  }
+
+  /** Returns a stream, topic or unit as the client names it. */
+  readonly shown = (name: string): string => this.grant?.relative(name) ?? name;
+
+  /** A list does not load the groups, so a token that does not cover all streams sees only the groups that belong to it by name. */
+  listedPrefixes(given: string): readonly string[] {
+    const { grant } = this;
+    if (grant === null || (grant.coversAllStreams && grant.namePrefix === null)) return [given];
+    if (grant.namePrefix !== null) return grant.coversPrefix(grant.resolve(given)) ? [grant.resolve(given)] : [];
+    if (grant.coversPrefix(given)) return [given];
+    const own = grant.scope.streams.flatMap((matcher) => ("prefix" in matcher && matcher.prefix.startsWith(given) ? [matcher.prefix] : []));
+    return [...new Set(own)].filter((prefix) => !own.some((other) => other !== prefix && prefix.startsWith(other))).sort();
+  }
+
+  /** The inverse of `groupName`. */
+  listedName(name: string): string {
+    const short = this.shown(name);
+    return short === name ? name : short.slice(1);
+  }
+}

@@ -1,0 +1,66 @@
+/** `PUT /{name}`: creates a stream, or confirms that it exists with the same settings. */
+
+import { PicoError } from "../../../lib/errors.ts";
+import type { CreateRequest } from "../../../services/streams/stream-service.ts";
+import { isFlagSet } from "../../../wire/field-schemas.ts";
+import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../../wire/header-names.ts";
+import { parsePicoTimestamp } from "../../../wire/rfc3339.ts";
+import { checkFields, invalidField } from "../../../wire/schema-check.ts";
+import { encodeStreamPath } from "../../../wire/stream-name.ts";
+import { readRetentionHeaders } from "../pipeline/retention-headers.ts";
+import { type Exchange, type HeaderRecord, requestedName } from "../server/exchange.ts";
+import { readU64 } from "../server/header-values.ts";
+import { createConditionally } from "../server/preconditions.ts";
+import { decodePicoBody } from "./append.ts";
+import type { PicoContext } from "./context.ts";
+import { rejectTickets } from "./payload-records.ts";
+import { picoResponse, stateHeaders } from "./responses.ts";
+import { picoCreateHeaders } from "./schemas.ts";
+
+export async function createInPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
+  const body = await context.bodies.read(exchange);
+  const request = readCreateRequest(exchange.headers, name);
+  // Not awaited on their own, so the decoded records can be collected while the create waits.
+  const { isNew, info } = await Promise.resolve(decodePicoBody(context.work, exchange.headers, body)).then((records) => {
+    rejectTickets(records);
+    return createConditionally(context.service, exchange.headers, { ...request, records });
+  });
+  const head = stateHeaders(info);
+  if (isNew) head.location = picoLocation(exchange, name);
+  return picoResponse(exchange, isNew ? 201 : 200, null, head);
+}
+
+export function picoLocation(exchange: Exchange, name: string): string {
+  return (exchange.forwarded ?? exchange).basePath + encodeStreamPath(requestedName(exchange, name));
+}
+
+function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {
+  checkFields(picoCreateHeaders, headers);
+  const ttlSeconds = readU64("header", PICO_HEADERS.ttl, headers[PICO_HEADERS.ttl]);
+  const expiresAtMs = readExpiry(headers[PICO_HEADERS.expiresAt]);
+  if (ttlSeconds !== null && expiresAtMs !== null) {
+    throw new PicoError("bad_request", "headers Pico-TTL and Pico-Expires-At are mutually exclusive; send only one", {
+      what: PICO_HEADERS.expiresAt,
+    });
+  }
+  const contentType = headers["content-type"];
+  return {
+    name,
+    contentType: contentType === undefined || contentType === "" ? DEFAULT_CONTENT_TYPE : contentType,
+    ttlSeconds,
+    expiresAtMs,
+    retention: readRetentionHeaders(headers, PICO_HEADERS),
+    isClosed: isFlagSet(headers[PICO_HEADERS.closed]),
+    fork: null,
+    mayBeFork: true,
+  };
+}
+
+function readExpiry(text: string | undefined): number | null {
+  if (text === undefined || text === "") return null;
+  const expiresAtMs = parsePicoTimestamp(text);
+  if (expiresAtMs === null) {
+    throw invalidField("header", PICO_HEADERS.expiresAt, "a UTC timestamp such as 2100-01-01T00:00:00Z, or unix milliseconds", text);
+  }
+  return expiresAtMs;
+}

@@ -1,0 +1,162 @@
+/**
+ * Routes a Pico request and dispatches it by method to `create.ts`, `append.ts`, `read.ts`, `live.ts` or `head-delete.ts`. Used
+ * by the Pico listener, and by the admin listener under a path prefix.
+ */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { PICO_HEADERS } from "../../../wire/header-names.ts";
+import { reservedSegmentOf } from "../../../wire/stream-name.ts";
+import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
+import { serveGroupRequest } from "../groups/routes.ts";
+import { isGroupsPath } from "../paths/groups-path.ts";
+import { isPayloadsPath } from "../paths/payloads-path.ts";
+import { authorize } from "../pipeline/authorize.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
+import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
+import type { PipelineProtocol } from "../pipeline/pipeline.ts";
+import { findSubscriptionsPath } from "../pipeline/subscriptions-path.ts";
+import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
+import { isCommittedRead, markCommitted } from "../server/committed-read.ts";
+import { type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
+import { notAConfigRequest } from "../topics/config.ts";
+import { createTopic } from "../topics/lifecycle.ts";
+import { routeAgain, routeRequest } from "../topics/routing.ts";
+import type { TopicProtocol } from "../topics/topic-protocol.ts";
+import { appendToPico } from "./append.ts";
+import type { PicoContext } from "./context.ts";
+import { createInPico, picoLocation } from "./create.ts";
+import { committedHeadOfPico, deleteFromPico, headOfPico } from "./head-delete.ts";
+import { listPico } from "./list.ts";
+import { servePayloadRequest } from "./payload-routes.ts";
+import { readCommittedFromPico, readFromPico } from "./read.ts";
+import { bodylessNotFound, picoError, picoOptions, picoResponse } from "./responses.ts";
+import { appendToPicoTopic } from "./topic-append.ts";
+import { readPicoTopic } from "./topic-read.ts";
+import { rejectUnsupportedHeaders, rejectUnsupportedPath } from "./unsupported.ts";
+
+/** `context` returns null while the node is not serving. */
+export function picoProtocol(context: () => PicoContext | null, log: ProtocolContext["log"]): PipelineProtocol {
+  let cached: TopicProtocol | null = null;
+  const topicProtocol = (current: PicoContext): TopicProtocol => {
+    if (cached?.context !== current) cached = topicProtocolOf(current);
+    return cached;
+  };
+  const serving = (): PicoContext => {
+    const current = context();
+    if (current === null) throw unavailable("this node is starting or stopping");
+    return current;
+  };
+  return {
+    authorize: (exchange) => authorize(serving(), "pico", exchange),
+    handle(exchange) {
+      const current = serving();
+      if (isGroupsPath(exchange.rawPath)) return serveGroupRequest(topicProtocol(current), exchange);
+      if (isPayloadsPath(exchange.rawPath)) return servePayloadRequest(current, exchange);
+      return exchange.rawPath === "/" ? handleRoot(current, exchange) : routeRequest(topicProtocol(current), exchange);
+    },
+    preflight: picoOptions,
+    errorResponse: (exchange, error) => picoError(exchange, error, log),
+    reroute(exchange, error) {
+      const current = context();
+      return current === null ? null : routeAgain(topicProtocol(current), exchange, error);
+    },
+    forwardHeaders: () => context()?.forwardHeaders,
+  };
+}
+
+function topicProtocolOf(context: PicoContext): TopicProtocol {
+  const protocol: TopicProtocol = {
+    context,
+    listener: "pico",
+    names: PICO_HEADERS,
+    routing: context.routing,
+    respond: picoResponse,
+    locationOf: picoLocation,
+    checkWrite(exchange) {
+      normalizeWriteHeaders(exchange, PICO_HEADERS.closed);
+      rejectMisspelledHeaders(exchange.headers, IGNORED_BY_PICO);
+      if (exchange.method === "PUT") rejectUnsupportedHeaders(exchange.headers, PICO_HEADERS.partitions, PICO_HEADERS.segments);
+    },
+    serveStream(exchange, name) {
+      exchange.gate = context.gate ?? null;
+      const committed = isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null;
+      return context.routing.route(exchange, name, () => dispatch(context, protocol, exchange, name), committed);
+    },
+    append: (exchange, topic) => appendToPicoTopic(protocol, exchange, topic),
+    read: (exchange, topic) => readPicoTopic(context, exchange, topic),
+  };
+  return protocol;
+}
+
+function checkTarget(exchange: Exchange, name: string): void {
+  const reserved = reservedSegmentOf(name);
+  if (reserved !== null) checkReserved(exchange, reserved);
+  if (exchange.topicId === null && exchange.rawQuery !== "") checkStreamSelector(name, queryOf(exchange));
+}
+
+function dispatch(context: PicoContext, protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+  checkTarget(exchange, name);
+  if (exchange.method === "POST" || exchange.method === "PUT") protocol.checkWrite(exchange);
+  switch (exchange.method) {
+    case "POST":
+      return appendToPico(context, exchange, name);
+    case "GET":
+      return readFromPico(context, exchange, name);
+    case "HEAD":
+      return headOfPico(context, exchange, name);
+    case "PUT":
+      rejectSubscriptionPath(context, exchange);
+      return readShape(exchange.headers, PICO_HEADERS) === null
+        ? createInPico(context, exchange, name)
+        : createTopic(protocol, exchange, name);
+    case "DELETE":
+      return deleteFromPico(context, exchange, name);
+    default:
+      throw methodNotAllowed(exchange);
+  }
+}
+
+async function dispatchCommitted(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
+  checkTarget(exchange, name);
+  const read = exchange.method === "HEAD" ? committedHeadOfPico : readCommittedFromPico;
+  return markCommitted(await read(context, exchange, name));
+}
+
+/** `/` is not a stream; reading it lists the streams. */
+function handleRoot(context: PicoContext, exchange: Exchange): MaybePromise<Response> {
+  switch (exchange.method) {
+    case "GET":
+    case "HEAD":
+      return listPico(context, exchange);
+    case "PUT":
+    case "POST":
+      throw new PicoError("bad_request", "/ is not a stream; put a stream name in the path", { what: "path" });
+    case "DELETE":
+      throw bodylessNotFound();
+    default:
+      throw methodNotAllowed(exchange);
+  }
+}
+
+/** A stream of such a name would hide the subscription from the Durable Streams listener. */
+function rejectSubscriptionPath(context: ProtocolContext, { rawPath }: Exchange): void {
+  if (findSubscriptionsPath(context, rawPath) === null) return;
+  const message =
+    "this path belongs to subscriptions, which the Durable Streams listener serves; send the request to its port (--ds-listen)";
+  throw new PicoError("bad_request", message, { what: "path" });
+}
+
+/** Allows reads under `/_sys`. Apart from `/_streams`, the other reserved paths belong to unsupported features. */
+function checkReserved(exchange: Exchange, reserved: string): void {
+  const isWrite = exchange.method === "PUT" || exchange.method === "POST" || exchange.method === "DELETE";
+  if (reserved === "_sys") {
+    if (isWrite) throw new PicoError("bad_request", "names under /_sys are reserved for the server", { what: "path" });
+    return;
+  }
+  if (reserved === "_streams" && exchange.method === "PUT") {
+    throw new PicoError("bad_request", "names under /_streams are reserved for the server", { what: "path" });
+  }
+  if (reserved === "_streams") throw notAConfigRequest();
+  rejectUnsupportedPath(`/${reserved}`);
+}

@@ -1,0 +1,141 @@
+/** `GET /`: lists streams. */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { type Job, waitFor } from "../../../lib/async/work-queue.ts";
+import { ByteWriter, decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../lib/limits.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
+import type { ListItem, ListRequest, ListResult, StreamService } from "../../../services/streams/stream-service.ts";
+import { toCount } from "../../../wire/integers.ts";
+import { formatTimestamp } from "../../../wire/rfc3339.ts";
+import { checkFields, invalidField } from "../../../wire/schema-check.ts";
+import { reservedSegmentOf } from "../../../wire/stream-name.ts";
+import { type Exchange, queryOf } from "../server/exchange.ts";
+import { readU64 } from "../server/header-values.ts";
+import { bodyOf, NO_STORE } from "../server/response.ts";
+import type { PicoContext } from "./context.ts";
+import { picoResponse } from "./responses.ts";
+import { PICO_LIST_PARAMETERS, picoListQuery } from "./schemas.ts";
+
+/** Streams listed per step. A list that ends within its first step bypasses the work queue. */
+const STEP_ITEMS = 32;
+
+/** Lists one page of streams, in byte order of their names. Any node can serve it. */
+export function listPico(context: PicoContext, exchange: Exchange): MaybePromise<Response> {
+  exchange.operation = "list";
+  const query = queryOf(exchange);
+  checkFields(picoListQuery, query.pick(PICO_LIST_PARAMETERS));
+  const limit = toCount(readU64("parameter", "limit", query.get("limit")) ?? 0n);
+  const cursor = query.get("cursor");
+  const { grant } = exchange;
+  const resolve = (name: string) => grant?.resolve(name) ?? name;
+  const startAfter = query.get("start_after");
+  const request: ListRequest = {
+    prefix: resolve(query.get("prefix") ?? "/"),
+    after: cursor ? decodeListCursor(cursor) : startAfter ? resolve(startAfter) : null,
+    limit: Math.min(limit === 0 ? LIST_LIMIT_DEFAULT : limit, LIST_LIMIT_MAX),
+  };
+  const respond = (body: Uint8Array) =>
+    picoResponse(exchange, 200, bodyOf(body), { "content-type": "application/json", "cache-control": NO_STORE });
+  const finish = (first: ListResult): MaybePromise<Response> => {
+    const body = new ListBody(grant);
+    if (!first.hasMore || request.limit <= STEP_ITEMS) return respond(body.add(first).finish());
+    const lane = request.limit > LIST_LIMIT_DEFAULT ? "largeList" : "list";
+    return context.work.run(lane, listRest(context.service, request, first, body), exchange.request.signal).then(respond);
+  };
+  if (grant !== null && !grant.coversPrefix(request.prefix || "/")) return listOne(context.service, grant, request).then(finish);
+  const first = context.service.list({ ...request, limit: Math.min(request.limit, STEP_ITEMS) });
+  return first instanceof Promise ? first.then(finish) : finish(first);
+}
+
+/** A token that covers a name, but not all that begin with it, sees only that one. */
+async function listOne(service: StreamService, grant: Grant, { prefix, after }: ListRequest): Promise<ListResult> {
+  if (!grant.covers(prefix)) throw grant.notCovered(`all streams with the prefix ${JSON.stringify(prefix)}, so list a longer prefix`);
+  const { items } = await service.list({ prefix, after, limit: 1 });
+  return { items: items.filter(({ name }) => name === prefix), hasMore: false };
+}
+
+/** Each step continues after the last name, so a stream that exists throughout is listed exactly once. */
+function* listRest(service: StreamService, { prefix, limit }: ListRequest, first: ListResult, body: ListBody): Job<Uint8Array> {
+  body.add(first);
+  for (let left = limit - first.items.length; left > 0 && body.next !== null; ) {
+    yield;
+    const part = yield* waitFor(service.list({ prefix, after: body.next, limit: Math.min(left, STEP_ITEMS), isContinuation: true }));
+    body.add(part);
+    left -= part.items.length;
+  }
+  return body.finish();
+}
+
+/** The JSON of a list, encoded as its parts arrive. */
+class ListBody {
+  /** The name after which the list continues; null at its end. */
+  next: string | null = null;
+  readonly #out = new ByteWriter();
+  #isEmpty = true;
+
+  constructor(private readonly grant: Grant | null) {
+    this.#write('{"items":[');
+  }
+
+  add({ items, hasMore }: ListResult): this {
+    this.next = hasMore ? (items.at(-1)?.name ?? null) : null;
+    const shown = items
+      .filter((item) => reservedSegmentOf(item.name) === null)
+      .map((item) => encodeItem(listedName(this.grant, item.name), item));
+    if (shown.length === 0) return this;
+    this.#write((this.#isEmpty ? "" : ",") + shown.join(","));
+    this.#isEmpty = false;
+    return this;
+  }
+
+  finish(): Uint8Array {
+    this.#write(this.next === null ? "]}" : `],"next":"${encodeListCursor(this.next)}"}`);
+    return this.#out.written();
+  }
+
+  #write(text: string): void {
+    this.#out.bytes(utf8Encoder.encode(text));
+  }
+}
+
+/** An automatic prefix is left out, with its last slash if it has one. */
+function listedName(grant: Grant | null, name: string): string {
+  const relative = grant?.relative(name) ?? name;
+  return relative === name ? name : name.slice(grant?.namePrefix?.length);
+}
+
+/** Builds the JSON by hand, because a TTL can be any u64, which a JavaScript number cannot represent. */
+function encodeItem(name: string, item: ListItem): string {
+  const { contentType, ttlSeconds, expiresAtMs, retention } = item.settings;
+  let text = `{"name":${JSON.stringify(name)},"content_type":${JSON.stringify(contentType)},"partitions":${item.topic?.active.length ?? 1},"closed":${item.isClosed}`;
+  const scaling = item.topic?.scaling ?? null;
+  if (scaling !== null) text += `,"min_segments":${scaling.minSegments},"max_segments":${scaling.maxSegments}`;
+  if (ttlSeconds !== null) text += `,"ttl":${ttlSeconds}`;
+  if (expiresAtMs !== null) text += `,"expires_at":"${formatTimestamp(expiresAtMs)}"`;
+  if (retention !== undefined && retention.ms !== null) text += `,"retention_ms":${retention.ms}`;
+  if (retention !== undefined && retention.bytes !== null) text += `,"retention_bytes":${retention.bytes}`;
+  if (item.startOffset !== null) text += `,"start_seq":${item.startOffset}`;
+  if (item.nextOffset !== null) text += `,"next_seq":${item.nextOffset}`;
+  return `${text}}`;
+}
+
+function encodeListCursor(name: string): string {
+  return utf8Encoder.encode(name).toBase64({ alphabet: "base64url", omitPadding: true });
+}
+
+function decodeListCursor(cursor: string): string {
+  const name = /^[A-Za-z0-9_-]+$/.test(cursor) ? decodeBase64Url(cursor) : null;
+  if (name?.startsWith("/")) return name;
+  throw invalidField("parameter", "cursor", "the next field of the previous response", cursor);
+}
+
+function decodeBase64Url(text: string): string | null {
+  try {
+    return decodeUtf8(Uint8Array.fromBase64(text, { alphabet: "base64url" }));
+  } catch (error) {
+    if (error instanceof SyntaxError) return null;
+    throw new PicoError("internal", "a list cursor could not be decoded", {}, error);
+  }
+}

@@ -1,0 +1,95 @@
+/** Requests and encodes one page of a Pico read. Shared by catch-up and live reads. */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import type { WorkQueue } from "../../../lib/async/work-queue.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import type { ReadPage, ReadRequest } from "../../../services/streams/stream-service.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+import { collectPieces } from "../codec/chunks.ts";
+import {
+  encodePicoBinaryItems,
+  encodePicoJsonPage,
+  isOversized,
+  PageCache,
+  partsOf,
+  picoJsonChunks,
+  SteppedPageCache,
+} from "../codec/page-encoding.ts";
+import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
+import { type Body, sharedBody } from "../server/response.ts";
+import { respondWhenEncoded } from "../server/response-budget.ts";
+import { picoResponse } from "./responses.ts";
+import type { PicoFormat } from "./unbounded-read.ts";
+
+/** Response bodies, encoded once for all readers of a page. */
+const jsonBodies = new SteppedPageCache<Body>(function* (page) {
+  return isOversized(page) ? sharedBody(yield* collectPieces(picoJsonChunks(page))) : yield* encodePicoJsonPage(page);
+});
+const binaryBodies = new SteppedPageCache(function* (page) {
+  return sharedBody(yield* encodePicoBinaryItems(page, page.next - page.from));
+});
+const rawBodies = new PageCache((page) => sharedBody(partsOf(page)));
+
+const FORMATS: readonly string[] = ["json", "binary", "raw"] satisfies PicoFormat[];
+
+/** The parsed parameters of a read. */
+export interface PicoRead {
+  readonly from: ReadRequest["from"];
+  /** 0 means no limit. */
+  readonly recordsMax: number;
+  /** 0 means no limit, so the response may span many pages. */
+  readonly bytesMax: number;
+  /** The size of each page if `bytesMax` is 0. */
+  readonly pageBytesMax: number;
+  /** Validated only when a page is encoded, because a 304 takes precedence over an invalid format. */
+  readonly format: string;
+  readonly live: string | undefined;
+  readonly cursor: string | undefined;
+  /** True if the position came from `Last-Event-ID`, which is not part of a cache key. */
+  readonly isHeaderPosition: boolean;
+}
+
+/** Builds the request for the first page of a read. */
+export function pageRequest(name: string, read: PicoRead): ReadRequest {
+  return { name, from: read.from, recordsMax: read.recordsMax, bytesMax: read.bytesMax === 0 ? read.pageBytesMax : read.bytesMax };
+}
+
+/** Headers of every page, live or not. */
+export function pageHeaders(next: number, isUpToDate: boolean, isEnd: boolean): ResponseHeaders {
+  const head: ResponseHeaders = { "Pico-Next-Seq": String(next) };
+  if (isUpToDate) head["Pico-Up-To-Date"] = "true";
+  if (isEnd) head["Pico-Closed"] = "true";
+  return head;
+}
+
+export const FORMAT_TYPES = { json: "application/json", binary: "application/vnd.picomq.batch" } as const;
+
+export function checkFormat(format: string): PicoFormat {
+  if (isFormat(format)) return format;
+  throw new PicoError("bad_request", `parameter format must be json, binary or raw; it is ${quoteInput(format)}`, { what: "format" });
+}
+
+function isFormat(format: string): format is PicoFormat {
+  return FORMATS.includes(format);
+}
+
+/** A 200 response with one page. Throws `bad_request` for an unknown format, and `unavailable` if a large page does not fit in memory. */
+export function pageResponse(
+  work: WorkQueue,
+  exchange: Exchange,
+  page: ReadPage,
+  formatName: string,
+  head: ResponseHeaders,
+): MaybePromise<Response> {
+  const format = checkFormat(formatName);
+  addContentHeaders(head, page, format);
+  const respond = (body: Body) => picoResponse(exchange, 200, body, head);
+  const encode = (): MaybePromise<Body> =>
+    format === "raw" ? rawBodies.get(page) : (format === "json" ? jsonBodies : binaryBodies).get(work, page);
+  return respondWhenEncoded(exchange, page.sizeBytes, encode, respond);
+}
+
+export function addContentHeaders(head: ResponseHeaders, page: ReadPage, format: PicoFormat): void {
+  head["content-type"] = format === "raw" ? page.info.settings.contentType : FORMAT_TYPES[format];
+  if (format === "raw") head["content-security-policy"] = "sandbox";
+}

@@ -1,0 +1,117 @@
+/** `GET /{name}`: parses a read, serves catch-up reads, and passes live reads to `live.ts`. */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { OFFSET_MAX, PAGE_BYTES_MAX } from "../../../lib/limits.ts";
+import { isRelativePosition } from "../../../services/streams/read-position.ts";
+import type { ReadPage, ReadRequest } from "../../../services/streams/stream-service.ts";
+import { parsePosition, toCount } from "../../../wire/integers.ts";
+import { checkFields, invalidField } from "../../../wire/schema-check.ts";
+import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
+import { parseRelativePosition } from "../pipeline/relative-position.ts";
+import { rejectLiveRead } from "../server/committed-read.ts";
+import { picoEtag } from "../server/etag.ts";
+import { type Exchange, queryOf, type ResponseHeaders } from "../server/exchange.ts";
+import { readU64 } from "../server/header-values.ts";
+import { isNotModified } from "../server/preconditions.ts";
+import { CACHEABLE, NO_STORE } from "../server/response.ts";
+import { budgetOf } from "../server/response-budget.ts";
+import { type PagedRead, type PageSources, streamPages } from "../server/streamed-pages.ts";
+import type { PicoContext } from "./context.ts";
+import { followPico, longPollPico } from "./live.ts";
+import { addContentHeaders, checkFormat, type PicoRead, pageHeaders, pageRequest, pageResponse } from "./page.ts";
+import { picoResponse } from "./responses.ts";
+import { PICO_READ_PARAMETERS, picoReadQuery } from "./schemas.ts";
+import { lastOffsetOf, picoPartEncoder } from "./unbounded-read.ts";
+import { rejectUnsupportedParameters } from "./unsupported.ts";
+
+export function readFromPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
+  const read = parseRead(context, exchange);
+  if (read.live === "sse") return followPico(context, exchange, name, read);
+  if (read.live === "long-poll") return longPollPico(context, exchange, name, read);
+  const page = context.service.read(pageRequest(name, read));
+  if (page instanceof Promise) return page.then((ready) => catchUpResponse(context, exchange, read, ready));
+  return catchUpResponse(context, exchange, read, page);
+}
+
+/** Reads what is in data objects, whichever node owns the stream. */
+export async function readCommittedFromPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
+  const read = parseRead(context, exchange);
+  rejectLiveRead(read.live);
+  const { committed, work } = context;
+  return catchUpResponse({ service: committed, committed, work }, exchange, read, await committed.read(pageRequest(name, read)));
+}
+
+function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
+  const pageBytes = Math.min(context.settings.pageBytes, PAGE_BYTES_MAX);
+  const lastEventId = exchange.headers["last-event-id"] ?? "";
+  const query = queryOf(exchange);
+  if (query.raw !== "") {
+    checkFields(picoReadQuery, query.pick(PICO_READ_PARAMETERS));
+    rejectUnsupportedParameters(query);
+    if (lastEventId === "") rejectMisspelledPosition(query, "seq");
+  }
+  const seq = query.get("seq");
+  const live = query.get("live");
+  const relative = parseRelativePosition(query, ["seq", "offset"]);
+  // `EventSource` reconnects with its first URL, so there the header is newer than the parameter.
+  const isHeaderPosition = lastEventId !== "" && ((seq === undefined && relative === null) || live === "sse");
+  const bytes = readU64("parameter", "bytes", query.get("bytes"));
+  const pageBytesMax = bytes === null ? PAGE_BYTES_MAX : budgetOf(exchange).shareBytes;
+  return {
+    from: isHeaderPosition ? readLastEventId(lastEventId) : (relative ?? (seq === undefined ? "default" : readSeq(seq))),
+    recordsMax: toCount(readU64("parameter", "count", query.get("count")) ?? 0n),
+    bytesMax: bytes === null ? pageBytes : Math.min(toCount(bytes), pageBytesMax),
+    pageBytesMax,
+    format: query.get("format") || "json",
+    live,
+    cursor: query.get("cursor"),
+    isHeaderPosition,
+  };
+}
+
+function readSeq(text: string): ReadRequest["from"] {
+  if (text.toLowerCase() === "now") return "tail";
+  const position = parsePosition(text);
+  if (position === null) throw invalidField("parameter", "seq", "a position in signed 64-bit decimal digits, or now", text);
+  if (position > OFFSET_MAX) throw invalidField("parameter", "seq", `at most ${OFFSET_MAX}, the largest possible position`, text);
+  return position;
+}
+
+function readLastEventId(text: string): number {
+  const position = parsePosition(text);
+  if (position === null) throw invalidField("header", "last-event-id", "a position in signed 64-bit decimal digits", text);
+  return Math.min(position, OFFSET_MAX);
+}
+
+function catchUpResponse(sources: PageSources, exchange: Exchange, read: PicoRead, page: ReadPage): MaybePromise<Response> {
+  if (read.bytesMax === 0 && !page.isUpToDate) {
+    const last = lastOffsetOf(page, read.recordsMax, read.format);
+    if (last > page.next) return unboundedResponse(sources, exchange, read, { page, last });
+  }
+  const head = pageHeaders(page.next, page.isUpToDate, page.isEnd);
+  if (isUnchanged(exchange, read, page, page.next, head)) return picoResponse(exchange, 304, null, head);
+  return pageResponse(sources.work, exchange, page, read.format, head);
+}
+
+/** Streams the rest of the stream page by page, without buffering it. */
+function unboundedResponse(sources: PageSources, exchange: Exchange, read: PicoRead, paged: PagedRead): Response {
+  const { page, last } = paged;
+  const isUpToDate = last === page.info.nextOffset;
+  const head = pageHeaders(last, isUpToDate, isUpToDate && page.info.isClosed);
+  if (isUnchanged(exchange, read, page, last, head)) return picoResponse(exchange, 304, null, head);
+  const format = checkFormat(read.format);
+  addContentHeaders(head, page, format);
+  return picoResponse(exchange, 200, streamPages(sources, paged, picoPartEncoder(format, page.from, last), budgetOf(exchange)), head);
+}
+
+/** Adds the cache headers to `head`. Returns true if the client already has this page. */
+function isUnchanged(exchange: Exchange, read: PicoRead, page: ReadPage, next: number, head: ResponseHeaders): boolean {
+  const isCacheable = next < page.info.nextOffset && next > page.from && !read.isHeaderPosition && !isRelativePosition(read.from);
+  head["cache-control"] = isCacheable ? CACHEABLE : NO_STORE;
+  if (isCacheable) head.vary = "Origin";
+  const isClosedEmpty = page.isEnd && next === page.from;
+  const { name, streamId, isRetyped } = page.info;
+  const etag = picoEtag(name, read.format, { streamId, isRetyped, from: page.from, next, isClosedEmpty });
+  head.etag = etag;
+  return isNotModified(exchange.headers, etag);
+}

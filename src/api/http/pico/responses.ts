@@ -1,0 +1,116 @@
+/** Responses of the Pico protocol: JSON errors, CORS header lists and stream state headers. */
+import { PicoError } from "../../../lib/errors.ts";
+import type { StreamInfo } from "../../../services/streams/stream-service.ts";
+import { type Rejection, toRejection } from "../../../wire/error-table.ts";
+import { PICO_HEADERS } from "../../../wire/header-names.ts";
+import { formatTimestamp } from "../../../wire/rfc3339.ts";
+import { isGroupsPath } from "../paths/groups-path.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
+import { allowedMethods, preflightHeaders } from "../pipeline/preflight.ts";
+import { addRetentionHeaders } from "../pipeline/retention-headers.ts";
+import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
+import { addCorsHeaders, type Body, buildAck, buildResponse, NO_STORE } from "../server/response.ts";
+
+const ALLOWED_HEADERS =
+  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Files, Pico-Key, Pico-Payload, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, Pico-Retention-Ms, Pico-Retention-Bytes, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read, Pico-Partitions, Pico-Segments";
+const EXPOSED_HEADERS =
+  "Pico-Start-Seq, Pico-Next-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, Pico-Retention-Ms, Pico-Retention-Bytes, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Read, Pico-Partitions, Pico-Segments, Pico-Partition, Pico-Segment, Pico-Next-Segments, Pico-Topic-Version, Pico-Position, Pico-Partial, etag, content-type, location, retry-after";
+
+export function picoResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
+  return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
+}
+
+export function picoAck(exchange: Exchange): Response {
+  return buildAck(exchange, 200, EXPOSED_HEADERS);
+}
+
+export function picoRedirect(exchange: Exchange, location: string): Response {
+  const head: ResponseHeaders = { location, "cache-control": NO_STORE };
+  addCorsHeaders(exchange, head, EXPOSED_HEADERS);
+  return new Response(null, { status: 307, headers: head });
+}
+
+export function picoOptions(exchange: Exchange): Response {
+  return picoResponse(exchange, 204, null, preflightHeaders(exchange, ALLOWED_HEADERS, EXPOSED_HEADERS));
+}
+
+/** Converts any error to a response. Errors that become a 500 are logged with their cause. */
+export function picoError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
+  const rejection = picoRejection(exchange, error);
+  if (rejection.status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
+  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection) };
+  if (isBodyless(exchange, rejection)) return picoResponse(exchange, rejection.status, null, head);
+  head["content-type"] = "application/json";
+  const nextSeq = rejection.details.tail;
+  const hasNextSeq = typeof nextSeq === "number" && rejection.errorCode !== "offset_gone";
+  const { position } = rejection.details;
+  const body = { error: rejection.code, message: rejection.message, ...(hasNextSeq ? { next_seq: nextSeq } : {}), position };
+  return picoResponse(exchange, rejection.status, JSON.stringify(body), head);
+}
+
+/** A deleted stream that still has forks is 410, except that recreating it is a conflict. Groups have their own code for a 503. */
+function picoRejection(exchange: Exchange, error: unknown): Rejection {
+  const rejection = toRejection(error);
+  if (rejection.status === 503 && isGroupsPath(exchange.rawPath)) return { ...rejection, code: "coordinator_unavailable" };
+  return rejection.errorCode === "gone" && exchange.method === "PUT" ? { ...rejection, status: 409 } : rejection;
+}
+
+/** The headers that describe a stream's state, sent in response to PUT and HEAD. */
+export function stateHeaders(info: StreamInfo): ResponseHeaders {
+  const head: ResponseHeaders = {
+    "content-type": info.settings.contentType,
+    "cache-control": NO_STORE,
+    "Pico-Start-Seq": String(info.startOffset),
+    "Pico-Next-Seq": String(info.nextOffset),
+  };
+  if (info.settings.ttlSeconds !== null) head["Pico-TTL"] = String(info.settings.ttlSeconds);
+  if (info.settings.expiresAtMs !== null) head["Pico-Expires-At"] = formatTimestamp(info.settings.expiresAtMs);
+  addRetentionHeaders(head, info.settings.retention, PICO_HEADERS);
+  if (info.isClosed) head["Pico-Closed"] = "true";
+  return head;
+}
+
+/** A response to HEAD has no body. Nor does a 404 to DELETE, or one from `bodylessNotFound`. */
+function isBodyless(exchange: Exchange, rejection: Rejection): boolean {
+  if (exchange.method === "HEAD") return true;
+  if (rejection.status !== 404 || isGroupsPath(exchange.rawPath)) return false;
+  return exchange.method === "DELETE" || rejection.details.bodyless === true;
+}
+
+/** `not_found` without a body. */
+export function bodylessNotFound(): PicoError {
+  return new PicoError("not_found", "no such stream", { bodyless: true });
+}
+
+function errorHeaders(exchange: Exchange, { errorCode, details, status }: Rejection): ResponseHeaders {
+  const head: ResponseHeaders = {};
+  if (details.tail !== undefined && errorCode !== "offset_gone") head["Pico-Next-Seq"] = String(details.tail);
+  if (details.isPartial === true) head["Pico-Partial"] = "true";
+  if (details.partitions !== undefined) head["Pico-Partitions"] = String(details.partitions);
+  switch (errorCode) {
+    case "closed":
+      head["Pico-Closed"] = "true";
+      break;
+    case "bad_request":
+    case "sequence_gap":
+    case "stale_sequence":
+      if (details.expected === undefined) break;
+      head["Pico-Expected-Seq"] = String(details.expected);
+      head["Pico-Received-Seq"] = String(details.received);
+      break;
+    case "fenced":
+      if (details.producerEpoch !== undefined) head["Pico-Producer-Epoch"] = String(details.producerEpoch);
+      break;
+    case "offset_gone":
+      if (details.position === undefined) head["Pico-Start-Seq"] = String(details.start);
+      else head["Pico-Position"] = String(details.position);
+      break;
+    case "method_not_allowed":
+      head.allow = allowedMethods(exchange);
+      break;
+    default:
+      break;
+  }
+  if (status === 503) head["retry-after"] = String(details.retryAfterSeconds ?? 1);
+  return head;
+}

@@ -1,0 +1,78 @@
+/** Schemas for the headers and query parameters of the Pico protocol. They validate requests and appear in the OpenAPI document. */
+import { Type } from "@sinclair/typebox";
+import {
+  ContentTypeField,
+  FlagField,
+  ProducerIdField,
+  RequiredU64Field,
+  RetentionBytesField,
+  RetentionMsField,
+  TextField,
+  U64Field,
+} from "../../../wire/field-schemas.ts";
+import { PICO_HEADERS } from "../../../wire/header-names.ts";
+import { compileFields } from "../../../wire/schema-check.ts";
+import { RELATIVE_POSITION_FIELDS } from "../pipeline/relative-position.ts";
+
+export const picoCreateHeaders = compileFields(
+  "header",
+  Type.Object({
+    "content-type": ContentTypeField,
+    [PICO_HEADERS.ttl]: U64Field("Sliding lifetime of the stream in seconds."),
+    [PICO_HEADERS.expiresAt]: TextField("When the stream expires, as a UTC timestamp or in Unix milliseconds."),
+    [PICO_HEADERS.retentionMs]: RetentionMsField,
+    [PICO_HEADERS.retentionBytes]: RetentionBytesField,
+    [PICO_HEADERS.closed]: FlagField("Creates the stream closed."),
+  }),
+);
+
+export const picoAppendHeaders = compileFields(
+  "header",
+  Type.Object({
+    [PICO_HEADERS.producerId]: ProducerIdField,
+    [PICO_HEADERS.producerEpoch]: RequiredU64Field("Epoch of the producer."),
+    [PICO_HEADERS.producerSeq]: RequiredU64Field("Sequence of this request within the epoch."),
+    [PICO_HEADERS.matchSeq]: U64Field("Rejects the append unless this is the current tail."),
+    [PICO_HEADERS.trimSeq]: U64Field("Trims the records before this position; the body must be empty."),
+    [PICO_HEADERS.closed]: FlagField("Closes the stream after appending the records."),
+    [PICO_HEADERS.key]: TextField("Key of the record."),
+  }),
+);
+
+export const PICO_READ_PARAMETERS = ["seq", "count", "bytes", "format", "live", "cursor", "partition"] as const;
+
+export const picoReadQuery = compileFields(
+  "parameter",
+  Type.Object({
+    seq: Type.Optional(
+      Type.String({
+        pattern: "^([+-]?[0-9]+|[nN][oO][wW])$",
+        description: "a position in decimal digits, or now",
+        title: "Where to read from.",
+      }),
+    ),
+    ...RELATIVE_POSITION_FIELDS,
+    count: U64Field("At most this many records; 0: no limit."),
+    bytes: U64Field("At most this many bytes, but at least one record; 0: no limit."),
+    format: TextField("json, binary or raw."),
+    live: Type.Optional(
+      Type.Union([Type.Literal("long-poll"), Type.Literal("sse")], {
+        description: "long-poll or sse",
+        title: "Waits for records, or follows the stream.",
+      }),
+    ),
+    cursor: TextField("The cursor from the previous response, so that caches can distinguish long polls."),
+  }),
+);
+
+export const PICO_LIST_PARAMETERS = ["prefix", "limit", "cursor", "start_after"] as const;
+
+export const picoListQuery = compileFields(
+  "parameter",
+  Type.Object({
+    prefix: TextField("Lists only names with this prefix."),
+    limit: U64Field("Maximum number of streams; 0 selects the default."),
+    cursor: TextField("The `next` field of the previous response."),
+    start_after: TextField("Lists only names that sort after this one."),
+  }),
+);

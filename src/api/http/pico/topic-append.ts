@@ -1,0 +1,82 @@
+/** `POST /{topic}`: appends records by key, and closes the topic. */
+
+import { PicoError } from "../../../lib/errors.ts";
+import { mimeOf } from "../../../lib/mime.ts";
+import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import type { StoredPart } from "../../../services/topics/topic-service.ts";
+import { isFlagSet } from "../../../wire/field-schemas.ts";
+import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../../../wire/header-names.ts";
+import { U64_MAX } from "../../../wire/integers.ts";
+import { checkFields } from "../../../wire/schema-check.ts";
+import type { Exchange, HeaderRecord } from "../server/exchange.ts";
+import { readProducer } from "../server/header-values.ts";
+import { writeToTopic } from "../topics/append.ts";
+import { needsSegment } from "../topics/routing.ts";
+import type { TopicProtocol } from "../topics/topic-protocol.ts";
+import { decodePicoBody } from "./append.ts";
+import { checkTickets, hasTickets } from "./payload-records.ts";
+import { picoResponse } from "./responses.ts";
+import { picoAppendHeaders } from "./schemas.ts";
+import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.ts";
+
+const BATCH_TYPES: readonly string[] = [PICO_JSON_BATCH_TYPE, PICO_BINARY_BATCH_TYPE];
+
+export async function appendToPicoTopic(protocol: TopicProtocol, exchange: Exchange, topic: TopicEntry): Promise<Response> {
+  const { bodies, work } = protocol.context;
+  const { headers } = exchange;
+  const body = await bodies.read(exchange);
+  checkHeaders(headers, topic);
+  const producer = readProducer(headers, PICO_HEADERS, U64_MAX);
+  const close = isFlagSet(headers[PICO_HEADERS.closed]);
+  const records = await decodePicoBody(work, headers, body);
+  if (records.length === 0 && !close) {
+    throw new PicoError("bad_request", "body holds no record; send one, or Pico-Closed: true to close the topic", { what: "body" });
+  }
+  if (records.length === 0 && producer !== null) {
+    const reason = "each segment fences producers by itself, so none can check this one";
+    throw new PicoError("bad_request", `a topic cannot be closed in a producer's name: ${reason}; leave out the producer headers`, {
+      what: PICO_HEADERS.producerId,
+    });
+  }
+  const checked = hasTickets(records) ? await checkTickets(protocol.context, exchange, records) : { records };
+  return writeToTopic(protocol, exchange, topic, { ...checked, producer, mimeType: null, close }, (parts, head) => {
+    if (parts.length > 1) {
+      head["content-type"] = "application/json";
+      return picoResponse(exchange, 200, JSON.stringify(parts.map((part) => describePart(part, topic))), head);
+    }
+    const result = parts[0]?.result;
+    if (result !== undefined) head["Pico-Next-Seq"] = String(result.nextOffset);
+    if (result !== undefined && result.startOffset !== null) {
+      head["Pico-Start-Seq"] = String(result.startOffset);
+      head["Pico-Timestamp"] = String(result.timestampMs);
+    }
+    return picoResponse(exchange, 200, null, head);
+  });
+}
+
+function checkHeaders(headers: HeaderRecord, topic: TopicEntry): void {
+  checkFields(picoAppendHeaders, headers);
+  rejectUnsupportedHeaders(headers, PICO_HEADERS.partitions);
+  rejectRetentionHeaders(headers);
+  if (headers[PICO_HEADERS.key] !== undefined && BATCH_TYPES.includes(mimeOf(headers["content-type"] ?? ""))) {
+    throw new PicoError("bad_request", "header Pico-Key does not apply to a batch; put the key in each record", { what: PICO_HEADERS.key });
+  }
+  if (headers[PICO_HEADERS.trimSeq]) throw needsSegment(topic, "header Pico-Trim-Seq");
+  if (!headers[PICO_HEADERS.matchSeq]) return;
+  if (topic.scaling === null) throw needsSegment(topic, "header Pico-Match-Seq");
+  throw new PicoError("bad_request", `header Pico-Match-Seq does not apply to ${topic.name}: an elastic topic has no single tail`, {
+    what: PICO_HEADERS.matchSeq,
+  });
+}
+
+/** `JSON.stringify` omits the undefined range of a partition. */
+function describePart({ segmentId, lo, hi, result }: StoredPart, { scaling }: TopicEntry): object {
+  return {
+    segment: segmentId,
+    start_seq: result.startOffset,
+    next_seq: result.nextOffset,
+    timestamp: result.timestampMs,
+    lo: scaling === null ? undefined : lo,
+    hi: scaling === null ? undefined : hi,
+  };
+}

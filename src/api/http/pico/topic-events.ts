@@ -1,0 +1,121 @@
+/** The event stream of a whole topic. Each page is a data event and a control event, whose id is the position after the page. */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { runInline, type Steps, takeTurn, type WorkQueue } from "../../../lib/async/work-queue.ts";
+import { ByteWriter, utf8Encoder } from "../../../lib/bytes.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import type { TopicPage, TopicReadRequest, TopicService } from "../../../services/topics/topic-service.ts";
+import { type Chunks, piecesOf } from "../codec/chunks.ts";
+import { isOversized, isSmallPage } from "../codec/page-encoding.ts";
+import { encodeSseEvent, sseEventChunks, writeSseEvent } from "../codec/sse-encoder.ts";
+import { encodeTopicJson, topicJsonChunks } from "../codec/topic-page.ts";
+import type { EventSource, NextChunk, ReserveBytes } from "../live/live-reads.ts";
+
+/** Runs the encoder of a page: immediately for a small page, in the work queue for a large one. */
+export function encodePage<T>(work: WorkQueue, page: TopicPage, steps: Steps<T>): MaybePromise<T> {
+  return isSmallPage(page.records.length, page.sizeBytes) ? runInline(steps) : work.run("page", steps);
+}
+
+/** Readers that share a page share its events too. */
+const encodedPages = new WeakMap<TopicPage, MaybePromise<Uint8Array>>();
+
+export class TopicEvents implements EventSource {
+  /** The first page, until it is sent. It is sent even if it is empty, because it reports the reader's position. */
+  #first: TopicPage | null;
+  /** The last page that was read, without its records. */
+  #last: TopicPage;
+  #isWoken = false;
+  #waiting: AbortController | null = null;
+
+  constructor(
+    private readonly deps: { readonly topics: TopicService; readonly work: WorkQueue; readonly clock: Clock },
+    private readonly request: TopicReadRequest,
+    first: TopicPage,
+    private readonly durationMs: number,
+  ) {
+    this.#first = first;
+    this.#last = { ...first, records: [] };
+  }
+
+  next(wake: () => void, reserve: ReserveBytes): MaybePromise<NextChunk> {
+    const first = this.#first;
+    this.#first = null;
+    if (first !== null) return this.#send(first, reserve).catch((error: unknown) => this.#keepFirst(first, error));
+    if (this.#last.isEnd) return null;
+    return this.#last.isUpToDate && !this.#isWoken ? this.#wait(wake) : this.#readNext(wake, reserve);
+  }
+
+  stopWaiting(): void {
+    this.#waiting?.abort();
+  }
+
+  #keepFirst(first: TopicPage, error: unknown): never {
+    this.#first = first;
+    throw error;
+  }
+
+  /** Wakes the stream in a later turn, by when it has seen the `wait` that this returns. */
+  #wait(wake: () => void): "wait" {
+    const waiting = new AbortController();
+    this.#waiting = waiting;
+    const { topics, clock } = this.deps;
+    const wakeUp = () => {
+      this.#isWoken = true;
+      if (!waiting.signal.aborted) wake();
+    };
+    void topics.wait(this.#last, this.request.listener, this.durationMs, waiting.signal).then(() => clock.soon(wakeUp));
+    return "wait";
+  }
+
+  /** After `unavailable` this is called again. After any other expected error the stream ends, and the reconnect reports it. */
+  async #readNext(wake: () => void, reserve: ReserveBytes): Promise<NextChunk> {
+    const { topics, work } = this.deps;
+    if (!this.#last.isUpToDate) await takeTurn(work);
+    let page: TopicPage;
+    try {
+      page = await topics.read({ ...this.request, from: { position: this.#last.position }, isWoken: this.#isWoken });
+    } catch (error) {
+      if (!isPicoError(error) || error.code === "unavailable") throw error;
+      return null;
+    }
+    if (page.records.length > 0 || page.isEnd || !this.#last.isUpToDate) return this.#send(page, reserve);
+    this.#last = page;
+    this.#isWoken = false;
+    return this.#wait(wake);
+  }
+
+  async #send(page: TopicPage, reserve: ReserveBytes): Promise<NextChunk> {
+    reserve(page.sizeBytes);
+    const events = isOversized(page) ? piecesOf(this.deps.work, eventChunks(page)) : await this.#encodeShared(page, reserve);
+    this.#last = { ...page, records: [] };
+    this.#isWoken = false;
+    return events;
+  }
+
+  async #encodeShared(page: TopicPage, reserve: ReserveBytes): Promise<Uint8Array> {
+    const encoding = encodedPages.get(page) ?? encodePage(this.deps.work, page, encodeEvents(page));
+    encodedPages.set(page, encoding);
+    const events = await encoding;
+    reserve(events.length);
+    return events;
+  }
+}
+
+function* encodeEvents(page: TopicPage): Steps<Uint8Array> {
+  const { records, position } = page;
+  const out = new ByteWriter(1024);
+  if (records.length > 0) writeSseEvent(out, "data", position, utf8Encoder.encode(yield* encodeTopicJson(records)));
+  out.bytes(encodeControl(page));
+  return out.written();
+}
+
+function* eventChunks(page: TopicPage): Chunks {
+  yield* sseEventChunks("data", page.position, topicJsonChunks(page.records));
+  yield encodeControl(page);
+}
+
+function encodeControl({ position, isUpToDate, isEnd }: TopicPage): Uint8Array {
+  const control = { position, up_to_date: isUpToDate, ...(isEnd ? { closed: true } : {}) };
+  return encodeSseEvent("control", position, utf8Encoder.encode(JSON.stringify(control)));
+}

@@ -1,0 +1,159 @@
+/** `GET /{topic}`: reads a whole topic, in pages, by long poll or as an event stream. */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import type { Steps } from "../../../lib/async/work-queue.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { PAGE_BYTES_MAX } from "../../../lib/limits.ts";
+import { segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import type { TopicPage, TopicReadRequest, TopicStart } from "../../../services/topics/topic-service.ts";
+import { cursorFor, PICO_CURSOR } from "../../../wire/cursor.ts";
+import { toCount } from "../../../wire/integers.ts";
+import type { QueryParameters } from "../../../wire/query.ts";
+import { checkFields, invalidField } from "../../../wire/schema-check.ts";
+import { isOversized } from "../codec/page-encoding.ts";
+import { encodeTopicBinary, encodeTopicJson, encodeTopicRaw, topicJsonChunks } from "../codec/topic-page.ts";
+import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
+import { parseRelativePosition } from "../pipeline/relative-position.ts";
+import { type Exchange, queryOf, type ResponseHeaders } from "../server/exchange.ts";
+import { readU64 } from "../server/header-values.ts";
+import { respondInPieces } from "../server/large-body.ts";
+import { suspendIdleTimer } from "../server/listener.ts";
+import { type Body, EVENT_STREAM_CACHING, NO_STORE, sharedBody } from "../server/response.ts";
+import { budgetOf, respondWhenEncoded } from "../server/response-budget.ts";
+import type { PicoContext } from "./context.ts";
+import { checkFormat, FORMAT_TYPES } from "./page.ts";
+import { picoResponse } from "./responses.ts";
+import { PICO_READ_PARAMETERS, picoReadQuery } from "./schemas.ts";
+import { encodePage, TopicEvents } from "./topic-events.ts";
+import type { PicoFormat } from "./unbounded-read.ts";
+import { rejectUnsupportedParameters } from "./unsupported.ts";
+
+/** Every page visits every segment, so the default page size grows with each this many. */
+const SEGMENTS_PER_PAGE = 16;
+
+export async function readPicoTopic(context: PicoContext, exchange: Exchange, topic: TopicEntry): Promise<Response> {
+  const query = queryOf(exchange);
+  checkFields(picoReadQuery, query.pick(PICO_READ_PARAMETERS));
+  rejectUnsupportedParameters(query);
+  const live = query.get("live");
+  const format = checkFormat(query.get("format") || "json");
+  const lastEventId = exchange.headers["last-event-id"] || null;
+  const named = parseStart(query, topic);
+  // `EventSource` reconnects with its first URL, so there the header is newer than the parameter.
+  const isReconnect = lastEventId !== null && (named === null || live === "sse");
+  const from = isReconnect ? { position: lastEventId } : (named ?? "start");
+  const pageCount = Math.ceil(topic.active.length / SEGMENTS_PER_PAGE);
+  const pageBytes = Math.min(context.settings.pageBytes * pageCount, pageCount === 1 ? PAGE_BYTES_MAX : budgetOf(exchange).shareBytes);
+  const request: TopicReadRequest = { name: topic.name, from, recordsMax: 0, bytesMax: pageBytes, listener: "pico" };
+  if (live === "sse") return follow(context, exchange, request, isReconnect);
+  const bytes = readU64("parameter", "bytes", query.get("bytes"));
+  const bytesMax = bytes === null ? pageBytes : Math.min(toCount(bytes) || PAGE_BYTES_MAX, budgetOf(exchange).shareBytes);
+  const bounded = { ...request, recordsMax: toCount(readU64("parameter", "count", query.get("count")) ?? 0n), bytesMax };
+  const page = live === undefined ? await context.topics.read(bounded) : await longPoll(context, exchange, bounded);
+  const head = pageHeaders(page);
+  if (live === undefined) return pageResponse(context, exchange, page, format, head);
+  head["Pico-Cursor"] = String(cursorFor(PICO_CURSOR, context.clock.nowMs(), query.get("cursor"), context.random));
+  return page.records.length === 0 ? picoResponse(exchange, 204, null, head) : pageResponse(context, exchange, page, format, head);
+}
+
+/** Returns null if the query does not say where to start. */
+function parseStart(query: QueryParameters, topic: TopicEntry): TopicStart | null {
+  const [position, seq] = [query.get("position"), query.get("seq")];
+  const relative = parseRelativePosition(query, position ? ["position", "seq", "offset"] : ["seq", "offset"]);
+  if (relative !== null) return relative;
+  if (position && seq !== undefined) {
+    throw new PicoError("bad_request", "parameters position and seq both say where the read starts; send only one of them", {
+      what: "seq",
+    });
+  }
+  if (position) return { position };
+  // An empty position lets a client send the same parameters on its first read.
+  if (position === undefined) rejectMisspelledPosition(query, "position");
+  if (seq === undefined) return null;
+  if (seq.toLowerCase() === "now") return "tail";
+  if (Number(seq) <= 0) return "start";
+  const noun = segmentNoun(topic);
+  const ways = `resume with position= from the Pico-Position of an earlier read, or read one ${noun} with ${noun}=N&seq=${seq}`;
+  throw invalidField("parameter", "seq", `0 or now, because each ${noun} of a topic has its own sequence (${ways})`, seq);
+}
+
+async function longPoll(context: PicoContext, exchange: Exchange, request: TopicReadRequest): Promise<TopicPage> {
+  const { topics, liveReads, clock, settings } = context;
+  exchange.operation = "long_poll";
+  const endMs = clock.monotonicMs() + settings.longPollSeconds * 1000;
+  let page = await topics.read(request);
+  if (page.records.length > 0 || page.isEnd) return page;
+  const resume = suspendIdleTimer(context, exchange);
+  try {
+    while (page.records.length === 0 && !page.isEnd && endMs - clock.monotonicMs() >= 1) {
+      const empty = page;
+      const isEnded = await liveReads.wait(
+        exchange.request.signal,
+        (signal) => topics.wait(empty, request.listener, endMs - clock.monotonicMs(), signal).then(() => signal.aborted),
+        exchange.grant,
+      );
+      if (isEnded) break;
+      page = await topics
+        .read({ ...request, from: { position: page.position }, isWoken: true })
+        .catch((error: unknown) => rethrowDeleted(error, request.name));
+    }
+    return page;
+  } finally {
+    resume();
+  }
+}
+
+/** The position came from this request, so it is foreign only if the topic was deleted and created again. */
+function rethrowDeleted(error: unknown, name: string): never {
+  const isForeign = error instanceof PicoError && error.details.what === "position";
+  throw isForeign ? new PicoError("conflict", `topic ${name} was deleted and created again while the read waited`) : error;
+}
+
+async function follow(context: PicoContext, exchange: Exchange, request: TopicReadRequest, isReconnect: boolean): Promise<Response> {
+  exchange.operation = "sse";
+  const first = await context.topics.read(request);
+  // 204 stops `EventSource`, which reconnects after every 200.
+  if (isReconnect && first.isEnd && first.records.length === 0) return picoResponse(exchange, 204, null, pageHeaders(first));
+  context.liveReads.checkCapacity();
+  const durationMs = context.settings.sseSeconds * 1000;
+  const options = {
+    clock: context.clock,
+    durationMs,
+    budget: budgetOf(exchange),
+    grant: exchange.grant,
+    onEnd: suspendIdleTimer(context, exchange),
+  };
+  const body = context.liveReads.stream(new TopicEvents(context, request, first, durationMs), options);
+  return picoResponse(exchange, 200, body, {
+    "content-type": "text/event-stream",
+    "cache-control": EVENT_STREAM_CACHING,
+    "x-accel-buffering": "no",
+  });
+}
+
+function pageHeaders({ position, topic, isUpToDate, isEnd }: TopicPage): ResponseHeaders {
+  const head: ResponseHeaders = { "cache-control": NO_STORE, "Pico-Position": position, "Pico-Topic-Version": String(topic.version) };
+  if (isUpToDate) head["Pico-Up-To-Date"] = "true";
+  if (isEnd) head["Pico-Closed"] = "true";
+  return head;
+}
+
+function pageResponse(
+  { work }: PicoContext,
+  exchange: Exchange,
+  page: TopicPage,
+  format: PicoFormat,
+  head: ResponseHeaders,
+): MaybePromise<Response> {
+  head["content-type"] = format === "raw" ? page.topic.settings.contentType : FORMAT_TYPES[format];
+  if (format === "raw") head["content-security-policy"] = "sandbox";
+  const respond = (body: Body) => picoResponse(exchange, 200, body, head);
+  if (format === "json" && isOversized(page))
+    return respondInPieces(work, exchange, page.sizeBytes, topicJsonChunks(page.records), respond);
+  return respondWhenEncoded(exchange, page.sizeBytes, () => encodePage(work, page, encodeBody(page, format)), respond);
+}
+
+function* encodeBody({ records }: TopicPage, format: PicoFormat): Steps<Body> {
+  if (format === "json") return yield* encodeTopicJson(records);
+  return sharedBody(yield* (format === "binary" ? encodeTopicBinary : encodeTopicRaw)(records));
+}

@@ -1,0 +1,128 @@
+/**
+ * Routes a request to the owner of its stream: serves it on this node, or redirects or forwards it to another.
+ *
+ * The router decides first, from memory. The stream service may find out later that another node owns the stream, because the
+ * name was not in the view yet, another node created it first, or it has moved. The request has had no effect at that point, so
+ * it is routed once more.
+ */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
+import type { ListenerKind, Route, RouteElsewhere, Router } from "../../../services/ownership/router.ts";
+import type { RequestAuthenticator } from "../access/request-authenticator.ts";
+import type { RequestForwarder } from "../proxy/forwarder.ts";
+import { type Exchange, targetOf } from "../server/exchange.ts";
+import { audienceOf } from "./authorize.ts";
+import { newerFeatureOf } from "./newer-features.ts";
+
+export interface OwnerRoutingDeps {
+  readonly router: Router;
+  /** If null, clients are redirected instead. */
+  readonly forwarder: RequestForwarder | null;
+  readonly listener: ListenerKind;
+  readonly redirectSigner?: RequestAuthenticator | undefined;
+  /** Builds the response that redirects a client to `location`. */
+  readonly redirect: (exchange: Exchange, location: string) => Response;
+}
+
+export class OwnerRouting {
+  constructor(private readonly deps: OwnerRoutingDeps) {}
+
+  /** Whether clients are sent to owners, rather than served through this node. */
+  get redirects(): boolean {
+    return this.deps.forwarder === null;
+  }
+
+  redirect(exchange: Exchange, { address }: RouteElsewhere): MaybePromise<Response> {
+    const { redirectSigner, redirect, listener } = this.deps;
+    if (redirectSigner === undefined || exchange.headers.authorization === undefined)
+      return redirect(exchange, `${address}${targetOf(exchange)}`);
+    return redirectSigner
+      .redirectTarget(exchange, audienceOf(listener, exchange))
+      .then((target) => redirect(exchange, `${address}${target}`));
+  }
+
+  /**
+   * Calls `serve` if this node owns the stream, and otherwise redirects or forwards. If `serveCommitted` is given, it is used
+   * instead when the stream is on another node or cannot be opened now.
+   */
+  route(
+    exchange: Exchange,
+    name: string,
+    serve: () => MaybePromise<Response>,
+    serveCommitted: (() => MaybePromise<Response>) | null = null,
+  ): MaybePromise<Response> {
+    const route = this.deps.router.route(name, this.deps.listener);
+    if (serveCommitted !== null) {
+      const isHere = !(route instanceof Promise) && route.kind === "here";
+      return this.#orCommitted(exchange, isHere ? serve : null, serveCommitted);
+    }
+    if (route instanceof Promise) return route.then((settled) => this.#follow(settled, exchange, serve));
+    return route.kind === "here" ? serve() : this.#follow(route, exchange, serve);
+  }
+
+  /** Routes a request again after `error` reported another owner. Rethrows `error` if there is no other node to try. */
+  async reroute(exchange: Exchange, error: unknown): Promise<Response> {
+    const name = ownedElsewhere(error);
+    if (name === null || exchange.forwarded !== null) throw error;
+    return this.route(exchange, name, () => {
+      throw error;
+    });
+  }
+
+  async #orCommitted(
+    exchange: Exchange,
+    serve: (() => MaybePromise<Response>) | null,
+    serveCommitted: () => MaybePromise<Response>,
+  ): Promise<Response> {
+    let rejection: unknown = null;
+    try {
+      if (serve !== null) return await serve();
+    } catch (error) {
+      // An unowned stream is routed here, but cannot be opened until the database confirms the claim.
+      if (!isPicoError(error, "unavailable")) throw error;
+      rejection = error;
+    }
+    // A committed read does not depend on ownership.
+    exchange.gate = null;
+    try {
+      return await serveCommitted();
+    } catch (error) {
+      // Only an owner can serve some requests, such as live reads. Return the retryable error for those.
+      throw rejection !== null && isPicoError(error, "bad_request") ? rejection : error;
+    }
+  }
+
+  #follow(route: Route, exchange: Exchange, serve: () => MaybePromise<Response>): MaybePromise<Response> {
+    switch (route.kind) {
+      case "here":
+        return serve();
+      case "unavailable":
+        throw new PicoError("unavailable", route.reason, { retryAfterSeconds: route.retryAfterSeconds });
+      case "elsewhere":
+        // Forward only once: two nodes that each consider the other the owner would loop.
+        if (exchange.forwarded !== null) {
+          throw unavailable("the stream has moved, and this request was already forwarded once");
+        }
+        if (route.isOlderVersion) this.#rejectNewerFeatures(exchange, route);
+        // The response comes from another node, which does its own ownership check.
+        exchange.gate = null;
+        if (this.deps.forwarder !== null) return this.deps.forwarder.forward(exchange, route);
+        return this.redirect(exchange, route);
+    }
+  }
+
+  #rejectNewerFeatures(exchange: Exchange, { node }: RouteElsewhere): void {
+    const feature = newerFeatureOf(exchange, this.deps.listener);
+    if (feature === null) return;
+    const message = `${feature} cannot be used yet: node ${node.nodeId} runs an older version; upgrade it first`;
+    throw new PicoError("unavailable", message, { retryAfterSeconds: 60 });
+  }
+}
+
+/** Returns the stream's name if `error` says that another node owns it, and otherwise null. */
+export function ownedElsewhere(error: unknown): string | null {
+  if (!isPicoError(error, "unavailable")) return null;
+  const { ownedElsewhere: name } = error.details;
+  return typeof name === "string" ? name : null;
+}

@@ -1,0 +1,58 @@
+/** The read parameters `since` and `last`, which mean the same in both protocols. */
+import { PicoError } from "../../../lib/errors.ts";
+import type { LastPosition, SincePosition } from "../../../services/streams/read-position.ts";
+import { TextField } from "../../../wire/field-schemas.ts";
+import { parseStrictU64, toCount } from "../../../wire/integers.ts";
+import type { QueryParameters } from "../../../wire/query.ts";
+import { parsePicoTimestamp, parseTimestamp } from "../../../wire/rfc3339.ts";
+import { invalidField } from "../../../wire/schema-check.ts";
+
+/** For the OpenAPI document. The values are checked when they are parsed. */
+export const RELATIVE_POSITION_FIELDS = {
+  since: TextField("Starts at the first record at or after this time, given in RFC 3339 or in Unix milliseconds."),
+  last: TextField("Starts this many records before the tail."),
+};
+
+const TIME_FORMATS = "a time from 1970 on, in RFC 3339 (2030-01-31T12:00:00Z) or in Unix milliseconds";
+/** Ten digits are the years 2001 to 2286 in seconds, but the first months of 1970 in milliseconds. */
+const UNIX_SECONDS = /^([1-9]\d{9})(?:\.(\d+))?$/;
+const DURATION = /^(?:now)?[ -]?(?:[\d.]{1,20} ?(?:ms|[smhdw]|sec|min|(?:second|minute|hour|day|week)s?)){1,5}(?: ago)?$/i;
+
+/** Returns null if the query has neither parameter. Throws `bad_request` if it has both, one with any of `rivals`, or an invalid value. */
+export function parseRelativePosition(query: QueryParameters, rivals: readonly string[]): SincePosition | LastPosition | null {
+  const since = query.get("since");
+  const last = query.get("last");
+  if (since === undefined && last === undefined) return null;
+  const [first, second] = [...rivals, "since", "last"].filter((name) => query.get(name) !== undefined);
+  if (second !== undefined) {
+    const message = `parameters ${first} and ${second} both say where the read starts; send only one of them`;
+    throw new PicoError("bad_request", message, { what: second });
+  }
+  return since === undefined ? { lastCount: parseLast(last ?? "") } : { sinceMs: parseSince(since) };
+}
+
+function parseLast(text: string): number {
+  const count = parseStrictU64(text);
+  if (count !== null) return toCount(count);
+  throw invalidField("parameter", "last", "a number of records in plain digits (to start at a time, use since)", text);
+}
+
+function parseSince(text: string): number {
+  const [, seconds, fraction = ""] = UNIX_SECONDS.exec(text) ?? [];
+  if (seconds !== undefined) {
+    const unixMs = seconds + fraction.padEnd(3, "0").slice(0, 3);
+    throw invalidField("parameter", "since", `in Unix milliseconds, not seconds (send ${unixMs})`, text);
+  }
+  const sinceMs = parsePicoTimestamp(text) ?? parseTimestamp(normalizeTime(text));
+  if (sinceMs !== null) return sinceMs;
+  const hint = DURATION.test(text) ? ", not a duration (subtract it from the current time)" : "";
+  throw invalidField("parameter", "since", TIME_FORMATS + hint, text);
+}
+
+/** RFC 3339 allows lower case, and a space for the `T`. A space before the zone is a `+` that the client did not escape. */
+function normalizeTime(text: string): string {
+  return text
+    .toUpperCase()
+    .replace(/^(.{10}) /, "$1T")
+    .replace(/ (\d\d:\d\d)$/, "+$1");
+}

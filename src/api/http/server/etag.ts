@@ -1,0 +1,61 @@
+/**
+ * Entity tags of pages. They contain the stream's id, so a page of a deleted stream never matches one of a new stream with its name.
+ * If the body or its type follows from the stream's content type, the end position has the suffix `t` once that type has changed.
+ *
+ * Known limit: after a database is discarded, a new stream with the same name, id and range has the same ETag, so a browser may
+ * serve cached pages of the old stream.
+ */
+import { isAscii, utf8Encoder } from "../../../lib/bytes.ts";
+import type { StreamInfo } from "../../../services/streams/stream-service.ts";
+
+export interface PageIdentity {
+  readonly streamId: number;
+  readonly from: number;
+  readonly next: number;
+  /** The page is empty, and the stream is closed. */
+  readonly isClosedEmpty: boolean;
+  readonly isRetyped?: true | undefined;
+}
+
+const RETYPED_SUFFIX = "t";
+const PICO_FORMATS = ["json", "binary", "raw"] as const;
+
+/** `"<base64 of name:format:id>:<from>:<next>"`, with positions of 20 digits, and `:c` for the empty page at the end of a closed stream. */
+export function picoEtag(name: string, format: string, page: PageIdentity): string {
+  const text = `${name}:${format}:${page.streamId}`;
+  const what = isAscii(text) ? btoa(text) : utf8Encoder.encode(text).toBase64();
+  const suffix = page.isRetyped && format === "raw" ? RETYPED_SUFFIX : "";
+  return `"${what}:${padOffset(page.from)}:${padOffset(page.next)}${suffix}${page.isClosedEmpty ? ":c" : ""}"`;
+}
+
+/** `"<id>:<from>:<next>"`, with `:c` if the page ends a closed stream. */
+export function durableStreamsEtag(stream: Pick<StreamInfo, "streamId" | "isRetyped">, from: number, next: number, isEnd: boolean): string {
+  return `"${stream.streamId}:${from}:${next}${stream.isRetyped ? RETYPED_SUFFIX : ""}${isEnd ? ":c" : ""}"`;
+}
+
+/** The tag of a Pico read from `from` to the tail. */
+export function picoTailEtag(info: StreamInfo, from = info.startOffset, format = "json"): string {
+  const { name, streamId, isRetyped, nextOffset: next } = info;
+  return picoEtag(name, format, { streamId, isRetyped, from, next, isClosedEmpty: info.isClosed && from === next });
+}
+
+/** The tag of a Durable Streams read from `from` to the tail. */
+export function durableStreamsTailEtag(info: StreamInfo, from = info.startOffset): string {
+  return durableStreamsEtag(info, from, info.nextOffset, info.isClosed);
+}
+
+/** True if a read up to the tail would return `tag` now, in either protocol. */
+export function isCurrentEtag(tag: string, info: StreamInfo): boolean {
+  const from = Number(tag.split(":")[1]);
+  if (!(from >= info.startOffset && from <= info.nextOffset)) return false;
+  return tag === durableStreamsTailEtag(info, from) || PICO_FORMATS.some((format) => tag === picoTailEtag(info, from, format));
+}
+
+/** The zeros that go before a number with as many digits as the index. `padStart` would build them on every call. */
+const PADDINGS = Array.from({ length: 20 }, (_, digits) => "0".repeat(20 - digits));
+
+/** A position in 20 digits, so that texts sort as numbers do. */
+export function padOffset(offset: number): string {
+  const digits = String(offset);
+  return (PADDINGS[digits.length] ?? "") + digits;
+}

@@ -1,0 +1,52 @@
+/**
+ * The headers that a node adds when it forwards a request to a stream's owner. The cluster secret shows that a node of the
+ * cluster wrote them. Without the secret they are untrusted client input and are ignored.
+ */
+import { timingSafeEqual } from "node:crypto";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { type Exchange, type ForwardInfo, type HeaderRecord, reachedAt } from "./exchange.ts";
+
+/** Lower-case names. A client's own values for these headers are never forwarded. */
+export const FORWARD_HEADERS = {
+  /** The cluster's secret. */
+  secret: "pico-forwarded",
+  /** The `http://host:port` at which the client reached the forwarding node, plus the protocol's mount path. */
+  base: "pico-forwarded-base",
+  /** The origin that may read the response, as determined by the forwarding node. */
+  origin: "pico-forwarded-origin",
+} as const;
+
+const BASE_FORM = /^([a-z]+:\/\/[^/]+)?(\/.*)?$/;
+
+export class ForwardHeaders {
+  /** `secret` returns null until the cluster secret is loaded. */
+  constructor(private readonly secret: () => string | null) {}
+
+  /** Returns null if the request came directly from a client. */
+  read(headers: HeaderRecord): ForwardInfo | null {
+    const given = headers[FORWARD_HEADERS.secret];
+    if (given === undefined || !this.#isSecret(given)) return null;
+    const [, reached, basePath = ""] = BASE_FORM.exec(headers[FORWARD_HEADERS.base] ?? "") ?? [];
+    return { reachedAt: reached ?? null, basePath, allowOrigin: headers[FORWARD_HEADERS.origin] ?? null };
+  }
+
+  /** Returns the headers to add, or null until the cluster secret is loaded. */
+  write(exchange: Exchange): Readonly<Record<string, string>> | null {
+    const secret = this.secret();
+    if (secret === null) return null;
+    const base = (reachedAt(exchange) ?? "") + exchange.basePath;
+    return {
+      [FORWARD_HEADERS.secret]: secret,
+      ...(base === "" ? {} : { [FORWARD_HEADERS.base]: base }),
+      ...(exchange.allowOrigin === null ? {} : { [FORWARD_HEADERS.origin]: exchange.allowOrigin }),
+    };
+  }
+
+  /** Compares in constant time, so that the secret cannot be guessed one character at a time. */
+  #isSecret(given: string): boolean {
+    const secret = this.secret();
+    if (secret === null) return false;
+    const [expected, found] = [utf8Encoder.encode(secret), utf8Encoder.encode(given)];
+    return expected.length === found.length && timingSafeEqual(expected, found);
+  }
+}

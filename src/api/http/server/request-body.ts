@@ -1,0 +1,239 @@
+/**
+ * Reads request bodies. A body is accepted whole or not at all. An oversized body is rejected before reading if it has a
+ * `Content-Length`, and otherwise while reading. If an upload is cut short, the read rejects and nothing that arrived is used.
+ *
+ * All bodies on a node share one memory budget, from their first byte until their response, which can take long if the store
+ * hangs. A body is charged for the buffer that it has needed so far, so a client that declares a large body and sends nothing
+ * takes no budget from others. A small body is cheaper to read in one call and is charged its declared length up front.
+ * Declared lengths may use only a share of the budget; beyond that, small bodies are read like large ones.
+ *
+ * The runtime aborts an upload that averages less than 16 KiB/s over the idle timeout. This file restarts the timeout at 1
+ * KiB/s, so that clients on slow links succeed, while a client that holds budget must keep sending.
+ */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { EMPTY_BYTES } from "../../../lib/bytes.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { KIB, REQUEST_BODIES_BYTES_MAX } from "../../../lib/limits.ts";
+import { parseStrictSize } from "../../../wire/integers.ts";
+import type { Exchange } from "./exchange.ts";
+import { IDLE_SECONDS } from "./listener.ts";
+
+/** A body of this size arrives in a few packets. */
+const SMALL_BYTES_MAX = 64 * KIB;
+
+/** The minimum upload rate, in bytes per second. */
+const UPLOAD_BYTES_PER_SECOND_MIN = KIB;
+
+/** The share of the budget that may be reserved for declared bodies that have not arrived yet. */
+const DECLARED_SHARE = 1 / 4;
+
+/** A request body to forward. */
+export interface BodyChunks {
+  /** Null if the length is not known in advance. */
+  readonly length: number | null;
+  readonly chunks: AsyncGenerator<Uint8Array>;
+}
+
+/** Reads and accounts for the bodies of all requests in flight on one node. */
+export class RequestBodies {
+  /** The size limit for one body. */
+  readonly #bytesMax: number;
+  readonly #bytesInFlightMax: number;
+  readonly #idleSeconds: number;
+  #bytesInFlight = 0;
+  /** The part of `#bytesInFlight` that is reserved for small bodies that have not arrived yet. */
+  #bytesDeclared = 0;
+
+  /** `idleSeconds` is the listener's idle timeout. */
+  constructor(bytesMax: number, bytesInFlightMax = REQUEST_BODIES_BYTES_MAX, idleSeconds = IDLE_SECONDS) {
+    this.#bytesMax = bytesMax;
+    this.#bytesInFlightMax = bytesInFlightMax;
+    this.#idleSeconds = idleSeconds;
+  }
+
+  get bytesInFlight(): number {
+    return this.#bytesInFlight;
+  }
+
+  get isFull(): boolean {
+    return this.#bytesInFlight >= this.#bytesInFlightMax;
+  }
+
+  /** Counts bytes that another protocol has already received, even beyond the budget. A negative count releases them. */
+  charge(count: number): void {
+    this.#bytesInFlight += count;
+  }
+
+  /**
+   * Reads the whole body and stores it in the exchange. It counts against the budget until `dropBody`. Throws
+   * `payload_too_large`, `unavailable` if the budget is exhausted, `bad_request` for a compressed body, and `unauthenticated` if the
+   * token has ended meanwhile. The body may exceed the size limit by `extraBytes`.
+   */
+  read(exchange: Exchange, extraBytes = 0): MaybePromise<Uint8Array> {
+    return this.readThen(exchange, (body) => body, extraBytes);
+  }
+
+  /** Like `read`, but passes the body to `use`, which saves the caller a promise. */
+  readThen<T>(exchange: Exchange, use: (body: Uint8Array) => MaybePromise<T>, extraBytes = 0): MaybePromise<T> {
+    if (exchange.body !== null) return use(exchange.body);
+    const bytesMax = this.#bytesMax + extraBytes;
+    const length = this.#checkedLength(exchange, bytesMax);
+    if (length === 0) return use(EMPTY_BYTES);
+    if (length !== null && this.#canReserveUpFront(length)) return this.#readWhole(exchange, length, use);
+    // Accessing `body` creates a stream, which costs more than reading most bodies, so the paths above avoid it.
+    const { body } = exchange.request;
+    return body === null ? use(EMPTY_BYTES) : this.#readCounted(exchange, body, length, bytesMax).then(use);
+  }
+
+  /**
+   * Returns the body for forwarding: a small one whole, a large one chunk by chunk. Each chunk counts against the budget until
+   * the next is requested. Throws the same errors as `read`, either immediately or during iteration.
+   */
+  chunks(exchange: Exchange): BodyChunks | null {
+    const { body, request, method } = exchange;
+    // The runtime ignores the body of GET and HEAD, and the owner handles DELETE from its headers alone.
+    if (method === "GET" || method === "HEAD" || method === "DELETE") return null;
+    if (body !== null) return body.length === 0 ? null : { length: body.length, chunks: once(body) };
+    const length = this.#checkedLength(exchange, this.#bytesMax);
+    if (length === 0) return null;
+    if (length !== null && this.#canReserveUpFront(length)) return { length, chunks: this.#singleChunk(exchange, length) };
+    return request.body === null ? null : { length, chunks: this.#countedChunks(exchange, request.body) };
+  }
+
+  /** Returns a body that is not held in memory, so neither the size limit nor the budget applies. Throws `bad_request` as `read` does. */
+  stream(exchange: Exchange): BodyChunks {
+    const length = this.#checkedLength(exchange, Number.MAX_SAFE_INTEGER);
+    const { body } = exchange.request;
+    return { length, chunks: body === null ? once(EMPTY_BYTES) : this.#receive(exchange, body) };
+  }
+
+  /** Returns the declared length, or null if there is none. Throws if the headers rule out reading the body. */
+  #checkedLength({ headers }: Exchange, bytesMax: number): number | null {
+    const encoding = headers["content-encoding"];
+    if (encoding !== undefined && encoding !== "" && encoding.toLowerCase() !== "identity") {
+      throw new PicoError("bad_request", "header Content-Encoding: bodies are stored as sent; send this one uncompressed", {
+        what: "content-encoding",
+      });
+    }
+    // The runtime delivers the body and then responds 400 to the trailers itself, so a stored append would appear rejected.
+    if (headers.trailer !== undefined && headers.trailer !== "") {
+      throw new PicoError("bad_request", "header Trailer: HTTP trailers are not supported; send the request without them", {
+        what: "trailer",
+      });
+    }
+    return this.#lengthOf(headers["content-length"], bytesMax);
+  }
+
+  #canReserveUpFront(length: number): boolean {
+    return length <= SMALL_BYTES_MAX && this.#bytesDeclared + length <= this.#bytesInFlightMax * DECLARED_SHARE;
+  }
+
+  /** Parses `Content-Length`. Returns null if it is absent. */
+  #lengthOf(text: string | undefined, bytesMax: number): number | null {
+    if (text === undefined) return null;
+    const length = parseStrictSize(text);
+    if (length === null) throw new PicoError("bad_request", "header Content-Length is not a number", { what: "content-length" });
+    if (length > bytesMax) throw tooLarge(bytesMax, length);
+    return length;
+  }
+
+  #readWhole<T>(exchange: Exchange, length: number, use: (body: Uint8Array) => MaybePromise<T>): Promise<T> {
+    this.#reserve(length);
+    this.#bytesDeclared += length;
+    exchange.releaseBody = () => {
+      this.#bytesInFlight -= length;
+    };
+    // Avoids `finally`, which creates three more promises.
+    return exchange.request.bytes().then(
+      (bytes) => {
+        this.#bytesDeclared -= length;
+        exchange.grant?.checkValid();
+        exchange.body = bytes;
+        return use(bytes);
+      },
+      (error: unknown) => {
+        this.#bytesDeclared -= length;
+        throw error;
+      },
+    );
+  }
+
+  async *#singleChunk(exchange: Exchange, length: number): AsyncGenerator<Uint8Array> {
+    yield await this.#readWhole(exchange, length, (body) => body);
+  }
+
+  async *#countedChunks(exchange: Exchange, body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
+    let size = 0;
+    for await (const chunk of this.#receive(exchange, body)) {
+      size += chunk.length;
+      if (size > this.#bytesMax) throw tooLarge(this.#bytesMax, size);
+      this.#reserve(chunk.length);
+      try {
+        yield chunk;
+      } finally {
+        this.#bytesInFlight -= chunk.length;
+      }
+    }
+  }
+
+  /** Yields chunks as they arrive, and restarts the idle timeout while the upload makes progress. */
+  async *#receive({ request, server }: Exchange, body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
+    let size = 0;
+    for await (const chunk of body) {
+      size += chunk.length;
+      if (size >= this.#idleSeconds * UPLOAD_BYTES_PER_SECOND_MIN) {
+        server?.timeout(request, this.#idleSeconds);
+        size = 0;
+      }
+      yield chunk;
+    }
+  }
+
+  /** Copies each chunk into one buffer: a retained one-byte chunk would use a hundred times the memory that it is charged for. */
+  async #readCounted(exchange: Exchange, body: ReadableStream<Uint8Array>, length: number | null, bytesMax: number): Promise<Uint8Array> {
+    let buffer = EMPTY_BYTES;
+    let size = 0;
+    // Not `buffer.length`, which becomes 0 if the handler frees the body.
+    let reservedBytes = 0;
+    exchange.releaseBody = () => {
+      this.#bytesInFlight -= reservedBytes;
+    };
+    for await (const chunk of this.#receive(exchange, body)) {
+      const end = size + chunk.length;
+      if (end > bytesMax) throw tooLarge(bytesMax, end);
+      if (end > buffer.length) {
+        const capacity = Math.max(end, Math.min(buffer.length * 2, length ?? bytesMax));
+        this.#reserve(capacity - buffer.length);
+        reservedBytes = capacity;
+        const larger = new Uint8Array(capacity);
+        larger.set(buffer);
+        buffer = larger;
+      }
+      buffer.set(chunk, size);
+      size = end;
+    }
+    exchange.grant?.checkValid();
+    exchange.body = buffer.subarray(0, size);
+    return exchange.body;
+  }
+
+  #reserve(count: number): void {
+    if (this.#bytesInFlight + count > this.#bytesInFlightMax) {
+      throw unavailable(`${this.#bytesInFlight} bytes of request bodies are in flight, the limit is ${this.#bytesInFlightMax}`);
+    }
+    this.#bytesInFlight += count;
+  }
+}
+
+async function* once(body: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield body;
+}
+
+function tooLarge(limit: number, size: number): PicoError {
+  return new PicoError(
+    "payload_too_large",
+    `request body has ${size} bytes or more, the limit is ${limit}; send less at a time or raise --max-request-size`,
+    { limit, size },
+  );
+}

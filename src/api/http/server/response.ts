@@ -1,0 +1,88 @@
+/** Builds HTTP responses: their bodies, and the security and CORS headers that all of them share. */
+import { concatBytes } from "../../../lib/bytes.ts";
+import { KIB } from "../../../lib/limits.ts";
+import type { Exchange, ResponseHeaders } from "./exchange.ts";
+import { reserveUntilSent } from "./response-budget.ts";
+
+/**
+ * Only a full page below the tail is cacheable, because it cannot change while its stream exists. Caches must revalidate it on
+ * every use, so that it is not served after a delete or a trim.
+ */
+export const CACHEABLE = "public, max-age=0, must-revalidate";
+export const NO_STORE = "no-store";
+/** For event streams. Without `no-transform`, a compressing proxy would hold back events until its buffer is full. */
+export const EVENT_STREAM_CACHING = "no-cache, no-transform";
+
+const SECURITY_HEADERS = { "x-content-type-options": "nosniff", "cross-origin-resource-policy": "same-origin" } as const;
+
+export type Body = string | Uint8Array<ArrayBuffer> | Blob | ReadableStream<Uint8Array> | null;
+
+/** A shared body of at least this size becomes a `Blob`, which the runtime does not copy for each response. */
+const SHARED_BODY_BYTES_MIN = 8 * KIB;
+
+/**
+ * Builds a response with the security headers, and with CORS headers for an allowed origin. Modifies `head`. Throws
+ * `unavailable` for a large body if the response budget is exhausted.
+ */
+export function buildResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders, exposed: string): Response {
+  Object.assign(head, SECURITY_HEADERS);
+  if (exchange.isEmbeddable) head["cross-origin-resource-policy"] = "cross-origin";
+  if (exchange.allowOrigin !== null) addCorsHeaders(exchange, head, exposed);
+  if (exchange.grant !== null) keepPrivate(head);
+  if (status === 401) head["www-authenticate"] = "Bearer";
+  // The runtime sets `Content-Length` only for a non-streamed body, and an HTTP/1.0 proxy needs it to detect truncation.
+  reserveUntilSent(exchange, sizeOf(body));
+  return new Response(body, { status, headers: head });
+}
+
+/** The runtime copies these several times faster than it converts a record. Never modified. */
+const ACK_HEADERS = new Headers({ "cache-control": NO_STORE, ...SECURITY_HEADERS });
+
+/** Like `buildResponse`, for the most frequent response: a success without a body, never cached. The caller adds its own headers. */
+export function buildAck(exchange: Exchange, status: 200 | 204, exposed: string): Response {
+  if (exchange.allowOrigin === null) return new Response(null, { status, headers: ACK_HEADERS });
+  return buildResponse(exchange, status, null, { "cache-control": NO_STORE }, exposed);
+}
+
+/** A shared cache must not store what only some tokens may read. */
+function keepPrivate(head: ResponseHeaders): void {
+  const caching = head["cache-control"];
+  if (caching !== undefined && caching !== NO_STORE) head["cache-control"] = `private, ${caching.replace(/^(public|private), /, "")}`;
+}
+
+/** The body of a 200 to HEAD. For a null body the runtime would send `Content-Length: 0`, which claims that a GET returns nothing. */
+export function bodyOfUnknownLength(): Body {
+  return new ReadableStream({ pull: (controller) => controller.close() }, { highWaterMark: 0 });
+}
+
+/** Approximate for a string. Returns 0 for a stream, which does its own accounting. */
+function sizeOf(body: Body): number {
+  if (body === null || body instanceof ReadableStream) return 0;
+  return body instanceof Blob ? body.size : body.length;
+}
+
+/** Allows the requesting page to read the response and the headers listed in `exposed`. */
+export function addCorsHeaders(exchange: Exchange, head: ResponseHeaders, exposed: string): void {
+  if (exchange.allowOrigin === null) return;
+  head["access-control-allow-origin"] = exchange.allowOrigin;
+  head["access-control-expose-headers"] = exposed;
+  if (exchange.allowOrigin !== "*") head.vary = "Origin";
+}
+
+/** Converts bytes to a response body. Copies only if they are backed by a `SharedArrayBuffer`. */
+export function bodyOf(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
+  return isUnshared(bytes) ? bytes : new Uint8Array(bytes);
+}
+
+/** Concatenates the parts into a body that several responses can share. */
+export function sharedBody(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> | Blob {
+  let size = 0;
+  for (const part of parts) size += part.length;
+  if (size >= SHARED_BODY_BYTES_MIN) return new Blob(parts.map(bodyOf));
+  const [only] = parts;
+  return parts.length === 1 && only !== undefined ? bodyOf(only) : concatBytes(parts);
+}
+
+function isUnshared(bytes: Uint8Array): bytes is Uint8Array<ArrayBuffer> {
+  return bytes.buffer instanceof ArrayBuffer;
+}

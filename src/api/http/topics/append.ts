@@ -1,0 +1,73 @@
+/** The part of `POST` to a whole topic that both protocols share. */
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import type { StoredPart, TopicAppendRequest } from "../../../services/topics/topic-service.ts";
+import { titleCase } from "../../../wire/schema-check.ts";
+import { readPartitionCount } from "../../../wire/topic-headers.ts";
+import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
+import { NO_STORE } from "../server/response.ts";
+import { checkWriteConditions } from "./lifecycle.ts";
+import type { TopicProtocol } from "./topic-protocol.ts";
+
+export interface TopicWrite extends Pick<TopicAppendRequest, "records" | "producer" | "mimeType" | "isGapless" | "payloads"> {
+  /** Closes the topic after the records, of which there may then be none. */
+  readonly close: boolean;
+}
+
+/** Builds the response from the stored parts, and from the headers that both protocols send. */
+type Respond = (parts: readonly StoredPart[], head: ResponseHeaders, topic: TopicEntry) => Response;
+
+export async function writeToTopic(
+  protocol: TopicProtocol,
+  exchange: Exchange,
+  before: TopicEntry,
+  write: TopicWrite,
+  respond: Respond,
+): Promise<Response> {
+  const { context, names, listener, routing } = protocol;
+  const { records, producer, mimeType, close, payloads, isGapless = false } = write;
+  const { name } = before;
+  checkWriteConditions(exchange.headers);
+  const partitionCount = readPartitionCount(exchange.headers, names);
+  const mayRedirect = routing.redirects && exchange.forwarded === null;
+  const result =
+    records.length === 0 && !isGapless
+      ? null
+      : await context.topics.append({ name, records, producer, isGapless, partitionCount, mimeType, payloads, listener, mayRedirect });
+  if (result?.kind === "elsewhere") return routing.redirect(exchange, result);
+  const parts = result?.parts ?? [];
+  const topic = close ? await closeAfter(protocol, name, parts) : (result?.topic ?? before);
+  const head: ResponseHeaders = { "cache-control": NO_STORE, [spelled(names.topicVersion)]: String(topic.version) };
+  if (topic.scaling === null) head[spelled(names.partitions)] = String(topic.active.length);
+  if (parts.length === 1) head[spelled(names[segmentNoun(topic)])] = String(parts[0]?.segmentId);
+  if (close) head[spelled(names.closed)] = "true";
+  if (producer !== null) {
+    head[spelled(names.producerEpoch)] = String(producer.producerEpoch);
+    head[spelled(names.producerSeq)] = String(parts[0]?.result.producerSeq ?? producer.seq);
+  }
+  return respond(parts, head, topic);
+}
+
+/** Once records are stored, no error may suggest that the request did nothing. */
+async function closeAfter({ context }: TopicProtocol, name: string, parts: readonly StoredPart[]): Promise<TopicEntry> {
+  try {
+    return await context.topics.close(name);
+  } catch (error) {
+    if (parts.length === 0 || !isPicoError(error)) throw error;
+    throw new PicoError(
+      "unknown_outcome",
+      `the records are stored, but topic ${name} may not be closed; close it without records`,
+      {},
+      error,
+    );
+  }
+}
+
+const spellings = new Map<string, string>();
+
+/** `titleCase` for the path of every append. */
+function spelled(header: string): string {
+  const spelling = spellings.get(header) ?? titleCase(header);
+  spellings.set(header, spelling);
+  return spelling;
+}

@@ -1,0 +1,45 @@
+/** Reads the JSON objects in requests about a stream's configuration, a topic's layout or a group. */
+import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { KIB } from "../../../lib/limits.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+
+const BODY_BYTES_MAX = 16 * KIB;
+
+/** Throws `bad_request`, showing `example`. The content type is ignored, so that `curl -d` works. */
+export function parseObject(body: Uint8Array, example: string, bytesMax = BODY_BYTES_MAX): object {
+  if (body.length > bytesMax) {
+    throw new PicoError("payload_too_large", `the body has ${body.length} bytes, the limit is ${bytesMax}`, {
+      limit: bytesMax,
+    });
+  }
+  const text = decodeUtf8(body);
+  if (text === null) throw new PicoError("bad_request", `the body is not UTF-8; send JSON such as ${example}`, { what: "body" });
+  const value = parseJson(text);
+  if (typeof value === "object" && value !== null && !Array.isArray(value)) return value;
+  throw new PicoError("bad_request", `the body must be a JSON object such as ${example}; it is ${quoteInput(text)}`, { what: "body" });
+}
+
+/** Returns undefined if the text is not JSON. */
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+export function isWholeNumber(value: unknown, min = 0, max = Number.MAX_SAFE_INTEGER): value is number {
+  return typeof value === "number" && Number.isSafeInteger(value) && value >= min && value <= max;
+}
+
+export function invalidMember(member: string, expected: string, value: unknown): PicoError {
+  return new PicoError("bad_request", `${member} must be ${expected}; it is ${describe(value)}`, { what: member });
+}
+
+function describe(value: unknown): string {
+  if (typeof value === "string") return `the string ${quoteInput(value)}`;
+  if (value === undefined) return "missing";
+  if (Array.isArray(value)) return value.length === 0 ? "an empty list" : "a list";
+  return typeof value === "object" && value !== null ? "an object" : String(value);
+}

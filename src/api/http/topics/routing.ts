@@ -1,0 +1,131 @@
+/**
+ * Decides whether a request is for a plain stream, a whole topic or one of its segments, and serves what the protocols share.
+ *
+ * The decision is made from this node's view, which may lag. A request that then fails without effect is decided once more if the
+ * name turns out to belong to another topic, or to none.
+ */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import type { SegmentEntry } from "../../../metadata/state/entries.ts";
+import { segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { isFlagSet } from "../../../wire/field-schemas.ts";
+import { PICO_HEADERS } from "../../../wire/header-names.ts";
+import { titleCase } from "../../../wire/schema-check.ts";
+import { parseStreamName } from "../../../wire/stream-name.ts";
+import { readSelector, type SegmentSelector } from "../../../wire/topic-headers.ts";
+import { ownedElsewhere } from "../pipeline/owner-routing.ts";
+import { isCommittedRead } from "../server/committed-read.ts";
+import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
+import { configNameOf, isConfigRequest, serveFlush, serveStreamConfig, serveTopicConfig } from "./config.ts";
+import { createWithFiles } from "./files.ts";
+import { createTopic, deleteTopic, headOfTopic } from "./lifecycle.ts";
+import { isSystemRequest, serveSystemRequest } from "./system.ts";
+import type { TopicProtocol } from "./topic-protocol.ts";
+
+/** Serves any request other than one for `/`. */
+export function routeRequest(protocol: TopicProtocol, exchange: Exchange): MaybePromise<Response> {
+  const isReserved = exchange.rawPath.startsWith("/_s");
+  if (isReserved && isSystemRequest(exchange)) return serveSystemRequest(protocol, exchange);
+  const isConfig = isReserved && isConfigRequest(exchange);
+  const name = absoluteName(exchange, isConfig ? configNameOf(exchange) : parseStreamName(exchange.rawPath));
+  const topic = protocol.context.topics.find(name);
+  exchange.name = name;
+  exchange.topicId = topic?.topicId ?? null;
+  // A topic's owners do their own ownership checks.
+  exchange.gate = null;
+  if (isConfig && exchange.method === "POST") return serveFlush(protocol, exchange, name);
+  if (isConfig) return topic === null ? serveStreamConfig(protocol, exchange, name) : serveTopicConfig(protocol, exchange, name);
+  if (exchange.method !== "PUT" || !exchange.headers[protocol.names.files]) return serveName(protocol, exchange, name, topic);
+  return createWithFiles(protocol, exchange, name, () => serveName(protocol, exchange, name, topic));
+}
+
+function serveName(protocol: TopicProtocol, exchange: Exchange, name: string, topic: TopicEntry | null): MaybePromise<Response> {
+  return topic === null ? protocol.serveStream(exchange, name) : serveTopic(protocol, exchange, topic);
+}
+
+/** Returns the response of another attempt after `error`, or null if the error stands. The result rejects if that fails too. */
+export function routeAgain(protocol: TopicProtocol, exchange: Exchange, error: unknown): Promise<Response> | null {
+  const { context, routing } = protocol;
+  const { name, topicId } = exchange;
+  const toOwner = (failure: unknown) => routing.reroute(exchange, failure);
+  if (ownedElsewhere(error) !== null) return toOwner(error);
+  if (name === null || !isPicoError(error) || error.details.isPartial === true) return null;
+  if (error.code !== "not_found" && error.code !== "bad_request" && error.code !== "unavailable") return null;
+  const hasChanged = (topic: TopicEntry | null) => (topic?.topicId ?? null) !== topicId;
+  // The search for a stream catches up before it fails, but the check of a request's parameters does not.
+  const mayLag = topicId === null ? error.code === "bad_request" : error.code === "not_found";
+  const current = mayLag ? context.topics.lookUp(name) : context.topics.find(name);
+  if (!(current instanceof Promise) && !hasChanged(current)) return null;
+  return Promise.resolve(current).then(async (topic) => {
+    if (!hasChanged(topic)) throw error;
+    return (async () => routeRequest(protocol, exchange))().catch(toOwner);
+  });
+}
+
+function serveTopic(protocol: TopicProtocol, exchange: Exchange, topic: TopicEntry): MaybePromise<Response> {
+  const selector = readSelector(queryOf(exchange));
+  if (selector !== null) return serveSegment(protocol, exchange, topic, selector);
+  if (isCommittedRead(exchange)) throw needsSegment(topic, "a committed read");
+  if (exchange.method === "POST" || exchange.method === "PUT") protocol.checkWrite(exchange);
+  switch (exchange.method) {
+    case "POST":
+      return protocol.append(exchange, topic);
+    case "GET":
+      return protocol.read(exchange, topic);
+    case "HEAD":
+      return headOfTopic(protocol, exchange, topic.name);
+    case "PUT":
+      return createTopic(protocol, exchange, topic.name);
+    case "DELETE":
+      return deleteTopic(protocol, exchange, topic.name);
+    default:
+      throw methodNotAllowed(exchange);
+  }
+}
+
+async function serveSegment(protocol: TopicProtocol, exchange: Exchange, topic: TopicEntry, selector: SegmentSelector): Promise<Response> {
+  const { context, names } = protocol;
+  checkSegmentRequest(protocol, exchange, topic, selector);
+  const { name } = await context.topics.segment(topic.name, selector.id);
+  const response = await protocol.serveStream(exchange, name);
+  if (response.status >= 300 && response.status !== 304) return response;
+  const { headers } = response;
+  headers.set(titleCase(names[segmentNoun(topic)]), String(selector.id));
+  if (!headers.has(names.closed) || headers.has(names.nextSegments)) return response;
+  // The segment may have been sealed while the read waited.
+  const children = childrenOf(context.topics.findSegment(topic.topicId, selector.id));
+  if (children !== "") headers.set(titleCase(names.nextSegments), children);
+  return response;
+}
+
+function childrenOf(entry: SegmentEntry | null): string {
+  return entry?.segment.seal?.children.join(",") ?? "";
+}
+
+function checkSegmentRequest(
+  { names }: TopicProtocol,
+  { method, headers }: Exchange,
+  topic: TopicEntry,
+  { parameter }: SegmentSelector,
+): void {
+  const reject = (message: string) => new PicoError("bad_request", message, { what: parameter });
+  if (method === "PUT" || method === "DELETE" || (method === "POST" && isFlagSet(headers[names.closed]))) {
+    throw reject(`a topic is created, closed and deleted as a whole; leave out the parameter ${parameter}`);
+  }
+  const isTrim = names === PICO_HEADERS && Boolean(headers[PICO_HEADERS.trimSeq]);
+  if (method === "POST" && topic.scaling !== null && !isTrim) {
+    throw reject(
+      `${topic.name} is an elastic topic, whose records go to segments by their keys; append to the whole topic, without ?${parameter}=`,
+    );
+  }
+  if (topic.scaling !== null && parameter === "partition") {
+    throw reject(`topic ${topic.name} is elastic and has no partitions; use segment instead, with an id from /_sys/topics${topic.name}`);
+  }
+}
+
+/** The error for something that applies to one segment, not to a whole topic. */
+export function needsSegment(topic: TopicEntry, what: string): PicoError {
+  const noun = segmentNoun(topic);
+  return new PicoError("bad_request", `${what} applies to one ${noun} of topic ${topic.name}; add ?${noun}=N`, { what: noun });
+}

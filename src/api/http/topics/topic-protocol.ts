@@ -1,0 +1,28 @@
+/** What each protocol contributes to the handling of topics. */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import type { ListenerKind } from "../../../services/ownership/router.ts";
+import type { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../../wire/header-names.ts";
+import type { LiveReads } from "../live/live-reads.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
+import type { OwnerRouting } from "../pipeline/owner-routing.ts";
+import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
+import type { Body } from "../server/response.ts";
+
+export interface TopicProtocol {
+  readonly context: ProtocolContext & { readonly liveReads: LiveReads };
+  readonly listener: ListenerKind;
+  readonly names: typeof PICO_HEADERS | typeof DURABLE_STREAMS_HEADERS;
+  readonly routing: OwnerRouting;
+  /** Builds a response with the protocol's common headers. */
+  respond(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response;
+  /** The `Location` of a new topic. */
+  locationOf(exchange: Exchange, name: string): string;
+  /** Normalizes and checks the headers of a PUT or POST. */
+  checkWrite(exchange: Exchange): void;
+  /** Routes and serves a request for a plain stream or one segment. */
+  serveStream(exchange: Exchange, name: string): MaybePromise<Response>;
+  append(exchange: Exchange, topic: TopicEntry): Promise<Response>;
+  read(exchange: Exchange, topic: TopicEntry): MaybePromise<Response>;
+}

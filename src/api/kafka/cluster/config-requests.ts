@@ -1,0 +1,121 @@
+/** DescribeConfigs, IncrementalAlterConfigs and AlterConfigs. A broker's configs can only be read. */
+
+import type { RetentionChange } from "../../../metadata/commands/retention.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
+import type { Handlers, KafkaContext, KafkaSettings } from "../handler.ts";
+import { KafkaError } from "../wire/errors.ts";
+import type { DescribeConfigsResource, IncrementalAlterConfigsRequestAlterableConfig } from "../wire/messages.ts";
+import { forEachTopic } from "./each-topic.ts";
+import { authorizeChange, DESCRIBE_PERMISSIONS } from "./permissions.ts";
+import type { TopicAdmin } from "./topic-admin.ts";
+import { type ConfigEntry, defaultConfig, describeTopicConfigs, MESSAGE_BYTES_MAX, readTopicConfigs, withValues } from "./topic-configs.ts";
+
+const RESOURCE_TYPES = { topic: 2, broker: 4 };
+const CONFIG_OPERATIONS = { set: 0, delete: 1, append: 2, subtract: 3 };
+const LIST_CONFIG = /^(cleanup\.policy|(leader|follower)\.replication\.throttled\.replicas)$/;
+
+type Resource = Pick<DescribeConfigsResource, "resourceType" | "resourceName">;
+
+const identify = <Item extends Resource>({ resourceType, resourceName }: Item): Resource => ({ resourceType, resourceName });
+
+export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handlers {
+  const { partitions } = context;
+
+  async function configsOf({ resourceType, resourceName }: Resource, grant: Grant | null): Promise<readonly ConfigEntry[]> {
+    // The empty name asks for the defaults that were changed at run time.
+    if (resourceType === RESOURCE_TYPES.broker) return resourceName === "" ? [] : describeBrokerConfigs(context.settings);
+    if (resourceType !== RESOURCE_TYPES.topic) throw new KafkaError("INVALID_REQUEST", "only topics and brokers have configs");
+    return describeTopicConfigs((await partitions.topic(resourceName, grant, DESCRIBE_PERMISSIONS)).settings.retention);
+  }
+
+  async function alter(resource: Resource, grant: Grant | null, isDryRun: boolean, readChange: () => RetentionChange): Promise<object> {
+    if (resource.resourceType !== RESOURCE_TYPES.topic) {
+      throw new KafkaError("INVALID_REQUEST", "only the configs of topics can be changed; a node is configured by the flags of pico serve");
+    }
+    authorizeChange(resource.resourceName, grant);
+    const topic = await partitions.topic(resource.resourceName, grant, "trim");
+    const change = readChange();
+    if (!isDryRun) await admin.setRetention(topic, change);
+    return {};
+  }
+
+  return {
+    async DescribeConfigs({ body }, { grant }) {
+      const results = await forEachTopic(context, body.resources, {
+        identify,
+        isReadOnly: true,
+        async run(resource) {
+          const keys = resource.configurationKeys ?? [];
+          const entries = (await configsOf(resource, grant)).filter(({ name }) => keys.length === 0 || keys.includes(name));
+          const configs = entries.map((entry) => ({
+            ...entry,
+            readOnly: resource.resourceType !== RESOURCE_TYPES.topic,
+            isSensitive: false,
+            synonyms: body.includeSynonyms ? [{ name: entry.name, value: entry.value, source: entry.configSource }] : [],
+            documentation: body.includeDocumentation ? entry.documentation : null,
+          }));
+          return { configs };
+        },
+      });
+      return { results: results.map((result) => ({ ...result, configs: result.configs ?? [] })) };
+    },
+
+    IncrementalAlterConfigs: async ({ body }, { grant }) => ({
+      responses: await forEachTopic(context, body.resources, {
+        identify,
+        run: (resource) => alter(resource, grant, body.validateOnly, () => readTopicConfigs(resource.configs.map(newValueOf))),
+      }),
+    }),
+
+    // This one resets the configs that it leaves out.
+    AlterConfigs: async ({ body }, { grant }) => ({
+      responses: await forEachTopic(context, body.resources, {
+        identify,
+        run: (resource) =>
+          alter(resource, grant, body.validateOnly, () => ({
+            ms: null,
+            bytes: null,
+            ...readTopicConfigs(withValues(resource.configs, "INVALID_REQUEST")),
+          })),
+      }),
+    }),
+  };
+}
+
+/** No list is stored, so appending to one is checked like setting it. */
+function newValueOf({ name, configOperation, value }: IncrementalAlterConfigsRequestAlterableConfig): {
+  name: string;
+  value: string | null;
+} {
+  if (configOperation === CONFIG_OPERATIONS.delete) return { name, value: null };
+  if (value === null) throw new KafkaError("INVALID_REQUEST", "a config needs a value, unless it is deleted");
+  if (configOperation === CONFIG_OPERATIONS.set) return { name, value };
+  if (configOperation !== CONFIG_OPERATIONS.append && configOperation !== CONFIG_OPERATIONS.subtract) {
+    throw new KafkaError("INVALID_REQUEST", `unknown config operation ${configOperation}`);
+  }
+  if (!LIST_CONFIG.test(name)) throw new KafkaError("INVALID_CONFIG", "only a config that is a list can be appended to or subtracted from");
+  if (configOperation === CONFIG_OPERATIONS.append) return { name, value };
+  if (name === "cleanup.policy" && value.includes("delete")) {
+    throw new KafkaError(
+      "INVALID_CONFIG",
+      "cleanup.policy is always delete; to keep all records, set retention.ms and retention.bytes to -1",
+    );
+  }
+  return { name, value: null };
+}
+
+function describeBrokerConfigs({ createsTopics, requestBytesMax }: KafkaSettings): ConfigEntry[] {
+  return [
+    defaultConfig("auto.create.topics.enable", createsTopics, "boolean", "False with --no-kafka-auto-create."),
+    defaultConfig("default.replication.factor", 1, "int", "Durability comes from the WAL and the object store."),
+    defaultConfig("delete.topic.enable", true, "boolean", "Topics can always be deleted."),
+    defaultConfig("log.cleanup.policy", "delete", "list", "Topics are never compacted."),
+    defaultConfig("log.message.timestamp.type", "CreateTime", "string", "Consumers get the producer's timestamp."),
+    defaultConfig("log.retention.bytes", -1, "long", "A new topic keeps all its records."),
+    defaultConfig("log.retention.ms", -1, "long", "A new topic keeps all its records."),
+    defaultConfig("message.max.bytes", MESSAGE_BYTES_MAX, "int", "The largest batch, as sent."),
+    defaultConfig("min.insync.replicas", 1, "int", "Every write is durable before it is acknowledged."),
+    defaultConfig("num.partitions", 1, "int", "The partitions of a topic that is created without a number."),
+    defaultConfig("socket.request.max.bytes", requestBytesMax, "int", "Set by --max-request-size."),
+  ];
+}

@@ -1,0 +1,161 @@
+/** Metadata and DescribeCluster: the brokers, and the leader of each partition. Every broker names itself as the controller. */
+
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { runInline, type Steps } from "../../../lib/async/work-queue.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
+import { type Broker, NO_BROKER } from "../brokers.ts";
+import { toKafkaError } from "../error-mapping.ts";
+import type { Call, KafkaContext } from "../handler.ts";
+import { LISTED_PARTITIONS_MAX, LISTED_TOPICS_MAX } from "../limits.ts";
+import { authorizeTopic } from "../partitions.ts";
+import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
+import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
+import type { MetadataRequestTopic, MetadataResponsePartition, MetadataResponseTopic } from "../wire/messages.ts";
+import { ZERO_UUID } from "../wire/schema.ts";
+import { CONCURRENT_CHANGES_MAX, checkCount } from "./each-topic.ts";
+import { clusterOperations, OPERATIONS_OMITTED, topicOperations } from "./permissions.ts";
+import type { TopicAdmin } from "./topic-admin.ts";
+import type { TopicIds } from "./topic-ids.ts";
+import { awaitFreshView, FIND_PERMISSIONS, listTopics, topicNameById } from "./topic-lookup.ts";
+
+/** A request for more topics runs in the work queue. */
+const INLINE_TOPICS_MAX = 16;
+const STEP_PARTITIONS = 32;
+const BROKER_ENDPOINTS = 1;
+
+/** A topic by its Kafka name, or the response for one that was refused before it was looked up. */
+type Wanted = string | MetadataResponseTopic;
+
+export class ClusterMetadata {
+  constructor(
+    private readonly context: KafkaContext,
+    private readonly admin: TopicAdmin,
+    private readonly ids: TopicIds,
+  ) {}
+
+  async metadata({ body, version }: KafkaRequest<"Metadata">, { grant }: Call): Promise<ResponseBody<"Metadata">> {
+    const { context } = this;
+    await awaitFreshView(context);
+    // Version 0 has no null list.
+    const named = version === 0 && body.topics?.length === 0 ? null : body.topics;
+    const mayCreate = body.allowAutoTopicCreation && context.settings.createsTopics;
+    const wanted = named === null ? await this.#listAll(grant) : await this.#prepare(named, grant, mayCreate);
+    const brokers = context.brokers.list();
+    const operations = body.includeTopicAuthorizedOperations ? topicOperations(grant) : OPERATIONS_OMITTED;
+    const steps = this.#describeAll(wanted, grant, brokers, operations);
+    const topics = wanted.length <= INLINE_TOPICS_MAX ? runInline(steps) : await context.work.run("page", steps);
+    return {
+      brokers,
+      clusterId: context.settings.clusterId,
+      controllerId: context.brokers.self(brokers)?.nodeId ?? NO_BROKER,
+      // A topic may have been deleted since it was listed.
+      topics: named === null ? topics.filter(({ errorCode }) => errorCode === ERROR_CODES.NONE) : topics,
+      clusterAuthorizedOperations: body.includeClusterAuthorizedOperations ? clusterOperations(grant) : OPERATIONS_OMITTED,
+    };
+  }
+
+  describeCluster({ body }: KafkaRequest<"DescribeCluster">, { grant }: Call): ResponseBody<"DescribeCluster"> {
+    const { clusterId } = this.context.settings;
+    if (body.endpointType !== BROKER_ENDPOINTS) {
+      const errorMessage = "there are no controller endpoints; use --bootstrap-server";
+      return { errorCode: ERROR_CODES.MISMATCHED_ENDPOINT_TYPE, errorMessage, clusterId, brokers: [] };
+    }
+    const brokers = this.context.brokers.list();
+    return {
+      clusterId,
+      controllerId: this.context.brokers.self(brokers)?.nodeId ?? NO_BROKER,
+      brokers: brokers.map(({ nodeId, host, port }) => ({ brokerId: nodeId, host, port })),
+      clusterAuthorizedOperations: body.includeClusterAuthorizedOperations ? clusterOperations(grant) : OPERATIONS_OMITTED,
+    };
+  }
+
+  async #listAll(grant: Grant | null): Promise<readonly Wanted[]> {
+    const { work, metadata, notices } = this.context;
+    const { topics, isComplete } = await work.run("page", listTopics(metadata.view, grant));
+    if (!isComplete) {
+      const message =
+        "a Kafka client asked for all topics and got only the first; name its topics, or give it a token with a narrower scope";
+      notices.warn(message, { listed: topics.length, limit: LISTED_TOPICS_MAX });
+    }
+    return topics;
+  }
+
+  /** Creates the missing topics first, because some clients give up on a topic that is still being created. */
+  #prepare(named: readonly MetadataRequestTopic[], grant: Grant | null, mayCreate: boolean): Promise<Wanted[]> {
+    checkCount(named);
+    const distinct = new Map(named.map((topic) => [topic.name || `id ${topic.topicId}`, topic]));
+    return mapConcurrently([...distinct.values()], CONCURRENT_CHANGES_MAX, async ({ name, topicId }) => {
+      const isById = !name && topicId !== ZERO_UUID;
+      try {
+        if (isById) return topicNameById(this.context.metadata.view, this.ids, topicId, grant);
+        if (mayCreate) await this.#createIfMissing(name ?? "", grant);
+        return name ?? "";
+      } catch (error) {
+        const { errorCode } = toKafkaError(this.context, error);
+        return isById ? { name: null, topicId, errorCode, partitions: [] } : { name, errorCode, partitions: [] };
+      }
+    });
+  }
+
+  async #createIfMissing(topic: string, grant: Grant | null): Promise<void> {
+    if (this.context.partitions.find(authorizeTopic(topic, grant, FIND_PERMISSIONS)) !== null) return;
+    try {
+      await this.admin.create(authorizeTopic(topic, grant, "create"), 1, undefined);
+    } catch (error) {
+      const { errorName, message } = toKafkaError(this.context, error);
+      if (errorName === "TOPIC_AUTHORIZATION_FAILED" || errorName === "INVALID_TOPIC_EXCEPTION") throw error;
+      if (errorName !== "TOPIC_ALREADY_EXISTS") throw new KafkaError("LEADER_NOT_AVAILABLE", message);
+    }
+  }
+
+  *#describeAll(
+    wanted: readonly Wanted[],
+    grant: Grant | null,
+    brokers: readonly Broker[],
+    operations: number,
+  ): Steps<MetadataResponseTopic[]> {
+    const topics: MetadataResponseTopic[] = [];
+    let partitionCount = 0;
+    let yieldedAt = 0;
+    for (const topic of wanted) {
+      const described = typeof topic === "string" ? this.#describe(topic, grant, brokers, operations) : topic;
+      topics.push(described);
+      partitionCount += described.partitions.length;
+      if (partitionCount > 2 * LISTED_PARTITIONS_MAX) {
+        throw new KafkaError(
+          "INVALID_REQUEST",
+          `the topics of one Metadata request have more than ${2 * LISTED_PARTITIONS_MAX} partitions`,
+        );
+      }
+      if (partitionCount + topics.length - yieldedAt < STEP_PARTITIONS) continue;
+      yieldedAt = partitionCount + topics.length;
+      yield;
+    }
+    return topics;
+  }
+
+  #describe(name: string, grant: Grant | null, brokers: readonly Broker[], topicAuthorizedOperations: number): MetadataResponseTopic {
+    const { context } = this;
+    try {
+      const topic = context.partitions.find(authorizeTopic(name, grant, FIND_PERMISSIONS));
+      if (topic === null) return { name, errorCode: ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, partitions: [] };
+      const partitions = topic.streamIds.map((streamId, index) => this.#describePartition(streamId, index, brokers));
+      return { name, errorCode: ERROR_CODES.NONE, topicId: this.ids.uuidOf(topic.id), partitions, topicAuthorizedOperations };
+    } catch (error) {
+      const { errorCode, errorName, message } = toKafkaError(context, error);
+      // This response has no field for the reason.
+      if (errorName === "INVALID_TOPIC_EXCEPTION") context.notices.warn("a Kafka client named an invalid topic", { reason: message });
+      return { name, errorCode, partitions: [] };
+    }
+  }
+
+  #describePartition(streamId: number, partitionIndex: number, brokers: readonly Broker[]): MetadataResponsePartition {
+    const entry = this.context.metadata.view.streamById(streamId);
+    const leader = entry === null ? null : this.context.brokers.leaderOf(entry, brokers);
+    if (leader === null) {
+      return { errorCode: ERROR_CODES.LEADER_NOT_AVAILABLE, partitionIndex, leaderId: NO_BROKER, replicaNodes: [], isrNodes: [] };
+    }
+    const nodes = [leader.nodeId];
+    return { partitionIndex, leaderId: leader.nodeId, replicaNodes: nodes, isrNodes: nodes };
+  }
+}

@@ -1,0 +1,53 @@
+/** What the administration of topics needs from a token, and how a token's operations read as those of Kafka's ACLs. */
+
+import type { Permission } from "../../../lib/auth/scope.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
+import { authorizeTopic } from "../partitions.ts";
+
+/** Kafka's `AclOperation`. */
+const OPERATIONS = {
+  read: 3,
+  write: 4,
+  create: 5,
+  delete: 6,
+  alter: 7,
+  describe: 8,
+  describeConfigs: 10,
+  alterConfigs: 11,
+  idempotentWrite: 12,
+};
+
+export const DESCRIBE_PERMISSIONS: readonly Permission[] = ["head", "read"];
+
+/** The value of a field for authorized operations that the client did not ask for. */
+export const OPERATIONS_OMITTED = -(2 ** 31);
+
+/** A change of configs or partitions needs both operations, because a shorter retention removes records. */
+export function authorizeChange(topic: string, grant: Grant | null): void {
+  authorizeTopic(topic, grant, "create");
+  authorizeTopic(topic, grant, "trim");
+}
+
+export function topicOperations(grant: Grant | null): number {
+  const allows = (permission: Permission) => grant?.allows(permission) ?? true;
+  const mayChange = allows("create") && allows("trim");
+  return bitsOf({
+    read: allows("read"),
+    write: allows("append"),
+    create: allows("create"),
+    delete: allows("delete"),
+    alter: mayChange,
+    describe: true,
+    describeConfigs: DESCRIBE_PERMISSIONS.some(allows),
+    alterConfigs: mayChange,
+  });
+}
+
+export function clusterOperations(grant: Grant | null): number {
+  const create = grant === null || (grant.allows("create") && grant.coversAllStreams);
+  return bitsOf({ create, describe: true, describeConfigs: true, idempotentWrite: grant?.allows("append") ?? true });
+}
+
+function bitsOf(allowed: Partial<Record<keyof typeof OPERATIONS, boolean>>): number {
+  return Object.entries(OPERATIONS).reduce((bits, [name, bit]) => (allowed[name as keyof typeof OPERATIONS] ? bits | (1 << bit) : bits), 0);
+}

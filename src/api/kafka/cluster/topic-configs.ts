@@ -1,0 +1,146 @@
+/**
+ * The topic configs of Kafka 4.4, and those that it has removed. The two retention limits are stored. A config that only tunes
+ * Kafka's own storage or replication is accepted and dropped, and so is a limit on records that is stricter than ours. A value is
+ * refused if dropping it would change what consumers see, trim records that Kafka keeps, or reject records that it allows.
+ */
+import { KAFKA_TIMESTAMP_AHEAD_MS_MAX } from "../../../lib/limits.ts";
+import type { Retention, RetentionChange } from "../../../metadata/commands/retention.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+import { BATCH_LIMITS_DEFAULT } from "../records/produce-batch.ts";
+import { KafkaError, type KafkaErrorName } from "../wire/errors.ts";
+
+/** Kafka's `ConfigType` and `ConfigSource`. */
+export const CONFIG_TYPES = { boolean: 1, string: 2, int: 3, long: 5, list: 7 } as const;
+export const CONFIG_SOURCES = { topic: 1, default: 5 } as const;
+
+export interface ConfigEntry {
+  readonly name: string;
+  readonly value: string;
+  readonly configType: number;
+  readonly configSource: number;
+  readonly documentation: string;
+}
+
+export const MESSAGE_BYTES_MAX = BATCH_LIMITS_DEFAULT.batchBytesMax;
+const NO_LIMIT = "-1";
+
+/** Returns why the value is refused, or null. */
+type Check = (value: string) => string | null;
+
+const integer: Check = (value) => (/^[+-]?\d{1,19}$/.test(value) ? null : "expected a whole number");
+const flag: Check = (value) => (/^(true|false)$/i.test(value) ? null : "expected true or false");
+const anything: Check = () => null;
+
+function atMost(limit: number): Check {
+  return (value) => integer(value) ?? (Number(value) <= limit ? null : `the limit is ${limit}, and records beyond it would be rejected`);
+}
+
+const checkAll = (names: readonly string[], check: Check) => names.map((name) => [name, check] as const);
+
+const CHECKS: ReadonlyMap<string, Check> = new Map([
+  ["retention.ms", (value) => integer(value) ?? (Number(value) < -1 ? "expected -1 or more" : null)],
+  ["retention.bytes", integer],
+  ["cleanup.policy", checkCleanupPolicy],
+  ["message.timestamp.type", (value) => (value === "CreateTime" ? null : "consumers always get the producer's timestamp (CreateTime)")],
+  ["max.message.bytes", atMost(MESSAGE_BYTES_MAX)],
+  ["message.timestamp.after.max.ms", atMost(KAFKA_TIMESTAMP_AHEAD_MS_MAX)],
+  ["compression.type", (value) => (/^(producer|uncompressed|gzip|snappy|lz4|zstd)$/.test(value) ? null : "expected producer or a codec")],
+  ["min.cleanable.dirty.ratio", (value) => (Number(value) >= 0 && Number(value) <= 1 ? null : "expected a number from 0 to 1")],
+  ...checkAll(["message.timestamp.before.max.ms", "message.timestamp.difference.max.ms", "max.decompressed.message.bytes"], integer),
+  ...checkAll(
+    ["segment.bytes", "segment.ms", "segment.jitter.ms", "segment.index.bytes", "index.interval.bytes", "internal.segment.bytes"],
+    integer,
+  ),
+  ...checkAll(["flush.messages", "flush.ms", "file.delete.delay.ms", "min.insync.replicas"], integer),
+  ...checkAll(["delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms"], integer),
+  ...checkAll(["compression.gzip.level", "compression.lz4.level", "compression.zstd.level"], integer),
+  ...checkAll(["local.retention.ms", "local.retention.bytes", "remote.copy.lag.ms", "remote.copy.lag.bytes"], integer),
+  ...checkAll(
+    ["preallocate", "unclean.leader.election.enable", "message.downconversion.enable", "errors.deadletterqueue.group.enable"],
+    flag,
+  ),
+  ...checkAll(["remote.storage.enable", "remote.log.copy.disable", "remote.log.delete.on.disable"], flag),
+  ...checkAll(["leader.replication.throttled.replicas", "follower.replication.throttled.replicas", "message.format.version"], anything),
+]);
+
+const RETENTION_LIMITS: ReadonlyMap<string, keyof Retention> = new Map([
+  ["retention.ms", "ms"],
+  ["retention.bytes", "bytes"],
+]);
+
+function checkCleanupPolicy(value: string): string | null {
+  const policies = value.split(",").map((policy) => policy.trim());
+  if (policies.includes("compact"))
+    return "compacted topics are not offered; use delete, which keeps every record until retention trims it";
+  // An empty policy turns retention off in Kafka, whatever its limits are.
+  if (value === "") return "expected delete; to keep all records, set retention.ms and retention.bytes to -1";
+  return policies.every((policy) => policy === "delete") ? null : "expected delete";
+}
+
+interface GivenConfig {
+  readonly name: string;
+  readonly value: string | null;
+}
+
+/** Returns `configs`, unless one has no value. Kafka's error for that depends on the request. */
+export function withValues(configs: readonly GivenConfig[], error: KafkaErrorName): readonly GivenConfig[] {
+  const empty = configs.find(({ value }) => value === null);
+  if (empty !== undefined) throw new KafkaError(error, `the config ${quoteInput(empty.name)} has no value; give one, or leave it out`);
+  return configs;
+}
+
+/**
+ * A null value resets the config, even an unknown one: MirrorMaker resets every config that its source has not set, and the source
+ * may be a later version of Kafka. Throws `INVALID_CONFIG`, or `INVALID_REQUEST` for a repeated name.
+ */
+export function readTopicConfigs(configs: readonly GivenConfig[]): RetentionChange {
+  const change: { ms?: number | null; bytes?: number | null } = {};
+  const seen = new Set<string>();
+  for (const { name, value: given } of configs) {
+    const value = given?.trim() ?? null;
+    const limit = RETENTION_LIMITS.get(name);
+    if (seen.has(name)) throw new KafkaError("INVALID_REQUEST", `the config ${name} is given twice`);
+    seen.add(name);
+    if (value !== null) checkValue(name, value);
+    if (limit !== undefined) change[limit] = readLimit(value);
+  }
+  return change;
+}
+
+function checkValue(name: string, value: string): void {
+  const check = CHECKS.get(name);
+  if (check === undefined) throw new KafkaError("INVALID_CONFIG", `unknown topic config ${quoteInput(name)}`);
+  const problem = check(value);
+  if (problem !== null) throw new KafkaError("INVALID_CONFIG", `invalid ${name} ${quoteInput(value)}: ${problem}`);
+}
+
+/** Tools write "forever" as the largest 64-bit number too. */
+function readLimit(value: string | null): number | null {
+  const limit = Number(value ?? NO_LIMIT);
+  return limit < 0 || limit > Number.MAX_SAFE_INTEGER ? null : Math.abs(limit);
+}
+
+export function defaultConfig(
+  name: string,
+  value: string | number | boolean,
+  type: keyof typeof CONFIG_TYPES,
+  documentation: string,
+): ConfigEntry {
+  return { name, value: String(value), configType: CONFIG_TYPES[type], configSource: CONFIG_SOURCES.default, documentation };
+}
+
+export function describeTopicConfigs(retention: Retention | undefined): ConfigEntry[] {
+  const limit = (name: string, value: number | null, documentation: string): ConfigEntry => {
+    const entry = defaultConfig(name, value ?? NO_LIMIT, "long", documentation);
+    return value === null ? entry : { ...entry, configSource: CONFIG_SOURCES.topic };
+  };
+  return [
+    defaultConfig("cleanup.policy", "delete", "list", "Topics are never compacted."),
+    defaultConfig("compression.type", "uncompressed", "string", "Producers may use any codec. Consumers get uncompressed batches."),
+    defaultConfig("max.message.bytes", MESSAGE_BYTES_MAX, "int", "The largest batch, as sent."),
+    defaultConfig("message.timestamp.type", "CreateTime", "string", "Consumers get the producer's timestamp."),
+    defaultConfig("min.insync.replicas", 1, "int", "Every write is durable before it is acknowledged."),
+    limit("retention.bytes", retention?.bytes ?? null, "Each partition keeps its newest records of this size. -1 means no limit."),
+    limit("retention.ms", retention?.ms ?? null, "Records are kept this long after they were appended. -1 means no limit."),
+  ];
+}

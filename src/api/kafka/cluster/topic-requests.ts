@@ -1,0 +1,88 @@
+/** CreateTopics, DeleteTopics and CreatePartitions. Each responds once its changes are durable, whatever its timeout. */
+import { PARTITIONS_MAX } from "../../../lib/limits.ts";
+import { changeRetention } from "../../../metadata/commands/retention.ts";
+import type { Handlers, KafkaContext } from "../handler.ts";
+import { authorizeTopic } from "../partitions.ts";
+import { KafkaError } from "../wire/errors.ts";
+import type { CreateTopicsRequestCreatableTopic } from "../wire/messages.ts";
+import { ZERO_UUID } from "../wire/schema.ts";
+import { forEachTopic } from "./each-topic.ts";
+import { authorizeChange } from "./permissions.ts";
+import type { TopicAdmin } from "./topic-admin.ts";
+import { describeTopicConfigs, readTopicConfigs, withValues } from "./topic-configs.ts";
+import type { TopicIds } from "./topic-ids.ts";
+import { topicNameById } from "./topic-lookup.ts";
+
+/** A partition count or replication factor that asks for the default. */
+const UNSET = -1;
+
+export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: TopicIds): Handlers {
+  const { partitions, metadata } = context;
+  return {
+    CreateTopics: async ({ body }, { grant }) => ({
+      topics: await forEachTopic(context, body.topics, {
+        identify: ({ name }) => ({ name }),
+        async run(topic) {
+          const name = authorizeTopic(topic.name, grant, "create");
+          admin.checkFree(name);
+          const numPartitions = partitionCountOf(topic);
+          const retention = changeRetention(undefined, readTopicConfigs(withValues(topic.configs, "INVALID_CONFIG")));
+          const topicId = body.validateOnly ? ZERO_UUID : ids.uuidOf(await admin.create(name, numPartitions, retention));
+          const configs = describeTopicConfigs(retention).map((entry) => ({ ...entry, readOnly: false, isSensitive: false }));
+          return { topicId, numPartitions, replicationFactor: 1, configs };
+        },
+      }),
+    }),
+
+    DeleteTopics: async ({ body }, { grant }) => ({
+      responses: await forEachTopic(context, [...body.topics, ...body.topicNames.map((name) => ({ name, topicId: ZERO_UUID }))], {
+        identify: ({ name, topicId }) => ({ name, topicId }),
+        async run({ name: given, topicId }) {
+          if ((given === null) === (topicId === ZERO_UUID)) throw new KafkaError("INVALID_REQUEST", "give either a topic's name or its id");
+          const name = given ?? topicNameById(metadata.view, ids, topicId, grant);
+          const topic = await partitions.topic(name, grant, "delete");
+          await admin.delete(topic);
+          return { name, topicId: ids.uuidOf(topic.id) };
+        },
+      }),
+    }),
+
+    CreatePartitions: async ({ body }, { grant }) => ({
+      results: await forEachTopic(context, body.topics, {
+        identify: ({ name }) => ({ name }),
+        async run({ name, count, assignments }) {
+          authorizeChange(name, grant);
+          const topic = await partitions.topic(name, grant, "create");
+          checkNoAssignments(assignments);
+          const current = topic.streamIds.length;
+          if (count <= current) throw new KafkaError("INVALID_PARTITIONS", `topic ${name} already has ${current} partitions; ask for more`);
+          checkPartitionCount(count);
+          if (!body.validateOnly) await admin.grow(topic, count);
+          return {};
+        },
+      }),
+    }),
+  };
+}
+
+/** Any replication factor is accepted, because durability comes from the WAL and the object store. */
+function partitionCountOf({ numPartitions, replicationFactor, assignments }: CreateTopicsRequestCreatableTopic): number {
+  checkNoAssignments(assignments);
+  if (replicationFactor < 1 && replicationFactor !== UNSET) {
+    throw new KafkaError("INVALID_REPLICATION_FACTOR", `invalid replication factor ${replicationFactor}: expected 1 or more, or -1`);
+  }
+  if (numPartitions === UNSET) return 1;
+  checkPartitionCount(numPartitions);
+  return numPartitions;
+}
+
+function checkPartitionCount(count: number): void {
+  if (count >= 1 && count <= PARTITIONS_MAX) return;
+  throw new KafkaError("INVALID_PARTITIONS", `invalid number of partitions ${count}: expected 1 to ${PARTITIONS_MAX}`);
+}
+
+function checkNoAssignments(assignments: readonly unknown[] | null): void {
+  if (assignments === null || assignments.length === 0) return;
+  const message = "replica assignments are not offered, because the cluster places partitions itself; give only their number";
+  throw new KafkaError("INVALID_REPLICA_ASSIGNMENT", message);
+}

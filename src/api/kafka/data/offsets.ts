@@ -1,0 +1,122 @@
+/** ListOffsets, OffsetForLeaderEpoch and DeleteRecords. */
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { takeTurn } from "../../../lib/async/work-queue.ts";
+import { unavailable } from "../../../lib/errors.ts";
+import type { StreamInfo } from "../../../services/streams/stream-service.ts";
+import { NO_LEADER_EPOCH } from "../brokers.ts";
+import { toKafkaError } from "../error-mapping.ts";
+import type { Call, KafkaContext } from "../handler.ts";
+import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
+import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
+import type { Int64 } from "../wire/schema.ts";
+import { checkPartitionCount } from "./request-size.ts";
+
+const LATEST = -1;
+const EARLIEST = -2;
+const HIGHEST_TIMESTAMP = -3;
+/** In DeleteRecords. */
+const HIGH_WATERMARK = -1;
+/** Partitions of one request in progress at once. Each may read from the store. */
+const CONCURRENCY = 16;
+
+export async function listOffsets(
+  context: KafkaContext,
+  { body: { topics }, version }: KafkaRequest<"ListOffsets">,
+  call: Call,
+): Promise<ResponseBody<"ListOffsets">> {
+  const results = await forEachPartition(context, topics, async ({ name }, { partitionIndex, timestamp }) => {
+    if (timestamp < (version >= 7 ? HIGHEST_TIMESTAMP : EARLIEST)) {
+      throw new KafkaError("UNSUPPORTED_VERSION", `version ${version} has no special timestamp ${timestamp}`);
+    }
+    const entry = await context.partitions.resolve(name, partitionIndex, call.grant, ["head", "read"]);
+    return findOffset(context, entry.name, timestamp, call.signal);
+  });
+  return {
+    topics: results.map(({ topic, partitions }) => ({
+      name: topic.name,
+      partitions: partitions.map(({ partition, result }) => ({ partitionIndex: partition.partitionIndex, ...result })),
+    })),
+  };
+}
+
+/** Both members keep their default of -1 if no record matches. */
+async function findOffset(
+  { streams, work }: KafkaContext,
+  name: string,
+  timestamp: Int64,
+  signal: AbortSignal,
+): Promise<{ offset?: number; timestamp?: number }> {
+  if (timestamp === LATEST) return { offset: (await streams.head(name)).nextOffset };
+  if (timestamp === EARLIEST) return { offset: (await streams.head(name)).startOffset };
+  const pause = () => (signal.aborted ? Promise.reject(unavailable("the connection is closing")) : takeTurn(work));
+  const found = await streams.findByCreateTime(name, { time: timestamp === HIGHEST_TIMESTAMP ? "highest" : Number(timestamp), pause });
+  return found === null ? {} : { offset: found.offset, timestamp: found.createTimeMs };
+}
+
+/** No visible record is ever lost, so every epoch ends at the tail. An unknown epoch would make a Java consumer reset its position. */
+export async function offsetForLeaderEpoch(
+  context: KafkaContext,
+  { topics }: RequestBody<"OffsetForLeaderEpoch">,
+  { grant }: Call,
+): Promise<ResponseBody<"OffsetForLeaderEpoch">> {
+  const results = await forEachPartition(context, topics, async ({ topic }, { partition, leaderEpoch }) => {
+    const entry = await context.partitions.resolve(topic, partition, grant, ["head", "read"]);
+    const { nextOffset } = await context.streams.head(entry.name);
+    return leaderEpoch === NO_LEADER_EPOCH ? {} : { leaderEpoch, endOffset: nextOffset };
+  });
+  return {
+    topics: results.map(({ topic, partitions }) => ({
+      topic: topic.topic,
+      partitions: partitions.map(({ partition, result }) => ({ partition: partition.partition, ...result })),
+    })),
+  };
+}
+
+export async function deleteRecords(
+  context: KafkaContext,
+  { topics }: RequestBody<"DeleteRecords">,
+  { grant }: Call,
+): Promise<ResponseBody<"DeleteRecords">> {
+  const { partitions, streams } = context;
+  const results = await forEachPartition(context, topics, async ({ name }, { partitionIndex, offset }) => {
+    const entry = await partitions.resolve(name, partitionIndex, grant, "trim");
+    const { startOffset } = await streams.trim(entry.name, trimPointOf(offset, await streams.head(entry.name)));
+    return { lowWatermark: startOffset };
+  });
+  return {
+    topics: results.map(({ topic, partitions }) => ({
+      name: topic.name,
+      partitions: partitions.map(({ partition, result }) => ({ partitionIndex: partition.partitionIndex, lowWatermark: -1, ...result })),
+    })),
+  };
+}
+
+function trimPointOf(offset: Int64, { nextOffset }: StreamInfo): bigint {
+  if (offset === HIGH_WATERMARK) return BigInt(nextOffset);
+  if (offset < 0 || offset > nextOffset) throw new KafkaError("OFFSET_OUT_OF_RANGE", `offset ${offset} is not within 0 to ${nextOffset}`);
+  return BigInt(offset);
+}
+
+/** Runs `run` for each partition, and then the ownership check. A failure becomes the partition's error code. */
+async function forEachPartition<Topic extends { readonly partitions: readonly unknown[] }, Result>(
+  context: KafkaContext,
+  topics: readonly Topic[],
+  run: (topic: Topic, partition: Topic["partitions"][number]) => Promise<Result>,
+) {
+  checkPartitionCount(topics, (topic) => topic.partitions);
+  type Item = { readonly topic: Topic; readonly partition: Topic["partitions"][number]; result: Result | { readonly errorCode: number } };
+  const notOwner = { errorCode: ERROR_CODES.NOT_LEADER_OR_FOLLOWER };
+  const results = topics.map((topic) => ({
+    topic,
+    partitions: topic.partitions.map((partition): Item => ({ topic, partition, result: notOwner })),
+  }));
+  const items = results.flatMap(({ partitions }) => partitions);
+  await mapConcurrently(items, CONCURRENCY, async (item) => {
+    if (items.length > CONCURRENCY) await takeTurn(context.work);
+    item.result = await run(item.topic, item.partition).catch((error: unknown) => ({ errorCode: toKafkaError(context, error).errorCode }));
+  });
+  await context.partitions.confirmOwnership()?.catch(() => {
+    for (const item of items) item.result = notOwner;
+  });
+  return results;
+}

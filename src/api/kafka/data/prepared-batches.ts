@@ -1,0 +1,52 @@
+/**
+ * The next batches of consumers that are catching up. The Java consumer sends its next fetch only once it has processed the last
+ * response, so the node reads and encodes meanwhile. Records never change, so a batch is valid for as long as its offset is.
+ */
+import type { Clock, Timer } from "../../../lib/clock.ts";
+import { MIB } from "../../../lib/limits.ts";
+
+/** For all consumers together. Beyond it, batches are encoded when they are fetched. */
+export const PREPARED_BYTES_MAX = 32 * MIB;
+/** A consumer that takes longer is slow enough that encoding does not hold it up. */
+export const PREPARED_MS_MAX = 2000;
+
+interface Entry {
+  readonly batch: Promise<Uint8Array | null>;
+  readonly bytes: number;
+  readonly expiry: Timer;
+}
+
+export class PreparedBatches {
+  readonly #entries = new Map<string, Entry>();
+  #bytes = 0;
+
+  constructor(private readonly clock: Clock) {}
+
+  /** Calls `encode` unless the batch exists or there is no room. It never rejects, and returns at most `bytes` bytes or null. */
+  prepare(streamId: number, offset: number, bytes: number, encode: () => Promise<Uint8Array | null>): void {
+    const key = keyOf(streamId, offset);
+    if (this.#entries.has(key) || this.#bytes + bytes > PREPARED_BYTES_MAX) return;
+    const batch = encode();
+    // The bytes stay counted for as long as they are being read.
+    const expiry = this.clock.schedule(PREPARED_MS_MAX, () => void batch.then(() => this.remove(streamId, offset)));
+    this.#bytes += bytes;
+    this.#entries.set(key, { batch, bytes, expiry });
+  }
+
+  find(streamId: number, offset: number): Promise<Uint8Array | null> | undefined {
+    return this.#entries.get(keyOf(streamId, offset))?.batch;
+  }
+
+  remove(streamId: number, offset: number): void {
+    const key = keyOf(streamId, offset);
+    const entry = this.#entries.get(key);
+    if (entry === undefined) return;
+    entry.expiry.cancel();
+    this.#bytes -= entry.bytes;
+    this.#entries.delete(key);
+  }
+}
+
+function keyOf(streamId: number, offset: number): string {
+  return `${streamId}:${offset}`;
+}

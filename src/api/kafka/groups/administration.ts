@@ -1,0 +1,109 @@
+/** DescribeGroups, ListGroups and DeleteGroups. They cover HTTP groups too. */
+
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { EMPTY_BYTES } from "../../../lib/bytes.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import type { ClassicMember } from "../../../services/groups/classic/protocol.ts";
+import { metadataFor } from "../../../services/groups/classic/selection.ts";
+import { type GroupSummary, groupStreamName } from "../../../services/groups/group-service.ts";
+import { ERROR_CODES } from "../wire/errors.ts";
+import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
+import type { DescribeGroupsResponseDescribedGroup, ListGroupsResponseListedGroup } from "../wire/messages.ts";
+import { consumerBytesOf, fromOpaque } from "./consumer-bytes.ts";
+import { DELETION_ERRORS, type GroupCall } from "./group-call.ts";
+import { ResponseSize } from "./response-size.ts";
+
+const GROUP_TYPE = "classic";
+/** Shown as the assignor of an HTTP group. */
+const HTTP_PROTOCOL_NAME = "pico-http";
+/** The bits of READ, DELETE and DESCRIBE. A token that may describe a group may do all three. */
+const GROUP_OPERATIONS = (1 << 3) | (1 << 6) | (1 << 8);
+const LIST_PAGE_GROUPS = 1000;
+const CONCURRENT_GROUPS_MAX = 16;
+
+export async function describeGroups({ body }: KafkaRequest<"DescribeGroups">, call: GroupCall): Promise<ResponseBody<"DescribeGroups">> {
+  const budget = new ResponseSize(call);
+  const operations = body.includeAuthorizedOperations ? { authorizedOperations: GROUP_OPERATIONS } : {};
+  const describe = async (groupId: string): Promise<DescribeGroupsResponseDescribedGroup> => {
+    const unknown = { groupId, groupState: "Dead", protocolType: "", protocolData: "", members: [] };
+    let summary: GroupSummary | null;
+    try {
+      summary = await call.groups.classic.summary(await call.open(groupId));
+    } catch (error) {
+      return { ...unknown, groupState: "", errorCode: call.errorCodeOf(error) };
+    }
+    if (summary === null) return { ...unknown, ...operations };
+    const { state, protocolType, protocolName } = summary;
+    const members = summary.members.map((member) => describeMember(summary, member, call));
+    for (const each of members) budget.add(3 * each.memberId.length + each.memberMetadata.length + each.memberAssignment.length);
+    const protocolData = state === "Stable" ? (protocolName ?? HTTP_PROTOCOL_NAME) : "";
+    return { groupId, groupState: state, protocolType, protocolData, members, ...operations };
+  };
+  return { groups: await mapConcurrently(body.groups, CONCURRENT_GROUPS_MAX, describe) };
+}
+
+/** As in Kafka, only a stable group shows its metadata and assignments. */
+function describeMember({ kind, state, protocolName }: GroupSummary, member: ClassicMember, { context, client }: GroupCall) {
+  const { memberId, instanceId, clientId, clientHost } = member;
+  const identity = { memberId, groupInstanceId: instanceId, clientId, clientHost: clientHost && `/${clientHost}` };
+  if (state !== "Stable") return { ...identity, memberMetadata: EMPTY_BYTES, memberAssignment: EMPTY_BYTES };
+  if (kind === "http") return { ...identity, ...consumerBytesOf(context.metadata.view, member, client.grant) };
+  return { ...identity, memberMetadata: fromOpaque(metadataFor(member, protocolName)), memberAssignment: fromOpaque(member.assignment) };
+}
+
+/** Lists the groups that this node coordinates. A client asks every broker. */
+export async function listGroups({ body }: KafkaRequest<"ListGroups">, call: GroupCall): Promise<ResponseBody<"ListGroups">> {
+  try {
+    call.authorize();
+    if (!passes(body.typesFilter, GROUP_TYPE)) return { groups: [] };
+    const listed = await mapConcurrently(await coordinatedGroups(call), CONCURRENT_GROUPS_MAX, (group) => listEntry(group, call));
+    const states = new Set(listed.flat().map(({ groupState = "" }) => groupState));
+    const wanted = new Set([...states].filter((state) => passes(body.statesFilter, state)));
+    return { groups: listed.flat().filter(({ groupState = "" }) => wanted.has(groupState)) };
+  } catch (error) {
+    const errorCode = call.errorCodeOf(error);
+    // A token without access to groups sees none, as in Kafka.
+    return errorCode === ERROR_CODES.GROUP_AUTHORIZATION_FAILED ? { groups: [] } : { errorCode, groups: [] };
+  }
+}
+
+function passes(filter: readonly string[], value: string): boolean {
+  return filter.length === 0 || filter.some((wanted) => wanted.trim().toLowerCase() === value.toLowerCase());
+}
+
+async function coordinatedGroups(call: GroupCall): Promise<string[]> {
+  const found: string[] = [];
+  for (const prefix of call.access.listedPrefixes("")) {
+    let after: string | null = null;
+    do {
+      const { groups, hasMore } = await call.groups.list(prefix, after, LIST_PAGE_GROUPS);
+      const brokers = call.context.brokers.list();
+      found.push(...groups.filter((group) => call.isCoordinator(group, brokers)));
+      after = hasMore ? (groups.at(-1) ?? null) : null;
+    } while (after !== null);
+  }
+  return found;
+}
+
+async function listEntry(group: string, call: GroupCall): Promise<ListGroupsResponseListedGroup[]> {
+  const summary = await call.groups.classic.summary(group).catch((error: unknown) => {
+    // A group that was deleted meanwhile must not fail the whole list.
+    const isDeleted = call.context.metadata.view.streamByName(groupStreamName(group))?.isDeleted !== false;
+    if (isDeleted || isPicoError(error, "permission_denied")) return null;
+    throw error;
+  });
+  if (summary === null) return [];
+  return [{ groupId: call.groupIdOf(group), protocolType: summary.protocolType, groupState: summary.state, groupType: GROUP_TYPE }];
+}
+
+export async function deleteGroups({ body }: KafkaRequest<"DeleteGroups">, call: GroupCall): Promise<ResponseBody<"DeleteGroups">> {
+  const deleteOne = async (groupId: string) => {
+    try {
+      await call.groups.delete(await call.open(groupId));
+      return { groupId };
+    } catch (error) {
+      return { groupId, errorCode: call.errorCodeOf(error, DELETION_ERRORS) };
+    }
+  };
+  return { results: await mapConcurrently([...new Set(body.groupsNames)], CONCURRENT_GROUPS_MAX, deleteOne) };
+}

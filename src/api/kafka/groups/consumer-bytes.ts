@@ -1,0 +1,88 @@
+/** Reads which streams a consumer's opaque bytes name, for tokens and operators, and writes such bytes for HTTP members. */
+
+import { PicoError } from "../../../lib/errors.ts";
+import { GROUP_UNITS_MAX } from "../../../lib/limits.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
+import type { ClassicMember, Opaque } from "../../../services/groups/classic/protocol.ts";
+import { liveEntry, sourceName } from "../../../services/topics/live-entry.ts";
+import { streamNameOf, topicNameOf } from "../topic-names.ts";
+import { decodeConsumerMessage, encodeConsumerMessage } from "../wire/consumer-protocol.ts";
+import { KafkaError } from "../wire/errors.ts";
+import type { GroupCall } from "./group-call.ts";
+
+export const CONSUMER_PROTOCOL_TYPE = "consumer";
+
+export function toOpaque(bytes: Uint8Array): Opaque {
+  return bytes.toBase64();
+}
+
+export function fromOpaque(opaque: Opaque): Uint8Array {
+  return Uint8Array.fromBase64(opaque);
+}
+
+/** The absolute names in the metadata of a join, sorted. Throws unless the token covers them. */
+export function subscribedNames({ client: { grant } }: GroupCall, metadata: readonly Uint8Array[]): string[] {
+  const topics = new Set(metadata.flatMap((bytes) => orNothing(() => decodeConsumerMessage("ConsumerProtocolSubscription", bytes).topics)));
+  if (topics.size > GROUP_UNITS_MAX) {
+    throw new PicoError(
+      "capacity_exceeded",
+      `a member subscribes to ${topics.size} topics, the limit is ${GROUP_UNITS_MAX}; use several groups`,
+    );
+  }
+  const names = [...topics].flatMap((topic) => orNothing(() => [streamNameOf(topic, grant)]));
+  for (const name of names) grant?.require("read", name);
+  return names.sort();
+}
+
+/** The stream ids of the partitions in an assignment that exist, and that the token covers. */
+export function assignedStreamIds({ context, client: { grant } }: GroupCall, assignment: Uint8Array): number[] {
+  const streamIds = orNothing(() =>
+    decodeConsumerMessage("ConsumerProtocolAssignment", assignment).assignedPartitions.flatMap(({ topic, partitions }) => {
+      const name = streamNameOf(topic, grant);
+      const found = grant?.covers(name) === false ? null : context.partitions.find(name);
+      return partitions.flatMap((partition) => found?.streamIds[partition] ?? []);
+    }),
+  );
+  return [...new Set(streamIds)];
+}
+
+/** The coordinator passes on bytes that it cannot read, and names that are not topics, as Kafka's does. */
+function orNothing<Item>(read: () => readonly Item[]): readonly Item[] {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof KafkaError) return [];
+    throw error;
+  }
+}
+
+export interface TopicPartitions {
+  readonly topic: string;
+  /** Ascending. */
+  readonly partitions: readonly { readonly partition: number; readonly streamId: number }[];
+}
+
+/** Leaves out the streams that Kafka clients cannot name. */
+export function partitionsOf(view: View, streamIds: Iterable<number>, grant: Grant | null): TopicPartitions[] {
+  const entries = [...streamIds].flatMap((streamId) => liveEntry(view, streamId) ?? []);
+  return [...Map.groupBy(entries, (entry) => sourceName(view, entry))].flatMap(([name, segments]) => {
+    const topic = topicNameOf(name, grant);
+    if (topic === null || view.topics.byName(name)?.scaling) return [];
+    const partitions = segments.map(({ streamId, segment }) => ({ partition: segment?.segmentId ?? 0, streamId }));
+    return [{ topic, partitions: partitions.sort((left, right) => left.partition - right.partition) }];
+  });
+}
+
+/** What an HTTP member would have sent and received as a Kafka consumer, so that Kafka's tools can show it. */
+export function consumerBytesOf(view: View, { subscription, assigned }: ClassicMember, grant: Grant | null) {
+  const topics = subscription.flatMap((name) => topicNameOf(name, grant) ?? []);
+  const assignedPartitions = partitionsOf(view, assigned, grant).map(({ topic, partitions }) => ({
+    topic,
+    partitions: partitions.map(({ partition }) => partition),
+  }));
+  return {
+    memberMetadata: encodeConsumerMessage("ConsumerProtocolSubscription", 0, { topics }),
+    memberAssignment: encodeConsumerMessage("ConsumerProtocolAssignment", 0, { assignedPartitions }),
+  };
+}

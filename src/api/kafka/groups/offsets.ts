@@ -1,0 +1,172 @@
+/** OffsetCommit, OffsetFetch and OffsetDelete. A partition that cannot be used gets its own error, and the others go ahead. */
+
+import { OFFSET_METADATA_BYTES_MAX } from "../../../lib/limits.ts";
+import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
+import type { CommittedOffset } from "../../../services/groups/group-service.ts";
+import type { StoredOffset } from "../../../services/groups/record-format.ts";
+import { authorizeTopic } from "../partitions.ts";
+import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
+import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
+import type { OffsetCommitRequestPartition, OffsetFetchRequestGroup, OffsetFetchResponseGroup } from "../wire/messages.ts";
+import { partitionsOf } from "./consumer-bytes.ts";
+import { DELETION_ERRORS, type GroupCall } from "./group-call.ts";
+import { claimOf } from "./members.ts";
+import { ResponseSize } from "./response-size.ts";
+
+const NO_OFFSET = -1;
+/** kafkajs commits this to reset a group to the earliest records. If it then read `NO_OFFSET`, it would go to the latest. */
+const EARLIEST_OFFSET = -2;
+const { NONE, UNKNOWN_TOPIC_OR_PARTITION, TOPIC_AUTHORIZATION_FAILED } = ERROR_CODES;
+
+interface Topic<Partition> {
+  readonly name: string;
+  readonly partitions: readonly Partition[];
+}
+
+interface Indexed {
+  readonly partitionIndex: number;
+}
+
+/** `streamId` is 0 unless `errorCode` is. */
+type Resolved<Partition> = Partition & { readonly streamId: number; readonly errorCode: number };
+
+export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call: GroupCall): Promise<ResponseBody<"OffsetCommit">> {
+  try {
+    const group = await call.open(body.groupId);
+    const topics = mapPartitions(await resolve(body.topics, call), (each) => ({ ...each, errorCode: each.errorCode || checkOffset(each) }));
+    const latest = new Map(usable(topics).map((each) => [each.streamId, each]));
+    const offsets: StoredOffset[] = [];
+    const deletedOffsets: number[] = [];
+    for (const [streamId, { committedOffset, committedMetadata }] of latest) {
+      const given = Number(committedOffset);
+      const offset = given === EARLIEST_OFFSET ? (call.context.metadata.view.streamById(streamId)?.startOffset ?? NO_OFFSET) : given;
+      // To a client, any other negative offset means that there is none.
+      if (offset < 0) deletedOffsets.push(streamId);
+      else offsets.push([streamId, offset, committedMetadata || null]);
+    }
+    const claim = claimOf({ ...body, generationId: body.generationIdOrMemberEpoch });
+    if (deletedOffsets.length > 0) await call.enableKafkaFormats(group);
+    if (latest.size > 0) await call.groups.classic.commit(group, { offsets, deletedOffsets }, claim);
+    return { topics };
+  } catch (error) {
+    const errorCode = call.errorCodeOf(error, { capacity_exceeded: "INVALID_COMMIT_OFFSET_SIZE" });
+    return { topics: mapPartitions(body.topics, ({ partitionIndex }) => ({ partitionIndex, errorCode })) };
+  }
+}
+
+function checkOffset({ committedOffset, committedMetadata }: OffsetCommitRequestPartition): number {
+  if (Buffer.byteLength(committedMetadata ?? "") > OFFSET_METADATA_BYTES_MAX) return ERROR_CODES.OFFSET_METADATA_TOO_LARGE;
+  return committedOffset > Number.MAX_SAFE_INTEGER ? ERROR_CODES.OFFSET_OUT_OF_RANGE : NONE;
+}
+
+export async function offsetFetch({ body, version }: KafkaRequest<"OffsetFetch">, call: GroupCall): Promise<ResponseBody<"OffsetFetch">> {
+  const budget = new ResponseSize(call);
+  if (version >= 8) {
+    const groups: OffsetFetchResponseGroup[] = [];
+    for (const wanted of body.groups) groups.push(await fetchGroup(wanted, call, budget));
+    return { groups };
+  }
+  const { topics, errorCode = NONE } = await fetchGroup(body, call, budget);
+  if (version >= 2 || errorCode === NONE) return { topics, errorCode };
+  // Version 1 has no error for the whole group.
+  return {
+    topics: mapPartitions(askedPartitions(body.topics ?? []), ({ partitionIndex }) => fetched(partitionIndex, undefined, errorCode)),
+  };
+}
+
+async function fetchGroup(wanted: OffsetFetchRequestGroup, call: GroupCall, budget: ResponseSize): Promise<OffsetFetchResponseGroup> {
+  const { groupId } = wanted;
+  let topics: OffsetFetchResponseGroup["topics"];
+  try {
+    const group = await call.open(groupId);
+    topics = await (wanted.topics === null ? fetchAll(group, call) : fetchSome(group, askedPartitions(wanted.topics), call));
+  } catch (error) {
+    return { groupId, topics: [], errorCode: call.errorCodeOf(error) };
+  }
+  for (const { name, partitions } of topics)
+    budget.add(partitions.reduce((sum, { metadata }) => sum + 20 + (metadata?.length ?? 0), name.length));
+  return { groupId, topics };
+}
+
+async function fetchAll(group: string, { groups, context, client }: GroupCall) {
+  const offsets = await groups.classic.offsets(group, null);
+  return partitionsOf(context.metadata.view, offsets.keys(), client.grant).map(({ topic, partitions }) => ({
+    name: topic,
+    partitions: partitions.map(({ partition, streamId }) => fetched(partition, offsets.get(streamId), NONE)),
+  }));
+}
+
+/** As in Kafka, a partition that does not exist has no offset, and no error. */
+async function fetchSome(group: string, asked: readonly Topic<Indexed>[], call: GroupCall) {
+  const topics = await resolve(asked, call);
+  const offsets = await call.groups.classic.offsets(
+    group,
+    usable(topics).map(({ streamId }) => streamId),
+  );
+  return mapPartitions(topics, ({ partitionIndex, streamId, errorCode }) =>
+    fetched(partitionIndex, offsets.get(streamId), errorCode === TOPIC_AUTHORIZATION_FAILED ? errorCode : NONE),
+  );
+}
+
+function askedPartitions(topics: NonNullable<OffsetFetchRequestGroup["topics"]>): Topic<Indexed>[] {
+  return topics.map(({ name, partitionIndexes }) => ({ name, partitions: partitionIndexes.map((partitionIndex) => ({ partitionIndex })) }));
+}
+
+function fetched(partitionIndex: number, offset: CommittedOffset | undefined, errorCode: number) {
+  return { partitionIndex, committedOffset: offset?.position ?? NO_OFFSET, metadata: offset?.metadata ?? "", errorCode };
+}
+
+export async function offsetDelete({ body }: KafkaRequest<"OffsetDelete">, call: GroupCall): Promise<ResponseBody<"OffsetDelete">> {
+  try {
+    const group = await call.open(body.groupId);
+    const topics = await resolve(body.topics, call);
+    await call.enableKafkaFormats(group);
+    const kept = await call.groups.classic.deleteOffsets(
+      group,
+      usable(topics).map(({ streamId }) => streamId),
+    );
+    return {
+      topics: mapPartitions(topics, (each) =>
+        kept.has(each.streamId) ? { ...each, errorCode: ERROR_CODES.GROUP_SUBSCRIBED_TO_TOPIC } : each,
+      ),
+    };
+  } catch (error) {
+    return { errorCode: call.errorCodeOf(error, DELETION_ERRORS), topics: [] };
+  }
+}
+
+/** Catches up with the command log, once, before it denies that a partition exists. */
+async function resolve<Partition extends Indexed>(
+  topics: readonly Topic<Partition>[],
+  call: GroupCall,
+): Promise<Topic<Resolved<Partition>>[]> {
+  const resolveAll = () => topics.map((topic) => resolveTopic(topic, call));
+  const resolved = resolveAll();
+  if (!resolved.some(({ partitions }) => partitions.some(({ errorCode }) => errorCode === UNKNOWN_TOPIC_OR_PARTITION))) return resolved;
+  await requireCurrentView(call.context.metadata);
+  return resolveAll();
+}
+
+function resolveTopic<Partition extends Indexed>({ name, partitions }: Topic<Partition>, call: GroupCall): Topic<Resolved<Partition>> {
+  let streamIds: readonly number[] = [];
+  let errorCode: number = UNKNOWN_TOPIC_OR_PARTITION;
+  try {
+    streamIds = call.context.partitions.find(authorizeTopic(name, call.client.grant, "read"))?.streamIds ?? [];
+  } catch (error) {
+    if (!(error instanceof KafkaError)) throw error;
+    if (error.errorCode === TOPIC_AUTHORIZATION_FAILED) errorCode = error.errorCode;
+  }
+  const resolveOne = (partition: Partition) => {
+    const streamId = streamIds[partition.partitionIndex] ?? 0;
+    return { ...partition, streamId, errorCode: streamId === 0 ? errorCode : NONE };
+  };
+  return { name, partitions: partitions.map(resolveOne) };
+}
+
+function usable<Partition>(topics: readonly Topic<Resolved<Partition>>[]): Resolved<Partition>[] {
+  return topics.flatMap(({ partitions }) => partitions.filter(({ errorCode }) => errorCode === NONE));
+}
+
+function mapPartitions<From, To>(topics: readonly Topic<From>[], map: (partition: From) => To): Topic<To>[] {
+  return topics.map(({ name, partitions }) => ({ name, partitions: partitions.map(map) }));
+}

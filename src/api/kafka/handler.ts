@@ -1,0 +1,79 @@
+/** What the handler of a Kafka API is given, and what it must do. */
+
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
+import type { WorkQueue } from "../../lib/async/work-queue.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { Grant } from "../../services/auth/grant.ts";
+import type { GroupService } from "../../services/groups/group-service.ts";
+import type { StreamService } from "../../services/streams/stream-service.ts";
+import type { TopicService } from "../../services/topics/topic-service.ts";
+import type { ResponseBudget } from "../http/server/response-budget.ts";
+import type { Brokers } from "./brokers.ts";
+import type { FailureReporter } from "./error-mapping.ts";
+import type { Notices } from "./notices.ts";
+import type { Partitions } from "./partitions.ts";
+import type { ApiName } from "./wire/apis.ts";
+import type { KafkaRequest, ResponseBody } from "./wire/frames.ts";
+
+export interface KafkaSettings {
+  readonly clusterId: string;
+  /** Whether Metadata creates a missing topic if the client asks for that. */
+  readonly createsTopics: boolean;
+  /** The largest frame. */
+  readonly requestBytesMax: number;
+}
+
+/** One for each listener. A table of handlers is built from it once. */
+export interface KafkaContext extends FailureReporter {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Logger;
+  readonly notices: Notices;
+  readonly settings: KafkaSettings;
+  readonly metadata: Metadata;
+  readonly streams: StreamService;
+  readonly topics: TopicService;
+  readonly groups: GroupService;
+  readonly partitions: Partitions;
+  readonly brokers: Brokers;
+  /** Runs costly work in slices. Shared by all listeners of the node. */
+  readonly work: WorkQueue;
+  /** A response should stay within `shareBytes`, and needs `Call.reserveResponse` if it is larger. */
+  readonly responses: Pick<ResponseBudget, "shareBytes">;
+  /** Aborts when the node begins to stop. */
+  readonly stopping: AbortSignal;
+}
+
+/** One request in progress. */
+export interface Call {
+  /** Null if auth is off. */
+  readonly grant: Grant | null;
+  /** The client's IP address. */
+  readonly clientHost: string;
+  /**
+   * Aborts when the connection closes or the listener stops, and is aborted from the start if there is no memory for a wait. A request
+   * that waits must then respond at once; a write should finish. All calls of a connection share the signal, so remove your listener.
+   */
+  readonly signal: AbortSignal;
+  /**
+   * A connection runs one request at a time. This lets the next one start before this one has finished, if it is of the same API.
+   * Produce calls it once its appends are submitted. Responses are still sent in order.
+   */
+  startNext(): void;
+  /**
+   * Reserves memory for a response of this size, in place of the call's earlier reservation, until the outbox takes over. Throws
+   * `unavailable` if there is no room.
+   */
+  reserveResponse(bytes: number): void;
+}
+
+/**
+ * Reports errors in the response's own fields (`toKafkaError`). Null sends no response, as for `acks=0`. Throwing or rejecting
+ * closes the connection after the earlier responses. Bytes in the response must not change afterwards.
+ */
+export type Handler<Api extends ApiName> = (request: KafkaRequest<Api>, call: Call) => MaybePromise<ResponseBody<Api> | null>;
+
+export type Handlers = { readonly [Api in ApiName]?: Handler<Api> };

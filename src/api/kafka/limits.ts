@@ -1,0 +1,22 @@
+/** The limits of the Kafka listener that clients can observe. `docs/kafka.md` lists them. */
+import { KIB, MIB } from "../../lib/limits.ts";
+
+export const CONNECTIONS_MAX = 10_000;
+/** Requests of one connection that are in progress at once. */
+export const PIPELINE_DEPTH_MAX = 32;
+/** Kafka's default. Its clients close idle connections a minute earlier. */
+export const IDLE_MS_MAX = 10 * 60_000;
+/** The time in which a frame must arrive once it has begun, and for which a client may leave a response unread. */
+export const STALL_MS_MAX = 60_000;
+export const AUTHENTICATION_MS_MAX = 10_000;
+export const UNAUTHENTICATED_FRAME_BYTES_MAX = 16 * KIB;
+export const FETCH_WAIT_MS_MAX = 60_000;
+/** What the connections of waiting requests hold together. Small requests may wait beyond it. */
+export const WAITING_BYTES_MAX = 64 * MIB;
+
+/** A request for all topics ends at whichever of these it reaches first. Names without a Kafka name are scanned too. */
+export const LISTED_TOPICS_MAX = 10_000;
+export const LISTED_PARTITIONS_MAX = 100_000;
+export const SCANNED_NAMES_MAX = 100_000;
+/** The topics or resources that one request may name. */
+export const NAMED_TOPICS_MAX = 10_000;

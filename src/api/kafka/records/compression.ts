@@ -1,0 +1,77 @@
+/** Decompresses the records of a batch, up to a limit, without blocking the event loop for long. */
+import { promisify } from "node:util";
+import { gunzip, gunzipSync, zstdDecompress, zstdDecompressSync } from "node:zlib";
+import { type Job, waitFor } from "../../../lib/async/work-queue.ts";
+import { KIB } from "../../../lib/limits.ts";
+import { expandsTooFar, undecodable } from "./decompression-errors.ts";
+import { decompressLz4 } from "./lz4.ts";
+import { decompressSnappy } from "./snappy.ts";
+
+/** Indexed by the number in a batch's attributes. */
+export const COMPRESSIONS = ["none", "gzip", "snappy", "lz4", "zstd"] as const;
+
+export type Compression = (typeof COMPRESSIONS)[number];
+
+/** Their decoders cannot pause. Bun's own functions are faster, but have no limit, and `Bun.gunzipSync` stops after the first member. */
+type ZlibCodec = "gzip" | "zstd";
+
+const BLOCKING = { gzip: gunzipSync, zstd: zstdDecompressSync };
+const THREADED = { gzip: promisify(gunzip), zstd: promisify(zstdDecompress) };
+
+/** This much output takes about a millisecond. */
+const BLOCKING_BYTES_MAX = 256 * KIB;
+/** A typical ratio, by which the output is estimated. */
+const EXPANSION = 4;
+
+/** Decompresses on another thread, one batch at a time, so that only one partial output is in memory. */
+export class BackgroundDecompressor {
+  #last: Promise<unknown> = Promise.resolve();
+
+  run(codec: ZlibCodec, input: Uint8Array, bytesMax: number): Promise<Uint8Array> {
+    const output = this.#last.then(() => THREADED[codec](input, optionsOf(input, bytesMax)));
+    const forget = () => {};
+    this.#last = output.then(forget, forget);
+    return output;
+  }
+}
+
+/**
+ * Returns new memory, or throws `KafkaError`. `bytesMax` must be at least 1. A truncated zstd frame gives short output instead of
+ * an error, so the caller must check that the records are complete. Without `background`, the job never waits.
+ */
+export function* decompress(
+  compression: Exclude<Compression, "none">,
+  input: Uint8Array,
+  bytesMax: number,
+  background?: BackgroundDecompressor,
+): Job<Uint8Array> {
+  if (compression === "snappy") return yield* decompressSnappy(input, bytesMax);
+  if (compression === "lz4") return yield* decompressLz4(input, bytesMax);
+  try {
+    const output =
+      background === undefined || bytesMax <= BLOCKING_BYTES_MAX
+        ? BLOCKING[compression](input, optionsOf(input, bytesMax))
+        : (decompressIfSmall(compression, input) ?? (yield* waitFor(background.run(compression, input, bytesMax))));
+    return new Uint8Array(output.buffer, output.byteOffset, output.length);
+  } catch (error) {
+    throw isTooLarge(error) ? expandsTooFar(bytesMax) : undecodable(compression, "the data is malformed", error);
+  }
+}
+
+function decompressIfSmall(codec: ZlibCodec, input: Uint8Array): Uint8Array | null {
+  if (input.length * EXPANSION > BLOCKING_BYTES_MAX) return null;
+  try {
+    return BLOCKING[codec](input, optionsOf(input, BLOCKING_BYTES_MAX));
+  } catch (error) {
+    if (isTooLarge(error)) return null;
+    throw error;
+  }
+}
+
+function optionsOf(input: Uint8Array, bytesMax: number) {
+  return { maxOutputLength: bytesMax, chunkSize: Math.min(16 * KIB + EXPANSION * input.length, 1024 * KIB) };
+}
+
+function isTooLarge(error: unknown): boolean {
+  return (error as NodeJS.ErrnoException).code === "ERR_BUFFER_TOO_LARGE";
+}

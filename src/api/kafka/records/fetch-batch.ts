@@ -1,0 +1,226 @@
+/**
+ * Encodes stored records as one uncompressed Kafka batch, straight from their stored bytes. A first pass measures the records, so
+ * that the second writes them into a buffer of the exact size.
+ */
+import type { PageSlice } from "../../../engine/read/page-builder.ts";
+import { REFERENCE_MARK, type RecordCursor, readU32 } from "../../../engine/records/record-batch-view.ts";
+import { assert } from "../../../lib/assert.ts";
+import { ByteReader, EMPTY_BYTES } from "../../../lib/bytes.ts";
+import {
+  ATTRIBUTES_AT,
+  BASE_TIMESTAMP_AT,
+  COUNT_AT,
+  CRC_AT,
+  LAST_OFFSET_DELTA_AT,
+  LEADER_EPOCH_AT,
+  LENGTH_AT,
+  MAGIC,
+  MAGIC_AT,
+  MAX_TIMESTAMP_AT,
+  PRODUCER_ID_AT,
+  RECORDS_AT,
+} from "./batch-format.ts";
+import { crc32c } from "./crc32c.ts";
+
+export interface FetchBatchOptions {
+  /** @default -1, which means unknown */
+  readonly leaderEpoch?: number;
+  /** Records that would exceed it are left out, except for the first. @default no limit */
+  readonly bytesMax?: number;
+}
+
+/** Up to this length, a loop is faster than creating a view to copy from. */
+const SHORT_COPY_BYTES = 48;
+
+/** The slices must be consecutive, like those of a page. Returns no bytes if there are none. The batch names no producer. */
+export function encodeFetchBatch(
+  slices: readonly PageSlice[],
+  { leaderEpoch = -1, bytesMax = Infinity }: FetchBatchOptions = {},
+): Uint8Array {
+  const [first] = slices;
+  if (first === undefined) return EMPTY_BYTES;
+  const count = (slices.at(-1) ?? first).to - first.from;
+  const encoder = new BatchEncoder(count);
+  const parts: MeasuredSlice[] = [];
+  for (const slice of slices) {
+    const part = encoder.measure(slice, bytesMax);
+    if (part.to > part.from) parts.push(part);
+    if (part.to < slice.to) break;
+  }
+  encoder.startWriting();
+  for (const part of parts) encoder.write(part);
+  return encoder.finish(first.from, leaderEpoch);
+}
+
+/** The number of records in an encoded batch. */
+export function countOf(batch: Uint8Array): number {
+  return readU32(batch, COUNT_AT);
+}
+
+interface MeasuredSlice extends PageSlice {
+  readonly bodyBytes: number;
+  /** Where its records end in the output. */
+  readonly end: number;
+}
+
+class BatchEncoder {
+  /** The length of each record, without the varint that holds it. */
+  readonly #lengths: Int32Array;
+  #index = 0;
+  #baseTimestampMs = 0;
+  #maxTimestampMs = -Infinity;
+  #size = RECORDS_AT;
+  #out: Uint8Array = EMPTY_BYTES;
+  #at = RECORDS_AT;
+
+  constructor(count: number) {
+    this.#lengths = new Int32Array(count);
+  }
+
+  /** Returns the part of the slice that fits. */
+  measure({ batch, from, to }: PageSlice, bytesMax: number): MeasuredSlice {
+    const cursor = batch.cursorAt(from);
+    const extras = batch.isPlain ? null : new ByteReader(batch.bytes);
+    const { bodyStart } = cursor;
+    if (this.#index === 0) this.#baseTimestampMs = cursor.createTimeMs;
+    do {
+      const timestampMs = cursor.createTimeMs;
+      const deltaBytes = varintBytes(timestampMs - this.#baseTimestampMs) + varintBytes(this.#index);
+      // A null key and a count of zero headers take one byte each.
+      const length = 1 + deltaBytes + fieldBytes(cursor.bodyLength) + (extras === null ? 2 : measureExtras(extras, cursor));
+      const size = this.#size + fieldBytes(length);
+      if (size > bytesMax && this.#index > 0)
+        return { batch, from, to: cursor.offset, bodyBytes: cursor.bodyStart - bodyStart, end: this.#size };
+      if (timestampMs > this.#maxTimestampMs) this.#maxTimestampMs = timestampMs;
+      this.#lengths[this.#index++] = length;
+      this.#size = size;
+    } while (cursor.offset + 1 < to && cursor.next());
+    return { batch, from, to, bodyBytes: cursor.bodyStart + Math.max(0, cursor.bodyLength) - bodyStart, end: this.#size };
+  }
+
+  startWriting(): void {
+    this.#index = 0;
+    this.#out = Bun.allocUnsafe(this.#size);
+  }
+
+  /**
+   * The slice's bodies are first copied to the end of its output, and then moved into place one by one, which needs no view per
+   * record. Writing never overtakes a body that is still to be moved, because the remaining output includes that body.
+   */
+  write({ batch, from, to, bodyBytes, end }: MeasuredSlice): void {
+    const out = this.#out;
+    const cursor = batch.cursorAt(from);
+    const extras = batch.isPlain ? null : new ByteReader(batch.bytes);
+    let staged = end - bodyBytes;
+    out.set(batch.bytes.subarray(cursor.bodyStart, cursor.bodyStart + bodyBytes), staged);
+    do {
+      this.#varint(this.#lengths[this.#index] ?? 0);
+      out[this.#at++] = 0;
+      this.#varint(cursor.createTimeMs - this.#baseTimestampMs);
+      this.#varint(this.#index++);
+      if (extras === null) {
+        this.#varint(-1);
+      } else {
+        extras.at = cursor.extrasStart;
+        this.#copyField(extras, extras.varint() - 1);
+      }
+      const { bodyLength } = cursor;
+      this.#varint(bodyLength);
+      if (bodyLength > 0) {
+        out.copyWithin(this.#at, staged, staged + bodyLength);
+        this.#at += bodyLength;
+        staged += bodyLength;
+      }
+      if (extras === null) this.#varint(0);
+      else this.#copyHeaders(extras, readHeaderCount(extras, cursor));
+    } while (cursor.offset + 1 < to && cursor.next());
+  }
+
+  finish(baseOffset: number, leaderEpoch: number): Uint8Array {
+    const out = this.#out;
+    assert(this.#at === out.length, "the records fill the batch");
+    const header = new DataView(out.buffer, out.byteOffset, RECORDS_AT);
+    header.setBigInt64(0, BigInt(baseOffset));
+    header.setInt32(LENGTH_AT, out.length - LEADER_EPOCH_AT);
+    header.setInt32(LEADER_EPOCH_AT, leaderEpoch);
+    header.setInt8(MAGIC_AT, MAGIC);
+    // The timestamp type is CreateTime even for append times. With LogAppendTime, consumers give every record the highest one.
+    header.setInt16(ATTRIBUTES_AT, 0);
+    header.setInt32(LAST_OFFSET_DELTA_AT, this.#index - 1);
+    header.setBigInt64(BASE_TIMESTAMP_AT, BigInt(this.#baseTimestampMs));
+    header.setBigInt64(MAX_TIMESTAMP_AT, BigInt(this.#maxTimestampMs));
+    // The producer's id, epoch and sequence are all -1.
+    out.fill(0xff, PRODUCER_ID_AT, COUNT_AT);
+    header.setInt32(COUNT_AT, this.#index);
+    header.setUint32(CRC_AT, crc32c(out.subarray(ATTRIBUTES_AT)));
+    return out;
+  }
+
+  #copyHeaders(extras: ByteReader, count: number): void {
+    this.#varint(count);
+    for (let i = 0; i < count; i++) {
+      this.#copyField(extras, extras.varint());
+      this.#copyField(extras, extras.varint() - 1);
+    }
+  }
+
+  /** A length of -1 means null. */
+  #copyField(source: ByteReader, length: number): void {
+    this.#varint(length);
+    if (length <= 0) return;
+    const out = this.#out;
+    const to = this.#at;
+    const { buffer, at } = source;
+    if (length > SHORT_COPY_BYTES) out.set(buffer.subarray(at, at + length), to);
+    else for (let i = 0; i < length; i++) out[to + i] = buffer[at + i] ?? 0;
+    source.at += length;
+    this.#at += length;
+  }
+
+  #varint(value: number): void {
+    const out = this.#out;
+    let rest = zigzag(value);
+    for (; rest > 0x7fffffff; rest = Math.floor(rest / 0x80)) out[this.#at++] = (rest % 0x80) | 0x80;
+    let low = rest | 0;
+    for (; low >= 0x80; low >>= 7) out[this.#at++] = low | 0x80;
+    out[this.#at++] = low;
+  }
+}
+
+/** The size of the current record's key and headers in Kafka's format. The cursor has already checked their bounds. */
+function measureExtras(extras: ByteReader, cursor: RecordCursor): number {
+  extras.at = cursor.extrasStart;
+  let size = skipField(extras, extras.varint() - 1);
+  const count = readHeaderCount(extras, cursor);
+  for (let i = 0; i < count; i++) {
+    size += skipField(extras, extras.varint());
+    size += skipField(extras, extras.varint() - 1);
+  }
+  return size + varintBytes(count);
+}
+
+function skipField(extras: ByteReader, length: number): number {
+  extras.at += Math.max(0, length);
+  return fieldBytes(length);
+}
+
+function readHeaderCount(extras: ByteReader, cursor: RecordCursor): number {
+  return extras.varint() - (cursor.isReference ? REFERENCE_MARK : 0);
+}
+
+/** The size of a field with its length, which is -1 for null. */
+function fieldBytes(length: number): number {
+  return varintBytes(length) + Math.max(0, length);
+}
+
+function varintBytes(value: number): number {
+  const encoded = zigzag(value);
+  if (encoded < 0x80) return 1;
+  let size = 2;
+  for (let limit = 0x4000; encoded >= limit; limit *= 0x80) size++;
+  return size;
+}
+
+function zigzag(value: number): number {
+  return value < 0 ? -2 * value - 1 : 2 * value;
+}

@@ -1,0 +1,158 @@
+/** Validates the record batch of one partition in a Produce request, and converts it to the records of an append. */
+import type { PackedRecords } from "../../../engine/records/packed-records.ts";
+import type { Job } from "../../../lib/async/work-queue.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { KafkaError } from "../wire/errors.ts";
+import {
+  ATTRIBUTES_AT,
+  BASE_SEQUENCE_AT,
+  BASE_TIMESTAMP_AT,
+  COMPRESSION_MASK,
+  CONTROL_FLAG,
+  COUNT_AT,
+  CRC_AT,
+  LAST_OFFSET_DELTA_AT,
+  LEADER_EPOCH_AT,
+  LENGTH_AT,
+  MAGIC,
+  MAGIC_AT,
+  PRODUCER_EPOCH_AT,
+  PRODUCER_ID_AT,
+  RECORDS_AT,
+  TRANSACTIONAL_FLAG,
+} from "./batch-format.ts";
+import { type BackgroundDecompressor, COMPRESSIONS, type Compression, decompress } from "./compression.ts";
+import { crc32c } from "./crc32c.ts";
+import { packRecords, tooLarge } from "./record-packing.ts";
+
+export interface BatchLimits {
+  /** The batch as it was sent. */
+  readonly batchBytesMax: number;
+  /** The records of a compressed batch, once decompressed. At least 1. */
+  readonly decompressedBytesMax: number;
+}
+
+/** The batch size is Kafka's default for `message.max.bytes`. */
+export const BATCH_LIMITS_DEFAULT: BatchLimits = { batchBytesMax: MIB + 12, decompressedBytesMax: 16 * MIB };
+
+/** More than fit in an uncompressed batch of the default size. */
+export const PRODUCE_RECORDS_MAX = 150_000;
+
+const RECORD_BYTES_MIN = 7;
+const ZSTD_PRODUCE_VERSION_MIN = 7;
+
+export interface BatchProducer {
+  readonly producerId: bigint;
+  readonly producerEpoch: number;
+  /** The sequence of the first record. Each record takes one, and 0 follows 2^31 - 1. */
+  readonly baseSequence: number;
+}
+
+export interface ProduceBatch {
+  /** At least one, each with its create time. They share no memory with the input. */
+  readonly records: PackedRecords;
+  /** The array that holds the records' bodies, if nothing else uses it. */
+  readonly storage: Uint8Array | null;
+  /** Null unless the producer is idempotent. */
+  readonly producer: BatchProducer | null;
+  readonly compression: Compression;
+  /** The size of the records in Kafka's format, after decompression. */
+  readonly decompressedBytes: number;
+}
+
+/** Throws `KafkaError` with the error for the partition's response. The input is not changed. The job waits only for `background`. */
+export function* decodeProduceBatch(
+  batch: Uint8Array | null,
+  produceVersion: number,
+  limits = BATCH_LIMITS_DEFAULT,
+  background?: BackgroundDecompressor,
+): Job<ProduceBatch> {
+  if (batch === null || batch.length <= MAGIC_AT) throw invalid("the partition has no record batch");
+  const header = new DataView(batch.buffer, batch.byteOffset, batch.length);
+  checkEnvelope(batch, header, limits);
+  const compression = checkAttributes(header.getInt16(ATTRIBUTES_AT), produceVersion);
+  const count = checkOffsets(header);
+  const producer = readProducer(header);
+  if (producer !== null) checkProducer(producer);
+
+  const sent = batch.subarray(RECORDS_AT);
+  const bytes =
+    compression === "none" ? new Uint8Array(sent) : yield* decompress(compression, sent, limits.decompressedBytesMax, background);
+  if (count * RECORD_BYTES_MIN > bytes.length) throw invalid(`the batch counts ${count} records, but they have only ${bytes.length} bytes`);
+  if (count > PRODUCE_RECORDS_MAX) throw tooLarge(`${count} records`, PRODUCE_RECORDS_MAX);
+  const records = yield* packRecords(bytes, count, Number(header.getBigInt64(BASE_TIMESTAMP_AT)));
+  return { records, storage: compression === "none" ? bytes : null, producer, compression, decompressedBytes: bytes.length };
+}
+
+/** What the header of a batch that is not checked yet says about its producer. */
+export function peekProducer(batch: Uint8Array | null): BatchProducer | null {
+  return batch === null || batch.length < RECORDS_AT ? null : readProducer(new DataView(batch.buffer, batch.byteOffset, RECORDS_AT));
+}
+
+/** What the header of a batch that is not checked yet says. Returns 0 if there is no header. */
+export function peekRecordCount(batch: Uint8Array | null): number {
+  return batch === null || batch.length < RECORDS_AT ? 0 : new DataView(batch.buffer, batch.byteOffset, RECORDS_AT).getInt32(COUNT_AT);
+}
+
+/** What the header of a batch that is not checked yet says. */
+export function isCompressed(batch: Uint8Array | null): boolean {
+  return ((batch?.[ATTRIBUTES_AT + 1] ?? 0) & COMPRESSION_MASK) !== 0;
+}
+
+/** Every client treats this error as fatal. */
+export function transactionsNotSupported(): KafkaError {
+  return new KafkaError("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "transactions are not supported; remove transactional.id");
+}
+
+function checkEnvelope(batch: Uint8Array, header: DataView, { batchBytesMax }: BatchLimits): void {
+  const size = LEADER_EPOCH_AT + header.getInt32(LENGTH_AT);
+  const magic = header.getInt8(MAGIC_AT);
+  if (size > batch.length) throw invalid(`the record batch declares ${size} bytes, but has only ${batch.length}`);
+  if (magic === 0 || magic === 1) throw invalid(`message format ${magic} is not supported; use a client for Kafka 0.11 or later`);
+  if (magic !== MAGIC) throw new KafkaError("CORRUPT_MESSAGE", `the record batch has the unknown magic ${magic}`);
+  if (size < RECORDS_AT) throw new KafkaError("CORRUPT_MESSAGE", `the record batch declares ${size} bytes, less than its header`);
+  if (size < batch.length) throw invalid("a Produce request must have exactly one record batch per partition");
+  if (size > batchBytesMax) throw tooLarge(`${size} bytes`, batchBytesMax);
+  if (header.getUint32(CRC_AT) !== crc32c(batch.subarray(ATTRIBUTES_AT))) {
+    throw new KafkaError("CORRUPT_MESSAGE", "the checksum of the record batch does not match");
+  }
+}
+
+/** Like Kafka, ignores the timestamp type. */
+function checkAttributes(attributes: number, produceVersion: number): Compression {
+  const compression = COMPRESSIONS[attributes & COMPRESSION_MASK];
+  if (compression === undefined) {
+    throw new KafkaError("UNSUPPORTED_COMPRESSION_TYPE", `compression type ${attributes & COMPRESSION_MASK} is unknown`);
+  }
+  if (compression === "zstd" && produceVersion < ZSTD_PRODUCE_VERSION_MIN) {
+    throw new KafkaError("UNSUPPORTED_COMPRESSION_TYPE", `zstd needs Produce version ${ZSTD_PRODUCE_VERSION_MIN} or later`);
+  }
+  if (attributes & TRANSACTIONAL_FLAG) throw transactionsNotSupported();
+  if (attributes & CONTROL_FLAG) throw invalid("clients may not write control batches");
+  return compression;
+}
+
+/** Returns the count of records. */
+function checkOffsets(header: DataView): number {
+  const baseOffset = header.getBigInt64(0);
+  const count = header.getInt32(COUNT_AT);
+  const offsets = header.getInt32(LAST_OFFSET_DELTA_AT) + 1;
+  if (baseOffset !== 0n) throw invalid(`the base offset of the record batch is ${baseOffset}, expected 0`);
+  if (count < 1 || count !== offsets) throw invalid(`the record batch counts ${count} records and spans ${offsets} offsets`);
+  return count;
+}
+
+function readProducer(header: DataView): BatchProducer | null {
+  const producerId = header.getBigInt64(PRODUCER_ID_AT);
+  if (producerId < 0n) return null;
+  return { producerId, producerEpoch: header.getInt16(PRODUCER_EPOCH_AT), baseSequence: header.getInt32(BASE_SEQUENCE_AT) };
+}
+
+function checkProducer({ producerId, producerEpoch, baseSequence }: BatchProducer): void {
+  if (producerEpoch >= 0 && baseSequence >= 0) return;
+  throw invalid(`producer ${producerId} sent epoch ${producerEpoch} and sequence ${baseSequence}, but neither may be negative`);
+}
+
+function invalid(message: string): KafkaError {
+  return new KafkaError("INVALID_RECORD", message);
+}

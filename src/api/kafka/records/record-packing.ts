@@ -1,0 +1,105 @@
+/** Checks the uncompressed records of a Kafka batch, and converts them to our stored form in one pass, with no object per record. */
+import { BATCH_BYTES_TARGET, PackedBatch, PackedRecords, RECORD_FRAMING_BYTES } from "../../../engine/records/packed-records.ts";
+import type { Steps } from "../../../lib/async/work-queue.ts";
+import { ByteWriter } from "../../../lib/bytes.ts";
+import { BATCH_HEADERS_MAX } from "../../../lib/limits.ts";
+import { KafkaError } from "../wire/errors.ts";
+import { TIMESTAMP_MS_MAX } from "./batch-format.ts";
+import { RecordScanner } from "./record-scanner.ts";
+
+/** Shared by all batches, because each step finishes with it before it yields. Replaced if a large key or header has grown it. */
+let scratch = new ByteWriter(2 * BATCH_BYTES_TARGET);
+
+/** Overwrites `bytes`, which the result shares. Yields after each stored batch but the last. Throws `KafkaError`. */
+export function* packRecords(bytes: Uint8Array, count: number, baseTimestampMs: number): Steps<PackedRecords> {
+  if (Math.abs(baseTimestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(baseTimestampMs);
+  const packer = new BatchPacker(bytes, baseTimestampMs);
+  const batches: PackedBatch[] = [];
+  for (let left = count; left > 0; ) {
+    const batch = packer.next(left);
+    batches.push(batch);
+    left -= batch.length;
+    if (left > 0) yield;
+  }
+  if (!packer.isAtEnd) throw new KafkaError("INVALID_RECORD", `the record batch holds more than the ${count} records that it counts`);
+  return new PackedRecords(batches, packer.extraBytes);
+}
+
+/** Moves the values together at the start of the bytes. The writes stay behind the scanner. */
+class BatchPacker {
+  /** Bytes of keys, header names and header values. */
+  extraBytes = 0;
+  readonly #scanner: RecordScanner;
+  #bodiesEnd = 0;
+  #headerCount = 0;
+  /** The plain form is tried until a record needs more. */
+  #isPlain = true;
+
+  constructor(
+    private readonly bytes: Uint8Array,
+    private readonly baseTimestampMs: number,
+  ) {
+    this.#scanner = new RecordScanner(bytes);
+  }
+
+  get isAtEnd(): boolean {
+    return this.#scanner.at >= this.bytes.length;
+  }
+
+  /** Packs at least one record. */
+  next(countMax: number): PackedBatch {
+    const { bytes } = this;
+    const scanner = this.#scanner;
+    const bodiesStart = this.#bodiesEnd;
+    let count = 0;
+    let firstMs = 0;
+    let previousMs = 0;
+    let maxMs = Number.NEGATIVE_INFINITY;
+    let isPlain = this.#isPlain;
+    const meta = scratch;
+    meta.length = 0;
+    while (count < countMax && this.#bodiesEnd - bodiesStart + meta.length + count * RECORD_FRAMING_BYTES < BATCH_BYTES_TARGET) {
+      scanner.next();
+      const { valueStart, valueLength } = scanner;
+      if (isPlain && (scanner.keyLength >= 0 || valueLength < 0 || scanner.headerCount > 0)) {
+        this.#isPlain = false;
+        if (count > 0) {
+          scanner.back();
+          break;
+        }
+        isPlain = false;
+      }
+      const timestampMs = this.baseTimestampMs + scanner.timestampDelta;
+      if (Math.abs(timestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(timestampMs);
+      if (count === 0) firstMs = timestampMs;
+      if (timestampMs > maxMs) maxMs = timestampMs;
+      // The records of an append share their append time, so each delta of that is 0.
+      meta.u8(0);
+      meta.varint(valueLength + 1);
+      meta.signedVarint(count === 0 ? 0 : timestampMs - previousMs);
+      if (!isPlain) this.#writeExtras(meta);
+      if (valueLength > 0) {
+        bytes.copyWithin(this.#bodiesEnd, valueStart, valueStart + valueLength);
+        this.#bodiesEnd += valueLength;
+      }
+      previousMs = timestampMs;
+      count += 1;
+    }
+    if (meta.buffer.length > 2 * BATCH_BYTES_TARGET) scratch = new ByteWriter(2 * BATCH_BYTES_TARGET);
+    return new PackedBatch(count, meta.copy(), bytes.subarray(bodiesStart, this.#bodiesEnd), isPlain, { firstMs, maxMs });
+  }
+
+  #writeExtras(meta: ByteWriter): void {
+    this.#headerCount += this.#scanner.headerCount;
+    if (this.#headerCount > BATCH_HEADERS_MAX) throw tooLarge(`${this.#headerCount} headers`, BATCH_HEADERS_MAX);
+    this.extraBytes += this.#scanner.writeExtras(meta);
+  }
+}
+
+export function tooLarge(amount: string, limit: number): KafkaError {
+  return new KafkaError("MESSAGE_TOO_LARGE", `the record batch has ${amount}, the limit is ${limit}; send smaller batches`);
+}
+
+function timestampOutOfRange(timestampMs: number): KafkaError {
+  return new KafkaError("INVALID_TIMESTAMP", `the timestamp ${timestampMs} is out of range; use milliseconds since 1970`);
+}

@@ -1,0 +1,392 @@
+/**
+ * One client's connection. As in Kafka, its requests take effect in order, and its responses are sent in order. A request starts
+ * when the previous one has finished, or earlier if that one allows it (`Call.startNext`), so that pipelined appends share a write.
+ *
+ * Any failure closes the connection, after the responses that precede it.
+ */
+
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { messageOf } from "../../../lib/errors.ts";
+import type { Release, ResponseBudget } from "../../http/server/response-budget.ts";
+import { toKafkaError } from "../error-mapping.ts";
+import type { Call, Handler, Handlers, KafkaContext } from "../handler.ts";
+import { AUTHENTICATION_MS_MAX, IDLE_MS_MAX, PIPELINE_DEPTH_MAX, STALL_MS_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX } from "../limits.ts";
+import { APIS, type ApiName } from "../wire/apis.ts";
+import {
+  decodeRequest,
+  encodeApiVersionsRefusal,
+  encodeResponse,
+  type KafkaRequest,
+  type RequestHead,
+  type ResponseBody,
+  type UnsupportedRequest,
+} from "../wire/frames.ts";
+import { Authentication, type Credentials } from "./authentication.ts";
+import { describeForeignProtocol } from "./foreign-protocol.ts";
+import { Inbox } from "./inbox.ts";
+import { Outbox } from "./outbox.ts";
+import type { ReadBudget } from "./read-budget.ts";
+import type { ClientSocket, SocketEvents } from "./socket.ts";
+import type { CloseReason, KafkaStats } from "./stats.ts";
+
+/** After starting this many requests, a connection waits for the next turn of the event loop. */
+const STARTS_PER_TURN_MAX = 64;
+
+/** These wait for other clients, for as long as their own client asks. */
+const WAITING_APIS: ReadonlySet<ApiName> = new Set(["Fetch", "JoinGroup", "SyncGroup"]);
+
+const NO_CREDENTIALS =
+  "a Kafka client did not authenticate; set its SASL mechanism to PLAIN, its user name to a token's id, and its password to the token";
+
+/** Shared by the connections of a listener. */
+export interface ConnectionDeps {
+  readonly context: Pick<KafkaContext, "clock" | "log" | "notices" | "settings" | "onInvariantBroken">;
+  /** Without the SASL APIs, which each connection serves itself. */
+  readonly handlers: Handlers;
+  readonly credentials: Credentials;
+  readonly reads: ReadBudget;
+  readonly responses: Pick<ResponseBudget, "reserve" | "reserveRegardless">;
+  readonly stats: KafkaStats;
+  /** Called once, when the socket is closed and no request is in progress. */
+  readonly onFinished: (connection: Connection) => void;
+}
+
+/** A request that has started. */
+interface Slot {
+  /** Null for a frame that no handler gets. */
+  readonly api: ApiName | null;
+  readonly frameBytes: number;
+  allowsNext: boolean;
+  /** Of the handler's reservation for its response. */
+  release: Release;
+  /** Null while it is in progress. */
+  response: readonly Uint8Array[] | "failed" | null;
+}
+
+export class Connection implements SocketEvents {
+  readonly #socket: ClientSocket;
+  readonly #deps: ConnectionDeps;
+  readonly #clientHost: string;
+  readonly #inbox: Inbox;
+  readonly #outbox: Outbox;
+  readonly #authentication: Authentication;
+  readonly #waitsEnded = new AbortController();
+  /** Oldest first. */
+  readonly #slots: Slot[] = [];
+  /** Decoded, and waiting for its turn. */
+  #next: { readonly request: KafkaRequest | UnsupportedRequest; readonly frameBytes: number } | null = null;
+  #takesRequests = true;
+  /** False once a request has failed, because the client would take the next response for that request's. */
+  #sendsResponses = true;
+  #isOpen = true;
+  #isFinished = false;
+  #isHeld = false;
+  #isAdvancing = false;
+  #isWoken = false;
+  #startsInTurn = 0;
+  #hasData = false;
+  readonly #openedMs: number;
+  /** Whether a frame was completed or bytes were sent since the last check of the timeouts, and when that was last so. */
+  #hasProgressed = false;
+  #progressedMs: number;
+  #stalledMs: number | null = null;
+
+  constructor(socket: ClientSocket, deps: ConnectionDeps) {
+    this.#socket = socket;
+    this.#deps = deps;
+    this.#clientHost = socket.remoteAddress;
+    this.#inbox = new Inbox(socket, deps.reads);
+    this.#outbox = new Outbox(socket, deps.responses);
+    this.#authentication = new Authentication(deps.credentials, {
+      onRefused: (reason) => this.#refuse("authentication", "a Kafka client failed to authenticate", reason),
+      onEnded: () => this.#abort("authentication"),
+    });
+    this.#openedMs = deps.context.clock.monotonicMs();
+    this.#progressedMs = this.#openedMs;
+  }
+
+  onData(chunk: Uint8Array): void {
+    this.#deps.stats.receivedBytes += chunk.length;
+    if (!this.#takesRequests) return;
+    const foreign = this.#hasData ? null : describeForeignProtocol(chunk);
+    this.#hasData = true;
+    if (foreign === null) this.#inbox.push(chunk);
+    else this.#refuse("bad_request", foreign);
+    if (this.#startsInTurn < STARTS_PER_TURN_MAX) this.#startsInTurn = 0;
+    this.#advance();
+  }
+
+  onDrain(): void {
+    this.#outbox.unblock();
+    this.#advance();
+  }
+
+  onHandshakeFailed(): void {
+    if (!this.#isOpen) return;
+    const message = "a TLS handshake on the Kafka listener failed; check that the client uses SSL or SASL_SSL, and trusts the certificate";
+    this.#refuse("bad_request", message);
+  }
+
+  /** Produce requests that have arrived still run, because a producer with `acks=0` closes without waiting for anything. */
+  onClose(): void {
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
+    this.#sendsResponses = false;
+    this.#inbox.close();
+    this.#outbox.clear();
+    this.#waitsEnded.abort();
+    this.#advance();
+  }
+
+  /** Starts no request until `mayServe` resolves, and closes if it resolves with false. */
+  holdUntil(mayServe: Promise<boolean>): void {
+    this.#isHeld = true;
+    void mayServe.then((isServing) => {
+      this.#isHeld = false;
+      // A client that gave up may have sent its requests again.
+      if (isServing && this.#isOpen) this.#advance();
+      else this.terminate();
+    });
+  }
+
+  /** Starts no more requests, ends the waits, and closes once those in progress have responded. */
+  drain(): void {
+    this.#stopTaking();
+    this.#waitsEnded.abort();
+    this.#advance();
+  }
+
+  terminate(): void {
+    this.#stopTaking();
+    if (this.#isOpen) this.#socket.terminate();
+    this.onClose();
+    this.#advance();
+  }
+
+  /** Call about once a second. Activity is only flagged in between, which saves reading the clock for it. */
+  checkTimeouts(nowMs: number): void {
+    if (!this.#isOpen) return;
+    const isStalled = !this.#hasProgressed && (!this.#outbox.isEmpty || (this.#slots.length === 0 && this.#inbox.isMidFrame));
+    this.#stalledMs = isStalled ? (this.#stalledMs ?? nowMs) : null;
+    if (this.#hasProgressed || this.#slots.length > 0) this.#progressedMs = nowMs;
+    this.#hasProgressed = false;
+    const isUnknown = nowMs - this.#openedMs >= AUTHENTICATION_MS_MAX && !this.#authentication.isAdmitted;
+    if (isUnknown || nowMs - (this.#stalledMs ?? nowMs) >= STALL_MS_MAX) this.#abort("timeout");
+    else if (nowMs - this.#progressedMs >= IDLE_MS_MAX) {
+      this.#deps.stats.closes.timeout += 1;
+      this.drain();
+    }
+  }
+
+  #abort(reason: CloseReason): void {
+    if (this.#isOpen) this.#deps.stats.closes[reason] += 1;
+    this.terminate();
+  }
+
+  #refuse(reason: CloseReason, message: string, detail?: string): void {
+    this.#deps.stats.closes[reason] += 1;
+    this.#deps.context.notices.warn(message, { client: this.#clientHost, ...(detail === undefined ? {} : { reason: detail }) });
+    this.#stopTaking();
+  }
+
+  #stopTaking(): void {
+    this.#takesRequests = false;
+    this.#inbox.discard();
+    this.#inbox.release(this.#next?.frameBytes ?? 0);
+    this.#next = null;
+  }
+
+  /** Advances in a microtask, so that the responses to one WAL write go out in one system call. */
+  #wake(): void {
+    if (this.#isWoken) return;
+    this.#isWoken = true;
+    queueMicrotask(() => {
+      this.#isWoken = false;
+      this.#advance();
+    });
+  }
+
+  #advance(): void {
+    if (this.#isAdvancing) {
+      this.#wake();
+      return;
+    }
+    this.#isAdvancing = true;
+    do this.#collectResponses();
+    while (this.#startRequest());
+    this.#flush();
+    this.#inbox.settle();
+    this.#isAdvancing = false;
+    if (!this.#takesRequests && this.#slots.length === 0 && this.#outbox.isEmpty) this.#finish();
+  }
+
+  #collectResponses(): void {
+    for (let slot = this.#slots[0]; slot !== undefined && slot.response !== null; slot = this.#slots[0]) {
+      this.#slots.shift();
+      this.#inbox.release(slot.frameBytes);
+      this.#inbox.endWait();
+      // The outbox reserves the encoded size in the same turn, so no other request can take the room.
+      slot.release?.();
+      if (slot.response === "failed") this.#sendsResponses = false;
+      else if (this.#sendsResponses) this.#outbox.add(slot.response);
+    }
+    if (this.#outbox.isFull) this.#flush();
+  }
+
+  #flush(): void {
+    const sentBytes = this.#outbox.flush();
+    this.#deps.stats.sentBytes += sentBytes;
+    if (sentBytes > 0) this.#hasProgressed = true;
+  }
+
+  #finish(): void {
+    if (this.#isFinished) return;
+    this.#isFinished = true;
+    const wasOpen = this.#isOpen;
+    this.#isOpen = false;
+    this.#inbox.close();
+    if (wasOpen) this.#socket.end();
+    this.#waitsEnded.abort();
+    this.#authentication.close();
+    this.#deps.onFinished(this);
+  }
+
+  /** Returns whether it made progress. */
+  #startRequest(): boolean {
+    if (!this.#takesRequests || this.#isHeld || this.#outbox.isFull || this.#startsInTurn >= STARTS_PER_TURN_MAX) return false;
+    const last = this.#slots.at(-1);
+    if (last !== undefined && (!last.allowsNext || this.#slots.length >= PIPELINE_DEPTH_MAX)) return false;
+    if (this.#next === null) return this.#takeFrame();
+    const { request, frameBytes } = this.#next;
+    if (last !== undefined && last.api !== request.api) return false;
+    this.#next = null;
+    const slot = this.#addSlot(request.api, frameBytes);
+    if (request.api === null) this.#rejectUnsupported(request, slot);
+    else this.#dispatch(request, slot);
+    return true;
+  }
+
+  #takeFrame(): boolean {
+    const { requestBytesMax } = this.#deps.context.settings;
+    let frame: Uint8Array | null = null;
+    try {
+      frame = this.#inbox.take(this.#authentication.isAdmitted ? requestBytesMax : UNAUTHENTICATED_FRAME_BYTES_MAX);
+      if (frame === null) {
+        if (!this.#isOpen) this.#stopTaking();
+        return false;
+      }
+      this.#hasProgressed = true;
+      if (this.#authentication.awaitsBareToken) this.#authenticateBare(frame);
+      else this.#next = { request: decodeRequest(frame), frameBytes: frame.length };
+      return true;
+    } catch (error) {
+      this.#inbox.release(frame?.length ?? 0);
+      this.#refuse("bad_request", "closed a Kafka connection that sent an invalid frame", messageOf(error));
+      return false;
+    }
+  }
+
+  #addSlot(api: ApiName | null, frameBytes: number): Slot {
+    const slot: Slot = { api, frameBytes, allowsNext: false, release: null, response: null };
+    this.#slots.push(slot);
+    this.#startsInTurn += 1;
+    if (this.#startsInTurn === STARTS_PER_TURN_MAX) {
+      this.#deps.context.clock.soon(() => {
+        this.#startsInTurn = 0;
+        this.#advance();
+      });
+    }
+    return slot;
+  }
+
+  #authenticateBare(frame: Uint8Array): void {
+    const slot = this.#addSlot(null, frame.length);
+    this.#authentication.authenticateBare(frame).then(
+      (response) => this.#complete(slot, response),
+      (error: unknown) => this.#fail(slot, error),
+    );
+  }
+
+  #rejectUnsupported({ apiKey, version, correlationId }: Omit<UnsupportedRequest, "api">, slot: Slot): void {
+    const isTooNew = apiKey === APIS.ApiVersions.key;
+    slot.response = isTooNew ? encodeApiVersionsRefusal(correlationId) : "failed";
+    if (isTooNew) return;
+    this.#refuse("bad_request", "closed a Kafka connection that used an API that is not offered", `API key ${apiKey}, version ${version}`);
+  }
+
+  #dispatch(request: KafkaRequest, slot: Slot): void {
+    const handler = this.#handlerOf(request.api);
+    if (handler === undefined) {
+      this.#rejectUnsupported({ ...request, apiKey: APIS[request.api].key }, slot);
+    } else if (!this.#authentication.admit(request.api)) {
+      slot.response = "failed";
+      if (this.#authentication.grant === null) this.#refuse("authentication", NO_CREDENTIALS);
+      else this.#abort("authentication");
+    } else if (this.#isOpen || request.api === "Produce") {
+      this.#run(handler, request, slot);
+    } else {
+      slot.response = [];
+    }
+  }
+
+  #handlerOf(api: ApiName): Handler<ApiName> | undefined {
+    const authentication = this.#authentication;
+    if (api === "SaslHandshake") return (request) => authentication.handshake(request as KafkaRequest<"SaslHandshake">);
+    if (api === "SaslAuthenticate") return (request) => authentication.authenticate(request as KafkaRequest<"SaslAuthenticate">);
+    return this.#deps.handlers[api] as Handler<ApiName> | undefined;
+  }
+
+  #run(handler: Handler<ApiName>, request: KafkaRequest, slot: Slot): void {
+    const startedMs = this.#deps.context.clock.monotonicMs();
+    // The callbacks keep only this, so that the frame can be collected while the request waits.
+    const head: RequestHead = { api: request.api, version: request.version, correlationId: request.correlationId };
+    const startNext = () => {
+      slot.allowsNext = true;
+      if (!this.#isAdvancing) this.#wake();
+    };
+    const reserveResponse = (bytes: number) => {
+      slot.release?.();
+      slot.release = this.#deps.responses.reserve(bytes);
+    };
+    const signal = WAITING_APIS.has(request.api) && !this.#inbox.beginWait() ? AbortSignal.abort() : this.#waitsEnded.signal;
+    const call: Call = { grant: this.#authentication.grant, clientHost: this.#clientHost, signal, startNext, reserveResponse };
+    let body: MaybePromise<ResponseBody<ApiName> | null>;
+    try {
+      body = handler(request, call);
+    } catch (error) {
+      this.#fail(slot, error);
+      return;
+    }
+    if (!(body instanceof Promise)) this.#respond(slot, head, body, startedMs);
+    else {
+      body.then(
+        (ready) => this.#respond(slot, head, ready, startedMs),
+        (error: unknown) => this.#fail(slot, error),
+      );
+    }
+  }
+
+  #respond(slot: Slot, head: RequestHead, body: ResponseBody<ApiName> | null, startedMs: number): void {
+    const { context, stats } = this.#deps;
+    // A request that waited may have outlived its token.
+    if (this.#authentication.grant?.isValid === false) this.#abort("authentication");
+    try {
+      const response = body === null || !this.#sendsResponses ? [] : encodeResponse(head, body);
+      stats.onResponse(head.api, body, context.clock.monotonicMs() - startedMs);
+      this.#complete(slot, response);
+    } catch (error) {
+      context.log.error("failed to encode a Kafka response", { api: head.api, version: head.version, error });
+      this.#fail(slot, error);
+    }
+  }
+
+  #fail(slot: Slot, error: unknown): void {
+    this.#refuse("failure", "closed a Kafka connection after a request failed", toKafkaError(this.#deps.context, error).message);
+    this.#complete(slot, "failed");
+  }
+
+  #complete(slot: Slot, response: Slot["response"]): void {
+    slot.response = response;
+    if (!this.#isAdvancing) this.#wake();
+  }
+}

@@ -1,0 +1,124 @@
+/** The Kafka listener: binds the port, follows the certificate, and admits, times out and stops connections. */
+import { settlesWithin, type Timer } from "../../../lib/clock.ts";
+import type { ListenerTls } from "../../http/server/renewing-server.ts";
+import type { RequestBodies } from "../../http/server/request-body.ts";
+import { ResponseBudget } from "../../http/server/response-budget.ts";
+import type { Handlers, KafkaContext } from "../handler.ts";
+import { CONNECTIONS_MAX } from "../limits.ts";
+import { API_NAMES, announcedVersions } from "../wire/apis.ts";
+import type { Credentials } from "./authentication.ts";
+import { Connection, type ConnectionDeps } from "./connection.ts";
+import { ReadBudget } from "./read-budget.ts";
+import type { Bind, BoundPort, ClientSocket } from "./socket.ts";
+import type { KafkaStats } from "./stats.ts";
+
+const TIMEOUT_CHECK_MS = 1000;
+
+export interface KafkaListenerDeps {
+  readonly context: ConnectionDeps["context"];
+  readonly createHandlers: (responses: KafkaContext["responses"]) => Handlers;
+  readonly credentials: Credentials;
+  readonly bodies: Pick<RequestBodies, "charge" | "isFull">;
+  readonly stats: KafkaStats;
+  readonly bind: Bind;
+  /** Connections are closed until this is true, which makes clients try again or elsewhere. */
+  readonly hasStarted: () => boolean;
+  /** Lets a connection wait for the start instead. Resolves when the wait is over, or returns null if there is none. */
+  readonly waitForStart?: () => Promise<void> | null;
+}
+
+export class KafkaListener {
+  readonly #deps: KafkaListenerDeps;
+  readonly #shared: ConnectionDeps;
+  readonly #connections = new Set<Connection>();
+  #bound: BoundPort | null = null;
+  #stopRenewing: (() => void) | null = null;
+  #timer: Timer | null = null;
+  #drained: PromiseWithResolvers<void> | null = null;
+
+  constructor(deps: KafkaListenerDeps) {
+    const { context, credentials, stats } = deps;
+    const connections = this.#connections;
+    // A connection holds about one response at a time.
+    const responses = new ResponseBudget({
+      get pendingRequests() {
+        return connections.size;
+      },
+    });
+    const handlers: Handlers = { ...deps.createHandlers(responses), ApiVersions: () => ({ apiKeys }) };
+    const apiKeys = announcedVersions(API_NAMES.filter((api) => api in handlers || api === "SaslHandshake" || api === "SaslAuthenticate"));
+    const reads = new ReadBudget(deps.bodies, context.clock);
+    this.#deps = deps;
+    this.#shared = { context, handlers, credentials, reads, responses, stats, onFinished: (connection) => this.#remove(connection) };
+  }
+
+  /** Returns the bound port. Throws the system's error if the address cannot be bound. */
+  listen(hostname: string, port: number, tls: ListenerTls | null = null): number {
+    const bind = (at: number) =>
+      this.#deps.bind({ hostname, port: at, certificate: tls?.certificates.current ?? null }, (socket) => this.#accept(socket));
+    this.#bound = bind(port);
+    const boundPort = this.#bound.port;
+    // Bun cannot change the certificate of a bound port. Open connections keep the old one.
+    this.#stopRenewing =
+      tls?.certificates.subscribe(() => {
+        this.#bound?.close();
+        try {
+          this.#bound = bind(boundPort);
+        } catch (error) {
+          this.#bound = null;
+          tls.onLost(error);
+        }
+      }) ?? null;
+    return boundPort;
+  }
+
+  /**
+   * Stops accepting, ends the waits, and gives the requests in progress `deadlineMs` to respond. Waits do not end earlier in a
+   * graceful stop, because consumers would then fetch in a tight loop for as long as the node still leads their partitions.
+   */
+  async stop(deadlineMs: number): Promise<void> {
+    this.#stopRenewing?.();
+    this.#bound?.close();
+    this.#bound = null;
+    for (const connection of this.#connections) connection.drain();
+    if (this.#connections.size > 0) {
+      this.#drained ??= Promise.withResolvers();
+      await settlesWithin(this.#deps.context.clock, this.#drained.promise, deadlineMs);
+    }
+    for (const connection of this.#connections) connection.terminate();
+    this.#timer?.cancel();
+  }
+
+  #accept(socket: ClientSocket): Connection | null {
+    const { context, stats, hasStarted, waitForStart } = this.#deps;
+    const starting = hasStarted() ? null : (waitForStart?.() ?? null);
+    if (starting === null && !hasStarted()) return null;
+    if (this.#connections.size >= CONNECTIONS_MAX) {
+      stats.closes.limit += 1;
+      context.notices.warn("refused a Kafka connection, because too many are open", { limit: CONNECTIONS_MAX });
+      return null;
+    }
+    const connection = new Connection(socket, this.#shared);
+    if (starting !== null) connection.holdUntil(starting.then(hasStarted));
+    this.#connections.add(connection);
+    stats.connectionCount += 1;
+    this.#scheduleCheck();
+    return connection;
+  }
+
+  #remove(connection: Connection): void {
+    this.#connections.delete(connection);
+    this.#deps.stats.connectionCount -= 1;
+    if (this.#connections.size === 0) this.#drained?.resolve();
+  }
+
+  #scheduleCheck(): void {
+    const { clock } = this.#deps.context;
+    this.#timer ??= clock.schedule(TIMEOUT_CHECK_MS, () => {
+      this.#timer = null;
+      const nowMs = clock.monotonicMs();
+      for (const connection of this.#connections) connection.checkTimeouts(nowMs);
+      if (this.#connections.size > 0) this.#scheduleCheck();
+    });
+  }
+}

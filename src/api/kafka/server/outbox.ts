@@ -1,0 +1,85 @@
+/** The responses of a connection that its socket has not accepted yet. */
+import { concatBytes } from "../../../lib/bytes.ts";
+import { KIB } from "../../../lib/limits.ts";
+import type { Release, ResponseBudget } from "../../http/server/response-budget.ts";
+import type { ClientSocket } from "./socket.ts";
+
+/** Neighbouring chunks are joined up to this size, because copying them costs less than separate writes. */
+const JOINED_BYTES_MAX = 32 * KIB;
+/** No request starts while more than this is unsent, so a client that does not read holds about one response. */
+const UNSENT_BYTES_MAX = 64 * KIB;
+
+export class Outbox {
+  #chunks: Uint8Array[] = [];
+  #bytes = 0;
+  #releases: NonNullable<Release>[] = [];
+  /** The socket is full, and has not reported a drain since. */
+  #isBlocked = false;
+
+  constructor(
+    private readonly socket: Pick<ClientSocket, "write">,
+    private readonly budget: Pick<ResponseBudget, "reserveRegardless">,
+  ) {}
+
+  get isEmpty(): boolean {
+    return this.#bytes === 0;
+  }
+
+  get isFull(): boolean {
+    return this.#bytes > UNSENT_BYTES_MAX;
+  }
+
+  add(chunks: readonly Uint8Array[]): void {
+    let bytes = 0;
+    for (const chunk of chunks) {
+      this.#chunks.push(chunk);
+      bytes += chunk.length;
+    }
+    this.#bytes += bytes;
+    const release = this.budget.reserveRegardless(bytes);
+    if (release !== null) this.#releases.push(release);
+  }
+
+  unblock(): void {
+    this.#isBlocked = false;
+  }
+
+  /** Returns the number of bytes that the socket accepted. */
+  flush(): number {
+    if (this.#isBlocked || this.#bytes === 0) return 0;
+    const chunks = this.#chunks;
+    let sentBytes = 0;
+    for (let at = 0; at < chunks.length; ) {
+      const end = endOfRun(chunks, at);
+      const joined = (end === at + 1 ? chunks[at] : undefined) ?? concatBytes(chunks.slice(at, end));
+      const written = Math.max(0, this.socket.write(joined));
+      sentBytes += written;
+      at = end;
+      // A failed write may close the socket, which clears this outbox.
+      if (chunks !== this.#chunks) return sentBytes;
+      if (written === joined.length) continue;
+      this.#chunks = [joined.subarray(written), ...chunks.slice(at)];
+      this.#bytes -= sentBytes;
+      this.#isBlocked = true;
+      return sentBytes;
+    }
+    this.clear();
+    return sentBytes;
+  }
+
+  clear(): void {
+    this.#chunks = [];
+    this.#bytes = 0;
+    if (this.#releases.length === 0) return;
+    for (const release of this.#releases) release();
+    this.#releases = [];
+  }
+}
+
+function endOfRun(chunks: readonly Uint8Array[], from: number): number {
+  let bytes = chunks[from]?.length ?? 0;
+  for (let end = from + 1; ; end++) {
+    bytes += chunks[end]?.length ?? Number.POSITIVE_INFINITY;
+    if (bytes > JOINED_BYTES_MAX) return end;
+  }
+}

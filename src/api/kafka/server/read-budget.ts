@@ -1,0 +1,66 @@
+/**
+ * Charges the frames of all connections to the node's budget for request bodies. Where HTTP responds with 503, a Kafka connection
+ * stops reading until there is room. Half-read frames could fill the budget and wait for each other, so one connection at a time may
+ * exceed it to complete its frame.
+ *
+ * A connection whose request waits for as long as its client likes is charged to a separate budget, so that it cannot stop writes.
+ */
+import type { Clock, Timer } from "../../../lib/clock.ts";
+import type { RequestBodies } from "../../http/server/request-body.ts";
+import { WAITING_BYTES_MAX } from "../limits.ts";
+
+/** HTTP requests release their share without notice. */
+const POLL_MS = 10;
+
+export interface Reader {
+  /** The reader should ask `mayRead` again. */
+  onRoom(): void;
+}
+
+export class ReadBudget {
+  readonly #waiting = new Set<Reader>();
+  #overdrawing: Reader | null = null;
+  #timer: Timer | null = null;
+  #waitingRequestBytes = 0;
+
+  constructor(
+    private readonly bodies: Pick<RequestBodies, "charge" | "isFull">,
+    private readonly clock: Pick<Clock, "schedule">,
+  ) {}
+
+  /** A negative count releases. */
+  charge(bytes: number): void {
+    this.bodies.charge(bytes);
+  }
+
+  /** Like `charge`, for the budget of waiting requests. */
+  chargeWaiting(bytes: number): void {
+    this.#waitingRequestBytes += bytes;
+  }
+
+  hasRoomToWait(bytes: number): boolean {
+    return this.#waitingRequestBytes + bytes < WAITING_BYTES_MAX;
+  }
+
+  /** If false, `onRoom` follows. `isStuck` means that the reader can release nothing until it has read more. */
+  mayRead(reader: Reader, isStuck: boolean): boolean {
+    if (!this.bodies.isFull) return true;
+    if (isStuck) this.#overdrawing ??= reader;
+    if (this.#overdrawing === reader) return true;
+    this.#waiting.add(reader);
+    this.#timer ??= this.clock.schedule(POLL_MS, () => this.#wake());
+    return false;
+  }
+
+  /** Call when the reader has completed a frame or has closed. */
+  endOverdraft(reader: Reader): void {
+    if (this.#overdrawing === reader) this.#overdrawing = null;
+  }
+
+  #wake(): void {
+    this.#timer = null;
+    const waiting = [...this.#waiting];
+    this.#waiting.clear();
+    for (const reader of waiting) reader.onRoom();
+  }
+}

@@ -1,0 +1,32 @@
+/** Translates between the topic names of one client and absolute stream names. */
+
+import { messageOf } from "../../lib/errors.ts";
+import type { Grant } from "../../services/auth/grant.ts";
+import { kafkaNameOf, pathOfKafkaName } from "../../wire/kafka-name.ts";
+import { quoteInput } from "../../wire/quote-input.ts";
+import { checkStreamName, reservedSegmentOf } from "../../wire/stream-name.ts";
+import { KafkaError } from "./wire/errors.ts";
+
+/** Returns the absolute stream name, under the token's automatic prefix if it has one. Throws `INVALID_TOPIC_EXCEPTION`. */
+export function streamNameOf(topic: string, grant: Grant | null = null): string {
+  const namePrefix = grant?.namePrefix ?? null;
+  const name = pathOfKafkaName(topic, namePrefix);
+  if (name === null) throw invalidTopic(topic, 'expected 1 to 249 letters, digits, ".", "_" and "-", other than "." and ".."');
+  const reserved = reservedSegmentOf(name);
+  if (reserved !== null) throw invalidTopic(topic, `${reserved} is reserved for the server`);
+  try {
+    if (namePrefix !== null) checkStreamName(name);
+  } catch (error) {
+    throw invalidTopic(topic, messageOf(error));
+  }
+  return name;
+}
+
+/** The inverse of `streamNameOf`. Returns null if the stream has no Kafka name. */
+export function topicNameOf(name: string, grant: Grant | null = null): string | null {
+  return kafkaNameOf(name, grant?.namePrefix);
+}
+
+function invalidTopic(topic: string, problem: string): KafkaError {
+  return new KafkaError("INVALID_TOPIC_EXCEPTION", `invalid topic name ${quoteInput(topic)}: ${problem}`);
+}

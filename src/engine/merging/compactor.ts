@@ -1,0 +1,217 @@
+/**
+ * Executes one compaction plan. Reads the inputs in bounded memory, merges them into a run and stores its objects. One command
+ * then replaces the inputs, and `apply` rejects it unless every input is still live.
+ *
+ * Invariants:
+ * - The inputs are untouched until the store has confirmed all outputs.
+ * - If a plan does not end in that command, for whatever reason, its outputs are abandoned. That includes a plan that takes
+ *   longer than its outputs may stay prepared.
+ * - Compaction uses the event loop for at most half of the time.
+ */
+
+import type { ObjectStore } from "../../io/storage/object-store.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { GarbagePacer } from "../../lib/memory.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { ObjectEntry } from "../../metadata/state/entries.ts";
+import { ObjectScan } from "../objects/object-scan.ts";
+import { type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
+import { MissingObject, type ScanDeps } from "../objects/scan-source.ts";
+import { DataObjectWriter } from "../objects/writer.ts";
+import { InconsistentInputs, mergeObjects } from "./merge.ts";
+import type { CompactionPlan } from "./plan.ts";
+import type { CompactionSettings } from "./settings.ts";
+
+export interface CompactorDeps {
+  readonly clusterId: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Logger;
+  readonly metadata: Metadata;
+  readonly store: ObjectStore;
+  readonly settings: CompactionSettings;
+  /** Returns false once another node is responsible for compaction. */
+  readonly isAllowed: () => boolean;
+  /** Called repeatedly while a plan is executed. */
+  readonly onProgress?: () => void;
+}
+
+/** Compaction statistics, for operators. */
+export interface CompactionStats {
+  /** The number of plans completed. `failureCount` is the number of rounds that ended in an error. */
+  readonly planCount: number;
+  readonly failureCount: number;
+  readonly bytesRead: number;
+  readonly bytesWritten: number;
+  /** How much the total size of live objects has shrunk. */
+  readonly bytesDropped: number;
+  /** Objects that were destroyed without a rewrite because nothing in them was needed. */
+  readonly deadObjectCount: number;
+  /** Objects that are skipped because they could not be read. */
+  readonly unusableCount: number;
+}
+
+/** Thrown if inputs cannot be read or contradict each other. They are left unchanged. */
+export class UnusableInputs extends Error {
+  constructor(
+    readonly objectIds: readonly number[],
+    cause: Error,
+  ) {
+    super(cause.message, { cause });
+  }
+}
+
+/**
+ * The result of a plan. `void` means that an input stopped being live. `dense` means that there was nothing to gain and the
+ * inputs stay: merging small objects would not reduce their number, or rewriting an object would not shrink it enough.
+ */
+export type PlanResult = "done" | "void" | "dense";
+
+/** Thrown if completing the plan would gain nothing. */
+class NoGain extends Error {}
+
+/** Thrown if the prepared outputs expire before the merge ends. */
+export class CompactionTooSlow extends Error {}
+
+export class Compactor {
+  readonly #deps: CompactorDeps;
+  readonly #storer: ObjectStorer;
+  readonly #garbage: GarbagePacer;
+  planCount = 0;
+  bytesRead = 0;
+  bytesDropped = 0;
+
+  constructor(deps: CompactorDeps) {
+    this.#deps = deps;
+    this.#storer = new ObjectStorer(deps);
+    this.#garbage = new GarbagePacer(deps.clock);
+  }
+
+  get bytesWritten(): number {
+    return this.#storer.objectBytes;
+  }
+
+  /**
+   * Resolves once the inputs are replaced, or are left for a reason that is not a failure. Throws `UnusableInputs`,
+   * `CompactionTooSlow`, `unavailable` if it had to stop, or the store's error.
+   */
+  async run(plan: CompactionPlan, signal: AbortSignal): Promise<PlanResult> {
+    const { metadata } = this.#deps;
+    const objects = this.#storer.begin(signal);
+    try {
+      await this.#merge(plan, objects, signal);
+      this.#assertMayContinue(objects, signal);
+      if (plan.reason === "small" && objects.summaries.length >= plan.inputs.length) throw new NoGain();
+      const inputs = plan.inputs.map(({ objectId }) => objectId);
+      const outcome = await metadata.proposeUnderLease({ type: "compact", inputs, outputs: objects.forCommit() }).outcome;
+      if (outcome.applied) this.#noteDone(plan, objects);
+      else await objects.abandon();
+      return outcome.applied ? "done" : "void";
+    } catch (error) {
+      // If the command's outcome is unknown, the outputs may be live and must not be abandoned.
+      if (!isPicoError(error, "unknown_outcome") || !objects.isInCommit) await objects.abandon();
+      // The object may have been deleted after this view was read.
+      if (error instanceof MissingObject) await metadata.catchUp();
+      if (this.#isObsolete(plan)) return "void";
+      if (error instanceof NoGain) return "dense";
+      throw toUnusable(error);
+    } finally {
+      this.#storer.freeSpare();
+    }
+  }
+
+  /** Returns the dependencies for scanning one object. The dead object scan uses them too. */
+  scanDeps(pace: TimeSlicer): ScanDeps {
+    const { store, clusterId } = this.#deps;
+    return {
+      store,
+      clusterId,
+      idle: (wait) => pace.idle(wait),
+      onRead: (bytes) => {
+        this.bytesRead += bytes;
+        this.#garbage.note(bytes);
+      },
+    };
+  }
+
+  async #merge(plan: CompactionPlan, objects: ObjectBatch, signal: AbortSignal): Promise<void> {
+    const { clusterId, clock, metadata, settings } = this.#deps;
+    const { objectBytesTarget, blockBytesTarget, leafBytes } = settings;
+    const pace = new TimeSlicer(clock, { signal });
+    const check = () => {
+      this.#assertMayContinue(objects, signal);
+      if (this.#isObsolete(plan)) throw new PicoError("unavailable", "an input of the compaction is no longer live");
+    };
+    const windowBytes = Math.min(settings.windowBytesMax, Math.floor(settings.readBytes / plan.inputs.length));
+    const scans: ObjectScan[] = [];
+    for (const input of plan.inputs) {
+      scans.push(await ObjectScan.open(this.scanDeps(pace), input, windowBytes));
+      check();
+    }
+    const level = plan.outputLevel;
+    const bytesExpected = bytesOf(plan.inputs);
+    const writer = new DataObjectWriter({
+      clusterId,
+      level,
+      bytesExpected,
+      allocate: this.#storer.allocate,
+      objectBytesTarget,
+      blockBytesTarget,
+      leafBytes,
+    });
+    const drain = async () => {
+      for (let draft = writer.takeFinished(); draft !== null; draft = writer.takeFinished()) {
+        check();
+        // The plan was based on an estimate of the dead bytes. Check the real size before writing anything.
+        if (plan.reason === "dead" && draft.byteLength > bytesExpected * (1 - settings.deadShareMin / 2)) throw new NoGain();
+        await pace.idle(objects.store(draft));
+      }
+    };
+    await mergeObjects({ scans, view: metadata.view, writer, pace, check, drain });
+  }
+
+  #assertMayContinue(objects: ObjectBatch, signal: AbortSignal): void {
+    const { metadata, isAllowed, onProgress } = this.#deps;
+    onProgress?.();
+    if (signal.aborted) throw stopping();
+    if (!isAllowed()) throw new PicoError("unavailable", "another node has taken over compaction");
+    if (metadata.databaseNowMs() > objects.expiresAtMs)
+      throw new CompactionTooSlow("compaction took too long: its prepared objects expired");
+  }
+
+  #isObsolete(plan: CompactionPlan): boolean {
+    const { view } = this.#deps.metadata;
+    return plan.inputs.some(({ objectId }) => view.object(objectId)?.state !== "live");
+  }
+
+  #noteDone(plan: CompactionPlan, objects: ObjectBatch): void {
+    const before = bytesOf(plan.inputs);
+    const after = objects.summaries.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+    this.planCount += 1;
+    this.bytesDropped += Math.max(0, before - after);
+    this.#deps.log.info("compaction completed", {
+      reason: plan.reason,
+      inputs: plan.inputs.length,
+      inputBytes: before,
+      outputs: objects.summaries.length,
+      outputBytes: after,
+      outputLevel: plan.outputLevel,
+    });
+  }
+}
+
+export function toUnusable(error: unknown): unknown {
+  if (error instanceof MissingObject) return new UnusableInputs([error.objectId], error);
+  if (error instanceof InconsistentInputs) return new UnusableInputs(error.objectIds, error);
+  if (!isPicoError(error, "corrupt") && !isPicoError(error, "incompatible")) return error;
+  const { objectId } = error.details;
+  return typeof objectId === "number" ? new UnusableInputs([objectId], error) : error;
+}
+
+function bytesOf(inputs: readonly ObjectEntry[]): number {
+  return inputs.reduce((sum, { summary }) => sum + (summary?.sizeBytes ?? 0), 0);
+}

@@ -1,0 +1,271 @@
+/**
+ * The local-disk WAL directory on `node:fs`. Writes are synchronous and go to the page cache; the sync that makes them durable
+ * runs off the event loop. Files are zero-filled on creation, so later writes never change the size and a sync does not wait
+ * for the file system journal.
+ *
+ * Names that start with `~` are reserved for the lock and for incomplete files. A file gets its final name only after it is
+ * zero-filled and synced, so a crash never leaves a file of the wrong size.
+ */
+import fs from "node:fs";
+import fsPromises, { type FileHandle } from "node:fs/promises";
+import { join, resolve } from "node:path";
+import { assert } from "../../../lib/assert.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { KIB, MIB } from "../../../lib/limits.ts";
+import { isKeySegment } from "../object-key.ts";
+import { durableMkdir, syncDirectory } from "./durable-mkdir.ts";
+import { errnoOf, fileError } from "./errors.ts";
+import { ProcessLock } from "./process-lock.ts";
+import type { WalDirectory, WalFile } from "./wal-directory.ts";
+
+const RESERVED_PREFIX = "~";
+const LOCK_NAME = "~lock";
+const INCOMPLETE_PREFIX = "~new-";
+
+/** Size of the writes that zero-fill a new file. Linux caches a file in pieces as large as the writes, and visits a whole piece for each later write. */
+const FILL_BYTES = 128 * KIB;
+/** A new file is synced after this many bytes. One sync of all of it would keep the disk busy, and delay the WAL's syncs. */
+const FILL_SYNC_BYTES = 2 * MIB;
+
+export class FsWalDirectory implements WalDirectory {
+  readonly path: string;
+  #lock: ProcessLock | null = null;
+
+  constructor(path: string) {
+    this.path = resolve(path);
+  }
+
+  async lock(): Promise<void> {
+    assert(this.#lock === null, "the directory is not already locked by this instance");
+    await mapErrors("lock", this.path, async () => {
+      await durableMkdir(this.path);
+      this.#lock = ProcessLock.acquire(join(this.path, LOCK_NAME));
+      try {
+        await this.#removeIncomplete();
+      } catch (error) {
+        await this.unlock();
+        throw error;
+      }
+    });
+  }
+
+  async unlock(): Promise<void> {
+    this.#lock?.release();
+    this.#lock = null;
+  }
+
+  async list(): Promise<readonly string[]> {
+    const entries = await mapErrors("list", this.path, () => fsPromises.readdir(this.path, { withFileTypes: true }));
+    return entries
+      .filter((entry) => entry.isFile() && !entry.name.startsWith(RESERVED_PREFIX))
+      .map((entry) => entry.name)
+      .sort();
+  }
+
+  async create(name: string, sizeBytes: number): Promise<WalFile> {
+    assert(Number.isSafeInteger(sizeBytes) && sizeBytes >= 0, "the file size is a non-negative integer");
+    const path = this.#pathOf("create", name);
+    const incomplete = join(this.path, INCOMPLETE_PREFIX + name);
+    return mapErrors("create", path, async () => {
+      await this.#checkFreeSpace(sizeBytes);
+      const handle = await fsPromises.open(incomplete, "w+");
+      try {
+        await fillWithZeros(handle, sizeBytes);
+        await handle.sync();
+        await fsPromises.link(incomplete, path);
+        await fsPromises.unlink(incomplete);
+        await syncDirectory(this.path);
+        return new FsWalFile(name, path, sizeBytes, handle);
+      } catch (error) {
+        await handle.close();
+        // Free the space. If this fails, the next `lock` removes the file.
+        await fsPromises.rm(incomplete, { force: true }).catch(() => undefined);
+        throw error;
+      }
+    });
+  }
+
+  async open(name: string): Promise<WalFile> {
+    const path = this.#pathOf("open", name);
+    return mapErrors("open", path, async () => {
+      const handle = await fsPromises.open(path, "r+");
+      try {
+        return new FsWalFile(name, path, (await handle.stat()).size, handle);
+      } catch (error) {
+        await handle.close();
+        throw error;
+      }
+    });
+  }
+
+  async remove(name: string): Promise<void> {
+    const path = this.#pathOf("remove", name);
+    await mapErrors("remove", path, async () => {
+      try {
+        await fsPromises.unlink(path);
+      } catch (error) {
+        if (errnoOf(error) !== "ENOENT") throw error;
+      }
+      // Sync even if the file was missing, because an earlier unlink may not be on disk yet.
+      await syncDirectory(this.path);
+    });
+  }
+
+  /** Checks free space before writing, because filling the disk would affect all of its users. */
+  async #checkFreeSpace(sizeBytes: number): Promise<void> {
+    const { blocks, bavail, bsize } = await fsPromises.statfs(this.path);
+    const freeBytes = bavail * bsize;
+    // Some file systems do not report their size.
+    if (blocks === 0 || freeBytes >= sizeBytes) return;
+    throw Object.assign(new Error(`ENOSPC: ${sizeBytes} bytes are needed, ${freeBytes} are free`), { code: "ENOSPC" });
+  }
+
+  async #removeIncomplete(): Promise<void> {
+    for (const name of await fsPromises.readdir(this.path)) {
+      if (name.startsWith(INCOMPLETE_PREFIX)) await fsPromises.rm(join(this.path, name), { force: true });
+    }
+  }
+
+  #pathOf(operation: string, name: string): string {
+    if (!isKeySegment(name)) {
+      throw new PicoError("storage_failed", `${operation} rejected: ${JSON.stringify(name)} is not a file name (A-Z a-z 0-9 . _ -)`, {
+        operation,
+        path: this.path,
+      });
+    }
+    return join(this.path, name);
+  }
+}
+
+class FsWalFile implements WalFile {
+  readonly name: string;
+  readonly sizeBytes: number;
+  readonly #path: string;
+  readonly #handle: FileHandle;
+  /** The handle stays open until these reads and the last sync finish, or its descriptor could be reused for another file. */
+  readonly #reads = new Set<Promise<unknown>>();
+  /** The most recently requested sync, until it has finished. */
+  #lastSync: Promise<void> | null = null;
+  #syncFailure: unknown = null;
+  #isClosed = false;
+
+  constructor(name: string, path: string, sizeBytes: number, handle: FileHandle) {
+    this.name = name;
+    this.#path = path;
+    this.sizeBytes = sizeBytes;
+    this.#handle = handle;
+  }
+
+  write(parts: readonly Uint8Array[], position: number): void {
+    let end = position;
+    for (const part of parts) end += part.length;
+    assert(position >= 0 && end <= this.sizeBytes, "a write stays inside its file");
+    try {
+      this.#checkWritable();
+      for (let at = position; at < end; ) {
+        const written = fs.writevSync(this.#handle.fd, at === position ? parts : skipBytes(parts, at - position), at);
+        if (written <= 0) throw new Error(`write made no progress at byte ${at}`);
+        at += written;
+      }
+    } catch (error) {
+      throw fileError("write", this.#path, null, error);
+    }
+  }
+
+  async sync(): Promise<void> {
+    // Serialize syncs. If two overlap, the kernel reports a failure that affects both to only one of them.
+    const turn = this.#syncAfter(this.#lastSync);
+    this.#lastSync = turn;
+    try {
+      await turn;
+    } catch (error) {
+      throw fileError("sync", this.#path, null, error);
+    } finally {
+      if (this.#lastSync === turn) this.#lastSync = null;
+    }
+  }
+
+  async read(position: number, length: number, buffer?: Uint8Array): Promise<Uint8Array> {
+    const start = Math.min(Math.max(0, position), this.sizeBytes);
+    const size = Math.min(Math.max(0, length), this.sizeBytes - start);
+    const bytes = buffer !== undefined && buffer.length >= size ? buffer.subarray(0, size) : new Uint8Array(size);
+    const reading = this.#fill(bytes, start);
+    this.#reads.add(reading);
+    try {
+      await reading;
+      return bytes;
+    } catch (error) {
+      throw fileError("read", this.#path, null, error);
+    } finally {
+      this.#reads.delete(reading);
+    }
+  }
+
+  async close(): Promise<void> {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    await Promise.allSettled([...this.#reads, this.#lastSync]);
+    await mapErrors("close", this.#path, () => this.#handle.close());
+  }
+
+  async #syncAfter(previous: Promise<void> | null): Promise<void> {
+    if (previous !== null) await Promise.allSettled([previous]);
+    this.#checkWritable();
+    try {
+      await this.#handle.datasync();
+    } catch (error) {
+      this.#syncFailure = error;
+      throw error;
+    }
+  }
+
+  async #fill(bytes: Uint8Array, position: number): Promise<void> {
+    this.#checkOpen();
+    let filled = 0;
+    while (filled < bytes.length) {
+      const { bytesRead } = await this.#handle.read(bytes, filled, bytes.length - filled, position + filled);
+      if (bytesRead === 0) throw new Error(`the file ends at byte ${position + filled}, but its size was ${this.sizeBytes}`);
+      filled += bytesRead;
+    }
+  }
+
+  #checkOpen(): void {
+    if (this.#isClosed) throw new Error("the file is closed");
+  }
+
+  /** After a failed sync the kernel may have dropped what was written, and a second sync would succeed. */
+  #checkWritable(): void {
+    this.#checkOpen();
+    if (this.#syncFailure !== null) throw new Error("an earlier sync failed; reopen the WAL to recover from its contents on disk");
+  }
+}
+
+async function fillWithZeros(handle: FileHandle, sizeBytes: number): Promise<void> {
+  const zeros = new Uint8Array(Math.min(FILL_BYTES, sizeBytes));
+  let at = 0;
+  while (at < sizeBytes) {
+    const { bytesWritten } = await handle.write(zeros, 0, Math.min(zeros.length, sizeBytes - at), at);
+    if (bytesWritten === 0) throw new Error(`write made no progress at byte ${at} of ${sizeBytes}`);
+    at += bytesWritten;
+    if (at % FILL_SYNC_BYTES === 0 && at < sizeBytes) await handle.datasync();
+  }
+}
+
+/** Returns `parts` without their first `count` bytes. */
+function skipBytes(parts: readonly Uint8Array[], count: number): Uint8Array[] {
+  let index = 0;
+  let toSkip = count;
+  for (let part = parts[index]; part !== undefined && toSkip >= part.length; part = parts[index]) {
+    toSkip -= part.length;
+    index += 1;
+  }
+  return parts.slice(index).map((part, i) => (i === 0 ? part.subarray(toSkip) : part));
+}
+
+async function mapErrors<T>(operation: string, path: string, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (error) {
+    throw fileError(operation, path, null, error);
+  }
+}

@@ -1,0 +1,120 @@
+/**
+ * The object store interface: immutable objects addressed by key. It is implemented in memory, on files and on S3.
+ *
+ * The contract, which `test/io/storage/object-store-contract.ts` checks for every implementation:
+ * - An object is created once and never overwritten. There is no unconditional write.
+ * - `create` resolves only once the object, including its directory entries, would survive a power failure.
+ * - After `create` resolves, every `read`, `size` and `list` sees the complete object.
+ * - A call that may have taken effect rejects with `unknown_outcome`. A call that certainly did not rejects with
+ *   `storage_failed` or `storage_full`. Every call has a timeout.
+ * - The only other error is `durability`. After a failed fsync, every create rejects with it until the process restarts, and
+ *   so does a read of anything that the fsync should have covered.
+ * - `createStreamed` also rejects with `payload_mismatch`, or with the error of its source, and stores nothing in either case.
+ *   It times out only if the store stalls, so the source needs a timeout of its own.
+ * - A key has at most 512 bytes and consists of `/`-separated segments of `[A-Za-z0-9._-]`, none of which is `.` or `..`.
+ *   Callers must not use a key that is also a directory of another key (`a` and `a/b`), because some stores reject that.
+ */
+
+export interface ListedObject {
+  readonly key: string;
+  readonly sizeBytes: number;
+  /** Creation time by the store's clock, in ms since 1970. */
+  readonly modifiedMs: number;
+}
+
+export interface ListPage {
+  /** In ascending byte order of keys. */
+  readonly objects: readonly ListedObject[];
+  /** Pass as `after` to get the next page. Null on the last page. A short page does not imply the end. */
+  readonly next: string | null;
+}
+
+/** The result of deleting one key. */
+export type DeleteOutcome =
+  | { readonly key: string; readonly deleted: true }
+  /** The delete was rejected or its outcome is unknown, so assume that the object still exists. `code` is the store's error code. */
+  | { readonly key: string; readonly deleted: false; readonly code: string; readonly message: string };
+
+export type DeleteFailure = Extract<DeleteOutcome, { readonly deleted: false }>;
+
+/** Identifies an object's bytes. */
+export interface Digest {
+  readonly sizeBytes: number;
+  /** 64 lower-case hex digits. */
+  readonly sha256: string;
+}
+
+export interface StoredDigest {
+  readonly sizeBytes: number;
+  /** Null unless the store verified a checksum when the object was created, and reports it. */
+  readonly sha256: string | null;
+}
+
+export interface PresignOptions {
+  readonly validSeconds: number;
+  /** The origin at which the holder of the URL reaches the store, or null if it is the one that this process uses. */
+  readonly origin: string | null;
+}
+
+/** A PUT that needs no credentials. The headers must be sent as they are, together with the signed `Content-Length`. */
+export interface PresignedUpload {
+  readonly url: string;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
+/** Lets a client without credentials reach one object. Sends no request to the store. Rejects with `storage_failed`. */
+export interface Presigner {
+  /** The upload cannot replace an object or have another size. Some stores accept other bytes, and then report no checksum. */
+  upload(key: string, digest: Digest, options: PresignOptions): Promise<PresignedUpload>;
+  /** Returns a URL whose response is an attachment of this content type, with the file name if one is given. */
+  download(key: string, contentType: string, options: PresignOptions, fileName?: string): Promise<string>;
+}
+
+export interface ObjectStore {
+  /** For messages and logs, without secrets: `file:///var/lib/pico/objects`. */
+  readonly description: string;
+  /** Absent if clients cannot reach the store. */
+  readonly presigner?: Presigner | undefined;
+
+  /** Creates the object if the key is absent. Otherwise returns `exists` and leaves the existing object unchanged. */
+  create(key: string, bytes: Uint8Array): Promise<"created" | "exists">;
+
+  /** Like `create`, in bounded memory and without retries. The object is created only if the bytes match `digest`. */
+  createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists">;
+
+  /**
+   * Reads the whole object, or the range `[start, end)` clipped to its size. Returns null if the key is absent. The caller
+   * owns the returned bytes.
+   */
+  read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null>;
+
+  /** Returns the size in bytes, or null if the key is absent. */
+  size(key: string): Promise<number | null>;
+
+  /** Returns what the store knows about the object's bytes without reading them, or null if the key is absent. */
+  digest(key: string): Promise<StoredDigest | null>;
+
+  /** Lists up to `limit` (1 to 1000) keys that start with `prefix` and are greater than `after`. */
+  list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage>;
+
+  /** Deletes up to 1000 keys and returns one outcome per key, in the same order. An absent key counts as deleted. */
+  delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]>;
+
+  /** Releases connections and handles. Calls in flight may reject. */
+  close(): Promise<void>;
+}
+
+/** Yields every object under `prefix` whose key is greater than `after`. Throws if any page fails. */
+export async function* listAll(
+  store: Pick<ObjectStore, "list">,
+  prefix: string,
+  pageSize = 1000,
+  after: string | null = null,
+): AsyncGenerator<ListedObject> {
+  let next = after;
+  do {
+    const page: ListPage = await store.list(prefix, { after: next, limit: pageSize });
+    yield* page.objects;
+    next = page.next;
+  } while (next !== null);
+}

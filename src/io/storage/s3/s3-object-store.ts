@@ -1,0 +1,144 @@
+/**
+ * An object store in an S3-compatible bucket: AWS, MinIO and others.
+ *
+ * Two transports share the same credentials (see `docs/benchmarks.md`). Objects are created and read with requests that we
+ * sign and send with `fetch`. Lists and batch deletes use the AWS SDK.
+ *
+ * Invariants:
+ * - The only write is a conditional create. The startup probe (`object-store-probe.ts`) detects a store that ignores the
+ *   condition.
+ * - Every call and every attempt has a timeout, and retries are bounded (`transport/retry.ts`).
+ * - Responses are validated, not trusted: their lengths, required fields and keys are checked.
+ */
+
+import type { Clock } from "../../../lib/clock.ts";
+import type { Random } from "../../../lib/random.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
+import { checkDeleteKeys, checkListArguments, checkObjectKey, type KeyRule } from "../object-key.ts";
+import type { DeleteOutcome, Digest, ListPage, ObjectStore, Presigner, StoredDigest } from "../object-store.ts";
+import { type BucketSettings, readBucketSettings } from "./bucket-settings.ts";
+import { createObject } from "./conditional-put.ts";
+import { S3Deleter } from "./delete.ts";
+import { readDigest, readRange, readSize, readWhole } from "./get.ts";
+import { S3Lister } from "./list.ts";
+import { S3Presigner } from "./presigner.ts";
+import { createObjectStreamed } from "./streamed-put.ts";
+import type { S3Config } from "./transport/config.ts";
+import { S3Connection } from "./transport/connection.ts";
+import { S3Error, storeError } from "./transport/errors.ts";
+import { S3Retrier } from "./transport/retry.ts";
+
+export interface S3ObjectStoreOptions {
+  readonly config: S3Config;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Logger;
+  /** @default "object" */
+  readonly keyRule?: KeyRule;
+}
+
+export class S3ObjectStore implements ObjectStore {
+  readonly description: string;
+  /** Absent for a directory bucket, whose session credentials last only five minutes. */
+  readonly presigner: Presigner | undefined;
+  readonly #clock: Clock;
+  readonly #keyRule: KeyRule | undefined;
+  readonly #closed = new AbortController();
+  readonly #random: Random;
+  readonly #connection: S3Connection;
+  readonly #calls: S3Retrier;
+  readonly #lister: S3Lister;
+  readonly #deleter: S3Deleter;
+
+  private constructor({ config, clock, random, log, keyRule }: S3ObjectStoreOptions, connection: S3Connection) {
+    this.presigner = config.isExpress ? undefined : new S3Presigner(connection);
+    this.#clock = clock;
+    this.#keyRule = keyRule;
+    this.#random = random;
+    this.#connection = connection;
+    this.#calls = new S3Retrier({ ...config, endpoint: connection.origin }, clock, random);
+    this.#lister = new S3Lister(this.#calls, connection, log);
+    this.#deleter = new S3Deleter(this.#calls, connection, clock, log);
+    this.description = connection.description;
+  }
+
+  /** Sends no request. Throws `storage_failed` if the AWS environment variables or profile are unusable. */
+  static async open(options: S3ObjectStoreOptions): Promise<S3ObjectStore> {
+    const { config, clock, log } = options;
+    try {
+      return new S3ObjectStore(options, await S3Connection.open(config, clock, log));
+    } catch (error) {
+      if (!(error instanceof S3Error)) throw error;
+      throw storeError({ operation: "open", config, key: null, isInDoubt: false, error });
+    }
+  }
+
+  async create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
+    this.#check("create", key);
+    return createObject({ calls: this.#calls, connection: this.#connection, random: this.#random }, key, this.#storeKey(key), bytes);
+  }
+
+  async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
+    this.#check("create", key);
+    const deps = { connection: this.#connection, clock: this.#clock, closed: this.#closed.signal };
+    return createObjectStreamed(deps, key, this.#storeKey(key), chunks, digest);
+  }
+
+  async read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {
+    this.#check("read", key);
+    const deps = { calls: this.#calls, connection: this.#connection };
+    if (range === undefined) return readWhole(deps, key, this.#storeKey(key), null);
+    const start = Math.max(0, range.start);
+    if (range.end > start) return readRange(deps, key, this.#storeKey(key), { start, end: range.end });
+    return (await readSize(deps, key, this.#storeKey(key))) === null ? null : new Uint8Array(0);
+  }
+
+  async size(key: string): Promise<number | null> {
+    this.#check("size", key);
+    return readSize({ calls: this.#calls, connection: this.#connection }, key, this.#storeKey(key));
+  }
+
+  async digest(key: string): Promise<StoredDigest | null> {
+    this.#check("size", key);
+    return readDigest({ calls: this.#calls, connection: this.#connection }, key, this.#storeKey(key));
+  }
+
+  async list(prefix: string, options: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {
+    this.#calls.checkOpen("list");
+    checkListArguments(prefix, options.limit);
+    return this.#lister.list(prefix, options.after, options.limit);
+  }
+
+  async delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
+    this.#calls.checkOpen("delete");
+    checkDeleteKeys(keys);
+    return keys.length === 0 ? [] : this.#deleter.delete(keys);
+  }
+
+  /** Returns the bucket settings that affect objects under `prefix`. Throws `storage_failed` like a read. */
+  bucketSettings(prefix: string): Promise<BucketSettings> {
+    return readBucketSettings({ calls: this.#calls, connection: this.#connection }, this.#storeKey(prefix));
+  }
+
+  /** Returns how far the store's clock is ahead of ours in ms, or null if the store does not report its time. */
+  async clockSkewMs(): Promise<number | null> {
+    return this.#calls.run({ operation: "read the clock", key: null, isWrite: false, bytes: 0 }, (signal) =>
+      this.#connection.readSkewMs(signal),
+    );
+  }
+
+  async close(): Promise<void> {
+    this.#closed.abort();
+    this.#calls.close();
+    this.#connection.close();
+  }
+
+  #check(operation: string, key: string): void {
+    this.#calls.checkOpen(operation);
+    checkObjectKey(operation, key, this.#keyRule);
+  }
+
+  #storeKey(key: string): string {
+    return `${this.#connection.config.prefix}${key}`;
+  }
+}

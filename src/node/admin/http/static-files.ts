@@ -1,0 +1,100 @@
+/**
+ * Serves the dashboard at `/` and the API explorer at `/docs`. Their Content-Security-Policy lets them run only their
+ * own scripts and connect only to this listener.
+ */
+
+import type { Exchange, ResponseHeaders } from "../../../api/http/server/exchange.ts";
+import type { Body } from "../../../api/http/server/response.ts";
+import type { EmbeddedAsset } from "../../../io/storage/file/embedded-assets.ts";
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { adminResponse, methodNotAllowedResponse } from "./responses.ts";
+
+const CONTENT_TYPES: Readonly<Record<string, string>> = {
+  html: "text/html; charset=utf-8",
+  js: "text/javascript; charset=utf-8",
+  css: "text/css; charset=utf-8",
+  svg: "image/svg+xml",
+  json: "application/json",
+  map: "application/json",
+};
+
+/** These pages show stream names and records from users, so injected markup must never run. */
+const CONTENT_SECURITY_POLICY =
+  "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+const SECURITY_HEADERS: ResponseHeaders = {
+  "content-security-policy": CONTENT_SECURITY_POLICY,
+  "referrer-policy": "no-referrer",
+  "cross-origin-opener-policy": "same-origin",
+};
+
+const FALLBACK_PAGE =
+  '<!doctype html><html lang="en"><meta charset="utf-8"><title>PicoMQ</title><p>This PicoMQ was built without its dashboard. The API is at <a href="/admin/cluster">/admin/cluster</a>.';
+
+interface Content {
+  readonly body: Body;
+  readonly etag: string;
+}
+
+interface StaticFile {
+  readonly contentType: string;
+  readonly cacheControl: string;
+  readonly load: () => Promise<Content>;
+  /** Cached after the first request; the shipped files are small. */
+  content: Content | null;
+}
+
+export class StaticFiles {
+  readonly #files = new Map<string, StaticFile>();
+
+  constructor(files: readonly EmbeddedAsset[]) {
+    for (const file of files) for (const path of pathsOf(file.path)) this.#files.set(path, toStaticFile(file));
+    if (!this.#files.has("/"))
+      this.#files.set("/", toStaticFile({ path: "index.html", bytes: async () => new TextEncoder().encode(FALLBACK_PAGE) }));
+  }
+
+  has(rawPath: string): boolean {
+    return this.#files.has(rawPath);
+  }
+
+  /** Returns null if there is no file at the path. */
+  handle(exchange: Exchange): MaybePromise<Response> | null {
+    const file = this.#files.get(exchange.rawPath);
+    if (file === undefined) return null;
+    if (exchange.method !== "GET" && exchange.method !== "HEAD") return methodNotAllowedResponse(exchange, ["GET", "HEAD"]);
+    if (file.content !== null) return contentResponse(exchange, file, file.content);
+    return file.load().then((content) => {
+      file.content = content;
+      return contentResponse(exchange, file, content);
+    });
+  }
+}
+
+/** `docs/index.html` is served at `/docs`, `/docs/` and its own path. */
+function pathsOf(path: string): string[] {
+  if (path === "index.html") return ["/", "/index.html"];
+  if (!path.endsWith("/index.html")) return [`/${path}`];
+  const directory = `/${path.slice(0, -"/index.html".length)}`;
+  return [directory, `${directory}/`, `/${path}`];
+}
+
+function toStaticFile(file: EmbeddedAsset): StaticFile {
+  const extension = file.path.slice(file.path.lastIndexOf(".") + 1);
+  return {
+    contentType: CONTENT_TYPES[extension] ?? "application/octet-stream",
+    // Names under `assets/` change with the content. Browsers must revalidate all other files, and get 304 if they are unchanged.
+    cacheControl: file.path.startsWith("assets/") ? "public, max-age=31536000, immutable" : "no-cache",
+    load: async () => {
+      const bytes = await file.bytes();
+      const hash = new Bun.CryptoHasher("sha256").update(bytes).digest("base64url");
+      return { body: new Blob([bytes]), etag: `"${hash.slice(0, 22)}"` };
+    },
+    content: null,
+  };
+}
+
+function contentResponse(exchange: Exchange, file: StaticFile, { body, etag }: Content): Response {
+  const headers: ResponseHeaders = { ...SECURITY_HEADERS, "cache-control": file.cacheControl, etag };
+  if (exchange.headers["if-none-match"] === etag) return adminResponse(exchange, 304, null, headers);
+  return adminResponse(exchange, 200, body, { ...headers, "content-type": file.contentType });
+}

@@ -1,0 +1,146 @@
+/** Collects a running node's metrics: component stats read on demand, activity samples, and recent errors. */
+import { version } from "../../../../package.json";
+import { RequestStats } from "../../../api/http/server/request-stats.ts";
+import { KafkaStats } from "../../../api/kafka/server/stats.ts";
+import type { LogCache } from "../../../engine/log-cache/log-cache.ts";
+import type { BlockCache } from "../../../engine/read/block-cache.ts";
+import type { StoreStats } from "../../../io/storage/metered-object-store.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import type { TopicView } from "../../../metadata/state/view.ts";
+import { StreamStats } from "../../../services/streams/stats/stream-stats.ts";
+import type { NodeCore } from "../../core/node-core.ts";
+import type { Activity } from "../schemas/activity.ts";
+import { describeActivity } from "./activity.ts";
+import { ActivitySampler } from "./activity-sampler.ts";
+import { GroupSampler } from "./group-sampler.ts";
+import type { CacheStats, CoreStats, NodeStats, TopicCounts } from "./node-stats.ts";
+import { countOpenFiles } from "./open-files.ts";
+import type { PrometheusRenderer } from "./prometheus.ts";
+import type { RecentErrorLogger } from "./recent-errors.ts";
+
+export interface MetricsCollectorDeps {
+  readonly clock: Clock;
+  readonly log: RecentErrorLogger;
+  /** Null while the metadata is being loaded. */
+  readonly core: () => NodeCore | null;
+  /** Null before the stores are opened. */
+  readonly storeStats: () => StoreStats | null;
+  /** When the TLS certificate expires, or null without TLS. */
+  readonly certificateExpiresAtMs?: () => number | null;
+  /** Whether the node is ready for requests. */
+  readonly isReady: () => boolean;
+}
+
+export class MetricsCollector {
+  /** Request stats for each protocol's listener. */
+  readonly traffic = { pico: new RequestStats(), durableStreams: new RequestStats() };
+  readonly kafka = new KafkaStats();
+  /** Stream operation stats, shared by all protocols. */
+  readonly streams = new StreamStats();
+  readonly #deps: MetricsCollectorDeps;
+  readonly #sampler: ActivitySampler;
+  readonly #groupSampler: GroupSampler;
+  readonly #startedAtMs: number;
+  /** Loaded by the first scrape, so that a node that is never scraped does without the memory. */
+  #renderer: Promise<PrometheusRenderer> | null = null;
+
+  constructor(deps: MetricsCollectorDeps) {
+    this.#deps = deps;
+    this.#startedAtMs = deps.clock.nowMs();
+    this.#sampler = new ActivitySampler(deps.clock, this.streams, Object.values(this.traffic));
+    this.#groupSampler = new GroupSampler(deps.clock, deps.log, deps.core);
+  }
+
+  start(): void {
+    this.#sampler.start();
+    this.#groupSampler.start();
+  }
+
+  stop(): void {
+    this.#sampler.stop();
+    this.#groupSampler.stop();
+  }
+
+  activity(sinceMs: number | null): Activity {
+    return describeActivity(this.stats(), {
+      nowMs: this.#sampler.nowMs(),
+      samples: [...this.#sampler.samples(sinceMs)],
+      errors: [...this.#deps.log.recentErrors],
+    });
+  }
+
+  async metrics(): Promise<string> {
+    this.#renderer ??= this.#loadRenderer();
+    return (await this.#renderer).text();
+  }
+
+  async #loadRenderer(): Promise<PrometheusRenderer> {
+    const [{ PrometheusRenderer }, { METRICS }] = await Promise.all([import("./prometheus.ts"), import("./definitions.ts")]);
+    return new PrometheusRenderer(METRICS, this.#deps.clock, async () => this.stats(await countOpenFiles()));
+  }
+
+  stats(openFileDescriptors: number | null = null): NodeStats {
+    const core = this.#deps.core();
+    const { user, system } = process.cpuUsage();
+    return {
+      startedAtMs: this.#startedAtMs,
+      version,
+      bunVersion: Bun.version,
+      traffic: { pico: this.traffic.pico, durable_streams: this.traffic.durableStreams },
+      kafka: this.kafka,
+      streams: this.streams,
+      eventLoopDelays: this.#sampler.eventLoopDelays,
+      residentBytes: process.memoryUsage.rss(),
+      cpuSeconds: (user + system) / 1e6,
+      openFileDescriptors,
+      certificateExpiresAtMs: this.#deps.certificateExpiresAtMs?.() ?? null,
+      isReady: this.#deps.isReady(),
+      logCounts: this.#deps.log.counts,
+      core: core === null ? null : coreStats(core),
+      groups: this.#groupSampler.latest,
+      store: this.#deps.storeStats(),
+      toWallMs: (monotonicMs) => this.#sampler.toWallMs(monotonicMs),
+    };
+  }
+}
+
+function coreStats(core: NodeCore): CoreStats {
+  const { metadata, engine, streams, blockCache } = core;
+  const { gc, sweeper, scrubber, compaction } = core.maintenance;
+  return {
+    streamCount: metadata.view.streamCount,
+    openCount: streams.sessionCount,
+    waiterCount: streams.waiterCount,
+    watchedCount: streams.watchedCount,
+    retention: streams.retentionStats,
+    topics: topicCounts(metadata.view.topics),
+    files: core.exporter.stats,
+    subscriptions: core.subscriptions.stats,
+    payloads: core.payloads.stats,
+    payloadSweeps: sweeper.stats,
+    reshapes: core.topics.worker.stats,
+    appendRates: core.traffic,
+    balance: core.balancer.stats,
+    engine: engine.stats,
+    metadata: metadata.stats,
+    objects: metadata.view.objectStats(),
+    caches: { log: logCacheStats(engine.cache), block: blockCacheStats(blockCache) },
+    gc: gc.stats,
+    lastScrub: scrubber.lastRun,
+    scrubSucceededAtMs: scrubber.lastSuccessAtMs,
+    compaction: compaction.stats,
+    loops: core.loops,
+  };
+}
+
+function topicCounts({ size, segmentCount, sealedCount }: TopicView): TopicCounts {
+  return { count: size, segments: { active: segmentCount - sealedCount, sealed: sealedCount } };
+}
+
+function logCacheStats({ sizeBytes, sizeBytesMax, entryCount, hitCount, missCount, evictionCount }: LogCache): CacheStats {
+  return { bytes: sizeBytes, bytesMax: sizeBytesMax, entries: entryCount, hits: hitCount, misses: missCount, evictions: evictionCount };
+}
+
+function blockCacheStats({ bytes, bytesMax, count, hitCount, missCount, evictionCount }: BlockCache): CacheStats {
+  return { bytes, bytesMax, entries: count, hits: hitCount, misses: missCount, evictions: evictionCount };
+}

@@ -1,0 +1,102 @@
+/** A node's statistics for operators: plain numbers, collected from its components on request. */
+
+import type { RequestStats } from "../../../api/http/server/request-stats.ts";
+import type { KafkaStats } from "../../../api/kafka/server/stats.ts";
+import type { EngineStats } from "../../../engine/engine.ts";
+import type { GcStats } from "../../../engine/gc/collector.ts";
+import type { CompactionStats } from "../../../engine/merging/compactor.ts";
+import type { ScrubRun } from "../../../engine/scrub/report.ts";
+import type { StoreStats } from "../../../io/storage/metered-object-store.ts";
+import type { DurationHistogram } from "../../../lib/telemetry/duration-histogram.ts";
+import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
+import type { AppendRates } from "../../../metadata/membership/heartbeat-traffic.ts";
+import type { MetadataStats } from "../../../metadata/metadata-log.ts";
+import type { ObjectStats } from "../../../metadata/state/view.ts";
+import type { ExportStats } from "../../../services/export/exporter.ts";
+import type { BalanceStats } from "../../../services/ownership/balance/balancer.ts";
+import type { PayloadStats } from "../../../services/payloads/payloads.ts";
+import type { SweepStats } from "../../../services/payloads/sweeper.ts";
+import type { RetentionStats } from "../../../services/streams/retention/trimmer.ts";
+import type { StreamStats } from "../../../services/streams/stats/stream-stats.ts";
+import type { SubscriptionStats } from "../../../services/subscriptions/subscriptions.ts";
+import type { ReshapeStats } from "../../../services/topics/service/segment-worker.ts";
+import type { GroupSamples } from "./group-sampler.ts";
+
+export interface CacheStats {
+  /** Bytes cached, including overhead. `bytesMax` is the limit. */
+  readonly bytes: number;
+  readonly bytesMax: number;
+  readonly entries: number;
+  /** Hits, misses and evictions are counted since startup. */
+  readonly hits: number;
+  readonly misses: number;
+  readonly evictions: number;
+}
+
+/** The topics of the whole cluster. Partitions count as active segments. */
+export interface TopicCounts {
+  readonly count: number;
+  readonly segments: Readonly<Record<"active" | "sealed", number>>;
+}
+
+/** The statistics that exist once the metadata is loaded. */
+export interface CoreStats {
+  readonly streamCount: number;
+  /** Streams in use on this node. */
+  readonly openCount: number;
+  /** Live reads waiting for a record. */
+  readonly waiterCount: number;
+  /** Streams whose expiry deadlines this node tracks. */
+  readonly watchedCount: number;
+  readonly retention: RetentionStats;
+  readonly topics: TopicCounts;
+  readonly subscriptions: SubscriptionStats;
+  readonly files: ExportStats;
+  readonly payloads: PayloadStats;
+  readonly payloadSweeps: SweepStats;
+  readonly reshapes: Readonly<ReshapeStats>;
+  /** This node's recent append rates. */
+  readonly appendRates: AppendRates;
+  readonly balance: Readonly<BalanceStats>;
+  readonly engine: EngineStats;
+  readonly metadata: MetadataStats;
+  readonly objects: ObjectStats;
+  readonly gc: GcStats;
+  readonly compaction: CompactionStats;
+  readonly caches: Readonly<Record<"log" | "block", CacheStats>>;
+  /** The last scrub that ended, or null if none has since startup. */
+  readonly lastScrub: ScrubRun | null;
+  /** Wall-clock end time of the last complete scrub, or null if there was none since startup. */
+  readonly scrubSucceededAtMs: number | null;
+  readonly loops: readonly LoopStats[];
+}
+
+export interface NodeStats {
+  /** Wall-clock start time of the process. */
+  readonly startedAtMs: number;
+  readonly version: string;
+  readonly bunVersion: string;
+  readonly traffic: Readonly<Record<"pico" | "durable_streams", RequestStats>>;
+  readonly kafka: KafkaStats;
+  readonly streams: StreamStats;
+  /** How late timers fired. */
+  readonly eventLoopDelays: DurationHistogram;
+  readonly residentBytes: number;
+  /** CPU time used by the process. */
+  readonly cpuSeconds: number;
+  /** Null if the platform does not report it. */
+  readonly openFileDescriptors: number | null;
+  /** Null without TLS. */
+  readonly certificateExpiresAtMs: number | null;
+  /** Whether the node is ready for requests. */
+  readonly isReady: boolean;
+  /** Warnings and errors logged since startup. */
+  readonly logCounts: Readonly<Record<"warn" | "error", number>>;
+  /** Null while the metadata is being loaded. */
+  readonly core: CoreStats | null;
+  readonly groups: GroupSamples;
+  /** Calls to the object stores; null until the stores are opened. */
+  readonly store: StoreStats | null;
+  /** Converts a monotonic time to wall-clock time, in ms. */
+  toWallMs(monotonicMs: number): number;
+}

@@ -1,0 +1,140 @@
+/** The bodies of the routes under `/_groups`, for the OpenAPI document. */
+import { type TSchema, Type as t } from "@sinclair/typebox";
+import { GROUP_NAME_BYTES_MAX, GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN, OFFSET_METADATA_BYTES_MAX } from "../../../../lib/limits.ts";
+import { Count, Nullable, OneOf } from "../../schemas/common.ts";
+
+const Text = (description: string) => t.String({ description });
+const Texts = (description: string) => t.Array(t.String(), { description });
+const Whole = (description: string) => t.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
+/** In a request, null means the same as an absent member. */
+const Optional = (schema: TSchema) => t.Optional(Nullable(schema, "is the same as absent"));
+const Identifier = (description: string) => Optional(t.String({ maxLength: GROUP_NAME_BYTES_MAX, description }));
+
+const Unit = Text("The URL that reads the unit, such as `/logs`, `/orders?partition=1` or `/orders?segment=3`");
+const InstanceId = Identifier("The `instanceId` that the member joined with");
+const Position = Nullable(Count("The sequence of the next record to read"), "if nothing is committed");
+
+export const Join = t.Object(
+  {
+    subscription: t.Array(t.String({ pattern: "^/" }), { minItems: 1, description: "Names of streams and topics, which need not exist" }),
+    memberId: Optional(Text("The id from an earlier join")),
+    instanceId: Identifier("A stable name. The member replaces the one that has it, and gets its units"),
+    clientId: Identifier("A label for operators"),
+    sessionTimeoutMs: Optional(
+      t.Integer({
+        minimum: GROUP_SESSION_MS_MIN,
+        maximum: GROUP_SESSION_MS_MAX,
+        description: "The member is removed after this long without a heartbeat, by default 30,000",
+      }),
+    ),
+    rebalanceTimeoutMs: Optional(Whole("How long the member may take to give up units, by default its session timeout")),
+    incremental: Optional(t.Boolean({ description: "Whether the member keeps reading during a rebalance, and reports its units" })),
+  },
+  { $id: "GroupJoin" },
+);
+
+const assignmentFields = {
+  generation: Count("Sent with the member's heartbeats and commits"),
+  assignment: t.Array(Unit, { description: "The units that the member reads" }),
+  revision: Count("Increases when the member's assignment changes"),
+  units: t.Array(
+    t.Object({
+      unit: Unit,
+      id: Count("Identifies the unit's stream. It changes if the stream is created again"),
+      position: Position,
+      skipped: Count("Records that were trimmed before the group read them"),
+    }),
+    { description: "Where the member starts to read each unit" },
+  ),
+};
+
+export const Assignment = t.Object(assignmentFields, { $id: "GroupAssignment" });
+
+export const Joined = t.Object(
+  { memberId: Text("The member's id"), ...assignmentFields, members: Texts("The ids of all members") },
+  { $id: "GroupJoined" },
+);
+
+export const Heartbeat = t.Object(
+  {
+    generation: Whole("From the member's last assignment"),
+    instanceId: InstanceId,
+    holding: Optional(t.Array(Whole("A unit's `id`"), { description: "The units that an incremental member has not given up" })),
+    revision: Optional(Whole("Required with `holding`: the revision of the member's last assignment")),
+    waitMs: Optional(Whole("With `holding`: how many ms to wait for a new revision")),
+  },
+  { $id: "GroupHeartbeat" },
+);
+
+export const Commit = t.Object(
+  {
+    offsets: t.Record(
+      t.String(),
+      t.Object({
+        position: Whole("The sequence of the next record to read"),
+        metadata: Optional(t.String({ maxLength: OFFSET_METADATA_BYTES_MAX, description: "Stored with the position" })),
+        id: Optional(Whole("The unit's `id`. The commit is rejected if the stream has been created again")),
+      }),
+      { minProperties: 1, description: "By unit" },
+    ),
+    memberId: Optional(Text("With `generation`, fences the commit: the member must hold the units")),
+    generation: Optional(Whole("From the member's last assignment")),
+  },
+  { $id: "GroupCommit" },
+);
+
+export const Offsets = t.Object(
+  {
+    offsets: t.Record(
+      t.String(),
+      t.Object({
+        position: Count("The sequence of the next record to read"),
+        metadata: Nullable(Text("As committed"), "if there is none"),
+      }),
+      { description: "By unit" },
+    ),
+  },
+  { $id: "GroupOffsets" },
+);
+
+const NO_OWNER = "if the unit's owner does not respond";
+
+export const Group = t.Object(
+  {
+    group: Text("The group's name"),
+    state: OneOf(
+      ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable"],
+      "Whether it has members, and whether they are sharing out its units",
+    ),
+    generation: Count("Increases with each rebalance"),
+    kind: t.Optional(t.Literal("kafka", { description: "Present if the group's members are Kafka clients, or its last one was" })),
+    protocolType: t.Optional(Text("`consumer`, or the type of a Kafka group. Absent for an HTTP group without members")),
+    members: t.Array(
+      t.Object({
+        memberId: Text("The member's id"),
+        instanceId: Nullable(Text("Its stable name"), "if it has none"),
+        clientId: Text("Its label"),
+        subscription: Texts("The names that it subscribes to"),
+        assignment: Texts("The units that it reads"),
+      }),
+    ),
+    units: t.Array(
+      t.Object({
+        unit: Unit,
+        memberId: Nullable(Text("The member that holds it"), "if none does"),
+        position: Position,
+        nextSeq: Nullable(Count("The unit's tail"), NO_OWNER),
+        lag: Nullable(Count("Records that the group has not committed"), NO_OWNER),
+        beyondTail: t.Optional(Count("Present if the position is beyond the tail: the new records that the group would skip")),
+        blockedBy: Texts("The parents that must be finished before it is assigned"),
+      }),
+      { description: "The unfinished units of everything that the group subscribes to or has committed for" },
+    ),
+  },
+  { $id: "Group" },
+);
+
+export const GroupList = t.Object(
+  { items: Texts("Names of groups, in byte order"), next: t.Optional(Text("The `cursor` of the next page; absent on the last")) },
+  { $id: "GroupList" },
+);

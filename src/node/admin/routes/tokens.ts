@@ -1,0 +1,128 @@
+/** Lists, issues and revokes tokens, and tells a caller what its own token allows. */
+import { Type as t } from "@sinclair/typebox";
+import { Elysia } from "elysia";
+import { ROOT_SCOPE, type Scope } from "../../../lib/auth/scope.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+import { exchangeOf, grantOf } from "../http/api-request.ts";
+import { jsonBody } from "../http/json-body.ts";
+import { adminResponse } from "../http/responses.ts";
+import { BODY_TOO_LARGE, failure, unavailable } from "../openapi/error-responses.ts";
+import { response } from "../schemas/response-schema.ts";
+import { IdentityResponse, IssuedTokenResponse, IssueTokenRequest, type ScopeSchema, TokensResponse } from "../schemas/tokens.ts";
+import type { AdminService } from "../service/admin-service.ts";
+
+const SCOPE_EXAMPLE: typeof ScopeSchema.static = {
+  streams: [{ prefix: "/chat/" }],
+  groups: { stream: { read: true, write: true } },
+  audiences: ["pico", "durable_streams"],
+};
+const TOKEN_EXAMPLE = { id: "chat/backend", scope: SCOPE_EXAMPLE, createdAtMs: 1_760_000_000_000 };
+
+const UNAVAILABLE = unavailable("This node is not serving, the database does not respond, or a node of the cluster runs an older version");
+
+const TokenParams = t.Object({ id: t.String({ description: "The token's id. It may contain slashes.", examples: ["chat/backend"] }) });
+
+/** The schema's type has mutable lists. */
+const shown = (scope: Scope): typeof ScopeSchema.static => scope as typeof ScopeSchema.static;
+
+export function tokenRoutes(source: AdminService) {
+  return new Elysia({ tags: ["Tokens"] })
+    .get(
+      "/admin/identity",
+      ({ request }) => {
+        const grant = grantOf(request);
+        return {
+          auth: grant === null ? ("off" as const) : ("required" as const),
+          id: grant?.token?.id ?? null,
+          scope: shown(grant?.scope ?? ROOT_SCOPE),
+        };
+      },
+      {
+        response: { 200: response(IdentityResponse, "The caller", { auth: "required", id: "chat/backend", scope: SCOPE_EXAMPLE }) },
+        detail: {
+          summary: "Get the caller's own token",
+          description: "Any token with the audience `admin` may ask. Without auth, everything is allowed.",
+        },
+      },
+    )
+    .get(
+      "/admin/tokens",
+      async ({ request }) => {
+        const tokens = await source.listTokens(grantOf(request));
+        return {
+          count: tokens.length,
+          tokens: tokens.map(({ id, scope, createdAtMs, issuedBy }) => ({ id, scope: shown(scope), createdAtMs, issuedBy })),
+        };
+      },
+      {
+        response: {
+          200: response(TokensResponse, "The tokens, by id", { count: 1, tokens: [{ ...TOKEN_EXAMPLE, issuedBy: "root" }] }),
+          503: unavailable("The metadata is not loaded yet"),
+        },
+        detail: { summary: "List tokens", description: "Lists the tokens whose ids the caller's scope covers, without their secrets." },
+      },
+    )
+    .post(
+      "/admin/tokens",
+      async ({ request, body, status }) => {
+        const issued = await source.issueToken(grantOf(request), body.id, body.scope);
+        return status(201, { ...issued, scope: shown(issued.scope) });
+      },
+      {
+        ...jsonBody(IssueTokenRequest, {
+          description: "The id and the scope of the new token",
+          example: { id: TOKEN_EXAMPLE.id, scope: SCOPE_EXAMPLE },
+          ifEmpty: { send: '{"id": ID, "scope": SCOPE}' },
+        }),
+        response: {
+          201: response(IssuedTokenResponse, "The new token", { ...TOKEN_EXAMPLE, token: "Y2hhdC9iYWNrZW5k.SECRET" }),
+          400: failure("The body is invalid, or the scope would allow nothing", "scope has no audience"),
+          409: failure("A token has this id", 'token "chat/backend" exists; revoke it first, or choose another id'),
+          413: BODY_TOO_LARGE,
+          429: failure("The cluster has as many tokens as it can store", "the cluster has reached its limit of tokens"),
+          503: UNAVAILABLE,
+        },
+        detail: {
+          summary: "Issue a token",
+          description:
+            "The scope must lie within the caller's. The token is valid on every node at once. It can be issued before auth is turned on.",
+        },
+      },
+    )
+    .delete(
+      "/admin/tokens/:id",
+      async ({ request, params }) => {
+        await source.revokeToken(grantOf(request), decodeId(params.id));
+        return adminResponse(exchangeOf(request), 204, null, {});
+      },
+      {
+        params: TokenParams,
+        response: {
+          204: t.Void({ description: "The token is revoked" }),
+          400: failure("The id is not valid percent-encoded text", 'token id "%zz" has a malformed percent escape'),
+          404: failure("No token has this id", 'token "chat/backend" not found'),
+          409: failure("The token was issued again meanwhile", 'token "chat/backend" was issued again meanwhile'),
+          503: UNAVAILABLE,
+        },
+        detail: {
+          summary: "Revoke a token",
+          description:
+            "Within a second, every node rejects the token and what it has signed, and ends their live reads. Tokens that it has issued stay.",
+        },
+      },
+    );
+}
+
+function decodeId(raw: string): string {
+  try {
+    return decodeURIComponent(raw);
+  } catch (error) {
+    throw new PicoError(
+      "bad_request",
+      `token id ${quoteInput(raw)} has a malformed percent escape; write a % as %25`,
+      { what: "path" },
+      error,
+    );
+  }
+}

@@ -1,0 +1,28 @@
+/** Request and response schemas of `/admin/gc`. */
+import { Type as t } from "@sinclair/typebox";
+import { GC_HOLD_SECONDS_MAX } from "../../../lib/limits.ts";
+import { Nullable, Timestamp } from "./common.ts";
+
+export const GcRequest = t.Union(
+  [
+    t.Object(
+      {
+        holdSeconds: t.Integer({
+          minimum: 1,
+          maximum: GC_HOLD_SECONDS_MAX,
+          description: "Delete nothing from the store for this long from now, by the database's clock. Replaces the current hold",
+        }),
+      },
+      { additionalProperties: false },
+    ),
+    t.Object({ release: t.Literal(true, { description: "Ends the hold" }) }, { additionalProperties: false }),
+  ],
+  { $id: "GcOrder" },
+);
+
+export const HeldUntil = Nullable(
+  Timestamp("End of the operator's hold on all deletion from the store, by the database's clock"),
+  "if there is no hold",
+);
+
+export const GcResponse = t.Object({ heldUntilMs: HeldUntil }, { $id: "Gc" });

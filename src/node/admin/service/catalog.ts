@@ -1,0 +1,92 @@
+/** Describes one page of the catalog. Record counts come from the streams' owners, and only for the streams on the page. */
+import type { Static } from "@sinclair/typebox";
+import { type Clock, settlesWithin } from "../../../lib/clock.ts";
+import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { type CatalogPosition, type CatalogRequest, isStream, scanCatalog } from "../../../services/streams/listing/catalog.ts";
+import type { NamedEntry } from "../../../services/streams/listing/list.ts";
+import type { TailSummary } from "../../../services/streams/service/peek.ts";
+import { reservedSegmentOf } from "../../../wire/stream-name.ts";
+import type { NodeCore } from "../../core/node-core.ts";
+import type { CatalogResponse, CatalogStream } from "../schemas/catalog.ts";
+
+/** After these times, the page is sent with the names and counts that are known. */
+const REFRESH_WAIT_MS = 1000;
+const TAILS_WAIT_MS = 3000;
+/** Streams per request to an owner. Each owner gets one request at a time. */
+const PEEK_STREAMS_MAX = 32;
+
+type CatalogNode = Pick<NodeCore, "metadata" | "streams" | "topics">;
+type Tails = ReadonlyMap<number, TailSummary>;
+
+export interface CatalogDescription extends Omit<Static<typeof CatalogResponse>, "next"> {
+  readonly next: CatalogPosition | null;
+}
+
+export async function describeCatalog(node: CatalogNode, clock: Clock, request: CatalogRequest): Promise<CatalogDescription> {
+  const { metadata, streams } = node;
+  const { view } = metadata;
+  const refreshed = refreshView(metadata);
+  if (refreshed !== null) await settlesWithin(clock, refreshed, REFRESH_WAIT_MS);
+  const isHidden = (entry: NamedEntry) => reservedSegmentOf(entry.name) !== null || (isStream(entry) && streams.isExpired(entry));
+  const { items, next, scannedCount } = await scanCatalog({ clock, view, isHidden }, request);
+  const parts = items.map((item) => {
+    if (!("entry" in item)) return [];
+    return isStream(item.entry) ? [item.entry] : [...view.topics.segmentsOf(item.entry.topicId)];
+  });
+  // Large topics come last, so that they cannot use up the time of the other rows.
+  const tails = await peekTails(node, clock, parts.toSorted((left, right) => left.length - right.length).flat());
+  return {
+    items: items.map((item, at) =>
+      "entry" in item ? describeEntry(item.entry, parts[at] ?? [], tails) : { kind: "folder", name: item.folder, count: item.count },
+    ),
+    next,
+    scanned: scannedCount,
+  };
+}
+
+/** Returns the tails that were found in time, by stream id. */
+async function peekTails({ metadata, topics }: CatalogNode, clock: Clock, entries: readonly StreamEntry[]): Promise<Tails> {
+  const tails = new Map<number, TailSummary>();
+  const unsealed: StreamEntry[] = [];
+  for (const entry of entries) {
+    const seal = entry.segment?.seal ?? null;
+    if (seal === null) unsealed.push(entry);
+    else tails.set(entry.streamId, { nextOffset: seal.finalOffset, lastTimestampMs: seal.lastTimestampMs || null, isClosed: true });
+  }
+  const giveUpAtMs = clock.monotonicMs() + TAILS_WAIT_MS;
+  const byOwner = Map.groupBy(unsealed, (entry) => metadata.view.ownerOf(entry)?.owner ?? null);
+  const lookups = Promise.all(
+    Array.from(byOwner, async ([owner, owned]) => {
+      const listener = owner?.addresses.pico === null ? "durableStreams" : "pico";
+      for (let at = 0; at < owned.length && clock.monotonicMs() < giveUpAtMs; at += PEEK_STREAMS_MAX) {
+        const streamIds = owned.slice(at, at + PEEK_STREAMS_MAX).map(({ streamId }) => streamId);
+        for (const [streamId, tail] of await topics.peekTails(streamIds, listener)) tails.set(streamId, tail);
+        await new Promise<void>((resolve) => clock.soon(resolve));
+      }
+    }),
+  );
+  if (await settlesWithin(clock, lookups, TAILS_WAIT_MS)) await lookups;
+  return tails;
+}
+
+/** `parts` has the stream itself, or all segments of the topic. */
+function describeEntry(entry: NamedEntry, parts: readonly StreamEntry[], tails: Tails): Static<typeof CatalogStream> {
+  const { contentType, ttlSeconds, expiresAtMs } = entry.settings;
+  const common = { name: entry.name, contentType, ttlSeconds, expiresAtMs, ...sumTails(parts, tails) };
+  if (isStream(entry)) return { kind: "stream", ...common, partitions: 1, closed: tails.get(entry.streamId)?.isClosed ?? entry.isClosed };
+  const kind = entry.scaling === null ? "partitioned" : "elastic";
+  return { kind, ...common, partitions: entry.active.length, closed: entry.status === "closed" };
+}
+
+function sumTails(parts: readonly StreamEntry[], tails: Tails): Pick<Static<typeof CatalogStream>, "records" | "lastWriteAtMs"> {
+  let records = 0;
+  let lastWriteAtMs = 0;
+  for (const { streamId, startOffset } of parts) {
+    const tail = tails.get(streamId);
+    if (tail === undefined) return { records: null, lastWriteAtMs: null };
+    records += Math.max(0, tail.nextOffset - startOffset);
+    lastWriteAtMs = Math.max(lastWriteAtMs, tail.lastTimestampMs ?? 0);
+  }
+  return { records, lastWriteAtMs: lastWriteAtMs === 0 ? null : lastWriteAtMs };
+}

@@ -1,0 +1,213 @@
+/** Implements `AdminService` by reading the node's components at the time of each request. */
+
+import { takeTurn, type WorkQueue } from "../../../lib/async/work-queue.ts";
+import { type Clock, sleep } from "../../../lib/clock.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { ADMIN_ITEMS_MAX, PROPOSAL_WAIT_MS } from "../../../lib/limits.ts";
+import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
+import type { ObjectStats, View } from "../../../metadata/state/view.ts";
+import type { FailoverEvent, MoveEvent } from "../../../services/ownership/cluster-history.ts";
+import type { Settings } from "../../config/settings.ts";
+import type { NodeCore } from "../../core/node-core.ts";
+import type { MetricsCollector } from "../metrics/collector.ts";
+import type { ClusterResponse, ReadyResponse } from "../schemas/cluster.ts";
+import type { GcResponse } from "../schemas/gc.ts";
+import type { AdminService } from "./admin-service.ts";
+import { describeBusiestStreams } from "./busiest-streams.ts";
+import { describeCatalog } from "./catalog.ts";
+import { describeNodes, statusLookupOf } from "./nodes.ts";
+import { removeNode, requestTransfer, setNodeSlots } from "./operations.ts";
+import { describeScrub, summarizeScrub, toScrubRequest } from "./scrub.ts";
+import { describeStream } from "./stream.ts";
+import { findStream } from "./topic-segments.ts";
+
+export interface AdminServiceDeps {
+  readonly settings: Settings;
+  readonly clock: Clock;
+  /** Null while the metadata is being loaded. */
+  readonly core: () => NodeCore | null;
+  readonly isServing: () => boolean;
+  readonly collector: MetricsCollector;
+  readonly work: WorkQueue;
+  readonly advertisedAddress: () => string;
+  readonly durableStreamsUrl: () => string | null;
+}
+
+const NO_OBJECTS: ObjectStats = { levels: [], prepared: 0, destroyed: 0, oldestDestroyedIndex: null };
+
+export function createAdminService(deps: AdminServiceDeps): AdminService {
+  const { settings, clock, core, advertisedAddress } = deps;
+  return {
+    ready: () => describeReadiness(deps),
+    cluster: () => describeCluster(deps),
+    activity: (sinceMs) => takeTurn(deps.work, "admin").then(() => deps.collector.activity(sinceMs)),
+    metrics: () => deps.collector.metrics(),
+    durableStreamsUrl: deps.durableStreamsUrl,
+    nodes: () => {
+      const node = core();
+      if (node === null) return { nodes: [], nodeCount: 0 };
+      return describeNodes(node.metadata, settings.nodeId, statusLookupOf(node, clock));
+    },
+    transfer: async (request) => withTimeout(clock, requestTransfer(requireReady(core()), clock, request)),
+    setSlots: async (nodeId, slots) => {
+      const node = requireReady(core());
+      return withTimeout(clock, setNodeSlots(node.metadata, nodeId, slots, settings.nodeId, statusLookupOf(node, clock)));
+    },
+    removeNode: async (nodeId) => withTimeout(clock, removeNode(requireReady(core()), nodeId)),
+    listTokens: async (caller) => requireLoaded(core()).tokens.list(caller),
+    issueToken: async (caller, id, scope) => withTimeout(clock, requireReady(core()).tokens.issue(caller, id, scope)),
+    revokeToken: async (caller, id) => withTimeout(clock, requireReady(core()).tokens.revoke(caller, id)),
+    scrub: () => describeScrub(core()?.maintenance.scrubber.run ?? null, settings.scrubIntervalSeconds),
+    startScrub: (request) => {
+      const node = requireReady(core());
+      const running = node.maintenance.scrubber.start(toScrubRequest(request));
+      return running === null ? null : describeScrub(node.maintenance.scrubber.run, settings.scrubIntervalSeconds);
+    },
+    gcHold: () => describeHold(core()),
+    setGcHold: async (request) => {
+      const node = requireReady(core());
+      const { metadata } = node;
+      const untilMs = "holdSeconds" in request ? metadata.databaseNowMs() + request.holdSeconds * 1000 : null;
+      const hold = metadata.propose({ type: "hold_removal", untilMs: untilMs === null ? null : Math.ceil(untilMs) });
+      const outcome = await withTimeout(clock, hold.outcome);
+      if (!outcome.applied) throw unavailable(`the GC hold was rejected (${outcome.code})`);
+      return describeHold(node);
+    },
+    catalog: async (request) => {
+      const node = core();
+      if (node === null) throw starting();
+      return describeCatalog(node, clock, request);
+    },
+    stream: async (name, segmentId) => {
+      const node = requireLoaded(core());
+      const entry = findStream(node.metadata.view, name, segmentId);
+      return entry === null ? null : describeStream(entry, node, { nodeId: settings.nodeId, address: advertisedAddress() });
+    },
+  };
+}
+
+function requireLoaded(node: NodeCore | null): NodeCore {
+  if (node === null) throw starting();
+  return node;
+}
+
+function requireReady(node: NodeCore | null): NodeCore {
+  if (node?.phase === "cut_off") throw unavailable("this node cannot reach the object store; send the request to another node");
+  if (node?.isReady !== true) throw starting();
+  return node;
+}
+
+/** Awaits `operation`, but rejects with `unknown_outcome` if the database does not respond in time. */
+async function withTimeout<T>(clock: Clock, operation: Promise<T>): Promise<T> {
+  const done = new AbortController();
+  const timeout = sleep(clock, PROPOSAL_WAIT_MS, done.signal).then(() => {
+    throw new PicoError("unknown_outcome", "the database is not responding; the request may still take effect when it does");
+  });
+  return Promise.race([operation, timeout]).finally(() => done.abort());
+}
+
+function starting(): PicoError {
+  return unavailable("this node is starting");
+}
+
+export interface ReadinessDeps {
+  readonly settings: Pick<Settings, "nodeId">;
+  readonly core: () => NodeCore | null;
+  readonly isServing: () => boolean;
+}
+
+export function describeReadiness({ settings, core, isServing }: ReadinessDeps): typeof ReadyResponse.static {
+  const node = core();
+  const serving = isServing();
+  const registered = node?.isReady ?? false;
+  const recovery = node?.recovery ?? null;
+  return {
+    ready: serving && registered,
+    serving,
+    registered,
+    appliedIndex: node?.metadata.view.appliedIndex ?? 0,
+    nodeId: settings.nodeId,
+    phase: node?.phase ?? "opening",
+    stalled: node?.engine.stats.isStalled ?? false,
+    recovery: recovery === null ? null : { step: recovery.step, segments: recovery.segments, bytes: recovery.bytes },
+  };
+}
+
+function describeCluster({ settings, core, advertisedAddress }: AdminServiceDeps): typeof ClusterResponse.static {
+  const node = core();
+  const view = node?.metadata.view ?? null;
+  const { levels, prepared, destroyed, oldestDestroyedIndex } = view?.objectStats() ?? NO_OBJECTS;
+  const live = levels.reduce((sum, level) => sum + level.objects, 0);
+  const uploaded = levels.find(({ level }) => level === 0)?.objects ?? 0;
+  return {
+    clusterId: settings.clusterId,
+    clusterIdentity: node?.metadata.clusterIdentity ?? null,
+    nodeId: settings.nodeId,
+    nodeEpoch: node?.metadata.registration?.nodeEpoch ?? 0,
+    advertisedAddress: advertisedAddress(),
+    registered: node?.isReady ?? false,
+    appliedIndex: view?.appliedIndex ?? 0,
+    streamCount: view?.streamCount ?? 0,
+    topicCount: view?.topics.size ?? 0,
+    segmentCount: view?.topics.segmentCount ?? 0,
+    objectCount: live,
+    streamSetObjectCount: uploaded,
+    streamObjectCount: live - uploaded,
+    preparedObjectCount: prepared,
+    kvEntryCount: 0,
+    kvBytes: 0,
+    levels: [...levels],
+    gc: {
+      backlog: destroyed,
+      oldestSeq: oldestDestroyedIndex,
+      nextSeq: view?.appliedIndex ?? 0,
+      ...describeHold(node),
+      ...describeGcRejections(node),
+      refusedSegments: node?.engine.trimmer.failedCount ?? 0,
+    },
+    destroyedObjectBacklog: destroyed,
+    snapshot: node?.metadata.snapshotStats ?? { lastAppliedIndex: 0, lastBytes: 0, lastDurationMs: 0, lastAtMs: 0, taken: 0, failed: 0 },
+    mirror: node?.mirror?.stats ?? null,
+    scrub: summarizeScrub(node?.maintenance.scrubber.run ?? null),
+    leaseHolder: node?.metadata.lease == null ? null : node.metadata.isLeaseHeld,
+    pendingTransfers: view === null ? [] : describeTransfers(view),
+    failovers: (node?.history.failovers ?? []).map(describeFailover),
+    moves: (node?.history.moves ?? []).map(describeMove),
+    busiestStreams: node === null ? [] : describeBusiestStreams(node.metadata.view, (name) => node.trafficOf(name)),
+  };
+}
+
+function describeFailover(event: FailoverEvent): (typeof ClusterResponse.static)["failovers"][number] {
+  const { victim, streamCount, fencedByNodeId, fencedAtMs, endedAtMs, successorNodeId } = event;
+  return { ...victim, streamCount, fencedByNode: fencedByNodeId, fencedAtMs, recoveredAtMs: endedAtMs, heirNode: successorNodeId };
+}
+
+function describeMove({ fromNodeId, toNodeId, ...rest }: MoveEvent): (typeof ClusterResponse.static)["moves"][number] {
+  return { fromNode: fromNodeId, toNode: toNodeId, ...rest };
+}
+
+/** An expired hold is reported as none. While the database clock is unreliable, no hold counts as expired. */
+function describeHold(node: NodeCore | null): typeof GcResponse.static {
+  if (node === null || !isGcHeld(node.metadata)) return { heldUntilMs: null };
+  return { heldUntilMs: node.metadata.view.gcHeldUntilMs };
+}
+
+/** Only the lease holder runs GC, so the stats of a previous holder are stale and are not reported. */
+function describeGcRejections(
+  node: NodeCore | null,
+): Pick<(typeof ClusterResponse.static)["gc"], "refused" | "refusedSinceMs" | "lastRefusal"> {
+  if (node === null || !node.metadata.isLeaseHeld) return { refused: 0, refusedSinceMs: null, lastRefusal: null };
+  const { refused, refusedSinceMs, lastRefusal } = node.maintenance.gc.stats;
+  return { refused, refusedSinceMs, lastRefusal };
+}
+
+function describeTransfers(view: View): (typeof ClusterResponse.static)["pendingTransfers"] {
+  const transfers: (typeof ClusterResponse.static)["pendingTransfers"] = [];
+  for (const entry of view.transferringStreams()) {
+    const { streamId, transfer } = entry;
+    if (transfer === null) continue;
+    transfers.push({ streamId, fromNode: view.ownerOf(entry)?.owner.name.nodeId ?? null, toNode: transfer.toNodeId });
+    if (transfers.length === ADMIN_ITEMS_MAX) break;
+  }
+  return transfers;
+}

@@ -1,0 +1,127 @@
+/** Describes one stream for the admin API. */
+
+import type { Engine } from "../../../engine/engine.ts";
+import type { StreamObjects } from "../../../engine/read/stream-objects.ts";
+import { ADMIN_ITEMS_MAX } from "../../../lib/limits.ts";
+import { isTransferPending } from "../../../metadata/apply/ownership.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import type { SessionStats, Streams } from "../../../services/streams/service/streams.ts";
+import { kafkaNameOf } from "../../../wire/kafka-name.ts";
+import type { StreamResponse } from "../schemas/cluster.ts";
+import { topicOf } from "./topic-segments.ts";
+
+type Description = typeof StreamResponse.static;
+
+/** The node that handles the request. */
+export interface LocalNode {
+  readonly nodeId: number;
+  readonly address: string;
+}
+
+export interface DescribeStreamDeps {
+  readonly metadata: Metadata;
+  readonly engine: Engine;
+  readonly streams: Streams;
+}
+
+/** Reads the stream's data objects from the store. Everything else is in memory. */
+export async function describeStream(
+  { streamId }: StreamEntry,
+  { metadata, engine, streams }: DescribeStreamDeps,
+  local: LocalNode,
+): Promise<Description | null> {
+  const { view } = metadata;
+  // Fetch one extra to detect truncation.
+  const objects = await engine.findObjects(streamId, ADMIN_ITEMS_MAX + 1);
+  // Read everything else after the await, so that it reflects a single point in time.
+  const entry = view.streamById(streamId);
+  if (entry === null) return null;
+  const stats = streams.inspect(streamId);
+  const { settings, startOffset, transfer } = entry;
+  const nodeId = view.ownerOf(entry)?.owner.name.nodeId ?? null;
+  return {
+    name: entry.name,
+    streamId,
+    topic: topicOf(view, entry),
+    ...describeOwner(metadata, entry, local),
+    contentType: settings.contentType,
+    kafkaTopic: kafkaTopicOf(view, entry),
+    ttlSeconds: settings.ttlSeconds,
+    expiresAtMs: settings.expiresAtMs,
+    retentionMs: settings.retention?.ms ?? null,
+    retentionBytes: settings.retention?.bytes ?? null,
+    closed: stats?.isClosed ?? entry.isClosed,
+    state: nodeId === null ? "closed" : "opened",
+    epoch: entry.streamEpoch,
+    nodeId,
+    startOffset,
+    endOffset: Math.max(startOffset, objects.tail?.nextOffset ?? entry.fork?.offset ?? 0),
+    pendingTransfer: transfer === null ? null : { fromNode: nodeId, toNode: transfer.toNodeId },
+    createdAtMs: entry.createdAtMs,
+    deadlineMs: streams.deadlineOf(entry),
+    deleted: entry.isDeleted,
+    fork: describeSource(view, entry),
+    forks: describeForks(view, entry),
+    objects: describeObjects(objects),
+    serving: stats === null ? null : describeServing(stats),
+  };
+}
+
+/** Follows request routing: a pending transfer's target counts as the owner, and so does this node if the stream is unowned. */
+function describeOwner(
+  metadata: Pick<Metadata, "view" | "databaseNowMs">,
+  entry: StreamEntry,
+  local: LocalNode,
+): Pick<Description, "ownerNodeId" | "ownerAdvertisedAddress" | "ownerLocal"> {
+  const { view } = metadata;
+  const { transfer } = entry;
+  const isMoving = transfer !== null && isTransferPending(view, entry, metadata.databaseNowMs());
+  const owner = isMoving ? view.currentRegistration(transfer.toNodeId) : (view.ownerOf(entry)?.owner ?? null);
+  if (owner === null || owner.name.nodeId === local.nodeId) {
+    return { ownerNodeId: local.nodeId, ownerAdvertisedAddress: local.address, ownerLocal: true };
+  }
+  const { pico, durableStreams } = owner.addresses;
+  return { ownerNodeId: owner.name.nodeId, ownerAdvertisedAddress: pico ?? durableStreams ?? "", ownerLocal: false };
+}
+
+function describeSource(view: View, { fork }: StreamEntry): Description["fork"] {
+  if (fork === null) return null;
+  return { name: view.streamById(fork.sourceId)?.name ?? null, streamId: fork.sourceId, offset: fork.offset };
+}
+
+function describeForks(view: View, entry: StreamEntry): Description["forks"] {
+  const items: Description["forks"]["items"] = [];
+  for (const { name, streamId, fork, isDeleted } of view.forksOf(entry.streamId)) {
+    if (items.length === ADMIN_ITEMS_MAX) break;
+    items.push({ name, streamId, offset: fork?.offset ?? 0, deleted: isDeleted });
+  }
+  return { count: entry.forkCount, items };
+}
+
+function describeObjects({ objects, coveringCount, isComplete }: StreamObjects): Description["objects"] {
+  const items = objects.slice(0, ADMIN_ITEMS_MAX).map(({ object: { objectId, summary }, startOffset, endOffset }) => ({
+    objectId,
+    level: summary?.level ?? 0,
+    startOffset,
+    endOffset,
+    bytes: summary?.sizeBytes ?? 0,
+  }));
+  return { coveringCount, isComplete: isComplete && items.length === objects.length, items };
+}
+
+function describeServing({ nextOffset, isClosed, waiterCount, producers }: SessionStats): NonNullable<Description["serving"]> {
+  const items: NonNullable<Description["serving"]>["producers"]["items"] = [];
+  for (const [id, { producerEpoch, lastSeq, lastUsedMs }] of producers) {
+    if (items.length === ADMIN_ITEMS_MAX) break;
+    items.push({ id, epoch: String(producerEpoch), lastSeq: String(lastSeq), lastUsedMs });
+  }
+  return { nextOffset, closed: isClosed, liveReads: waiterCount, producers: { count: producers.size, items } };
+}
+
+function kafkaTopicOf(view: View, { name, segment, isDeleted }: StreamEntry): string | null {
+  if (segment === undefined) return isDeleted ? null : kafkaNameOf(name);
+  const topic = view.topics.byId(segment.topicId);
+  return topic?.scaling === null ? kafkaNameOf(topic.name) : null;
+}

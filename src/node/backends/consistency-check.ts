@@ -1,0 +1,216 @@
+/**
+ * Verifies that a node's database and stores belong together, before the node changes anything.
+ *
+ * An emptied, restored or wrong database lacks acknowledged records and their streams. It would report that they never existed, and
+ * reuse their ids and offsets. A node registers before it writes to a WAL, and prepares a data object before it creates one. So the
+ * database must know every registration that has a WAL, and an empty database must have no data objects.
+ *
+ * Markers in the store record an index that the command log once reached, with its row id (`engine/gc/markers.ts`). A marker is
+ * written before any delete, and by a node that sees its database lose commands. A node refuses to start on a log that lacks a
+ * marked row, unless `--accept-missing` is given (`node/core/lost-history.ts`).
+ *
+ * An emptied or wrong store is just as dangerous. A WAL without segments looks like one whose writer died before its first write,
+ * so the records in the real WAL would be silently abandoned and new data would go to a different store than the old. A local WAL
+ * has files from before its first entry until its registration ends, and a live data object is never deleted. A remote WAL has
+ * nothing before its first entry, but its registration records its location. So an unended registration is recovered only from the
+ * recorded location, from a location that contains part of its WAL, or with `--accept-missing`.
+ *
+ * A bucket can be copied, replicated or rolled back independently of the database. If it is older than the database, it lacks the
+ * newest data objects. Startup then waits, because the copy or the replication may still deliver them. On a local disk a missing
+ * file is corruption, which affects only the records in that file.
+ */
+import { findLostMarkers } from "../../engine/gc/lost-markers.ts";
+import { highestMarker, listMarkers, markerKey } from "../../engine/gc/markers.ts";
+import type { WalStore } from "../../engine/wal/wal-store.ts";
+import type { ObjectStore } from "../../io/storage/object-store.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
+import { isSameWal } from "../../lib/identity/wal-identity.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { type ObjectEntry, objectKey, type RegistrationEntry } from "../../metadata/state/entries.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { CLUSTER_ARTIFACTS } from "./cluster-artifacts.ts";
+
+/** How many of the newest data objects startup looks for in the bucket. */
+export const NEWEST_OBJECTS_CHECKED = 8;
+
+export interface ConsistencyCheckDeps {
+  readonly metadata: Metadata;
+  readonly wal: WalStore;
+  readonly store: ObjectStore;
+  readonly clusterId: string;
+  /** The identity of the database, 32 hex digits. */
+  readonly clusterIdentity: string;
+  /** The node whose WAL is expected in `wal`. */
+  readonly nodeId: number;
+  /** Returns the last durable WAL segment that a registration reported in a heartbeat, or 0 if unknown. */
+  readonly lastReportedSegment: (name: RegistrationName) => Promise<number>;
+  /** Rejects with `locked` if the registration's process is still running: the problem is then a duplicate node id, not a missing WAL. */
+  readonly assertDead: (entry: RegistrationEntry) => Promise<unknown>;
+  /** Accept the loss of a previous incarnation's WAL, the newest data objects or part of the command log. @default false */
+  readonly acceptsMissing?: boolean;
+}
+
+/**
+ * Returns a description of the missing commands whose loss the operator has accepted, or null if none are missing. Throws `corrupt`
+ * if the database and the stores disagree, and `unavailable` while the bucket lacks the newest data objects. Store errors are
+ * rethrown. Writes nothing.
+ */
+export async function assertDatabaseFitsStores(cluster: ConsistencyCheckDeps): Promise<string | null> {
+  const { metadata, wal, store, clusterId } = cluster;
+  let lostHistory = await checkMarkers(cluster);
+  // List before catching up, so that the view includes any node that registers in the meantime.
+  const registrations = await wal.registrations();
+  const object = await CLUSTER_ARTIFACTS.dataObject(cluster);
+  await metadata.catchUp();
+  const { view } = metadata;
+  const unknown = registrations.find(({ nodeId, nodeEpoch }) => nodeEpoch > (view.node(nodeId)?.lastEpoch ?? -1));
+  if (unknown !== undefined && lostHistory === null) {
+    // If each node has its own WAL store, only this node can detect the loss.
+    lostHistory = `the registration ${formatRegistration(unknown)}, whose WAL is in ${wal.description}`;
+    const isLossAccepted = cluster.acceptsMissing === true && view.appliedIndex > 0;
+    if (!isLossAccepted) throw mismatch(`it does not know ${lostHistory}`, ACCEPT_LOSS_REMEDY);
+  }
+  if (view.appliedIndex === 0 && object !== null) throw mismatch(`it is empty, and ${object}`);
+  if (cluster.acceptsMissing !== true) await assertWalPresent(cluster, registrations);
+  // List again: the cluster's first object may have been created in the meantime.
+  if (object === null && hasLiveObject(view) && (await CLUSTER_ARTIFACTS.dataObject(cluster)) === null) {
+    throw new PicoError(
+      "corrupt",
+      `the database references data objects, but ${store.description} has none for cluster ${clusterId}; check --data-dir, --storage and --cluster-id, or restore a backup`,
+      { where: "the data objects" },
+    );
+  }
+  if (wal.kind !== "local" && cluster.acceptsMissing !== true) await assertNewestObjects(cluster);
+  return lostHistory;
+}
+
+async function assertNewestObjects({ metadata, store, clusterId }: ConsistencyCheckDeps): Promise<void> {
+  const newest = newestObjects(metadata.view);
+  const sizes = await Promise.all(newest.map((entry) => store.size(objectKey(clusterId, entry))));
+  const absent = newest.filter((_, at) => sizes[at] === null);
+  if (absent.length === 0) return;
+  // An object may have been replaced and deleted in the meantime.
+  await metadata.catchUp();
+  const missing = absent.filter(({ objectId }) => metadata.view.object(objectId)?.state === "live");
+  if (missing.length === 0) return;
+  const keys = missing.map((entry) => objectKey(clusterId, entry)).join(", ");
+  throw new PicoError(
+    "unavailable",
+    `${store.description} is older than the database: of the ${newest.length} newest data objects it lacks ${keys}. Stop this node, copy the bucket again from a complete source, and restart; if the objects are permanently lost, start once with --accept-missing`,
+    { retryAfterSeconds: 60 },
+  );
+}
+
+/** Returns the objects that became live most recently. */
+function newestObjects(view: View): ObjectEntry[] {
+  const newest: ObjectEntry[] = [];
+  for (const entry of view.objects()) {
+    if (entry.state !== "live") continue;
+    const at = newest.findIndex((other) => (other.liveIndex ?? 0) < (entry.liveIndex ?? 0));
+    newest.splice(at < 0 ? newest.length : at, 0, entry);
+    if (newest.length > NEWEST_OBJECTS_CHECKED) newest.pop();
+  }
+  return newest;
+}
+
+async function assertWalPresent(cluster: ConsistencyCheckDeps, present: readonly RegistrationName[]): Promise<void> {
+  const { nodeId, wal, assertDead } = cluster;
+  const { view } = cluster.metadata;
+  const absent = wal.kind === "local" ? await walWithoutFiles(cluster, present) : null;
+  const elsewhere = walElsewhere(view, nodeId, wal, present);
+  const missing = absent ?? elsewhere;
+  if (missing !== null) await assertDead(missing);
+  if (absent !== null) throw missingWal(absent, wal.description, "; if the records are permanently lost, start once with --accept-missing");
+  if (elsewhere !== null) throw walLocationChanged(elsewhere, wal);
+}
+
+/**
+ * Checks that the log contains every marked row: a marker is stored before any delete, and only for an applied command. Returns a
+ * description of the lost commands if the operator accepts the loss, or null if none are lost.
+ */
+async function checkMarkers(cluster: ConsistencyCheckDeps): Promise<string | null> {
+  const { metadata, store, clusterId, clusterIdentity, acceptsMissing } = cluster;
+  const marker = await highestMarker(store, clusterId);
+  if (marker === null) return null;
+  const describeMarker = (index: number) => `${markerKey(clusterId, index)} in ${store.description}`;
+  if (marker.clusterIdentity !== clusterIdentity)
+    throw mismatch(`its identity is ${clusterIdentity}, but ${describeMarker(marker.index)} belongs to database ${marker.clusterIdentity}`);
+  await metadata.catchUp();
+  // Check every marker: a node that did not notice the loss may have continued and written a higher one.
+  const [found] = await findLostMarkers(cluster, await listMarkers(store, clusterId));
+  if (found === undefined) return null;
+  if (acceptsMissing === true) return found.lost;
+  throw mismatch(`its command log lacks ${found.lost}, recorded by ${describeMarker(found.index)}`, ACCEPT_LOSS_REMEDY);
+}
+
+/**
+ * Finds an unended registration of the node that wrote its WAL to another location and has nothing in `wal`. From here it would
+ * appear to have written nothing. A WAL that was moved as a whole is not reported, because its segments are here.
+ */
+function walElsewhere(view: View, nodeId: number, wal: WalStore, present: readonly RegistrationName[]): RegistrationEntry | null {
+  for (const entry of view.registrations()) {
+    const { name, state } = entry;
+    if (name.nodeId !== nodeId || state === "ended" || present.some((other) => sameRegistration(other, name))) continue;
+    if (!hasWalLocation(entry, wal)) return entry;
+  }
+  return null;
+}
+
+/** Returns true if the registration recorded the current location of `wal` as its WAL location. */
+export function hasWalLocation({ wal: { kind, description } }: RegistrationEntry, wal: WalStore): boolean {
+  return kind === wal.kind && isSameWal(description, wal.description);
+}
+
+/** Finds an unended registration of the node that is known to have written a WAL, but has no files here. */
+async function walWithoutFiles(cluster: ConsistencyCheckDeps, present: readonly RegistrationName[]): Promise<RegistrationEntry | null> {
+  const { nodeId, lastReportedSegment } = cluster;
+  for (const entry of cluster.metadata.view.registrations()) {
+    const { name, state } = entry;
+    if (name.nodeId !== nodeId || state === "ended" || present.some((other) => sameRegistration(other, name))) continue;
+    if (hasUploaded(entry) || (await lastReportedSegment(name)) > 0) return entry;
+  }
+  return null;
+}
+
+/**
+ * Returns true if part of the registration's WAL has been uploaded. Before its first upload, a registration looks like one that
+ * died before creating its first file or never had disk space for it. Even such a registration can own streams.
+ */
+export function hasUploaded({ committedNumber }: RegistrationEntry): boolean {
+  return committedNumber > 0;
+}
+
+function hasLiveObject(view: View): boolean {
+  for (const { state } of view.objects()) if (state === "live") return true;
+  return false;
+}
+
+/** The error for a registration that wrote a local WAL of which no file exists at `location`. */
+export function missingWal({ name, wal }: RegistrationEntry, location: string, remedy = ""): PicoError {
+  const where = `WAL ${formatRegistration(name)}`;
+  return new PicoError(
+    "corrupt",
+    `${where} may hold acknowledged records, but it is missing from ${location} (it was written to ${wal.description}); check --data-dir, --storage and --wal, or restore a backup${remedy}`,
+    { where },
+  );
+}
+
+function walLocationChanged({ name, wal }: RegistrationEntry, { description }: WalStore): PicoError {
+  const where = `WAL ${formatRegistration(name)}`;
+  return new PicoError(
+    "corrupt",
+    `${where} may hold acknowledged records, but it is missing from ${description}: the previous incarnation of this node wrote it to ${wal.description} and did not shut down cleanly. Start once with the previous --wal and --storage and stop the node with SIGTERM; then change them. If that location is gone, or this one is a complete copy of it, start once with --accept-missing`,
+    { where },
+  );
+}
+
+const ACCEPT_LOSS_REMEDY = "; if that database is permanently lost, start each node once with --accept-missing to accept the loss";
+
+function mismatch(what: string, remedy = ""): PicoError {
+  return new PicoError(
+    "corrupt",
+    `the database is older than the stored data, or belongs to another cluster: ${what}. Nothing was changed; restore the newest database, or select the right one with --meta-url and --cluster-id${remedy}`,
+    { where: "the database" },
+  );
+}

@@ -1,0 +1,76 @@
+/** The store of exported files. It is opened on first use, so a node that exports nothing creates no directory and no connection. */
+import { join } from "node:path";
+import { FileObjectStore } from "../../io/storage/file/file-object-store.ts";
+import { MemoryObjectStore } from "../../io/storage/memory-object-store.ts";
+import type { Digest, ObjectStore } from "../../io/storage/object-store.ts";
+import { openS3ObjectStore } from "../../io/storage/s3/open.ts";
+import { formatS3Location } from "../../io/storage/s3/transport/config.ts";
+import { systemClock } from "../../lib/clock.ts";
+import { systemRandom } from "../../lib/random.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { FileStore } from "../../services/export/file-service.ts";
+import type { Settings, StorageSettings } from "../config/settings.ts";
+
+/** `files` in the data directory if the objects are there too. Otherwise in the storage, which all nodes share. */
+export function defaultFilesRoot({
+  storage,
+  dataDirectory,
+  clusterId,
+}: Pick<Settings, "storage" | "dataDirectory" | "clusterId">): StorageSettings {
+  const name = clusterId === "files" ? "exported-files" : "files";
+  if (storage.kind === "memory") return storage;
+  if (storage.kind === "s3") return { ...storage, config: { ...storage.config, prefix: `${storage.config.prefix}${name}/` } };
+  return {
+    ...storage,
+    directory: storage.directory === join(dataDirectory, "objects") ? join(dataDirectory, "files") : join(storage.directory, name),
+  };
+}
+
+export class LazyFileStore implements FileStore {
+  readonly description: string;
+  #store: Promise<ObjectStore> | null = null;
+
+  constructor(
+    private readonly root: StorageSettings,
+    private readonly log: Logger,
+  ) {
+    this.description =
+      root.kind === "s3" ? formatS3Location(root.config) : root.kind === "file" ? `file://${root.directory}` : "mem://files";
+  }
+
+  createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
+    return this.#use((store) => store.createStreamed(key, chunks, digest));
+  }
+
+  size(key: string): Promise<number | null> {
+    return this.#use((store) => store.size(key));
+  }
+
+  async close(): Promise<void> {
+    await (await this.#store?.catch(() => null))?.close();
+  }
+
+  /** The directory belongs to the user, who may have removed it. After a failure it is therefore opened again, which creates it. */
+  async #use<T>(call: (store: ObjectStore) => Promise<T>): Promise<T> {
+    this.#store ??= this.#open();
+    const opened = this.#store;
+    let isOpen = false;
+    try {
+      const store = await opened;
+      isOpen = true;
+      return await call(store);
+    } catch (error) {
+      if (this.#store === opened && (!isOpen || this.root.kind === "file")) this.#store = null;
+      throw error;
+    }
+  }
+
+  async #open(): Promise<ObjectStore> {
+    const { root, log } = this;
+    const options = { clock: systemClock, random: systemRandom, keyRule: "file" } as const;
+    if (root.kind === "memory") return new MemoryObjectStore(systemClock, "file");
+    return root.kind === "file"
+      ? FileObjectStore.open({ ...options, path: root.directory })
+      : openS3ObjectStore({ ...options, config: root.config, log });
+  }
+}

@@ -1,0 +1,60 @@
+/** Opens a WAL in Postgres. */
+
+import type { WalStore } from "../../engine/wal/wal-store.ts";
+import type { PostgresSegmentTable } from "../../io/sql/postgres/segment-table.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { PicoError } from "../../lib/errors.ts";
+import type { WalSettings } from "../config/settings.ts";
+import { awaitDatabase } from "./await-database.ts";
+import type { RetryDeps } from "./startup-retry.ts";
+
+type PostgresWalSettings = Extract<WalSettings, { kind: "postgres" }>;
+
+/**
+ * Waits for an unreachable server, and creates no table. Throws `settings` if the server can lose committed data, as well as the
+ * errors of `awaitDatabase`.
+ */
+export async function openPostgresWal(settings: PostgresWalSettings, clusterId: string, deps: RetryDeps): Promise<WalStore> {
+  const { PostgresWal } = await import("../../engine/wal/stores/postgres.ts");
+  const table = await openTable(settings, clusterId, deps.clock);
+  try {
+    const server = await awaitDatabase("--wal", () => table.describeServer(), deps);
+    if (!server.allowsWrites) {
+      throw new PicoError(
+        "settings",
+        `cannot use --wal: ${table.description} runs with fsync = off, so a power failure would lose acknowledged records; set fsync = on, or accept the risk with allowUnsafe=true`,
+        { flag: "--wal", isStartup: true },
+      );
+    }
+    if (!server.waitsForStandby) {
+      const remedy = "list a standby in synchronous_standby_names, and do not set synchronousCommit=local";
+      deps.log.warn(`WAL commits do not wait for a standby, so a database failover may lose acknowledged records; ${remedy}`, {
+        database: table.description,
+      });
+    }
+    return new PostgresWal(table, clusterId, settings.parameters.inFlightMax);
+  } catch (error) {
+    await table.close();
+    throw error;
+  }
+}
+
+/** Lists the registrations that have a WAL in Postgres, without creating the table. */
+export async function inspectPostgresWal(
+  settings: PostgresWalSettings,
+  clusterId: string,
+  clock: Clock,
+): Promise<Pick<WalStore, "description" | "registrations">> {
+  const table = await openTable(settings, clusterId, clock);
+  try {
+    const found = await table.registrations();
+    return { description: table.description, registrations: async () => found };
+  } finally {
+    await table.close();
+  }
+}
+
+async function openTable({ config, isUnsafeAllowed }: PostgresWalSettings, clusterId: string, clock: Clock): Promise<PostgresSegmentTable> {
+  const { PostgresSegmentTable } = await import("../../io/sql/postgres/segment-table.ts");
+  return new PostgresSegmentTable({ config, clusterId, clock, isUnsafeAllowed });
+}

@@ -1,0 +1,432 @@
+/**
+ * A node without its listeners: the metadata log, the engine and the streams, built on the injected dependencies. The server and
+ * the simulator both run this class.
+ *
+ * ```
+ *  open ─▶ start ─▶ serving ─▶ stop
+ *            └─────────┴─────────┴──▶ abandon, on request or after a fatal error
+ * ```
+ *
+ * `open` loads the metadata and writes nothing. `start` registers the node and recovers its previous incarnations (`startup.ts`),
+ * then starts the background loops and serves. `stop` uploads everything and ends the registration. `abandon` stops as a crash
+ * would, and leaves recovery to the next incarnation. A node that alone loses the store steps down: it abandons its streams and
+ * fences itself.
+ */
+
+import type { Engine } from "../../engine/engine.ts";
+import type { BlockCache } from "../../engine/read/block-cache.ts";
+import type { RecoveryProgress } from "../../engine/recovery/self-recovery.ts";
+import { MemoryObjectStore } from "../../io/storage/memory-object-store.ts";
+import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
+import { settlesWithin } from "../../lib/clock.ts";
+import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
+import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
+import { OWNER_SILENCE_MS } from "../../lib/limits.ts";
+import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
+import type { Addresses } from "../../metadata/commands/command.ts";
+import { isLostHistory } from "../../metadata/log/tailer.ts";
+import type { KafkaAddress, NodeLoad } from "../../metadata/membership/heartbeat-payload.ts";
+import type { TrafficReport } from "../../metadata/membership/heartbeat-traffic.ts";
+import { MetadataLog } from "../../metadata/metadata-log.ts";
+import type { Mirror } from "../../metadata/mirror/mirror.ts";
+import { Tokens } from "../../services/auth/tokens.ts";
+import { Exporter } from "../../services/export/exporter.ts";
+import { Files } from "../../services/export/files.ts";
+import { openLocalBuilder } from "../../services/export/formats/file-builder.ts";
+import { Groups } from "../../services/groups/groups.ts";
+import { Balancer } from "../../services/ownership/balance/balancer.ts";
+import { ClusterHistory } from "../../services/ownership/cluster-history.ts";
+import type { Failover } from "../../services/ownership/failover.ts";
+import type { OwnerLiveness } from "../../services/ownership/owner-liveness.ts";
+import type { Router } from "../../services/ownership/router.ts";
+import { isStepDown, type StoreWatch } from "../../services/ownership/step-down/store-watch.ts";
+import { Transfers } from "../../services/ownership/transfers.ts";
+import { ViewRouter } from "../../services/ownership/view-router.ts";
+import { Payloads } from "../../services/payloads/payloads.ts";
+import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
+import { CommittedReads } from "../../services/streams/service/committed-reads.ts";
+import { Streams } from "../../services/streams/service/streams.ts";
+import { Subscriptions } from "../../services/subscriptions/subscriptions.ts";
+import { Autoscaler } from "../../services/topics/policy/autoscaler.ts";
+import { Topics } from "../../services/topics/service/topics.ts";
+import { createComponents, type NodeContext } from "./components.ts";
+import { endRegistration } from "./end-registration.ts";
+import { createFenceNoticeWatch } from "./fence-notice.ts";
+import type { NodeDeps } from "./options.ts";
+import { NodeStartup, type StartPhase } from "./startup.ts";
+import { createStoreWatch, fenceSelf } from "./step-down.ts";
+import { StoreMaintenance } from "./store-maintenance.ts";
+import { createFailover, createOwnershipCheckLoop, createOwnershipGate } from "./takeover.ts";
+
+/** How long a node whose database lost commands tries to write a marker before it stops. */
+export const LOST_HISTORY_MARK_MS = 5000;
+
+/** `cut_off` means serving, but not ready, because this node cannot write to the store while a peer can. */
+export type NodePhase = StartPhase | "serving" | "cut_off" | "stopping" | "stopped";
+
+async function whenMirrored(mirror: Mirror, index: number): Promise<void> {
+  const isCovered = await mirror.cover(index).catch((error: unknown) => {
+    if (!isPicoError(error)) throw error;
+    throw unavailable("a new topic segment is waiting for the mirror of the command log", { cause: error });
+  });
+  if (!isCovered) throw unavailable("a new topic segment is waiting for the mirror of the command log");
+}
+
+export class NodeCore {
+  readonly metadata: MetadataLog;
+  /** The copy of the command log in the object store, or null if mirroring is off. */
+  readonly mirror: Mirror | null;
+  readonly engine: Engine;
+  readonly blockCache: BlockCache;
+  readonly streams: Streams;
+  readonly topics: Topics;
+  readonly payloads: Payloads;
+  readonly files: Files;
+  readonly exporter: Exporter;
+  readonly groups: Groups;
+  readonly subscriptions: Subscriptions;
+  readonly tokens: Tokens;
+  readonly committed: CommittedReads;
+  readonly router: Router;
+  readonly liveness: OwnerLiveness;
+  /** The ownership check that a response must pass if it relies on this node being the owner. */
+  readonly gate: OwnershipGate;
+  /** Takes over from failed peers. */
+  readonly failover: Failover;
+  readonly balancer: Balancer;
+  /** Node and stream events since startup, for operators. */
+  readonly history: ClusterHistory;
+  readonly maintenance: StoreMaintenance;
+  /** Resolves with the error after a fatal failure. If the database lost commands, the node first tries to write a marker. */
+  readonly failed: Promise<unknown>;
+  /** Reported in heartbeats. Null unless a Kafka listener is bound. */
+  kafkaAddress: KafkaAddress | null = null;
+  readonly #context: NodeContext;
+  readonly #start: NodeStartup;
+  readonly #transfers: Transfers;
+  readonly #fenceNoticeWatch: BackgroundLoop;
+  readonly #storeWatch: StoreWatch;
+  /** The background loops that run while the node is serving. */
+  readonly #loops: readonly Pick<BackgroundLoop, "start" | "stop" | "loopStats">[];
+  /** The registrations whose streams this node serves. The current one is first. */
+  readonly #own: RegistrationName[] = [];
+  /** The abort reason is the fatal error, or null for a requested stop. */
+  readonly #stopping: AbortController;
+  /** Null until startup has finished. */
+  #phase: Exclude<NodePhase, StartPhase | "cut_off"> | null = null;
+
+  /** Loads the metadata. Rejects with `corrupt` or `incompatible` if it cannot be trusted. Database errors are rethrown. */
+  static async open(deps: NodeDeps): Promise<NodeCore> {
+    const { sql, clock, random, log } = deps;
+    const { promise: failed, resolve: onFatal } = Promise.withResolvers<unknown>();
+    const metadata = await MetadataLog.open({ store: sql, clock, random, logger: log, onFatal });
+    const stopping = new AbortController();
+    const built = createComponents(deps, { metadata, stopping: stopping.signal, onFatal });
+    return new NodeCore({ ...deps, ...built }, stopping, failed);
+  }
+
+  private constructor(context: NodeContext, stopping: AbortController, failed: Promise<unknown>) {
+    const { clock, log, metadata, mirror, engine, blockCache, ids, settings, onFatal } = context;
+    const isAllowed = () => metadata.isLeaseHeld && this.isReady;
+    const isOwn = (name: RegistrationName) => this.#own.some((own) => sameRegistration(own, name));
+    const silentForMs = (name: RegistrationName) => metadata.heartbeatMonitor?.silentForMs(name) ?? 0;
+    const isSelf = (name: RegistrationName) => sameRegistration(name, metadata.registration);
+    const isResponsive = (name: RegistrationName) => silentForMs(name) < OWNER_SILENCE_MS;
+    this.liveness = {
+      silentForMs,
+      isServing: (name) => (isSelf(name) ? this.#isServing : isResponsive(name) && metadata.heartbeatMonitor?.isServing(name) === true),
+      takesStreams: (name) =>
+        isSelf(name) ? this.#takesStreams : isResponsive(name) && metadata.heartbeatMonitor?.takesStreams(name) === true,
+    };
+    this.#context = context;
+    this.#stopping = stopping;
+    // Stop acknowledging as soon as a fatal error is reported.
+    this.failed = failed.then(async (error) => {
+      stopping.abort(error);
+      if (isStepDown(error)) {
+        this.#stopServing();
+        await fenceSelf(context);
+      }
+      this.abandon();
+      if (isLostHistory(error)) await this.#markLostHistory();
+      return error;
+    });
+    this.metadata = metadata;
+    this.mirror = mirror;
+    this.engine = engine;
+    this.blockCache = blockCache;
+    this.maintenance = new StoreMaintenance(context, isAllowed, (request) => this.topics.scanPayloads(request));
+    this.gate = createOwnershipGate(context);
+    this.#storeWatch = createStoreWatch(context);
+    this.failover = createFailover(context, () => this.#storeWatch.isFailing);
+    this.history = new ClusterHistory(metadata);
+    const awaitMirror = mirror === null ? undefined : (index: number) => whenMirrored(mirror, index);
+    this.streams = new Streams({
+      clock,
+      log,
+      metadata,
+      engine,
+      ids,
+      isOwn,
+      stats: context.streamStats,
+      isRetentionPaused: settings.isRetentionPaused,
+      sessionsMax: settings.sessionsMax,
+      gate: this.gate,
+      takesStreams: this.liveness.takesStreams,
+      whenMirrored: awaitMirror,
+    });
+    this.committed = new CommittedReads(metadata, engine);
+    this.router = new ViewRouter({
+      metadata,
+      clock,
+      nodeId: settings.nodeId,
+      mode: settings.routing ?? "redirect",
+      isOwn,
+      isInUse: (name) => this.streams.isInUse(name),
+      liveness: this.liveness,
+    });
+    this.#transfers = new Transfers({
+      clock,
+      log,
+      metadata,
+      liveness: this.liveness,
+      release: (streamIds) => this.streams.release(streamIds),
+      onFatal,
+    });
+    const trafficOf = (name: RegistrationName) => this.trafficOf(name);
+    this.balancer = new Balancer({ clock, log, metadata, liveness: this.liveness, trafficOf, isAllowed, onFatal });
+    const peers = context.peers ?? { send: () => Promise.reject(unavailable("this node cannot reach other nodes")) };
+    this.topics = new Topics({
+      clock,
+      random: context.random,
+      log,
+      metadata,
+      streams: this.streams,
+      ids,
+      router: this.router,
+      routing: settings.routing ?? "redirect",
+      liveness: this.liveness,
+      trafficOf,
+      peers,
+      stopping: stopping.signal,
+      onFatal,
+    });
+    const { streams, topics, router } = this;
+    const shared = { clock, random: context.random, log, metadata, streams, topics, stopping: stopping.signal };
+    this.groups = new Groups(shared);
+    this.tokens = new Tokens({ ...shared, whenMirrored: awaitMirror, isAllowed, onFatal });
+    this.subscriptions = new Subscriptions({
+      ...shared,
+      router,
+      peers,
+      isOwn,
+      onFatal,
+      webhooks: context.webhooks,
+      secret: context.secret,
+    });
+    this.payloads = new Payloads({ ...context, clusterId: settings.clusterId, endpoint: settings.payloadEndpoint ?? null });
+    const { fileStore: store = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
+    const { clusterId, fileBytes } = settings;
+    this.files = new Files({ ...shared, store });
+    this.exporter = new Exporter({ ...shared, clusterId, fileBytes, engine, store, openBuilder, router, isOwn, onFatal });
+    this.#fenceNoticeWatch = createFenceNoticeWatch(context);
+    this.#loops = [
+      this.failover,
+      createOwnershipCheckLoop(context, this.gate, this.streams),
+      this.#fenceNoticeWatch,
+      this.#storeWatch.loop,
+      ...this.maintenance.loops,
+      ...this.#transfers.loops,
+      this.balancer.loop,
+      this.topics.worker.loop,
+      this.subscriptions.loop,
+      this.exporter.loop,
+      this.tokens.loop,
+      new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,
+    ];
+    this.#start = new NodeStartup(context, (name) => {
+      if (!isOwn(name)) this.#own.push(name);
+    });
+  }
+
+  get phase(): NodePhase {
+    return this.#isServing && this.#storeWatch.isCutOff ? "cut_off" : (this.#phase ?? this.#start.phase);
+  }
+
+  get isReady(): boolean {
+    return this.phase === "serving";
+  }
+
+  get #isServing(): boolean {
+    return this.#phase === "serving";
+  }
+
+  get #takesStreams(): boolean {
+    return this.#isServing && this.engine.isHealthy && !this.#storeWatch.isFailing;
+  }
+
+  /** Progress of the recovery of previous incarnations during startup, or null if there was none. */
+  get recovery(): RecoveryProgress | null {
+    return this.#start.previousIncarnations.progress;
+  }
+
+  /** What the current step of startup needs, for the log. */
+  get waitingFor(): string {
+    return this.#start.waitingFor;
+  }
+
+  /** True if this node's view contains another live node. */
+  get hasPeers(): boolean {
+    const { view, registration } = this.metadata;
+    for (const { name, state } of view.registrations()) if (state === "live" && !sameRegistration(name, registration)) return true;
+    return false;
+  }
+
+  /** The load that this node reports in its heartbeats. */
+  get load(): NodeLoad {
+    const { backlogBytes, durableNumber } = this.engine;
+    return {
+      isServing: this.#isServing,
+      takesStreams: this.#takesStreams,
+      openStreams: this.streams.sessionCount,
+      backlogBytes,
+      durableNumber,
+      isStoreFailing: this.#storeWatch.isFailing,
+      storeWriteCount: this.#storeWatch.writeCount,
+      traffic: this.traffic,
+      kafka: this.kafkaAddress ?? undefined,
+    };
+  }
+
+  /** Null if the node has no Kafka listener, or has not reported it yet. */
+  kafkaAddressOf(name: RegistrationName): KafkaAddress | null {
+    const { registration, heartbeatMonitor } = this.metadata;
+    return sameRegistration(name, registration) ? this.kafkaAddress : (heartbeatMonitor?.node(name)?.reported.kafka ?? null);
+  }
+
+  /** This node's recent append rates. */
+  get traffic(): TrafficReport {
+    const streamIdOf = (name: string) => this.metadata.view.streamByName(name)?.streamId ?? null;
+    return this.streams.stats.traffic.report(this.#context.clock.monotonicMs(), streamIdOf);
+  }
+
+  /** The recent append rates of a live node, or null if they are unknown or stale. */
+  trafficOf(name: RegistrationName): TrafficReport | null {
+    const { registration, heartbeatMonitor } = this.metadata;
+    return sameRegistration(name, registration) ? this.traffic : (heartbeatMonitor?.traffic(name) ?? null);
+  }
+
+  /** All background loops that run or have run. */
+  get loops(): readonly LoopStats[] {
+    const own = this.metadata.registration === null ? [] : this.#loops.map((loop) => loop.loopStats);
+    return [...this.metadata.loops, ...this.engine.loops, ...this.streams.loops, ...(this.mirror?.loops ?? []), ...own];
+  }
+
+  /**
+   * Resolves once the node is serving. Calls `onDegraded` if it cannot write yet, but can serve reads. Rejects on a permanent failure
+   * (`fenced_node`, `corrupt`, `incompatible`) or a stop.
+   */
+  async start(addresses: Addresses, onDegraded: () => void = () => {}): Promise<void> {
+    try {
+      await this.#start.run(addresses, (self) => this.#serve(self), onDegraded);
+    } catch (error) {
+      if (this.#stopping.signal.reason != null) await this.failed;
+      throw error;
+    }
+  }
+
+  #serve(self: RegistrationName): void {
+    // The node may have stopped or failed while startup waited for a store. No loop may start after that.
+    if (this.#stopping.signal.aborted) {
+      this.engine.abandon();
+      throw new PicoError("unavailable", "the node is stopping", { retryAfterSeconds: 1 });
+    }
+    this.#own.unshift(self);
+    this.metadata.start({
+      onPolled: () => this.failover.wake(),
+      load: () => this.load,
+      isInUse: (streamId) => this.streams.isNeeded(streamId),
+      withhold: (streamId, applied) => this.streams.withhold(streamId, applied),
+    });
+    this.metadata.onApplied((commands) => {
+      if (commands.some(({ type }) => type === "fence")) this.failover.wake();
+    });
+    this.mirror?.start();
+    this.streams.start();
+    this.#phase = "serving";
+    for (const loop of this.#loops) loop.start();
+  }
+
+  /** Uploads everything and ends the registration. If this rejects, the caller must call `abandon`. */
+  async stop(): Promise<void> {
+    const { reason } = this.#stopping.signal;
+    if (reason != null) throw reason;
+    const wasServing = this.#isServing;
+    this.#phase = "stopping";
+    // Transfers keep running during the final upload, because their clients are waiting at the target node. The fence notice watch
+    // does too, because the WAL is still being written.
+    this.#stopLoops(wasServing ? [...this.#transfers.loops, this.#fenceNoticeWatch] : []);
+    if (wasServing) await this.#end();
+    this.streams.stop();
+    this.#stopping.abort(null);
+    await this.metadata.stop();
+    await this.maintenance.scrubber.stop();
+    this.#phase = "stopped";
+  }
+
+  /** Leaves nothing for a successor to recover. */
+  async #end(): Promise<void> {
+    // Upload most of the backlog while still accepting appends, so that they are rejected only briefly.
+    await this.engine.uploadNow();
+    await this.topics.drain();
+    this.#stopLoops();
+    const lastNumber = await this.engine.stop();
+    // This node is giving up ownership, so it must not serve streams from here on.
+    this.streams.abandon();
+    await endRegistration(this.#context, this.streams, lastNumber, this.#stopping.signal);
+  }
+
+  /** Stops immediately: nothing is acknowledged or uploaded from here on. */
+  abandon(): void {
+    this.#stopServing();
+    this.metadata.stop().catch((error) => this.#context.log.warn("the metadata log did not stop cleanly", { error }));
+  }
+
+  /** Stops everything but the metadata log. */
+  #stopServing(): void {
+    this.#phase = "stopped";
+    this.#stopping.abort(null);
+    this.#stopLoops();
+    this.#context.deleteGuard.close();
+    this.streams.abandon();
+    this.engine.abandon();
+    void this.mirror?.stop();
+  }
+
+  /**
+   * Called when the database has lost commands that this node applied, or that a peer applied while this node continued without
+   * them. The next startup would not remember them and would accept the database as complete, so a marker records the loss. A
+   * mirror already records it, and a marker beyond the end of the mirror would make a restored database unusable.
+   */
+  async #markLostHistory(): Promise<void> {
+    const { mirror, deleteGuard, clock, log } = this.#context;
+    if (mirror !== null) return;
+    const marked = deleteGuard.markLostHistory().catch((error) => {
+      log.warn("failed to write the log marker; the next start may not detect lost commands", { error });
+    });
+    await settlesWithin(clock, marked, LOST_HISTORY_MARK_MS);
+  }
+
+  /** Calls in flight may finish: a delete that was already approved remains safe. */
+  #stopLoops(except: readonly Pick<BackgroundLoop, "stop">[] = []): void {
+    // The scrubber's current store call may be slow, so `stop` awaits it last.
+    void this.maintenance.scrubber.stop();
+    for (const loop of this.#loops) if (!except.includes(loop)) void loop.stop();
+  }
+
+  /** Stops the node with a fatal error that the composition root detected. */
+  fail(error: unknown): void {
+    this.#context.log.error("stopping the node", { reason: messageOf(error) });
+    this.#context.onFatal(error);
+  }
+}

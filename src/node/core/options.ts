@@ -1,0 +1,77 @@
+/** What a node is given: its settings, and its interfaces to the outside world. */
+
+import type { EngineSettings } from "../../engine/engine.ts";
+import type { CompactionSettings } from "../../engine/merging/settings.ts";
+import type { Token } from "../../lib/auth/token-format.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { FileStore } from "../../services/export/file-service.ts";
+import type { OpenFileBuilder } from "../../services/export/formats/file-builder.ts";
+import type { RoutingMode } from "../../services/ownership/router.ts";
+import type { StreamStats } from "../../services/streams/stats/stream-stats.ts";
+import type { WebhookTransport } from "../../services/subscriptions/subscription-service.ts";
+import type { PeerTransport } from "../../services/topics/topic-service.ts";
+import type { Backends } from "../backends/open.ts";
+
+export interface NodeCoreSettings extends EngineSettings {
+  readonly nodeId: number;
+  /** Opening the node replaces `nodeId` with a free id, and starting it may reject with `NodeIdTakenError`. @default false */
+  readonly isNodeIdAutomatic?: boolean;
+  /** If null, the epoch is max(now, last registered epoch + 1). */
+  readonly nodeEpoch: number | null;
+  /** The capacity weight. A value that an operator set at run time overrides it until the node starts with a different one. */
+  readonly slots: number;
+  readonly failoverTimeoutMs: number;
+  /** The WAL is visible only to this process and is lost when it exits. @default false */
+  readonly isWalPrivate?: boolean;
+  readonly blockCacheBytes: number;
+  /** @default "redirect" */
+  readonly routing?: RoutingMode;
+  /** Accept the loss of a previous incarnation's WAL or of the newest data objects. @default false */
+  readonly acceptsMissing?: boolean;
+  /** Stored with the root scope when the node registers. @default none */
+  readonly bootstrapToken?: Token | null;
+  /** Trim nothing by retention. @default false */
+  readonly isRetentionPaused?: boolean;
+  /** The store's origin for the clients of payloads, or `node` to send payloads through the nodes. @default the origin that the node uses */
+  readonly payloadEndpoint?: string | null;
+  /** Mirror the command log to the object store. @default false */
+  readonly isMirrored?: boolean;
+  /** See `MirrorOptions`. */
+  readonly mirrorSnapshotLogBytes?: number;
+  /** Interval between scheduled scrubs; 0 disables them. */
+  readonly scrubIntervalMs: number;
+  /** @default COMPACTION_SETTINGS */
+  readonly compaction?: CompactionSettings;
+  /** Bytes uploaded at a time when recovering a peer's WAL, or a previous incarnation's long WAL. @default RECOVERY_BATCH_BYTES */
+  readonly recoveryBatchBytes?: number;
+  /** The size at which an exported file ends. @default FILE_BYTES_TARGET */
+  readonly fileBytes?: number;
+  /** Open sessions above which briefly idle ones are dropped. @default SESSIONS_MAX */
+  readonly sessionsMax?: number;
+}
+
+export interface NodeDeps extends Backends {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Logger;
+  readonly settings: NodeCoreSettings;
+  /** The metrics exist before the node does, so they supply the counters. */
+  readonly streamStats?: StreamStats;
+  /** Reaches the owners of topic segments. @default no other node can be reached */
+  readonly peers?: PeerTransport;
+  /** Where exported files go. @default into memory */
+  readonly fileStore?: FileStore;
+  /** Encodes them. @default on this thread */
+  readonly openBuilder?: OpenFileBuilder;
+  /** Delivers the webhooks of subscriptions. @default every URL is rejected */
+  readonly webhooks?: WebhookTransport;
+  /** Returns the cluster secret, or null until it is loaded. @default it is never loaded */
+  readonly secret?: () => string | null;
+}
+
+/** Returns true if another process can fence this node and take over its WAL. */
+export function canBeTakenOver({ wal, settings }: Pick<NodeDeps, "wal" | "settings">): boolean {
+  return wal.kind !== "local" && settings.isWalPrivate !== true;
+}

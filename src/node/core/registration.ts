@@ -1,0 +1,155 @@
+/**
+ * Registers a node. One command starts the new incarnation and fences the previous one. Registration therefore comes after
+ * verifying that the database and the stores belong together, and that the previous process is dead or has stopped sending
+ * heartbeats.
+ */
+
+import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
+import type { Addresses, Outcome } from "../../metadata/commands/command.ts";
+import { COMMAND_VERSION } from "../../metadata/commands/command-format.ts";
+import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
+import { persistedSlots } from "../../metadata/membership/persisted-slots.ts";
+import { awaitHeartbeatStall, predecessorAliveError } from "../../metadata/membership/predecessor-monitor.ts";
+import type { RegistrationEntry } from "../../metadata/state/entries.ts";
+import { bootstrapCommands } from "../../services/auth/bootstrap.ts";
+import { assertDatabaseFitsStores } from "../backends/consistency-check.ts";
+import { recreateRegistrations } from "../ops/restore/registrations.ts";
+import { assertNodeIdFree, NodeIdTakenError } from "./automatic-id.ts";
+import type { NodeContext } from "./components.ts";
+import { skipPossiblyUsedIds } from "./lost-history.ts";
+import { assertStoresShared, writeNodeMarkers } from "./shared-store-check.ts";
+
+type RegistrationDeps = Pick<
+  NodeContext,
+  "clock" | "random" | "log" | "sql" | "store" | "wal" | "incarnationLock" | "settings" | "metadata" | "mirror" | "ids" | "stopping"
+>;
+
+/**
+ * Returns the name of the new registration. `isHistoryLost` means that the operator has accepted the loss of commands. Rejects with
+ * `locked` if another process with this node id is alive, `settings` if the epoch is not above the last one, and `incompatible` if
+ * this program is too old. An automatic node rejects with `NodeIdTakenError` if another node got its id.
+ */
+export async function registerNode(deps: RegistrationDeps, addresses: Addresses, isHistoryLost: boolean): Promise<RegistrationName> {
+  const { clock, settings, wal, metadata, incarnationLock, ids } = deps;
+  const { nodeId, slots, failoverTimeoutMs, isNodeIdAutomatic = false } = settings;
+  const raised = isHistoryLost ? await skipPossiblyUsedIds(deps) : [];
+  if (isHistoryLost) await recreateRegistrations(deps, deps, raised);
+  const replaces = metadata.view.node(nodeId)?.lastEpoch ?? null;
+  const predecessor = metadata.view.currentRegistration(nodeId);
+  const counter = await awaitPredecessor(predecessor, deps);
+  // Not earlier: a process rejected as a duplicate must not leave a node marker under the running node's id.
+  await writeNodeMarkers(deps);
+  // An operator's setting was meant for an earlier holder of an automatic id, which was a different node.
+  const keptSlots = () => (isNodeIdAutomatic ? [] : persistedSlots(metadata.view, nodeId, slots));
+  const register = (node: RegistrationName) =>
+    metadata.register(
+      {
+        type: "register",
+        node,
+        addresses,
+        wal: { kind: wal.kind, description: wal.description },
+        slots,
+        failoverTimeoutMs,
+        commandVersion: COMMAND_VERSION,
+        replaces,
+      },
+      counter,
+      [...keptSlots(), ...raised, ...bootstrapCommands(metadata.view, settings.bootstrapToken ?? null)],
+    );
+  let node = { nodeId, nodeEpoch: settings.nodeEpoch ?? Math.max(clock.nowMs(), (replaces ?? -1) + 1) };
+  let outcome = await register(node);
+  // A rejected command still uses up its epoch in the log, and a clock that is running behind would propose that epoch forever.
+  while (settings.nodeEpoch === null && isNameTaken(outcome, node)) {
+    node = { nodeId, nodeEpoch: node.nodeEpoch + 1 };
+    outcome = await register(node);
+  }
+  if (!outcome.applied && outcome.code === "node_alive" && predecessor !== null) throw predecessorAliveError(predecessor);
+  if (!outcome.applied && outcome.code === "epoch_conflict" && isNodeIdAutomatic) throw new NodeIdTakenError(nodeId);
+  if (!outcome.applied && outcome.code === "epoch_conflict" && settings.nodeEpoch === null) throw concurrentRegistration(nodeId);
+  if (!outcome.applied) throw registrationRejected(node, outcome.code, outcome.details.lastEpoch);
+  await incarnationLock.recordEpoch(node.nodeEpoch);
+  const firstStreamId = metadata.view.registration(node)?.streamIdBlocks.at(-1);
+  if (firstStreamId !== undefined) ids.add(firstStreamId);
+  return node;
+}
+
+function isNameTaken(outcome: Outcome, { nodeEpoch }: RegistrationName): boolean {
+  return !outcome.applied && outcome.code === "epoch_conflict" && outcome.details.lastEpoch === nodeEpoch;
+}
+
+/** Call before registering. Returns the result of `assertDatabaseFitsStores`, and throws its errors and those of `assertStoresShared`. */
+export async function assertStoresFit(deps: RegistrationDeps): Promise<string | null> {
+  const { metadata, mirror, sql, settings } = deps;
+  await mirror?.check();
+  const { clusterId, nodeId, acceptsMissing = false } = settings;
+  const lostHistory = await assertDatabaseFitsStores({
+    ...deps,
+    clusterId,
+    clusterIdentity: metadata.clusterIdentity,
+    nodeId,
+    lastReportedSegment: (name) => lastReportedDurableNumber(sql, name),
+    assertDead: (entry) => awaitPredecessor(entry, deps),
+    acceptsMissing,
+  });
+  await assertStoresShared(deps);
+  return lostHistory;
+}
+
+/**
+ * Call after registering and before recovering or serving, because a peer may have registered since `assertStoresFit`. A node that
+ * fails the check ends its registration, which has written nothing, so that it does not block other nodes from starting.
+ */
+export async function assertPeersFit(deps: RegistrationDeps): Promise<void> {
+  try {
+    await assertStoresShared(deps);
+  } catch (error) {
+    if (isPicoError(error, "settings")) {
+      await deps.metadata
+        .end(0)
+        .catch((failure) => deps.log.warn("failed to end the registration after the shared-store check failed", { error: failure }));
+    }
+    throw error;
+  }
+}
+
+/**
+ * Waits until the predecessor's heartbeats stop, and returns its last counter. Returns null if it is not live or a lock proves it
+ * dead. An automatic node never waits for an id: it throws `NodeIdTakenError` and chooses another.
+ */
+async function awaitPredecessor(predecessor: RegistrationEntry | null, deps: RegistrationDeps): Promise<number | null> {
+  if (deps.settings.isNodeIdAutomatic === true) assertNodeIdFree(deps.metadata.view, deps.settings.nodeId);
+  if (predecessor === null || predecessor.state !== "live" || (await isProvenDead(predecessor.name, deps))) return null;
+  const { clock, log, sql, stopping: signal } = deps;
+  log.warn("another process with this node id may be running; waiting for its heartbeats to stop", {
+    registration: formatRegistration(predecessor.name),
+    waitMs: predecessor.failoverTimeoutMs,
+  });
+  return awaitHeartbeatStall(predecessor, { sql, clock, log, signal });
+}
+
+/** A local WAL's lock covers only incarnations that wrote to that directory. Another process with this node id may use another one. */
+async function isProvenDead(name: RegistrationName, { incarnationLock, wal }: RegistrationDeps): Promise<boolean> {
+  if (!incarnationLock.provesDeathOf(name.nodeEpoch)) return false;
+  return wal.kind !== "local" || (await wal.registrations()).some((other) => sameRegistration(other, name));
+}
+
+/** A command from a previous process was applied after its death, or another process is starting too. The next attempt sees it. */
+function concurrentRegistration(nodeId: number): PicoError {
+  const message = `another process registered node ${nodeId} concurrently`;
+  return new PicoError("unavailable", message, { retryAfterSeconds: 1 });
+}
+
+function registrationRejected(node: RegistrationName, code: string, lastEpoch: number | undefined): PicoError {
+  if (code === "epoch_conflict") {
+    return new PicoError(
+      "settings",
+      `node epoch ${node.nodeEpoch} of node ${node.nodeId} is not above ${lastEpoch ?? 0}, the last one registered: omit --node-epoch or raise it`,
+      { flag: "--node-epoch", isStartup: true },
+    );
+  }
+  if (code === "stale_version") {
+    return new PicoError("incompatible", "this program is too old for the cluster's command version: run a newer version");
+  }
+  return new PicoError("internal", `the registration of node ${node.nodeId} was rejected (${code})`);
+}

@@ -1,0 +1,161 @@
+/**
+ * Node startup: from loaded metadata to a WAL that accepts appends. Each step depends on the previous one.
+ *
+ * ```
+ *  register ─▶ mirror the registration ─▶ recover previous incarnations (and fenced peers, if none is live) ─▶ start the WAL
+ * ```
+ *
+ * - Registering fences the previous incarnation. Only fenced registrations are recovered.
+ * - The registration is mirrored before anything is acknowledged, so that a restore fences this incarnation too.
+ * - Previous incarnations are recovered before the WAL starts: their files may fill the disk, and are deleted once uploaded.
+ *
+ * If a step cannot write (full disk, unreachable database), startup or the upload within it is retried, without repeating finished
+ * work. Meanwhile reads are served from the replayed WAL, if its lock proves that no other process is writing to it.
+ */
+
+import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
+import { sleep } from "../../lib/clock.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
+import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../../lib/limits.ts";
+import { OutageLog } from "../../lib/telemetry/outage-log.ts";
+import { isTransientError } from "../../lib/transient-error.ts";
+import type { Addresses } from "../../metadata/commands/command.ts";
+import type { NodeContext } from "./components.ts";
+import { replaceLostMarkers } from "./lost-history.ts";
+import { PreviousIncarnations } from "./previous-incarnations.ts";
+import { assertPeersFit, assertStoresFit, registerNode } from "./registration.ts";
+import { recoverAllFenced } from "./takeover.ts";
+
+/** `degraded` means read-only until startup can write. */
+export type StartPhase = "starting" | "degraded" | "recovering";
+
+type StartupDeps = Omit<NodeContext, "blockCache">;
+
+export class NodeStartup {
+  readonly previousIncarnations: PreviousIncarnations;
+  readonly #deps: StartupDeps;
+  readonly #onReadable: (name: RegistrationName) => void;
+  #phase: StartPhase = "starting";
+  #waitingFor = "the checks of the database and the stores";
+  #onDegraded = (): void => {};
+  /** The operator has accepted the loss of commands, and markers in the store still refer to them. */
+  #isHistoryLost = false;
+
+  /** `onReadable` is called with each registration whose streams can be read before startup finishes. */
+  constructor(deps: StartupDeps, onReadable: (name: RegistrationName) => void) {
+    this.#deps = deps;
+    this.#onReadable = onReadable;
+    this.previousIncarnations = new PreviousIncarnations(deps, () => this.#serveReads());
+  }
+
+  get phase(): StartPhase {
+    return this.#phase;
+  }
+
+  /** What the current step needs, for the log. */
+  get waitingFor(): string {
+    return this.#waitingFor;
+  }
+
+  /**
+   * Calls `serve` in the same tick in which the WAL starts accepting appends, then resolves. Calls `onDegraded` if reads can be served
+   * before that. Rejects on a permanent failure or a stop.
+   */
+  async run(addresses: Addresses, serve: (self: RegistrationName) => void, onDegraded: () => void): Promise<void> {
+    this.#onDegraded = onDegraded;
+    const { clock, random, log, stopping } = this.#deps;
+    const outage = new OutageLog({ log, startMessage: "the node cannot start yet; retrying, and serving reads if possible" });
+    const policy: RetryPolicy = {
+      clock,
+      random,
+      signal: stopping,
+      delayMs: [START_RETRY_MS_MIN, START_RETRY_MS_MAX],
+      isRetryable: isTransientError,
+      onRetry: (error) => {
+        outage.failed(error);
+        return this.#serveReads();
+      },
+    };
+    await retry(policy, () => this.#tryOnce(addresses, serve)).catch((error: unknown) => {
+      throw stopping.reason ?? error;
+    });
+  }
+
+  async #tryOnce(addresses: Addresses, serve: (self: RegistrationName) => void): Promise<void> {
+    const { metadata, wal, engine } = this.#deps;
+    const self = metadata.registration ?? (await this.#register(addresses));
+    this.#waitingFor = "the check that all nodes share the stores";
+    await assertPeersFit(this.#deps);
+    if (this.#isHistoryLost) await replaceLostMarkers(this.#deps);
+    this.#isHistoryLost = false;
+    this.#waitingFor = "the mirror of the command log in the object store";
+    await this.#mirrorRegistration();
+    this.#phase = "recovering";
+    for (const victim of this.previousIncarnations.names) {
+      this.#waitingFor = `the recovery of the WAL of this node's previous run, ${formatRegistration(victim)}`;
+      await this.previousIncarnations.recover(victim, self);
+    }
+    this.previousIncarnations.release();
+    this.#waitingFor = "the recovery of the WALs of failed nodes";
+    await recoverAllFenced(this.#deps, self);
+    this.#waitingFor = "the WAL to accept writes";
+    if (wal.kind === "local") await this.#freeDiskSpace();
+    await engine.start(self);
+    serve(self);
+  }
+
+  async #register(addresses: Addresses): Promise<RegistrationName> {
+    this.#waitingFor = "the checks of the database and the stores";
+    const lost = await assertStoresFit(this.#deps);
+    this.#isHistoryLost = lost !== null;
+    if (lost !== null)
+      this.#deps.log.warn("the database is older than the stored data; accepting the loss because of --accept-missing", { lost });
+    const { metadata, settings } = this.#deps;
+    const isPreviousLive = metadata.view.currentRegistration(settings.nodeId)?.state === "live";
+    this.#waitingFor = isPreviousLive ? "the previous run of this node id to be fenced" : "the database to register this node";
+    return registerNode(this.#deps, addresses, this.#isHistoryLost);
+  }
+
+  /**
+   * Every registration that acknowledges appends must be in the mirror, so that a restore fences it and reads its WAL. Otherwise
+   * its process could keep acknowledging after the database has been restored.
+   */
+  async #mirrorRegistration(): Promise<void> {
+    const { mirror, metadata } = this.#deps;
+    if (mirror === null || (await mirror.cover(metadata.view.appliedIndex))) return;
+    throw new PicoError("unavailable", "the registration has not been mirrored yet", { retryAfterSeconds: 1 });
+  }
+
+  /**
+   * Trims the WALs of previous incarnations, which may fill the disk. The wait is bounded, because a trim can block on more than
+   * the disk.
+   */
+  async #freeDiskSpace(): Promise<void> {
+    const { clock, log, engine, stopping } = this.#deps;
+    const trimmed = engine.trimmer.trimNow().catch((error) => {
+      log.debug("cannot delete the WAL of an ended registration yet", { error });
+    });
+    await Promise.race([trimmed, sleep(clock, START_RETRY_MS_MAX, stopping)]);
+  }
+
+  /**
+   * Replays the WALs of previous incarnations without writing, and serves reads of their streams. This incarnation has written
+   * nothing yet, and everything that it inherited from ended ones is in data objects.
+   */
+  async #serveReads(): Promise<void> {
+    const { metadata, log, wal } = this.#deps;
+    if (wal.kind !== "local") return;
+    try {
+      for (const name of this.previousIncarnations.names) {
+        await this.previousIncarnations.inspect(name);
+        this.#onReadable(name);
+      }
+      if (metadata.registration !== null) this.#onReadable(metadata.registration);
+      this.#phase = "degraded";
+      this.#onDegraded();
+    } catch (error) {
+      log.warn("cannot read the WAL of a previous incarnation yet", { error });
+    }
+  }
+}

@@ -1,0 +1,80 @@
+/**
+ * Background maintenance of the cluster's object store: compaction, garbage collection, sweeps of payloads and scrubs. Every
+ * serving node runs these loops, but only the lease holder does the work.
+ */
+
+import { GarbageCollector } from "../../engine/gc/collector.ts";
+import { CompactionLoop } from "../../engine/merging/loop.ts";
+import { COMPACTION_SETTINGS } from "../../engine/merging/settings.ts";
+import { ScrubSchedule } from "../../engine/scrub/schedule.ts";
+import { Scrubber } from "../../engine/scrub/scrubber.ts";
+import { BackgroundLoop } from "../../lib/async/background-loop.ts";
+import { References, type ReferencesDeps } from "../../services/payloads/references.ts";
+import { PayloadSweeper, SWEEP_INTERVAL_MS } from "../../services/payloads/sweeper.ts";
+import type { NodeContext } from "./components.ts";
+
+/** Interval between checks of whether a scrub is due. */
+const SCRUB_POLL_MS = 60_000;
+/** Pause between rounds that delete destroyed objects. */
+const GC_INTERVAL_MS = 10_000;
+
+type MaintenanceDeps = Pick<
+  NodeContext,
+  "clock" | "random" | "log" | "store" | "wal" | "settings" | "metadata" | "deleteGuard" | "engine" | "stopping" | "onFatal"
+>;
+
+export class StoreMaintenance {
+  readonly compaction: CompactionLoop;
+  readonly gc: GarbageCollector;
+  readonly sweeper: PayloadSweeper;
+  readonly scrubber: Scrubber;
+  readonly loops: readonly Pick<BackgroundLoop, "start" | "stop" | "loopStats">[];
+
+  /** `isAllowed` returns true while this node is serving and holds the lease. */
+  constructor(deps: MaintenanceDeps, isAllowed: () => boolean, scan: ReferencesDeps["scan"]) {
+    const { clock, random, log, store, wal, metadata, deleteGuard: guard, settings, onFatal } = deps;
+    const { clusterId, scrubIntervalMs: intervalMs, compaction = COMPACTION_SETTINGS } = settings;
+    const common = { clusterId, clock, random, log, metadata, store, guard };
+    this.gc = new GarbageCollector({
+      ...common,
+      isAllowed: () => isAllowed() && metadata.isDatabaseClockSteady,
+      appliedByAll: () => metadata.appliedByAll(),
+    });
+    const references = new References({ view: metadata.view, engine: deps.engine, scan, stopping: deps.stopping });
+    this.sweeper = new PayloadSweeper({ ...common, references, isAllowed });
+    const walStore = wal.objects === undefined || wal.objects === store ? null : wal.objects;
+    this.scrubber = new Scrubber({ ...common, walStore, referencesOf: (scopeId) => references.of(scopeId, null) });
+    const scrubs = new ScrubSchedule({ scrubber: this.scrubber, intervalMs, isLeaseHeld: () => metadata.isLeaseHeld, clock });
+    this.compaction = new CompactionLoop({ ...common, settings: compaction, isAllowed, onFatal });
+    this.loops = [
+      new BackgroundLoop({
+        name: "removal",
+        task: "deleting destroyed objects",
+        intervalMs: GC_INTERVAL_MS,
+        clock,
+        logger: log,
+        round: () => this.gc.round(),
+        onFatal,
+      }),
+      new BackgroundLoop({
+        name: "scrub",
+        task: "checking whether a scrub is due",
+        intervalMs: SCRUB_POLL_MS,
+        clock,
+        logger: log,
+        round: async () => scrubs.poll(),
+        onFatal,
+      }),
+      new BackgroundLoop({
+        name: "payload_sweep",
+        task: "deleting unreferenced payloads",
+        intervalMs: SWEEP_INTERVAL_MS,
+        clock,
+        logger: log,
+        round: () => this.sweeper.round(),
+        onFatal,
+      }),
+      this.compaction,
+    ];
+  }
+}

@@ -1,0 +1,58 @@
+/** Checks that each bucket is reachable with the configured credentials, supports what a WAL needs, and agrees on the time. */
+
+import { probeObjectStore } from "../../../io/storage/object-store-probe.ts";
+import { openS3ObjectStore } from "../../../io/storage/s3/open.ts";
+import type { S3ObjectStore } from "../../../io/storage/s3/s3-object-store.ts";
+import { type S3Config, sameS3Location } from "../../../io/storage/s3/transport/config.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { messageOf } from "../../../lib/errors.ts";
+import { systemRandom } from "../../../lib/random.ts";
+import { silentLogger } from "../../../lib/telemetry/log.ts";
+import { bucketSettingWarnings, undeletedProbeWarning } from "../../backends/bucket-check.ts";
+import type { Settings } from "../../config/settings.ts";
+import type { Finding } from "./finding.ts";
+
+/** S3 rejects requests whose timestamp is off by 15 minutes. Smaller skews still work. */
+const SKEW_MS_REJECTED = 15 * 60_000;
+const SKEW_MS_OK = 60_000;
+
+export async function* checkBuckets({ storage, wal, clusterId }: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {
+  const objects = storage.kind === "s3" ? storage.config : null;
+  if (objects !== null) yield* checkBucketAccess("objects bucket", objects, clusterId, clock);
+  const isOther = wal.kind === "s3" && (objects === null || !sameS3Location(objects, wal.config));
+  if (isOther) yield* checkBucketAccess("WAL bucket", wal.config, clusterId, clock);
+}
+
+async function* checkBucketAccess(
+  what: string,
+  config: S3Config,
+  clusterId: string,
+  clock: Clock,
+): AsyncGenerator<Finding, void, undefined> {
+  let store: S3ObjectStore | null = null;
+  try {
+    store = await openS3ObjectStore({ config, clock, random: systemRandom, log: silentLogger });
+    const skewMs = await store.clockSkewMs();
+    if (skewMs !== null) yield describeSkew(`${what} clock`, skewMs);
+    const undeleted = undeletedProbeWarning(await probeObjectStore(store, clusterId, systemRandom));
+    yield { level: "ok", what, detail: `${store.description} is reachable and supports conditional writes` };
+    if (undeleted !== null) yield { level: "warn", what, detail: undeleted };
+    for (const warning of bucketSettingWarnings(await store.bucketSettings(`${clusterId}/`)))
+      yield { level: "warn", what, detail: warning };
+  } catch (error) {
+    yield { level: "fail", what, detail: messageOf(error) };
+  } finally {
+    await store?.close();
+  }
+}
+
+function describeSkew(what: string, skewMs: number): Finding {
+  // The store reports its time in whole seconds.
+  const seconds = Math.round(Math.abs(skewMs) / 1000);
+  if (seconds * 1000 <= SKEW_MS_OK) return { level: "ok", what, detail: `the store's clock and this machine's are ${seconds} s apart` };
+  const detail = `the clock of this machine is ${seconds} s ${skewMs > 0 ? "behind" : "ahead of"} the store's`;
+  const remedy = "synchronize the clock with NTP";
+  return seconds * 1000 < SKEW_MS_REJECTED
+    ? { level: "warn", what, detail: `${detail}; ${remedy}` }
+    : { level: "fail", what, detail: `${detail}, and the store rejects requests at 900 s or more; ${remedy}` };
+}

@@ -1,0 +1,186 @@
+/** Checks that the node's directories exist or can be created, have free space, and whether a process has locked them. */
+import fs from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { type MountKind, mountKindOf } from "../../../io/sql/sqlite/mount-table.ts";
+import { errnoOf, isPathMissing } from "../../../io/storage/file/errors.ts";
+import { messageOf } from "../../../lib/errors.ts";
+import { formatBytes } from "../../../lib/format-count.ts";
+import { BACKLOG_BYTES_DEFAULT, OBJECT_BYTES_TARGET, WAL_FILE_BYTES } from "../../../lib/limits.ts";
+import type { Settings } from "../../config/settings.ts";
+import type { Finding } from "./finding.ts";
+
+/** Space for the next WAL file and the next data object. With less, nothing can be written. */
+const FREE_BYTES_MIN = WAL_FILE_BYTES + OBJECT_BYTES_TARGET;
+/** Space for several full upload backlogs. */
+const FREE_BYTES_RECOMMENDED = 4 * BACKLOG_BYTES_DEFAULT;
+
+/** The process that last acquired a directory's lock. */
+export interface LockHolder {
+  readonly processId: number;
+  /** True if it still holds the lock, so a node is running there. */
+  readonly isAlive: boolean;
+}
+
+/** Returns null if the lock was released cleanly or never acquired. */
+export async function findHolder(directory: string): Promise<LockHolder | null> {
+  const lockPath = join(directory, "~lock");
+  const text = await fs.readFile(`${lockPath}.holder`, "utf8").catch(() => "");
+  const processId = /^\d+$/.test(text.trim()) ? Number(text) : null;
+  if (processId === null) return null;
+  return { processId, isAlive: (await isLocked(lockPath, processId)) ?? isRunning(processId) };
+}
+
+/** Reads the kernel's lock table, which does not disturb the lock. Returns null if the table is unavailable. */
+async function isLocked(lockPath: string, processId: number): Promise<boolean | null> {
+  try {
+    const { ino } = await fs.stat(lockPath);
+    const locks = await fs.readFile("/proc/locks", "utf8");
+    // number: POSIX ADVISORY WRITE pid major:minor:inode start end
+    return locks.split("\n").some((line) => new RegExp(`\\s${processId} [0-9a-f]+:[0-9a-f]+:${ino}\\s`).test(line));
+  } catch {
+    return null;
+  }
+}
+
+function isRunning(processId: number): boolean {
+  try {
+    process.kill(processId, 0);
+    return true;
+  } catch (error) {
+    return errnoOf(error) === "EPERM";
+  }
+}
+
+export async function* checkDirectories(settings: Settings, holder: LockHolder | null): AsyncGenerator<Finding, void, undefined> {
+  for (const { what, directory, isDatabase, flags } of directoriesOf(settings)) {
+    if (directory === null) yield { level: "warn", what, detail: `in memory: lost when the node stops; set ${flags} to use a disk` };
+    else yield* checkDirectory(what, directory, isDatabase, flags);
+  }
+  if (settings.wal.kind === "local") yield describeHolder(settings.wal.directory, holder);
+}
+
+interface NodeDirectory {
+  readonly what: string;
+  /** Null if the data is in memory. */
+  readonly directory: string | null;
+  readonly isDatabase: boolean;
+  readonly flags: string;
+}
+
+function directoriesOf({ metadata, storage, wal }: Settings): readonly NodeDirectory[] {
+  const directories: readonly NodeDirectory[] = [
+    {
+      what: "metadata folder",
+      directory: metadata.kind === "sqlite-file" ? dirname(metadata.path) : null,
+      isDatabase: true,
+      flags: "--data-dir or --meta-url",
+    },
+    {
+      what: "objects folder",
+      directory: storage.kind === "file" ? storage.directory : null,
+      isDatabase: false,
+      flags: "--data-dir or --storage",
+    },
+    { what: "WAL folder", directory: wal.kind === "local" ? wal.directory : null, isDatabase: true, flags: "--data-dir or --wal" },
+  ];
+  // Buckets and Postgres are checked in `buckets.ts` and `database.ts`.
+  const isElsewhere: Readonly<Record<string, boolean>> = {
+    "metadata folder": metadata.kind === "postgres",
+    "objects folder": storage.kind === "s3",
+    "WAL folder": wal.kind === "s3" || wal.kind === "postgres",
+  };
+  return directories.filter(({ what }) => isElsewhere[what] !== true);
+}
+
+async function* checkDirectory(
+  what: string,
+  directory: string,
+  isDatabase: boolean,
+  flags: string,
+): AsyncGenerator<Finding, void, undefined> {
+  const found = await findExisting(directory);
+  if (typeof found === "string") {
+    yield { level: "fail", what, detail: `${directory} cannot be used: ${found}; fix it, or choose another directory with ${flags}` };
+    return;
+  }
+  const { path } = found;
+  const accessError = await fs.access(path, fs.constants.W_OK | fs.constants.X_OK).then(
+    () => null,
+    (error: unknown) => errnoOf(error) ?? messageOf(error),
+  );
+  if (accessError !== null) {
+    yield {
+      level: "fail",
+      what,
+      detail: `${path} is not writable (${accessError}); grant write permission, or choose another directory with ${flags}`,
+    };
+    return;
+  }
+  yield {
+    level: "ok",
+    what,
+    detail: path === directory ? `${directory} exists and is writable` : `${directory} does not exist yet and can be created`,
+  };
+  yield* checkFreeSpace(what, path, flags);
+  yield* checkMount(what, path, isDatabase, flags);
+}
+
+/** Returns the directory or its nearest existing ancestor. Returns a string with the reason if there is none. */
+async function findExisting(directory: string): Promise<{ readonly path: string } | string> {
+  for (let path = directory; ; path = dirname(path)) {
+    try {
+      if ((await fs.stat(path)).isDirectory()) return { path };
+      return `${path} is not a directory`;
+    } catch (error) {
+      if (!isPathMissing(error) || path === dirname(path)) return messageOf(error);
+    }
+  }
+}
+
+async function* checkFreeSpace(what: string, path: string, flags: string): AsyncGenerator<Finding, void, undefined> {
+  const { bavail, bsize } = await fs.statfs(path);
+  const freeBytes = bavail * bsize;
+  const free = `${formatBytes(freeBytes)} free`;
+  const remedy = `free up space, or choose another directory with ${flags}`;
+  const at = `${what.replace(" folder", "")} space`;
+  if (freeBytes < FREE_BYTES_MIN)
+    yield { level: "fail", what: at, detail: `${free}, appends need ${formatBytes(FREE_BYTES_MIN)}; ${remedy}` };
+  else if (freeBytes < FREE_BYTES_RECOMMENDED)
+    yield { level: "warn", what: at, detail: `${free}, less than ${formatBytes(FREE_BYTES_RECOMMENDED)}; ${remedy}` };
+  else yield { level: "ok", what: at, detail: free };
+}
+
+async function* checkMount(what: string, path: string, isDatabase: boolean, flags: string): AsyncGenerator<Finding, void, undefined> {
+  const mount = await readMountKind(path);
+  if (mount === null || mount.kind === "local") return;
+  const at = `${what.replace(" folder", "")} file system`;
+  const isFatal = mount.kind === "network" && what === "metadata folder";
+  const risk = isDatabase ? "file locks may be unreliable, and SQLite may be corrupted" : "its errors and delays will affect the node";
+  yield {
+    level: isFatal ? "fail" : "warn",
+    what: at,
+    detail: `${path} is on ${mount.fileSystem}, which may be shared with other hosts: ${risk}; use a local disk (${flags})`,
+  };
+}
+
+/** Returns null if the system does not report its mounts. */
+async function readMountKind(path: string): Promise<MountKind | null> {
+  try {
+    return mountKindOf(await fs.readFile("/proc/self/mountinfo", "utf8"), await fs.realpath(path));
+  } catch {
+    return null;
+  }
+}
+
+function describeHolder(directory: string, holder: LockHolder | null): Finding {
+  const what = "lock";
+  if (holder === null) return { level: "ok", what, detail: `no node runs on ${directory}` };
+  const { processId, isAlive } = holder;
+  if (isAlive)
+    return { level: "ok", what, detail: `a node runs on ${directory}: process ${processId}; a second one would refuse to start` };
+  return {
+    level: "ok",
+    what,
+    detail: `process ${processId} did not shut down cleanly; no action needed: the next start recovers all acknowledged records`,
+  };
+}

@@ -1,0 +1,69 @@
+/**
+ * Finds problems that could keep a node from starting or running well. It can run before or alongside the node and changes nothing:
+ * it creates no files, takes no locks and sends the node only read-only requests. The exception is a bucket, where it creates and
+ * deletes a small object, because nothing else shows whether writes work.
+ *
+ * - `directories.ts`: directories, free space, file systems, and whether a node is running on them.
+ * - `buckets.ts`: buckets, credentials, and the store's clock.
+ * - `database.ts`: the database.
+ * - `metadata.ts`: the snapshot and the command log in it.
+ * - `stores.ts`: whether the stores belong to this database, or are empty if the database is missing.
+ * - `ports.ts`: the listeners' addresses.
+ * - `tls.ts`: the certificate, its key and the trusted roots.
+ * - `system.ts`: open files, and the clock.
+ */
+import { join } from "node:path";
+import type { Clock } from "../../../lib/clock.ts";
+import { automaticRangeWarning } from "../../config/node-id.ts";
+import { authWarning, formatListenAddress, type Settings, schemeOf, unreachableAddressWarning } from "../../config/settings.ts";
+import { checkBuckets } from "./buckets.ts";
+import { checkDatabase } from "./database.ts";
+import { checkDirectories, findHolder } from "./directories.ts";
+import type { Finding } from "./finding.ts";
+import { checkPorts, isNodeOf } from "./ports.ts";
+import { checkIdentity, checkMissingDatabase } from "./stores.ts";
+import { checkClock, checkOpenFiles, readClocks } from "./system.ts";
+import { checkTls } from "./tls.ts";
+
+/** Yields findings as the checks finish. `settings` are those of the node to check. */
+export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {
+  const before = readClocks(clock);
+  const lockDirectory = lockDirectoryOf(settings);
+  const holder = lockDirectory === null ? null : await findHolder(lockDirectory);
+  yield* checkDirectories(settings, holder);
+  yield* checkBuckets(settings, clock);
+  const { findings, lastWriteMs, clusterIdentity, absence } = await checkDatabase(settings.metadata, clock);
+  const missing = absence === null ? null : await checkMissingDatabase(absence, settings, clock);
+  const other = absence !== null || clusterIdentity === null ? null : await checkIdentity(clusterIdentity, settings, clock);
+  const mismatch = missing ?? other;
+  if (mismatch === null) yield* findings;
+  else yield mismatch;
+  // No node can be running on a missing database.
+  const isRunning = lockDirectory === null && absence === null ? await isNodeOf(settings, clusterIdentity) : holder?.isAlive === true;
+  yield* checkPorts(settings, isRunning);
+  const unreachable = unreachableAddressWarning(settings);
+  if (unreachable !== null) yield { level: "warn", what: "advertised address", detail: unreachable };
+  yield* checkTls(settings, clock.nowMs());
+  const plainText = authWarning(settings);
+  if (plainText !== null) yield { level: "warn", what: "TLS", detail: plainText };
+  yield* checkNodeId(settings);
+  yield await checkOpenFiles();
+  yield checkClock(before, readClocks(clock), lastWriteMs);
+}
+
+/** Shows an automatic node's advertised URLs, because it may have found them itself. */
+function checkNodeId(settings: Settings): readonly Finding[] {
+  const what = "node id";
+  const warning = automaticRangeWarning(settings);
+  if (warning !== null) return [{ level: "warn", what, detail: warning }];
+  if (settings.isNodeIdAutomatic !== true) return [];
+  const listeners = [settings.pico, settings.durableStreams].filter((listener) => listener !== null);
+  const urls = listeners.map(({ advertisedUrl, listen }) => advertisedUrl ?? `${schemeOf(settings)}://${formatListenAddress(listen)}`);
+  return [{ level: "ok", what, detail: `chosen at startup; other nodes must reach this one at ${urls.join(" and ")}` }];
+}
+
+/** Returns the directory that a node locks: its WAL directory, or its node id directory (`node/backends/node-id-lock.ts`). Null if neither. */
+function lockDirectoryOf({ metadata, nodeId, wal }: Settings): string | null {
+  if (wal.kind === "local") return wal.directory;
+  return metadata.kind === "sqlite-file" ? join(`${metadata.path}.nodes`, String(nodeId)) : null;
+}

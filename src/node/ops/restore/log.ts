@@ -1,0 +1,164 @@
+/**
+ * Rebuilds the command log from the mirror. The newest complete snapshot and the rows after it are imported into a new database,
+ * then loaded and applied by the regular metadata log. If a snapshot is corrupt, the previous one is used.
+ */
+
+import type { LogRow, SqlStore } from "../../../io/sql/sql-store.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { decodeBatch } from "../../../metadata/commands/command-format.ts";
+import { MetadataLog } from "../../../metadata/metadata-log.ts";
+import { type CorruptChunk, findMirror, type MirrorContents, readMirroredLog } from "../../../metadata/mirror/mirror-reader.ts";
+import { mirrorPrefix } from "../../../metadata/mirror/object-format.ts";
+import { mirroredRows, readSnapshotManifest } from "../../../metadata/mirror/snapshot-reader.ts";
+import { streamsCreatedBy } from "../../../metadata/state/changed-streams.ts";
+import type { RestoreOptions } from "./options.ts";
+
+export class RestoredLog {
+  readonly #options: RestoreOptions;
+  /** The index of the snapshot that was used, or 0 if the whole log was replayed without one. */
+  readonly snapshotIndex: number;
+  readonly sql: SqlStore;
+  readonly #createdIds = new Set<number>();
+  readonly #losses: string[] = [];
+  /** Keys of the chunks that were listed. */
+  readonly #chunkKeys: ReadonlySet<string>;
+  #metadata: MetadataLog | null = null;
+
+  private constructor(options: RestoreOptions, contents: MirrorContents, snapshotIndex: number, sql: SqlStore) {
+    this.#options = options;
+    this.#chunkKeys = new Set(contents.chunks.map(({ key }) => key));
+    this.snapshotIndex = snapshotIndex;
+    this.sql = sql;
+  }
+
+  /**
+   * Appends skipped snapshots to `problems`. Throws `settings` (with `isStartup`) if the store has no mirror, and `corrupt` if the
+   * mirror is unusable. Closes the database on failure.
+   */
+  static async load(options: RestoreOptions, problems: string[]): Promise<RestoredLog> {
+    const { store, clusterId } = options;
+    const contents = await findMirror(store, clusterId);
+    if (contents.chunks.length === 0 && contents.snapshots.length === 0) {
+      throw new PicoError(
+        "settings",
+        `${store.description} has no command log mirror under ${mirrorPrefix(clusterId)}; check --storage and --cluster-id`,
+        { isStartup: true },
+      );
+    }
+    for (const index of [...contents.snapshots, 0]) {
+      try {
+        return await RestoredLog.#loadFrom(options, contents, index);
+      } catch (error) {
+        if (!isPicoError(error, "corrupt")) throw error;
+        problems.push(`${index === 0 ? "the log from its start" : `the snapshot at ${index}`} could not be used: ${error.message}`);
+      }
+    }
+    throw new PicoError("corrupt", `not restored: the mirror in ${store.description} is corrupt: ${problems.join("; ")}`, {
+      where: mirrorPrefix(clusterId),
+    });
+  }
+
+  static async #loadFrom(options: RestoreOptions, contents: MirrorContents, snapshotIndex: number): Promise<RestoredLog> {
+    const loading = new RestoredLog(options, contents, snapshotIndex, await options.openDatabase());
+    try {
+      await loading.#read(contents);
+      return loading;
+    } catch (error) {
+      await loading.close();
+      throw error;
+    }
+  }
+
+  get metadata(): MetadataLog {
+    if (this.#metadata === null) throw new PicoError("internal", "a restored log is used before it is loaded");
+    return this.#metadata;
+  }
+
+  /** The ids of the streams that the restored snapshot and rows create. The ids of a block are assigned in order. */
+  get createdIds(): ReadonlySet<number> {
+    return this.#createdIds;
+  }
+
+  /** Describes the parts of the mirror that cannot be read. Only a forced restore continues without them. */
+  get losses(): readonly string[] {
+    return this.#losses;
+  }
+
+  /** Returns true if another process has written to the mirror since it was listed. */
+  async hasMirrorAdvanced(): Promise<boolean> {
+    const { store, clusterId } = this.#options;
+    const { chunks } = await findMirror(store, clusterId);
+    return chunks.some(({ key }) => !this.#chunkKeys.has(key));
+  }
+
+  async close(): Promise<void> {
+    await this.#metadata?.stop();
+    await this.sql.close();
+  }
+
+  /** Throws `corrupt` if the snapshot or the log is corrupt, or if they do not match. */
+  async #read(contents: MirrorContents): Promise<void> {
+    const { store, clusterId, clock, random, log, onProgress } = this.#options;
+    const { sql, snapshotIndex } = this;
+    let identity = snapshotIndex === 0 ? null : await this.#importSnapshot();
+    let rows = 0;
+    const from = Math.max(1, snapshotIndex);
+    const end = await readMirroredLog(store, clusterId, contents.chunks, from, async (logRows, clusterIdentity) => {
+      if (identity === null) await sql.open(clusterIdentity);
+      identity ??= clusterIdentity;
+      if (identity !== clusterIdentity) throw new PicoError("corrupt", `two databases were mirrored below ${mirrorPrefix(clusterId)}`, {});
+      await sql.importPart({ snapshotRows: [], snapshotHead: null, logRows });
+      this.#recordCreatedIds(logRows);
+      rows += logRows.length;
+      onProgress({ step: "log", done: rows });
+    });
+    if (end.resumesAt !== null) {
+      throw new PicoError(
+        "corrupt",
+        `the mirrored log has a gap: it stops at ${end.lastIndex} and resumes at ${end.resumesAt} (${reasonsOf(end.corruptChunks) || "the objects in between are missing"})`,
+        { where: mirrorPrefix(clusterId) },
+      );
+    }
+    if (end.lastIndex < from) throw new PicoError("corrupt", `the log has no row ${from}: ${reasonsOf(end.corruptChunks)}`, {});
+    this.#metadata = await MetadataLog.open({
+      store: sql,
+      clock,
+      random,
+      logger: log,
+      onFatal: (error) => log.error("the restore failed", { error }),
+    });
+    for (const { streamId } of this.#metadata.view.streams()) this.#createdIds.add(streamId);
+    // Only rows that no other chunk holds are lost: a node that reads back a corrupt chunk writes its rows again.
+    const lostTail = end.corruptChunks.filter(({ first }) => first > end.lastIndex);
+    if (lostTail.length > 0) this.#losses.push(`the last commands of the log cannot be read (${reasonsOf(lostTail)})`);
+  }
+
+  #recordCreatedIds(rows: readonly LogRow[]): void {
+    for (const row of rows) {
+      for (const command of decodeBatch(row.payload, `log row ${row.index}`).commands) {
+        for (const { streamId } of streamsCreatedBy(command)) this.#createdIds.add(streamId);
+      }
+    }
+  }
+
+  /** Returns the cluster identity. */
+  async #importSnapshot(): Promise<string> {
+    const { store, clusterId, onProgress } = this.#options;
+    const { sql, snapshotIndex: index } = this;
+    const manifest = await readSnapshotManifest(store, clusterId, index);
+    if (manifest === null) throw new PicoError("corrupt", `the manifest of the snapshot at ${index} is missing`, {});
+    await sql.open(manifest.clusterIdentity);
+    let rows = 0;
+    for await (const snapshotRows of mirroredRows(store, clusterId, manifest)) {
+      await sql.importPart({ snapshotRows, snapshotHead: null, logRows: [] });
+      rows += snapshotRows.length;
+      onProgress({ step: "snapshot", done: rows });
+    }
+    await sql.importPart({ snapshotRows: [], snapshotHead: manifest.head, logRows: [] });
+    return manifest.clusterIdentity;
+  }
+}
+
+function reasonsOf(chunks: readonly CorruptChunk[]): string {
+  return chunks.map(({ reason }) => reason).join("; ");
+}

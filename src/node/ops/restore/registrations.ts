@@ -1,0 +1,125 @@
+/**
+ * Repairs the registrations of a restored log. Registrations that have a WAL in the store but are missing from the log are
+ * registered again. The restore then registers itself with an epoch above all known ones, and fences every node that ran on the
+ * lost database.
+ */
+import { PicoError } from "../../../lib/errors.ts";
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
+import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../lib/limits.ts";
+import { randomHex } from "../../../lib/random.ts";
+import type { Command, Outcome } from "../../../metadata/commands/command.ts";
+import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../../metadata/commands/command-format.ts";
+import type { CommandOf } from "../../../metadata/commands/outcome.ts";
+import { lastStartedSlots, persistedSlots } from "../../../metadata/membership/persisted-slots.ts";
+import type { MetadataLog } from "../../../metadata/metadata-log.ts";
+import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
+import type { RestoredLog } from "./log.ts";
+import type { RestoreOptions } from "./options.ts";
+
+/** How many ids to skip: far more than can have been assigned since the last mirrored command. */
+const RESTORE_STREAM_ID_GAP = 2 ** 36;
+const RESTORE_OBJECT_ID_GAP = 2 ** 32;
+
+/**
+ * Re-creates the registrations that have a WAL but no register command. Throws `corrupt` if the log has a later epoch of the same
+ * node. `others` are applied in the same row as each registration, because after the last one there may be no sign left that
+ * commands were lost.
+ */
+export async function recreateRegistrations(
+  options: Pick<RestoreOptions, "wal" | "random">,
+  { sql, metadata }: Pick<RestoredLog, "sql" | "metadata">,
+  others: readonly Command[] = [],
+): Promise<readonly RegistrationName[]> {
+  const { wal, random } = options;
+  const found = [...(await wal.registrations())];
+  const unknown = found.filter((name) => metadata.view.registration(name) === null);
+  unknown.sort((left, right) => left.nodeId - right.nodeId || left.nodeEpoch - right.nodeEpoch);
+  for (const name of unknown) {
+    // Nodes that start concurrently on a database that lost commands re-create the same registrations.
+    if (metadata.view.registration(name) !== null) continue;
+    const replaces = metadata.view.node(name.nodeId)?.lastEpoch ?? null;
+    if (replaces !== null && name.nodeEpoch <= replaces) {
+      throw new PicoError(
+        "corrupt",
+        `the WAL of ${formatRegistration(name)} is in ${wal.description}, but the command log contains only a later epoch of that node`,
+        {},
+      );
+    }
+    const payload = encodeBatch([registerCommand(options, metadata, name, replaces), ...others].map(encodeCommand));
+    const fences = replaces === null ? [] : [{ victim: { nodeId: name.nodeId, nodeEpoch: replaces }, counter: null }];
+    await sql.insertBatch({ rowId: randomHex(random, 16), proposer: name, batch: 0, payload, fences });
+    await metadata.catchUp();
+  }
+  return unknown;
+}
+
+/** The findings that a restore writes to the restored log. */
+export interface RestoreRegistration {
+  /** Registrations whose WAL is permanently lost. */
+  readonly lost: readonly RegistrationEntry[];
+  /** The highest ids that were seen anywhere. */
+  readonly streamIdMax: number;
+  readonly objectIdMax: number;
+}
+
+/** Registers the restore, fences live registrations, ends lost ones and raises the ids. Then ends and returns its own registration. */
+export async function registerRestore(
+  options: RestoreOptions,
+  { metadata }: RestoredLog,
+  seen: RestoreRegistration,
+): Promise<RegistrationName> {
+  const { nodeId, clock } = options;
+  const replaces = metadata.view.node(nodeId)?.lastEpoch ?? null;
+  const self = { nodeId, nodeEpoch: Math.max(clock.nowMs(), (replaces ?? -1) + 1) };
+  const command = registerCommand(options, metadata, self, replaces);
+  assertApplied("register", await metadata.register(command, null, persistedSlots(metadata.view, self.nodeId, command.slots)));
+  for (const { name, state } of [...metadata.view.registrations()]) {
+    if (state !== "live" || sameRegistration(name, self)) continue;
+    // Its database is gone, so a process still running on it is no longer part of this cluster.
+    assertApplied("fence", await metadata.propose({ type: "fence", victim: name }, [{ victim: name, counter: null }]).outcome);
+  }
+  for (const { name, committedNumber } of seen.lost) {
+    await propose(metadata, { type: "end", victim: name, lastNumber: committedNumber, successor: null });
+  }
+  await propose(metadata, raiseIds(metadata, seen));
+  assertApplied("end", await metadata.end(0));
+  return self;
+}
+
+/** Returns a command that raises the next ids above all assigned ones, including those assigned by lost commands. */
+export function raiseIds(
+  { nextIds: { nextStreamId, nextObjectId } }: Pick<MetadataLog, "nextIds">,
+  { streamIdMax, objectIdMax }: Pick<RestoreRegistration, "streamIdMax" | "objectIdMax">,
+): Command {
+  return {
+    type: "raise_ids",
+    nextStreamId: Math.max(nextStreamId, streamIdMax + 1) + RESTORE_STREAM_ID_GAP,
+    nextObjectId: Math.max(nextObjectId, objectIdMax + 1) + RESTORE_OBJECT_ID_GAP,
+  };
+}
+
+function registerCommand(
+  { wal }: Pick<RestoreOptions, "wal">,
+  { view }: MetadataLog,
+  node: RegistrationName,
+  replaces: number | null,
+): CommandOf<"register"> {
+  return {
+    type: "register",
+    node,
+    addresses: { pico: null, durableStreams: null, admin: null },
+    wal: { kind: wal.kind, description: wal.description },
+    slots: lastStartedSlots(view, node.nodeId) ?? 1,
+    failoverTimeoutMs: FAILOVER_TIMEOUT_MS_DEFAULT,
+    commandVersion: COMMAND_VERSION,
+    replaces,
+  };
+}
+
+async function propose(metadata: MetadataLog, command: Command): Promise<void> {
+  assertApplied(command.type, await metadata.propose(command).outcome);
+}
+
+function assertApplied(what: string, outcome: Outcome): void {
+  if (!outcome.applied) throw new PicoError("internal", `the restore's ${what} command was rejected (${outcome.code})`);
+}

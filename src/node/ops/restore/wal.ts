@@ -1,0 +1,112 @@
+/**
+ * Scans the WALs during a restore, to find what the next startup will replay, what is lost, and which streams are unknown.
+ *
+ * If a registration has no segments in the bucket that it recorded, it wrote nothing or everything was uploaded. A bucket with a
+ * different name may be a copy or an alias, and then the same holds. It may also be the wrong bucket, with the acknowledged records
+ * elsewhere. Only the operator can distinguish these cases.
+ */
+
+import { inspectWal, takeOverWal } from "../../../engine/recovery/wal-takeover.ts";
+import { decodeWalEntries } from "../../../engine/wal/entry.ts";
+import { describeSegment } from "../../../engine/wal/segment-format.ts";
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
+import { STREAM_IDS_PER_RESERVATION } from "../../../lib/limits.ts";
+import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import { hasWalLocation } from "../../backends/consistency-check.ts";
+import type { RestoredLog } from "./log.ts";
+import type { RestoreOptions } from "./options.ts";
+
+/** A stream that has records in the WAL but is unknown to the restored state. */
+export interface LostStream {
+  readonly streamId: number;
+  readonly records: number;
+}
+
+export interface WalFindings {
+  readonly segments: number;
+  readonly bytes: number;
+  readonly streamIdMax: number;
+  readonly lostStreams: readonly LostStream[];
+  /** Registrations whose WAL was on a disk that is not here. */
+  readonly lost: readonly RegistrationEntry[];
+  /** Registrations that wrote to a bucket with a different name and have no segments here. */
+  readonly moved: readonly RegistrationEntry[];
+  readonly losses: readonly string[];
+}
+
+/** Throws `corrupt` if a WAL is corrupt. Store errors are rethrown. Writes nothing. */
+export async function scanWals(options: RestoreOptions, log: RestoredLog): Promise<WalFindings> {
+  const { wal, clock, random, onProgress } = options;
+  const { view } = log.metadata;
+  const found = { segments: 0, bytes: 0, streamIdMax: 0 };
+  const lost: RegistrationEntry[] = [];
+  const moved: RegistrationEntry[] = [];
+  const present = await wal.registrations();
+  const records = new Map<number, number>();
+  for (const entry of view.registrations()) {
+    if (entry.state === "ended") continue;
+    const isHere = present.some((name) => sameRegistration(name, entry.name));
+    if (!isHere && (entry.wal.kind === "local" || wal.kind === "local")) {
+      lost.push(entry);
+      continue;
+    }
+    if (!isHere && !hasWalLocation(entry, wal)) moved.push(entry);
+    const position = entry.fencedNumber ?? entry.committedNumber;
+    const taken = await inspectWal({ store: wal, clock, random, registration: entry.name, position });
+    for await (const { number, bytes, segment } of taken.segments()) {
+      found.segments += 1;
+      found.bytes += bytes.length;
+      onProgress({ step: "wal", done: found.bytes });
+      for (const { streamId, batch } of decodeWalEntries(segment.body, describeSegment(entry.name, number))) {
+        found.streamIdMax = Math.max(found.streamIdMax, streamId);
+        if (view.streamById(streamId) === null) records.set(streamId, (records.get(streamId) ?? 0) + (batch?.count ?? 0));
+      }
+    }
+  }
+  const isDeleted = deletedIds(view, log.createdIds);
+  // A split or merge writes the first state of its children before its command, so the WAL may know streams without records.
+  const lostStreams = [...records]
+    .filter(([streamId, count]) => count > 0 && !isDeleted(streamId))
+    .map(([streamId, count]) => ({ streamId, records: count }))
+    .sort((left, right) => left.streamId - right.streamId);
+  const describe = ({ name, wal: { description } }: RegistrationEntry) =>
+    `records that ${formatRegistration(name)} acknowledged but did not upload were in the WAL ${description}, and are missing from ${wal.description}`;
+  const losses = [
+    ...lost.map(describe),
+    ...moved.map(
+      (entry) =>
+        `${describe(entry)} (nothing is lost if this WAL is a complete copy of that one or was renamed; otherwise select that WAL with --wal)`,
+    ),
+  ];
+  return { ...found, lostStreams, lost, moved, losses };
+}
+
+/**
+ * Ends the WALs of registrations that wrote to a bucket with a different name. If it is really the same bucket, they can no longer
+ * write. Either way, the next startup finds their tombstones here. Throws the errors of `takeOverWal`.
+ */
+export async function endMovedWals(
+  { wal, clock, random }: RestoreOptions,
+  { metadata }: RestoredLog,
+  moved: WalFindings["moved"],
+  takenBy: RegistrationName,
+): Promise<void> {
+  for (const { name } of moved) {
+    const entry = metadata.view.registration(name);
+    const position = entry?.fencedNumber ?? entry?.committedNumber ?? 0;
+    await takeOverWal({ store: wal, clock, random, registration: name, position, takenBy });
+  }
+}
+
+/**
+ * Returns a function that determines whether an unknown stream id belongs to a deleted stream. A registration assigns the ids of a
+ * block in order, so an id above the block's highest known id was created after the log ends.
+ */
+function deletedIds(view: View, created: ReadonlySet<number>): (streamId: number) => boolean {
+  const firsts = [...view.registrations()].flatMap(({ streamIdBlocks }) => streamIdBlocks);
+  const blockOf = (streamId: number) => firsts.find((first) => streamId >= first && streamId < first + STREAM_IDS_PER_RESERVATION) ?? 0;
+  const highest = new Map<number, number>();
+  for (const streamId of created) highest.set(blockOf(streamId), Math.max(highest.get(blockOf(streamId)) ?? 0, streamId));
+  return (streamId) => streamId <= (highest.get(blockOf(streamId)) ?? 0);
+}

@@ -1,0 +1,147 @@
+/**
+ * Turns credentials into grants, from this node's view. A credential is verified once; after that a check is two lookups in memory.
+ * No check sends the database a request, not even for an unknown token.
+ */
+import { type Audience, ROOT_SCOPE, type Scope } from "../../lib/auth/scope.ts";
+import { parseToken } from "../../lib/auth/token-format.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
+import { LruMap } from "../../lib/collections/lru-map.ts";
+import { PicoError, unavailable } from "../../lib/errors.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { hasPeers } from "../../metadata/log/refresh-view.ts";
+import type { TokenEntry } from "../../metadata/state/entries.ts";
+import { Grant, type GrantSource } from "./grant.ts";
+import { GrantWatch } from "./grant-watch.ts";
+import { ANONYMOUS_ID } from "./scope-input.ts";
+import { claimedSignerOf, isSignedToken, type ScopeClaims, verifyToken } from "./signed-token.ts";
+import { isSecretOf } from "./verifier.ts";
+
+const CACHED_GRANTS_MAX = 20_000;
+/** How long a token that this node does not know waits for the next read of the command log, and how often it looks. */
+const VIEW_WAIT_MS = 1000;
+const VIEW_CHECK_MS = 10;
+
+const NO_FLAGS = { read: false, write: false };
+
+export interface AuthenticatorDeps {
+  readonly clock: Clock;
+  readonly metadata: Pick<Metadata, "view" | "viewAgeMs" | "registration" | "onApplied" | "catchUp">;
+  /** Returns the cluster secret, or null until it is loaded. */
+  readonly secret: () => string | null;
+}
+
+export class Authenticator {
+  readonly #source: GrantSource;
+  /** By credential. */
+  readonly #grants = new LruMap<string, Grant>(CACHED_GRANTS_MAX);
+  #anonymous: Grant | null = null;
+
+  constructor(private readonly deps: AuthenticatorDeps) {
+    const { clock, metadata } = deps;
+    const watch = new GrantWatch(clock);
+    this.#source = { nowMs: () => clock.nowMs(), token: (id) => metadata.view.token(id), watch: (grant, end) => watch.add(grant, end) };
+    metadata.onApplied((commands) => {
+      if (commands.some(({ type }) => type === "revoke_token")) watch.check();
+    });
+  }
+
+  /** Throws `unavailable` until it is loaded. */
+  get clusterSecret(): string {
+    const secret = this.deps.secret();
+    if (secret === null) throw unavailable("this node has not loaded the cluster secret yet, which signed tokens need");
+    return secret;
+  }
+
+  /** The grant of requests without a credential, or null if they are not allowed. */
+  anonymous(audience: Audience): Grant | null {
+    const token = this.deps.metadata.view.token(ANONYMOUS_ID);
+    if (token === null || !token.scope.audiences.includes(audience)) return null;
+    if (this.#anonymous?.token !== token) this.#anonymous = new Grant(this.#source, "anonymous", token, token.scope);
+    return this.#anonymous.isValid ? this.#anonymous : null;
+  }
+
+  /** Fails with `unauthenticated`. `requestHash` identifies the request, for the token of a redirect. */
+  authenticate(credential: string, audience: Audience, requestHash?: () => string): Grant | Promise<Grant> {
+    const known = this.#grants.get(credential);
+    if (known?.isValid === true) return checkAudience(known, audience);
+    return this.#verify(credential, requestHash).then((grant) => {
+      grant.checkValid();
+      return checkAudience(grant, audience);
+    });
+  }
+
+  /** A token that was just issued on another node may not be in the view yet. */
+  async #verify(credential: string, requestHash: (() => string) | undefined): Promise<Grant> {
+    const verify = isSignedToken(credential) ? () => this.#verifySigned(credential, requestHash) : () => this.#verifyStored(credential);
+    const grant = (await verify()) ?? ((await this.#awaitView()) ? await verify() : null);
+    if (grant !== null) return grant;
+    const remedy =
+      this.deps.metadata.view.tokenCount === 0 ? "no token exists yet, so create the first with pico auth init" : "get a new one";
+    throw unauthenticated(`the token is unknown, revoked or expired; ${remedy}`);
+  }
+
+  #verifyStored(credential: string): Grant | null {
+    const given = parseToken(credential);
+    if (given === null) throw malformed();
+    const token = this.deps.metadata.view.token(given.id);
+    if (token === null || !isSecretOf(token.verifier, given.secret)) return null;
+    return this.#remember(credential, new Grant(this.#source, "stored", token, token.scope));
+  }
+
+  async #verifySigned(credential: string, requestHash: (() => string) | undefined): Promise<Grant | null> {
+    const signerId = claimedSignerOf(credential);
+    if (signerId === undefined) throw malformed();
+    const signer = signerId === null ? null : this.deps.metadata.view.token(signerId);
+    const verified = signerId !== null && signer === null ? null : await verifyToken(this.clusterSecret, signer, credential);
+    if (verified === null) return null;
+    const { claims, expiresAtMs } = verified;
+    if (signer === null) return new Grant(this.#source, "database", null, { ...ROOT_SCOPE, audiences: ["admin"], expiresAtMs });
+    if (!("request" in claims)) {
+      return this.#remember(credential, new Grant(this.#source, "signed", signer, scopeOf(signer, claims as ScopeClaims, expiresAtMs)));
+    }
+    if (claims.request !== requestHash?.() || this.deps.clock.nowMs() >= expiresAtMs) {
+      throw unauthenticated(
+        "the access_token of a redirect or a payload is valid only briefly, and only for that request; get a new URL, or send the token itself",
+      );
+    }
+    // The redirect's expiry limits when the request may begin. A live read then lasts as long as the token.
+    return new Grant(this.#source, "stored", signer, signer.scope);
+  }
+
+  #remember(credential: string, grant: Grant): Grant {
+    this.#grants.set(credential, grant);
+    return grant;
+  }
+
+  /** Waits until the log has been read, which happens several times a second anyway. Returns false if the view was current already. */
+  async #awaitView(): Promise<boolean> {
+    const { clock, metadata } = this.deps;
+    if (!hasPeers(metadata)) return false;
+    const startMs = clock.monotonicMs();
+    for (let waitedMs = 0; waitedMs < VIEW_WAIT_MS; ) {
+      await sleep(clock, VIEW_CHECK_MS);
+      waitedMs = clock.monotonicMs() - startMs;
+      if (metadata.viewAgeMs <= waitedMs) return true;
+    }
+    // Clients take a 401 as final, but this token may be valid.
+    throw unavailable("this node does not know the token, and cannot read the latest tokens from the database");
+  }
+}
+
+function scopeOf(signer: TokenEntry, { streams, ops, aud }: ScopeClaims, expiresAtMs: number): Scope {
+  const groups = { stream: NO_FLAGS, tokens: NO_FLAGS, admin: NO_FLAGS };
+  return { streams, tokens: [], groups, ops, audiences: aud, autoPrefixStreams: signer.scope.autoPrefixStreams, expiresAtMs };
+}
+
+function checkAudience(grant: Grant, audience: Audience): Grant {
+  if (grant.scope.audiences.includes(audience)) return grant;
+  throw unauthenticated(`the token is not valid on this listener; use one whose audiences include ${audience}`);
+}
+
+function malformed(): PicoError {
+  return unauthenticated("the token is malformed; send all of it, as it was printed when it was issued");
+}
+
+function unauthenticated(message: string): PicoError {
+  return new PicoError("unauthenticated", message);
+}

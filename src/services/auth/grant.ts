@@ -1,0 +1,118 @@
+/** What one credential may do: the result of authentication, against which a request is authorized. A check reads only memory. */
+import { hasExpired, type Permission, type Scope } from "../../lib/auth/scope.ts";
+import { PicoError } from "../../lib/errors.ts";
+import type { TokenEntry } from "../../metadata/state/entries.ts";
+import { namePrefixOf } from "./scope-input.ts";
+import { isConfined, matches, matchesPrefix, permissionsOf } from "./scope-rules.ts";
+
+/** A `database` grant proves access to the cluster secret, so it may issue any token. */
+export type GrantKind = "stored" | "signed" | "anonymous" | "database";
+
+export interface GrantSource {
+  nowMs(): number;
+  /** The token that has this id now. */
+  token(id: string): TokenEntry | null;
+  watch(grant: Grant, onEnded: () => void): () => void;
+}
+
+/** How many matchers a refusal lists. */
+const MATCHERS_SHOWN_MAX = 3;
+
+export class Grant {
+  /** Stream names in requests are relative to it. Null if they are absolute. */
+  readonly namePrefix: string | null;
+  readonly coversAllStreams: boolean;
+  readonly #permissions: ReadonlySet<Permission>;
+
+  constructor(
+    private readonly source: GrantSource,
+    readonly kind: GrantKind,
+    /** The stored token, or the one that signed this one. Null for `database`. */
+    readonly token: TokenEntry | null,
+    readonly scope: Scope,
+  ) {
+    this.namePrefix = (token === null ? null : namePrefixOf(token.scope)) || null;
+    this.coversAllStreams = matchesPrefix(scope.streams, "/");
+    this.#permissions = permissionsOf(scope);
+  }
+
+  /** False once the token is revoked or has expired. */
+  get isValid(): boolean {
+    const { source, token, scope } = this;
+    if (token !== null && source.token(token.id) !== token) return false;
+    return scope.expiresAtMs === null || !hasExpired(scope, source.nowMs());
+  }
+
+  /** Throws `unauthenticated` unless `isValid`. */
+  checkValid(): void {
+    if (!this.isValid) throw this.invalidError();
+  }
+
+  invalidError(): PicoError {
+    const { scope, source } = this;
+    const problem = hasExpired(scope, source.nowMs()) ? `expired at ${new Date(scope.expiresAtMs ?? 0).toISOString()}` : "was revoked";
+    return new PicoError("unauthenticated", `${this.#subject} ${problem}; get a new token`);
+  }
+
+  /** Calls `onEnded` once, soon after `isValid` becomes false. The returned function cancels that. */
+  watch(onEnded: () => void): () => void {
+    return this.source.watch(this, onEnded);
+  }
+
+  allows(permission: Permission): boolean {
+    return this.#permissions.has(permission);
+  }
+
+  /** `name` is absolute. */
+  covers(name: string): boolean {
+    return this.coversAllStreams || matches(this.scope.streams, name);
+  }
+
+  coversPrefix(prefix: string): boolean {
+    return this.coversAllStreams || matchesPrefix(this.scope.streams, prefix);
+  }
+
+  /** Whether admin operations are limited to the streams that `covers` accepts. */
+  get isConfined(): boolean {
+    return isConfined(this.scope);
+  }
+
+  /** Throws unless the operation is allowed, and if `name` is given, on that stream. */
+  require(permission: Permission, name?: string): void {
+    if (!this.#permissions.has(permission)) throw this.refusal(`does not allow the operation ${permission}`);
+    if (name !== undefined && !this.covers(name)) throw this.notCovered(JSON.stringify(name));
+  }
+
+  /** Returns the absolute form of a name from a request. */
+  resolve(name: string): string {
+    const prefix = this.namePrefix;
+    if (prefix === null || name.startsWith(prefix)) return name;
+    return `${prefix}${prefix.endsWith("/") ? "" : "/"}${name.replace(/^\/+/, "")}`;
+  }
+
+  /** The inverse of `resolve`, with a leading slash. A name stays absolute if its shorter form would resolve to another stream. */
+  relative(name: string): string {
+    if (this.namePrefix === null) return name;
+    const short = name.slice(this.namePrefix.replace(/\/$/, "").length);
+    return short.length > 1 && short.startsWith("/") && this.resolve(short) === name ? short : name;
+  }
+
+  /** `what` must come from the request, so that the message reveals nothing. */
+  notCovered(what: string): PicoError {
+    const { streams } = this.scope;
+    const shown = streams.slice(0, MATCHERS_SHOWN_MAX).map((each) => ("prefix" in each ? `the prefix ${each.prefix}` : each.exact));
+    const covered = streams.length === 0 ? "no stream" : `only ${shown.join(", ")}${streams.length > shown.length ? " and others" : ""}`;
+    return this.refusal(`does not cover ${what}${this.kind === "anonymous" ? "" : ` (it covers ${covered})`}`);
+  }
+
+  /** `problem` continues a sentence about the token. A request without a credential gets 401, because one might help. */
+  refusal(problem: string): PicoError {
+    if (this.kind === "anonymous") return new PicoError("unauthenticated", `${this.#subject} ${problem}; send a token`);
+    return new PicoError("permission_denied", `${this.#subject} ${problem}`);
+  }
+
+  get #subject(): string {
+    if (this.kind === "anonymous") return "anonymous access";
+    return this.kind === "stored" ? `token ${JSON.stringify(this.token?.id)}` : "the signed token";
+  }
+}

@@ -1,0 +1,68 @@
+/** Turns the id and the scope that a client sent into checked values. */
+import { AUDIENCES, type GroupFlags, type Matcher, type Scope, type ScopeInput } from "../../lib/auth/scope.ts";
+import { TOKEN_ID_BYTES_MAX } from "../../lib/auth/token-format.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { permissionsOf } from "./scope-rules.ts";
+
+/** Requests without a credential get the scope of the token with this id. */
+export const ANONYMOUS_ID = "anonymous";
+
+/** Throws `bad_request`. */
+export function checkTokenId(id: string): void {
+  const sizeBytes = Buffer.byteLength(id);
+  if (sizeBytes === 0 || sizeBytes > TOKEN_ID_BYTES_MAX) throw invalid("id", `has ${sizeBytes} bytes; use 1 to ${TOKEN_ID_BYTES_MAX}`);
+  if (/[\p{Cc}\p{Cs}]/u.test(id)) throw invalid("id", `${JSON.stringify(id)} has a control character; use plain text`);
+  // URL parsers remove such segments, so the token could not be revoked.
+  if (/(^|\/)\.\.?(\/|$)/.test(id)) throw invalid("id", `${JSON.stringify(id)} has a . or .. segment; choose another id`);
+}
+
+/** Fills in the missing members of a scope whose shape has been checked. Throws `bad_request` if it could allow nothing. */
+export function completeScope(id: string, input: ScopeInput, nowMs: number): Scope {
+  const { streams = [], tokens = [], groups = {}, ops = [], audiences = [], autoPrefixStreams = false, expiresAtMs = null } = input;
+  const scope: Scope = {
+    streams,
+    tokens,
+    groups: { stream: flagsOf(groups.stream), tokens: flagsOf(groups.tokens), admin: flagsOf(groups.admin) },
+    ops: [...new Set(ops)],
+    audiences: [...new Set(audiences)],
+    autoPrefixStreams,
+    expiresAtMs,
+  };
+  for (const matcher of streams) checkStreamMatcher(matcher);
+  if (permissionsOf(scope).size === 0) throw invalid("scope", 'allows no operation; add "ops", or "groups": {"stream": {"read": true}}');
+  if (audiences.length === 0) throw invalid("scope", `has no audience; add "audiences" with any of ${AUDIENCES.join(", ")}`);
+  if (autoPrefixStreams && namePrefixOf(scope) === null) {
+    throw invalid("scope", 'has autoPrefixStreams, so "streams" must be exactly one prefix, such as [{"prefix": "/tenant/"}]');
+  }
+  if (id === ANONYMOUS_ID && audiences.includes("admin")) {
+    throw invalid("scope", "of the anonymous token has the audience admin, but the admin listener always needs a token; remove it");
+  }
+  if (expiresAtMs !== null && expiresAtMs <= nowMs) {
+    throw invalid(
+      "scope",
+      `has expiresAtMs ${expiresAtMs}, which is in the past; send Unix milliseconds, such as ${Math.round(nowMs) + 3_600_000}`,
+    );
+  }
+  return scope;
+}
+
+/** The prefix that a token's stream names are relative to, or null if they are absolute. */
+export function namePrefixOf({ streams, autoPrefixStreams }: Scope): string | null {
+  const [only] = streams;
+  return autoPrefixStreams && streams.length === 1 && only !== undefined && "prefix" in only ? only.prefix : null;
+}
+
+/** Hidden streams have no leading slash, so this also keeps a matcher from naming one. */
+export function checkStreamMatcher(matcher: Matcher): void {
+  const text = "prefix" in matcher ? matcher.prefix || "/" : matcher.exact;
+  if (text.startsWith("/")) return;
+  throw invalid("streams", `has ${JSON.stringify(matcher)}, which matches nothing; stream names begin with a slash`);
+}
+
+function flagsOf({ read = false, write = false }: Partial<GroupFlags> = {}): GroupFlags {
+  return { read, write };
+}
+
+function invalid(what: string, problem: string): PicoError {
+  return new PicoError("bad_request", `${what} ${problem}`, { what });
+}

@@ -1,0 +1,68 @@
+/**
+ * Signed tokens: JSON Web Tokens that no node stores. The key is derived from the cluster secret and from the stored token that signs,
+ * so revoking that token ends them, and a copy of the command log cannot make one.
+ */
+import { createHmac } from "node:crypto";
+import { decodeProtectedHeader, errors, jwtVerify, SignJWT } from "jose";
+import type { Audience, Matcher, Permission } from "../../lib/auth/scope.ts";
+import type { TokenEntry } from "../../metadata/state/entries.ts";
+
+const ALGORITHM = "HS256";
+
+/** A part of the signing token's scope. */
+export interface ScopeClaims {
+  readonly streams: readonly Matcher[];
+  readonly ops: readonly Permission[];
+  readonly aud: readonly Audience[];
+}
+
+/** The whole scope of the signing token, for one request: one that was redirected, or the download of a payload. */
+export interface RedirectClaims {
+  /** A hash of the listener, the method, the path and the headers that select an operation. */
+  readonly request: string;
+}
+
+export interface SignedToken {
+  /** Empty if no stored token signs: such a token shows only that its maker knows the cluster secret. */
+  readonly claims: ScopeClaims | RedirectClaims | Readonly<Record<string, never>>;
+  readonly expiresAtMs: number;
+}
+
+/** A stored token has one dot, a signed token two. */
+export function isSignedToken(text: string): boolean {
+  return text.indexOf(".") !== text.lastIndexOf(".");
+}
+
+export function signToken(clusterSecret: string, signer: TokenEntry | null, { claims, expiresAtMs }: SignedToken): Promise<string> {
+  return new SignJWT({ ...claims, exp: expiresAtMs / 1000 } as Record<string, unknown>)
+    .setProtectedHeader({ alg: ALGORITHM, ...(signer === null ? {} : { kid: signer.id }) })
+    .sign(keyOf(clusterSecret, signer));
+}
+
+/** Returns the id of the token that is said to have signed, null if none is, and undefined if the text is malformed. Verifies nothing. */
+export function claimedSignerOf(text: string): string | null | undefined {
+  try {
+    const { kid = null } = decodeProtectedHeader(text);
+    return kid === null || typeof kid === "string" ? kid : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns null if the signature is wrong. The caller checks the expiry, with its own clock. */
+export async function verifyToken(clusterSecret: string, signer: TokenEntry | null, text: string): Promise<SignedToken | null> {
+  try {
+    const options = { algorithms: [ALGORITHM], requiredClaims: ["exp"], currentDate: new Date(0) };
+    const { exp = 0, ...claims } = (await jwtVerify(text, keyOf(clusterSecret, signer), options)).payload;
+    return { claims: claims as SignedToken["claims"], expiresAtMs: Math.round(exp * 1000) };
+  } catch (error) {
+    if (error instanceof errors.JOSEError) return null;
+    throw error;
+  }
+}
+
+/** With the time of issue in the key, a bootstrap token that is revoked and stored again does not revive what it had signed. */
+function keyOf(clusterSecret: string, signer: TokenEntry | null): Uint8Array {
+  const purpose = signer === null ? "database token" : `signed token ${signer.verifier} ${signer.createdAtMs}`;
+  return createHmac("sha256", clusterSecret).update(purpose).digest();
+}

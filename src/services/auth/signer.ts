@@ -1,0 +1,69 @@
+/** Makes signed tokens on behalf of a stored one. Nothing is written. */
+import type { Audience, Matcher, Permission } from "../../lib/auth/scope.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Authenticator } from "./authenticator.ts";
+import type { Grant } from "./grant.ts";
+import { checkStreamMatcher } from "./scope-input.ts";
+import { signToken } from "./signed-token.ts";
+
+/** Long enough for a client to connect, and for the clocks of two nodes to differ. */
+const REDIRECT_VALID_MS = 30_000;
+
+export interface SignRequest {
+  /** As the client names them, so relative to its prefix if it has one. */
+  readonly streams: readonly Matcher[];
+  /** Null for whichever of read and head the signing token has. */
+  readonly ops: readonly Permission[] | null;
+  readonly ttlMs: number;
+  /** The listener that received the request. */
+  readonly audience: Audience;
+}
+
+export interface SignResult {
+  readonly token: string;
+  readonly expiresAtMs: number;
+}
+
+export class Signer {
+  constructor(
+    private readonly authenticator: Authenticator,
+    private readonly clock: Clock,
+  ) {}
+
+  /** Rejects with `permission_denied` unless the request lies within the grant. The result expires no later than the grant. */
+  async sign(grant: Grant, request: SignRequest): Promise<SignResult> {
+    if (grant.kind !== "stored") throw grant.refusal("cannot sign tokens");
+    const ops = request.ops ?? (grant.allows("head") ? ["read", "head"] : ["read"]);
+    for (const operation of ops) grant.require(operation);
+    const streams = request.streams.map((matcher) => resolveMatcher(grant, matcher));
+    const aud = grant.scope.audiences.filter((each) => each === "pico" || each === "durable_streams" || each === request.audience);
+    const expiresAtMs = this.#expiryOf(grant, request.ttlMs);
+    const token = await signToken(this.authenticator.clusterSecret, grant.token, { claims: { streams, ops, aud }, expiresAtMs });
+    return { token, expiresAtMs };
+  }
+
+  /** Returns a token for one request, which the caller has checked against the grant. It expires no later than the grant. */
+  async signRequest(grant: Grant, requestHash: string, ttlMs: number): Promise<SignResult> {
+    if (grant.kind !== "stored") throw grant.refusal("cannot sign tokens");
+    const expiresAtMs = this.#expiryOf(grant, ttlMs);
+    const token = await signToken(this.authenticator.clusterSecret, grant.token, { claims: { request: requestHash }, expiresAtMs });
+    return { token, expiresAtMs };
+  }
+
+  #expiryOf(grant: Grant, ttlMs: number): number {
+    return Math.min(Math.round(this.clock.nowMs()) + ttlMs, grant.scope.expiresAtMs ?? Number.POSITIVE_INFINITY);
+  }
+
+  /** Returns a token that repeats one request of a stored token on another node. */
+  signRedirect({ token }: Grant, requestHash: string): Promise<string> {
+    const expiresAtMs = this.clock.nowMs() + REDIRECT_VALID_MS;
+    return signToken(this.authenticator.clusterSecret, token, { claims: { request: requestHash }, expiresAtMs });
+  }
+}
+
+function resolveMatcher(grant: Grant, given: Matcher): Matcher {
+  const matcher = "prefix" in given ? { prefix: grant.resolve(given.prefix) } : { exact: grant.resolve(given.exact) };
+  checkStreamMatcher(matcher);
+  if ("prefix" in matcher ? grant.coversPrefix(matcher.prefix) : grant.covers(matcher.exact)) return matcher;
+  throw grant.notCovered(JSON.stringify(given));
+}

@@ -1,0 +1,282 @@
+/**
+ * Decides when the streams that this node owns get their next file. Only streams with unexported records are watched, so an idle one
+ * costs nothing and is not kept open.
+ *
+ * A file is due when its first record is as old as the interval or is from an earlier day, when the unexported records would fill it,
+ * when the stream has ended, and on a flush.
+ */
+import type { Engine } from "../../engine/engine.ts";
+import { BackgroundLoop } from "../../lib/async/background-loop.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { isPicoError, type PicoError } from "../../lib/errors.ts";
+import type { RegistrationName } from "../../lib/identity/registration.ts";
+import { KIB, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
+import { boundedText } from "../../lib/plain-text.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import { streamsOfScope } from "../../metadata/apply/files.ts";
+import type { Command } from "../../metadata/commands/command.ts";
+import type { FileFormat } from "../../metadata/commands/file-commands.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { streamIdsOf } from "../../metadata/state/changed-streams.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import type { FileExport } from "../../metadata/state/file-export.ts";
+import { LISTENER_KINDS, type Router } from "../ownership/router.ts";
+import type { FeedPosition, TailFeed } from "../streams/service/tail-feed.ts";
+import type { StreamService } from "../streams/stream-service.ts";
+import { liveEntry } from "../topics/live-entry.ts";
+import { FileWriter, type FileWriterDeps, Superseded } from "./file-writer.ts";
+import { dayEndMs } from "./formats/paths.ts";
+
+const LOOP_INTERVAL_MS = 1000;
+const CONCURRENT_STREAMS_MAX = 4;
+const RETRY_MS_MIN = 1000;
+const RETRY_MS_MAX = 60_000;
+/** The oldest unexported records, from which the size of the others is estimated. */
+const SAMPLE_BYTES = 64 * KIB;
+const FEED_READER = "files";
+
+export interface ExporterDeps extends FileWriterDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Logger;
+  readonly metadata: Metadata & FileWriterDeps["metadata"];
+  readonly engine: Pick<Engine, "read">;
+  readonly streams: Pick<StreamService, "head"> & { readonly tailFeed: TailFeed };
+  readonly router: Router;
+  readonly isOwn: (registration: RegistrationName) => boolean;
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Of this node. The totals count from its start. */
+export interface ExportStats {
+  readonly fileCount: number;
+  readonly fileBytes: number;
+  readonly failureCount: number;
+  readonly failingCount: number;
+  readonly lagRecords: number;
+  /** The age of the oldest unexported record. */
+  readonly lagMs: number;
+}
+
+interface ExportedStream extends StreamEntry {
+  readonly files: FileExport & { readonly format: FileFormat };
+}
+
+/** The oldest unexported record. */
+interface Sample {
+  readonly offset: number;
+  readonly timestampMs: number;
+  readonly bytesPerRecord: number;
+}
+
+interface Watch {
+  /** The stream may have changed since it was last looked at. */
+  isStale: boolean;
+  isRunning: boolean;
+  tail: number;
+  /** Null if nothing is known to be unexported. */
+  sample: Sample | null;
+  failures: number;
+  /** Monotonic time. */
+  retryAtMs: number;
+}
+
+export class Exporter {
+  /** It must run while the node is serving. */
+  readonly loop: BackgroundLoop;
+  readonly #writer: FileWriter;
+  /** By stream id, in the order of their turns. */
+  readonly #watches = new Map<number, Watch>();
+  #feedPosition: FeedPosition | null = null;
+  #runningCount = 0;
+  /** The last round ended before it had looked at every stream. */
+  #hasQueue = false;
+  #failureCount = 0;
+
+  constructor(private readonly deps: ExporterDeps) {
+    const { clock, log, metadata, onFatal } = deps;
+    this.#writer = new FileWriter(deps);
+    const round = () => this.#round();
+    this.loop = new BackgroundLoop({
+      name: "file_export",
+      task: "exporting files",
+      intervalMs: LOOP_INTERVAL_MS,
+      clock,
+      logger: log,
+      round,
+      onFatal,
+    });
+    metadata.onApplied((commands) => {
+      for (const command of commands) this.#noteCommand(command);
+    });
+  }
+
+  get stats(): ExportStats {
+    const { files, bytes } = this.#writer.counts;
+    const nowMs = this.deps.metadata.databaseNowMs();
+    let [failingCount, lagRecords, lagMs] = [0, 0, 0];
+    for (const { failures, tail, sample } of this.#watches.values()) {
+      failingCount += Number(failures > 0);
+      lagRecords += sample === null ? 0 : tail - sample.offset;
+      lagMs = Math.max(lagMs, sample === null ? 0 : nowMs - sample.timestampMs);
+    }
+    return { fileCount: files, fileBytes: bytes, failureCount: this.#failureCount, failingCount, lagRecords, lagMs };
+  }
+
+  /** A command that was rejected is treated like one that was applied. The view decides what happens. */
+  #noteCommand(command: Command): void {
+    const { view } = this.deps.metadata;
+    if (view.streamIdsWithFiles().size === 0 || command.type === "fail_file") return;
+    if (command.type === "end") for (const streamId of view.streamIdsWithFiles()) this.#markStale(streamId);
+    else if (command.type === "set_files" || command.type === "flush_files") {
+      for (const { streamId } of streamsOfScope(view, command.scopeId)) this.#markStale(streamId, true);
+      this.loop.wake();
+    } else for (const streamId of streamIdsOf(command, view)) this.#markStale(streamId);
+  }
+
+  #markStale(streamId: number, isUrgent = false): void {
+    const watch = this.#watch(streamId);
+    if (watch === null) return;
+    watch.isStale = true;
+    if (isUrgent) watch.retryAtMs = 0;
+  }
+
+  /** Returns null if the stream is not this node's to export. */
+  #watch(streamId: number): Watch | null {
+    if (this.#candidate(streamId) === null) return null;
+    const watch = this.#watches.get(streamId) ?? { isStale: true, isRunning: false, tail: 0, sample: null, failures: 0, retryAtMs: 0 };
+    this.#watches.set(streamId, watch);
+    return watch;
+  }
+
+  /** Returns the stream if it is exported, can have more to export, and is unowned or owned by this node. */
+  #candidate(streamId: number): ExportedStream | null {
+    const { metadata, isOwn } = this.deps;
+    const entry = liveEntry(metadata.view, streamId);
+    if (entry === null || !isExported(entry)) return null;
+    const { exportedOffset, flushIndex, flushedIndex } = entry.files;
+    if (exportedOffset === entry.segment?.seal?.finalOffset && flushIndex <= flushedIndex) return null;
+    const ownership = metadata.view.ownerOf(entry);
+    return ownership === null || isOwn(ownership.owner.name) ? entry : null;
+  }
+
+  async #round(): Promise<void> {
+    const { metadata, streams, stopping } = this.deps;
+    if (metadata.view.streamIdsWithFiles().size === 0 && this.#watches.size === 0) return;
+    const { tails, ...position } = await streams.tailFeed.poll(FEED_READER, this.#feedPosition, 0, stopping);
+    if (position.feedId !== this.#feedPosition?.feedId)
+      for (const streamId of metadata.view.streamIdsWithFiles()) this.#markStale(streamId);
+    this.#feedPosition = position;
+    for (const [streamId, tail] of tails) {
+      const watch = this.#watch(streamId);
+      if (watch === null) continue;
+      watch.tail = Math.max(watch.tail, tail);
+      watch.isStale ||= watch.sample === null;
+    }
+    this.#startDue();
+  }
+
+  #startDue(): void {
+    const nowMs = this.deps.clock.monotonicMs();
+    for (const [streamId, watch] of this.#watches) {
+      this.#hasQueue = this.#runningCount >= CONCURRENT_STREAMS_MAX;
+      if (this.#hasQueue) return;
+      if (watch.isRunning) continue;
+      const entry = this.#candidate(streamId);
+      if (entry === null || (!watch.isStale && watch.sample === null)) this.#watches.delete(streamId);
+      else if (nowMs >= watch.retryAtMs && (watch.isStale || this.#isDue(entry, watch))) this.#run(entry, watch).catch(this.deps.onFatal);
+    }
+  }
+
+  #isDue({ files }: ExportedStream, { sample, tail }: Watch): boolean {
+    if (sample === null) return false;
+    const closeAtMs = Math.min(sample.timestampMs + files.intervalMs, dayEndMs(sample.timestampMs));
+    return this.deps.metadata.databaseNowMs() >= closeAtMs || (tail - sample.offset) * sample.bytesPerRecord >= this.#writer.fileBytes;
+  }
+
+  /** Writes at most one file, so that a stream with a long backlog takes turns with the others. */
+  async #run(entry: ExportedStream, watch: Watch): Promise<void> {
+    this.#runningCount += 1;
+    watch.isRunning = true;
+    watch.isStale = false;
+    let hasMore = false;
+    try {
+      hasMore = await this.#step(entry, watch);
+      watch.failures = 0;
+    } catch (error) {
+      if (!(error instanceof Superseded) && !isPicoError(error)) throw error;
+      watch.isStale = true;
+      watch.retryAtMs = this.deps.clock.monotonicMs() + RETRY_MS_MIN;
+      if (isPicoError(error)) await this.#fail(entry.streamId, watch, error);
+    } finally {
+      this.#runningCount -= 1;
+      watch.isRunning = false;
+      this.#watches.delete(entry.streamId);
+      this.#watches.set(entry.streamId, watch);
+      if (hasMore || this.#hasQueue) this.loop.wake();
+    }
+  }
+
+  /** Returns true if it has written a file, and further records wait. */
+  async #step(before: ExportedStream, watch: Watch): Promise<boolean> {
+    const { streams, metadata } = this.deps;
+    const { streamId } = before;
+    if (metadata.view.ownerOf(before) === null && !(await this.#mayAcquire(before.name))) throw new Superseded();
+    // The tail is read after the flush was seen, so it covers every record that was acknowledged before the flush.
+    const { flushIndex } = before.files;
+    const info = await streams.head(before.name);
+    const entry = this.#candidate(streamId);
+    if (entry === null || info.streamId !== streamId) throw new Superseded();
+    const { format, exportedOffset: from, plan, flushedIndex, error } = entry.files;
+    const end = info.nextOffset;
+    const isFlushing = flushIndex > flushedIndex;
+    watch.tail = Math.max(watch.tail, end);
+    watch.sample = from >= end ? null : watch.sample?.offset === from ? watch.sample : await this.#sample(entry, from, end);
+    // The stream may have been deleted during that read.
+    if (this.#candidate(streamId) === null) throw new Superseded();
+    // Not taken from the view afterwards: a plan that was recorded late may be there by then, and its file is not written yet.
+    let to = plan?.to ?? from;
+    if (plan !== null) await this.#writer.resume(entry, from, plan);
+    else if (watch.sample !== null && (isFlushing || info.isClosed || this.#isDue(entry, watch))) {
+      to = await this.#writer.write(entry, { format, from, end, firstTimestampMs: watch.sample.timestampMs });
+    } else if (!isFlushing && error === null) return false;
+    await this.#writer.propose({ type: "finish_file", streamId, to, flushedIndex: to >= end ? flushIndex : 0 });
+    watch.sample = null;
+    watch.isStale = true;
+    return from < to && to < end;
+  }
+
+  /** An unowned stream is left to the node that a request for it would reach. */
+  async #mayAcquire(name: string): Promise<boolean> {
+    const routes = await Promise.all(LISTENER_KINDS.map((listener) => this.deps.router.route(name, listener)));
+    return routes.every(({ kind }) => kind === "here");
+  }
+
+  async #sample(entry: StreamEntry, from: number, end: number): Promise<Sample> {
+    const { slices, next, bytesLeft } = await this.deps.engine.read(entry, { from, end, recordsMax: 0, bytesMax: SAMPLE_BYTES });
+    const timestampMs = slices[0]?.batch.record(from).timestampMs ?? 0;
+    return { offset: from, timestampMs, bytesPerRecord: (SAMPLE_BYTES - bytesLeft) / (next - from) };
+  }
+
+  /** No failure stops the node, not even corruption: appends must go on, and the records stay until the export works again. */
+  async #fail(streamId: number, watch: Watch, error: PicoError): Promise<void> {
+    const { clock, random, log, stopping } = this.deps;
+    const entry = this.#candidate(streamId);
+    if (entry === null || stopping.aborted || error.details.ownedElsewhere !== undefined) return;
+    this.#failureCount += 1;
+    watch.failures += 1;
+    watch.retryAtMs = clock.monotonicMs() + backoffMs(random, watch.failures, RETRY_MS_MIN, RETRY_MS_MAX);
+    if (watch.failures === 1) log.warn("failed to export a file; retrying", { stream: entry.name, error });
+    const reason = boundedText(error.message, PROBLEM_CHARACTERS_MAX);
+    if (reason === entry.files.error) return;
+    await this.#writer.propose({ type: "fail_file", streamId, reason }).catch((failure: unknown) => {
+      if (!(failure instanceof Superseded) && !isPicoError(failure)) throw failure;
+    });
+  }
+}
+
+function isExported(entry: StreamEntry): entry is ExportedStream {
+  return entry.files !== undefined && entry.files.format !== null;
+}

@@ -1,0 +1,197 @@
+/**
+ * Writes the next file of a stream that this node owns.
+ *
+ * ```
+ *  encode ─▶ record the plan ─▶ create the file, unless its key exists ─▶ move the watermark
+ * ```
+ *
+ * The owner completes any pending plan first, so each record is in exactly one file after a crash or a move. The file is held in
+ * memory until it is written, because the plan needs its end and the store its hash.
+ *
+ * The plan's size tells its file from a foreign one with the same key. But the same records give other bytes in another version of
+ * the program, or after the content type has changed, so a file is also accepted if it has the size that this node would write.
+ */
+import type { Engine } from "../../engine/engine.ts";
+import type { PageSlice } from "../../engine/read/page-builder.ts";
+import { Semaphore } from "../../lib/async/semaphore.ts";
+import { PicoError, unavailable } from "../../lib/errors.ts";
+import { MIB } from "../../lib/limits.ts";
+import { FILE_SIZE_UNKNOWN } from "../../metadata/apply/files.ts";
+import type { FileCommand, FileFormat, FilePlan } from "../../metadata/commands/file-commands.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { olderNodeId } from "../../metadata/log/upgraded-nodes.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
+import { sourceName } from "../topics/live-entry.ts";
+import type { FileStore } from "./file-service.ts";
+import { FILE_BYTES_TARGET } from "./formats/encoder.ts";
+import type { BatchPage, FileOptions, OpenFileBuilder } from "./formats/file-builder.ts";
+import { dayEndMs, filePath } from "./formats/paths.ts";
+
+const PAGE_BYTES = 512 * 1024;
+/** Bounds the time that a page of tiny records takes to collect. */
+const PAGE_RECORDS = 5000;
+/** Only one file at a time may grow beyond this size. */
+const SMALL_FILE_BYTES = 8 * MIB;
+const IDENTITY_DIGITS = 8;
+/** Nodes below this command version encode files differently. */
+const FILE_LAYOUT_COMMAND_VERSION = 8;
+
+export interface FileWriterDeps {
+  readonly clusterId: string;
+  readonly metadata: Pick<Metadata, "view" | "propose"> & { readonly clusterIdentity: string };
+  readonly engine: Pick<Engine, "read">;
+  readonly store: FileStore;
+  readonly openBuilder: OpenFileBuilder;
+  /** A file ends at this size, of its records or of itself. @default FILE_BYTES_TARGET */
+  readonly fileBytes?: number | undefined;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
+}
+
+/** What the next file may hold. */
+export interface FileRange {
+  readonly format: FileFormat;
+  readonly from: number;
+  readonly end: number;
+  readonly firstTimestampMs: number;
+}
+
+interface EncodedFile {
+  readonly to: number;
+  readonly chunks: Uint8Array[];
+  readonly sizeBytes: number;
+  readonly sha256: string;
+}
+
+/** The stream has moved, been deleted or had its export changed. The view tells what to do instead. */
+export class Superseded extends Error {}
+
+export class FileWriter {
+  /** Since the node started. */
+  readonly counts = { files: 0, bytes: 0 };
+  readonly fileBytes: number;
+  readonly #largeFile = new Semaphore(1);
+
+  constructor(private readonly deps: FileWriterDeps) {
+    this.fileBytes = deps.fileBytes ?? FILE_BYTES_TARGET;
+  }
+
+  /** Plans a file and creates it. Returns its end, to which the caller then moves the watermark. */
+  async write(entry: StreamEntry, { format, from, end, firstTimestampMs }: FileRange): Promise<number> {
+    const { view, clusterIdentity } = this.deps.metadata;
+    const { streamId } = entry;
+    const source = `${clusterIdentity.slice(0, IDENTITY_DIGITS)}-${streamId}`;
+    const key = filePath({ streamName: sourceName(view, entry), source, firstOffset: from, firstTimestampMs, format });
+    return this.#encode(entry, from, end, { format, endMs: dayEndMs(firstTimestampMs), bytesMax: this.fileBytes }, async (file) => {
+      const plan = { to: file.to, key, format, sizeBytes: await this.#sizeToPlan(key, file) };
+      await this.propose({ type: "plan_file", streamId, from, plan });
+      await this.#create(plan, file);
+    });
+  }
+
+  /** An older node that takes the plan over writes another size, and would then reject its own file unless the size is left open. */
+  async #sizeToPlan(key: string, { sizeBytes }: EncodedFile): Promise<number> {
+    const { metadata, store } = this.deps;
+    const mayDiffer = olderNodeId(metadata.view, FILE_LAYOUT_COMMAND_VERSION) !== null;
+    return mayDiffer && (await store.size(key)) === null ? FILE_SIZE_UNKNOWN : sizeBytes;
+  }
+
+  /** Makes sure that the file of an earlier plan exists. */
+  async resume(entry: StreamEntry, from: number, plan: FilePlan): Promise<void> {
+    const unlimited = { format: plan.format, endMs: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY };
+    const foundBytes = await this.deps.store.size(plan.key);
+    if (foundBytes !== null && hasPlannedSize(plan, foundBytes)) return;
+    await this.#encode(entry, from, plan.to, unlimited, async (file) =>
+      foundBytes === null ? this.#create(plan, file) : this.#checkFound(plan, file, foundBytes),
+    );
+  }
+
+  /** Throws `Superseded` if the command is rejected. */
+  async propose(command: FileCommand): Promise<void> {
+    if (!(await this.deps.metadata.propose(command).outcome).applied) throw new Superseded();
+  }
+
+  async #create(plan: FilePlan, file: EncodedFile): Promise<void> {
+    const { store } = this.deps;
+    const { chunks, sizeBytes, sha256 } = file;
+    if ((await store.createStreamed(plan.key, drain(chunks), { sizeBytes, sha256 })) === "created") {
+      this.counts.files += 1;
+      this.counts.bytes += sizeBytes;
+    } else this.#checkFound(plan, file, await store.size(plan.key));
+  }
+
+  /** Taking a different file for the planned one would leave records out. */
+  #checkFound(plan: FilePlan, file: EncodedFile, foundBytes: number | null): void {
+    if (foundBytes === null) throw unavailable(`${plan.key} was removed while it was being written`);
+    if (hasPlannedSize(plan, foundBytes) || foundBytes === file.sizeBytes) return;
+    const path = `${this.deps.store.description}/${plan.key}`;
+    const problem = `${path} exists with ${foundBytes} bytes instead of ${plan.sizeBytes}, as after a restore from a backup`;
+    throw new PicoError("conflict", `${problem}; move it and the stream's later files away`);
+  }
+
+  /** Calls `use` while the file counts against the memory bound. Returns the file's end. */
+  async #encode(
+    entry: StreamEntry,
+    from: number,
+    end: number,
+    limits: Pick<FileOptions, "format" | "endMs" | "bytesMax">,
+    use: (file: EncodedFile) => Promise<void>,
+  ): Promise<number> {
+    const { clusterId, engine, openBuilder, stopping } = this.deps;
+    const segment = entry.segment?.segmentId ?? 0;
+    const builder = await openBuilder({
+      ...limits,
+      contentType: entry.settings.contentType,
+      segment,
+      payloadPrefix: payloadsPrefix(clusterId),
+    });
+    const chunks: Uint8Array[] = [];
+    let isLarge = false;
+    try {
+      let to = from;
+      for (let recordBytes = 0; to < end && recordBytes < limits.bytesMax; ) {
+        if (!isLarge && sizeOf(chunks) > SMALL_FILE_BYTES) isLarge = await this.#largeFile.acquire(stopping);
+        if (stopping.aborted) throw new Superseded();
+        const bytesMax = Math.min(PAGE_BYTES, limits.bytesMax - recordBytes);
+        const page = await engine.read(entry, { from: to, end, recordsMax: PAGE_RECORDS, bytesMax });
+        recordBytes += bytesMax - page.bytesLeft;
+        const added = await builder.add(packPage(page.slices, to));
+        chunks.push(...added.chunks);
+        to = added.next;
+        if (added.isFull) break;
+      }
+      const { chunks: rest, sha256 } = await builder.finish();
+      chunks.push(...rest);
+      await use({ to, chunks, sizeBytes: sizeOf(chunks), sha256 });
+      return to;
+    } finally {
+      builder.close();
+      if (isLarge) this.#largeFile.release();
+    }
+  }
+}
+
+function hasPlannedSize({ sizeBytes }: FilePlan, foundBytes: number): boolean {
+  return foundBytes === sizeBytes || sizeBytes === FILE_SIZE_UNKNOWN;
+}
+
+/** Copies the batches, which share their buffers with the caches. */
+function packPage(slices: readonly PageSlice[], from: number): BatchPage {
+  const bytes = new Uint8Array(slices.reduce((sum, { batch }) => sum + batch.byteLength, 0));
+  let at = 0;
+  for (const { batch } of slices) {
+    bytes.set(batch.bytes.subarray(batch.start, batch.end), at);
+    at += batch.byteLength;
+  }
+  return { bytes, ends: slices.map(({ to }) => to), from };
+}
+
+function sizeOf(chunks: readonly Uint8Array[]): number {
+  return chunks.reduce((sum, { length }) => sum + length, 0);
+}
+
+/** Releases each chunk once it is passed on. */
+async function* drain(chunks: Uint8Array[]): AsyncGenerator<Uint8Array> {
+  for (let chunk = chunks.shift(); chunk !== undefined; chunk = chunks.shift()) yield chunk;
+}

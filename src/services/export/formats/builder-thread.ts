@@ -1,0 +1,87 @@
+/** Builds files on a worker thread, so that encoding never delays a request. The thread exists only while it is used. */
+import type { Clock, Timer } from "../../../lib/clock.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import type { AddedPage, BatchPage, FileEnd, FileOptions, OpenFileBuilder } from "./file-builder.ts";
+
+const IDLE_MS = 10_000;
+
+export interface BuilderRequest {
+  readonly fileId: number;
+  readonly call:
+    | { readonly method: "open"; readonly options: FileOptions }
+    | { readonly method: "add"; readonly page: BatchPage }
+    | { readonly method: "finish" };
+}
+
+export type BuilderResponse = { readonly fileId: number } & ({ readonly value: unknown } | { readonly problem: string });
+
+export class BuilderThread {
+  #worker: Worker | null = null;
+  /** By file. Each has at most one call at a time. */
+  readonly #calls = new Map<number, PromiseWithResolvers<unknown>>();
+  #lastFileId = 0;
+  #openCount = 0;
+  #idleTimer: Timer | null = null;
+
+  constructor(private readonly clock: Clock) {}
+
+  /** The builder's calls reject with `internal` if the encoder or the thread fails. */
+  readonly open: OpenFileBuilder = async (options) => {
+    const fileId = ++this.#lastFileId;
+    this.#idleTimer?.cancel();
+    this.#openCount += 1;
+    const close = (): void => {
+      this.#worker?.postMessage({ closedId: fileId });
+      if (--this.#openCount === 0 && this.#worker !== null) this.#idleTimer = this.clock.schedule(IDLE_MS, () => this.stop());
+    };
+    await this.#call({ fileId, call: { method: "open", options } }).catch((error: unknown) => {
+      close();
+      throw error;
+    });
+    return {
+      add: (page) => this.#call({ fileId, call: { method: "add", page } }, [page.bytes.buffer]) as Promise<AddedPage>,
+      finish: () => this.#call({ fileId, call: { method: "finish" } }) as Promise<FileEnd>,
+      close,
+    };
+  };
+
+  /** Fails the calls in progress. The next call starts a new thread. */
+  stop(reason = "the thread was stopped"): void {
+    this.#idleTimer?.cancel();
+    const worker = this.#worker;
+    this.#worker = null;
+    worker?.terminate();
+    for (const fileId of [...this.#calls.keys()]) this.#settle({ fileId, problem: reason });
+  }
+
+  #call(request: BuilderRequest, transferred: ArrayBuffer[] = []): Promise<unknown> {
+    const call = Promise.withResolvers<unknown>();
+    this.#calls.set(request.fileId, call);
+    this.#worker ??= this.#start();
+    this.#worker.postMessage(request, transferred);
+    return call.promise;
+  }
+
+  #start(): Worker {
+    const isCompiled = /[/\\](\$bunfs|~BUN)[/\\]/.test(Bun.main);
+    const url = isCompiled
+      ? new URL("./services/export/formats/worker.ts", Bun.pathToFileURL(Bun.main))
+      : new URL("./worker.ts", import.meta.url);
+    // `smol` makes the thread collect its garbage sooner.
+    const worker = new Worker(url, { smol: true });
+    const onExit = (reason: string): void => {
+      if (this.#worker === worker) this.stop(reason);
+    };
+    worker.onmessage = ({ data }: MessageEvent<BuilderResponse>) => this.#settle(data);
+    worker.onerror = ({ message }) => onExit(message);
+    worker.addEventListener("close", () => onExit("the thread ended"));
+    return worker;
+  }
+
+  #settle(response: BuilderResponse): void {
+    const call = this.#calls.get(response.fileId);
+    this.#calls.delete(response.fileId);
+    if ("value" in response) call?.resolve(response.value);
+    else call?.reject(new PicoError("internal", `failed to encode a file: ${response.problem}`));
+  }
+}

@@ -1,0 +1,62 @@
+/**
+ * The columns of an exported file, the same in every format. See docs/files.md#columns.
+ *
+ * Keys, header values and bodies are arbitrary bytes, but a query fails on the first invalid string or JSON value. Each therefore has
+ * a typed column and a `_binary` column, which holds the bytes that do not fit the type. Null in both means null.
+ */
+import { isUtf8 } from "node:buffer";
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
+import { isPortableJson } from "./json-text.ts";
+
+/** The columns that hold what was appended. A file that has them all is an export. */
+export const RECORD_COLUMNS = ["key", "key_binary", "headers", "value", "value_binary"] as const;
+/** A new column goes last, for programs that read columns by position. */
+export const COLUMNS = [
+  "segment",
+  "seq",
+  "timestamp",
+  ...RECORD_COLUMNS,
+  "payload_key",
+  "payload_size",
+  "payload_sha256",
+  "event_time",
+] as const;
+export type Column = (typeof COLUMNS)[number];
+
+export interface FileRecord extends StoredRecord {
+  /** Present if the record refers to a payload in the object store. */
+  readonly payload?: FilePayload;
+}
+
+export interface FilePayload {
+  readonly objectKey: string;
+  readonly sizeBytes: number;
+  /** In hexadecimal. */
+  readonly sha256: string;
+}
+
+/** The type of the `value` column. */
+export type ValueType = "json" | "text" | "binary";
+
+const TEXT_MIME = /^text\/|[/+](?:xml|yaml)$|^application\/(?:x-ndjson|ndjson|jsonl|x-www-form-urlencoded)$/;
+
+export function valueTypeOf(contentType: string): ValueType {
+  const mime = mimeOf(contentType);
+  if (isJsonMime(mime)) return "json";
+  return TEXT_MIME.test(mime) ? "text" : "binary";
+}
+
+/** Whether a body can go into a `value` column of this type. */
+export function fitsValueType(body: Uint8Array, type: ValueType): boolean {
+  if (type !== "json") return type === "binary" || isUtf8(body);
+  const text = decodeUtf8(body);
+  return text !== null && isPortableJson(text);
+}
+
+/** Splits a key or a header value into its two columns, of which at most one is not null. */
+export function splitText(bytes: Uint8Array | null): { readonly text: string | null; readonly binary: Uint8Array | null } {
+  const text = bytes === null ? null : decodeUtf8(bytes);
+  return { text, binary: text === null ? bytes : null };
+}

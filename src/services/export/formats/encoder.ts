@@ -1,0 +1,30 @@
+/** The interface of the encoders, which turn the records of one stream or topic segment into the bytes of one file. */
+import { MIB } from "../../../lib/limits.ts";
+import type { FileRecord } from "./columns.ts";
+
+/** A file ends once it has this size. */
+export const FILE_BYTES_TARGET = 128 * MIB;
+
+export interface EncoderOptions {
+  /** The stream's content type, which decides the type of the `value` column. */
+  readonly contentType: string;
+  /** The topic segment or partition. A plain stream is 0. */
+  readonly segment: number;
+}
+
+/**
+ * The file is the concatenation of everything that the methods return. The caller owns those bytes, which are often empty. Encoding is
+ * synchronous and does no I/O, and the same calls give the same bytes.
+ */
+export interface FileEncoder {
+  /** An estimate of the memory held for records that are not encoded yet. It stays below a few MiB plus one record. */
+  readonly bufferedBytes: number;
+  /** The encoder may retain the record's bytes until it next returns output, so they must not change. */
+  add(record: FileRecord): Uint8Array;
+  /** Encodes the buffered records now. A caller with many open files uses this to bound their total memory. */
+  flush(): Uint8Array;
+  /** Returns the rest of the file. The encoder cannot be used afterwards. */
+  finish(): Uint8Array;
+}
+
+export type CreateEncoder = (options: EncoderOptions) => FileEncoder;

@@ -1,0 +1,102 @@
+/** Builds one file from stored batches. It is given only plain data, so that it can run on another thread. */
+import { RecordBatchView } from "../../../engine/records/record-batch-view.ts";
+import { decodeClaimCheck, pathOfClaimCheck } from "../../../lib/claim-check.ts";
+import type { FileFormat } from "../../../metadata/commands/file-commands.ts";
+import type { FilePayload } from "./columns.ts";
+import type { EncoderOptions, FileEncoder } from "./encoder.ts";
+import { loadEncoder } from "./load-encoder.ts";
+
+export interface FileOptions extends EncoderOptions {
+  readonly format: FileFormat;
+  /** The file ends before the first record with this timestamp or a later one. */
+  readonly endMs: number;
+  /** The file ends once it has this size. */
+  readonly bytesMax: number;
+  /** What precedes a payload's path in its object key. */
+  readonly payloadPrefix: string;
+}
+
+/** Batches, one after another, that hold the consecutive records `[from, to)`. */
+export interface BatchPage {
+  readonly bytes: Uint8Array<ArrayBuffer>;
+  /** For each batch, the offset at which its records stop belonging to the stream. */
+  readonly ends: readonly number[];
+  readonly from: number;
+}
+
+export interface AddedPage {
+  readonly chunks: readonly Uint8Array[];
+  /** The first offset that is not in the file. Below the page's end only if the file is full. */
+  readonly next: number;
+  readonly isFull: boolean;
+}
+
+export interface FileEnd {
+  readonly chunks: readonly Uint8Array[];
+  /** Of the whole file, in hexadecimal. */
+  readonly sha256: string;
+}
+
+/** The file is the concatenation of all chunks. Calls must not overlap, and the caller gives up the bytes of each page. */
+export interface FileBuilder {
+  add(page: BatchPage): Promise<AddedPage>;
+  finish(): Promise<FileEnd>;
+  /** Releases the builder, whether or not it has finished. */
+  close(): void;
+}
+
+export type OpenFileBuilder = (options: FileOptions) => Promise<FileBuilder>;
+
+/** Builds the file on the calling thread. */
+export const openLocalBuilder: OpenFileBuilder = async (options) => new LocalBuilder((await loadEncoder(options.format))(options), options);
+
+class LocalBuilder implements FileBuilder {
+  readonly #hasher = new Bun.CryptoHasher("sha256");
+  #sizeBytes = 0;
+
+  constructor(
+    private readonly encoder: FileEncoder,
+    private readonly options: FileOptions,
+  ) {}
+
+  async add({ bytes, ends, from }: BatchPage): Promise<AddedPage> {
+    const { endMs, bytesMax, payloadPrefix } = this.options;
+    const chunks: Uint8Array[] = [];
+    let next = from;
+    let start = 0;
+    for (const end of ends) {
+      const batch = new RecordBatchView(bytes, start);
+      start = batch.end;
+      const cursor = batch.cursorAt(next);
+      do {
+        const record = cursor.record();
+        if (record.timestampMs >= endMs || this.#sizeBytes >= bytesMax) return { chunks, next, isFull: true };
+        const payload = cursor.isReference && record.body !== null ? payloadOf(record.body, payloadPrefix) : null;
+        this.#collect(this.encoder.add(payload === null ? record : { ...record, payload }), chunks);
+        next += 1;
+      } while (next < end && cursor.next());
+    }
+    return { chunks, next, isFull: false };
+  }
+
+  async finish(): Promise<FileEnd> {
+    const chunks: Uint8Array[] = [];
+    this.#collect(this.encoder.finish(), chunks);
+    return { chunks, sha256: this.#hasher.digest("hex") };
+  }
+
+  close(): void {}
+
+  #collect(chunk: Uint8Array, chunks: Uint8Array[]): void {
+    if (chunk.length === 0) return;
+    this.#hasher.update(chunk);
+    this.#sizeBytes += chunk.length;
+    // An encoder's buffer may be much larger than its output.
+    chunks.push(chunk.length === chunk.buffer.byteLength ? chunk : chunk.slice());
+  }
+}
+
+function payloadOf(claimCheck: Uint8Array, prefix: string): FilePayload {
+  const claim = decodeClaimCheck(claimCheck);
+  return { objectKey: prefix + pathOfClaimCheck(claim), sizeBytes: claim.size, sha256: claim.sha256 };
+}

@@ -1,0 +1,154 @@
+/** Encodes records as Parquet with zstd, one row group at a time. Load it with `loadEncoder`. */
+import { ByteWriter, type ColumnSource, ParquetWriter, type SchemaElement } from "hyparquet-writer";
+import type { RecordHeader } from "../../../engine/records/record.ts";
+import { EMPTY_BYTES } from "../../../lib/bytes.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { COLUMNS, type Column, type FileRecord, fitsValueType, splitText, type ValueType, valueTypeOf } from "./columns.ts";
+import type { EncoderOptions, FileEncoder } from "./encoder.ts";
+
+/** A row group is encoded in one synchronous call, so its size bounds both memory and the pause. */
+const ROW_GROUP_BYTES = 4 * MIB;
+/** The approximate memory of a record's and of a header's objects. */
+const RECORD_OVERHEAD_BYTES = 256;
+const HEADER_OVERHEAD_BYTES = 128;
+const ZSTD_LEVEL = 1;
+
+type ElementType = Omit<SchemaElement, "name">;
+
+const INTEGER: ElementType = { type: "INT64", repetition_type: "REQUIRED" };
+/** In microseconds, because Iceberg's readers assume that unit when they filter. */
+const TIME: ElementType = {
+  ...INTEGER,
+  converted_type: "TIMESTAMP_MICROS",
+  logical_type: { type: "TIMESTAMP", isAdjustedToUTC: true, unit: "MICROS" },
+};
+const BINARY: ElementType = { type: "BYTE_ARRAY", repetition_type: "OPTIONAL" };
+const TEXT: ElementType = { ...BINARY, converted_type: "UTF8", logical_type: { type: "STRING" } };
+const VALUE_TYPES: Readonly<Record<ValueType, ElementType>> = {
+  json: { ...BINARY, converted_type: "JSON", logical_type: { type: "JSON" } },
+  text: TEXT,
+  binary: BINARY,
+};
+
+/** A delta encoding would be smaller, but fastparquet misreads it, and some readers of Spark lack it. */
+const PLAIN = { encoding: "PLAIN" } as const;
+/** Statistics of bodies would rarely exclude a row group, and would keep two bodies of each group in memory until the file ends. */
+const OPAQUE = { ...PLAIN, statistics: false } as const;
+
+export class ParquetEncoder implements FileEncoder {
+  readonly #segment: bigint;
+  readonly #valueType: ValueType;
+  readonly #output = new ByteWriter();
+  readonly #writer: ParquetWriter;
+  #records: FileRecord[] = [];
+  #bufferedBytes = 0;
+
+  constructor({ contentType, segment }: EncoderOptions) {
+    this.#segment = BigInt(segment);
+    this.#valueType = valueTypeOf(contentType);
+    this.#writer = new ParquetWriter({
+      writer: this.#output,
+      // The library would serialize the values of a JSON column again, so `value` gets its type only in the footer.
+      schema: schemaOf("binary"),
+      codec: "ZSTD",
+      compressors: { ZSTD: (bytes) => Bun.zstdCompressSync(bytes, { level: ZSTD_LEVEL }) },
+    });
+  }
+
+  get bufferedBytes(): number {
+    return this.#bufferedBytes;
+  }
+
+  add(record: FileRecord): Uint8Array {
+    this.#records.push(record);
+    this.#bufferedBytes += memoryOf(record);
+    return this.#bufferedBytes >= ROW_GROUP_BYTES ? this.flush() : EMPTY_BYTES;
+  }
+
+  flush(): Uint8Array {
+    this.#writeRowGroup();
+    return this.#takeOutput();
+  }
+
+  finish(): Uint8Array {
+    this.#writeRowGroup();
+    this.#writer.schema = schemaOf(this.#valueType);
+    // Returns a promise only for an asynchronous output, like `write`.
+    void this.#writer.finish();
+    return this.#takeOutput();
+  }
+
+  #writeRowGroup(): void {
+    const records = this.#records;
+    if (records.length === 0) return;
+    const keys = records.map(({ key }) => splitText(key));
+    const values = records.map(({ body }) => (body !== null && fitsValueType(body, this.#valueType) ? body : null));
+    const columns: Record<Column, Omit<ColumnSource, "name">> = {
+      segment: { data: records.map(() => this.#segment), ...PLAIN },
+      seq: { data: records.map(({ offset }) => BigInt(offset)), ...PLAIN },
+      timestamp: { data: records.map(({ timestampMs }) => toMicroseconds(timestampMs)), ...PLAIN },
+      key: { data: keys.map(({ text }) => text) },
+      key_binary: { data: keys.map(({ binary }) => binary), ...OPAQUE },
+      headers: { data: records.map(({ headers }) => headers.map(headerStruct)), statistics: false },
+      value: { data: values, ...OPAQUE },
+      value_binary: { data: records.map(({ body }, row) => (values[row] === null ? body : null)), ...OPAQUE },
+      payload_key: { data: records.map(({ payload }) => payload?.objectKey ?? null) },
+      payload_size: { data: records.map(({ payload }) => (payload === undefined ? null : BigInt(payload.sizeBytes))) },
+      payload_sha256: { data: records.map(({ payload }) => payload?.sha256 ?? null) },
+      event_time: { data: records.map(({ eventTimeMs }) => (eventTimeMs === undefined ? null : toMicroseconds(eventTimeMs))), ...PLAIN },
+    };
+    void this.#writer.write({ columnData: COLUMNS.map((name) => ({ name, ...columns[name] })), rowGroupSize: records.length });
+    this.#records = [];
+    this.#bufferedBytes = 0;
+  }
+
+  /** Hands the buffer over. `offset`, the position in the file, keeps counting. */
+  #takeOutput(): Uint8Array {
+    const output = this.#output;
+    const bytes = output.getBytes();
+    output.buffer = new ArrayBuffer(0);
+    output.view = new DataView(output.buffer);
+    output.index = 0;
+    return bytes;
+  }
+}
+
+/** Table formats such as Iceberg find a column by its field id, so an id is never changed or reused. */
+function schemaOf(valueType: ValueType): SchemaElement[] {
+  return [
+    { name: "record", num_children: COLUMNS.length },
+    { name: "segment", field_id: 1, ...INTEGER },
+    { name: "seq", field_id: 2, ...INTEGER },
+    { name: "timestamp", field_id: 3, ...TIME },
+    { name: "key", field_id: 4, ...TEXT },
+    { name: "key_binary", field_id: 5, ...BINARY },
+    // A list, because a map would lose the order and repeated names.
+    { name: "headers", field_id: 6, repetition_type: "REQUIRED", num_children: 1, converted_type: "LIST", logical_type: { type: "LIST" } },
+    { name: "list", repetition_type: "REPEATED", num_children: 1 },
+    { name: "element", field_id: 13, repetition_type: "REQUIRED", num_children: 3 },
+    { name: "name", field_id: 14, ...TEXT, repetition_type: "REQUIRED" },
+    { name: "value", field_id: 15, ...TEXT },
+    { name: "value_binary", field_id: 16, ...BINARY },
+    { name: "value", field_id: 7, ...VALUE_TYPES[valueType] },
+    { name: "value_binary", field_id: 8, ...BINARY },
+    { name: "payload_key", field_id: 9, ...TEXT },
+    { name: "payload_size", field_id: 10, ...INTEGER, repetition_type: "OPTIONAL" },
+    { name: "payload_sha256", field_id: 11, ...TEXT },
+    { name: "event_time", field_id: 12, ...TIME, repetition_type: "OPTIONAL" },
+  ];
+}
+
+function toMicroseconds(ms: number): bigint {
+  return BigInt(ms) * 1000n;
+}
+
+function headerStruct({ name, value }: RecordHeader): object {
+  const { text, binary } = splitText(value);
+  return { name, value: text, value_binary: binary };
+}
+
+function memoryOf({ key, headers, body }: FileRecord): number {
+  let bytes = RECORD_OVERHEAD_BYTES + (key?.length ?? 0) + (body?.length ?? 0);
+  for (const { name, value } of headers) bytes += HEADER_OVERHEAD_BYTES + name.length + (value?.length ?? 0);
+  return bytes;
+}

@@ -1,0 +1,49 @@
+/** The paths of exported files below their root: `<stream>/date=<UTC day>/<source>-<first offset>.<format>`. */
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import type { FileFormat } from "../../../metadata/commands/file-commands.ts";
+
+const DAY_MS = 86_400_000;
+const OFFSET_DIGITS = 20;
+/** File systems allow 255 bytes. */
+const DIRECTORY_LENGTH_MAX = 200;
+const HASH_DIGITS = 32;
+/**
+ * Upper case is escaped because many file systems ignore case. Query engines skip names that start with `_` or `.`, and Windows drops
+ * a trailing dot and reserves the names of devices.
+ */
+const ESCAPED = /[^a-z0-9_/-]|^[_/]|\/$|^(?=(?:con|prn|aux|nul|com\d|lpt\d)(?:\/|$))./gu;
+
+export interface FileIdentity {
+  /** With its leading slash. */
+  readonly streamName: string;
+  /** Distinguishes the writers, incarnations and topic segments that share the stream's directory. Letters, digits and `-`. */
+  readonly source: string;
+  readonly firstOffset: number;
+  readonly firstTimestampMs: number;
+  readonly format: FileFormat;
+}
+
+export function filePath({ streamName, source, firstOffset, firstTimestampMs, format }: FileIdentity): string {
+  const day = new Date(firstTimestampMs).toISOString().slice(0, "YYYY-MM-DD".length);
+  return `${streamDirectory(streamName)}/date=${day}/${source}-${String(firstOffset).padStart(OFFSET_DIGITS, "0")}.${format}`;
+}
+
+/** Returns the next midnight UTC. A file holds only records before that time. */
+export function dayEndMs(timestampMs: number): number {
+  return (Math.floor(timestampMs / DAY_MS) + 1) * DAY_MS;
+}
+
+/**
+ * Returns a single path segment that no other stream has, so no stream's directory is inside another's. A slash becomes a dot, and an
+ * unsafe byte becomes `~` and two hexadecimal digits; unlike `%`, that needs no further escaping in a URL. A long result is cut, and
+ * ends in `~~` and a hash of the name.
+ */
+export function streamDirectory(streamName: string): string {
+  const escaped = streamName
+    .slice(1)
+    .replace(ESCAPED, (character) => utf8Encoder.encode(character).toHex().replace(/../g, "~$&"))
+    .replaceAll("/", ".");
+  if (escaped.length <= DIRECTORY_LENGTH_MAX) return escaped;
+  const suffix = `~~${Bun.CryptoHasher.hash("sha256", streamName, "hex").slice(0, HASH_DIGITS)}`;
+  return escaped.slice(0, DIRECTORY_LENGTH_MAX - suffix.length) + suffix;
+}

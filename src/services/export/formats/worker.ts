@@ -1,0 +1,32 @@
+/** The thread that builds files for `BuilderThread`. In a compiled executable this is a separate entry point. */
+import { messageOf } from "../../../lib/errors.ts";
+import type { BuilderRequest, BuilderResponse } from "./builder-thread.ts";
+import { type AddedPage, type FileBuilder, type FileEnd, openLocalBuilder } from "./file-builder.ts";
+
+declare const self: Worker;
+
+const builders = new Map<number, FileBuilder>();
+
+async function run({ fileId, call }: BuilderRequest): Promise<AddedPage | FileEnd | null> {
+  if (call.method === "open") {
+    builders.set(fileId, await openLocalBuilder(call.options));
+    return null;
+  }
+  const builder = builders.get(fileId);
+  if (builder === undefined) throw new Error("the file is not open");
+  return call.method === "add" ? builder.add(call.page) : builder.finish();
+}
+
+self.onmessage = async ({ data }: MessageEvent<BuilderRequest | { readonly closedId: number }>): Promise<void> => {
+  if ("closedId" in data) {
+    builders.delete(data.closedId);
+    return;
+  }
+  const { fileId } = data;
+  try {
+    const value = await run(data);
+    self.postMessage({ fileId, value } satisfies BuilderResponse, value?.chunks.map(({ buffer }) => buffer as ArrayBuffer) ?? []);
+  } catch (error) {
+    self.postMessage({ fileId, problem: messageOf(error) } satisfies BuilderResponse);
+  }
+};

@@ -1,0 +1,145 @@
+/** Implements `ClassicGroupService`: runs each request on its group's coordinator, and does the waiting. */
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import type { Random } from "../../lib/random.ts";
+import { requireKafkaVersion } from "../../metadata/log/upgraded-nodes.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { liveEntry, sourceName } from "../topics/live-entry.ts";
+import { unknownMember } from "./classic/admission.ts";
+import type { Reply } from "./classic/membership.ts";
+import type { ClassicClaim, ClassicJoin, ClassicSync, JoinResult, Leaver, SyncResult } from "./classic/protocol.ts";
+import type { Coordinator } from "./coordinator.ts";
+import { summarize } from "./describe.ts";
+import type { ClassicGroupService, CommittedOffset, GroupSummary, OffsetChanges } from "./group-service.ts";
+import { type GroupLookup, newMemberId } from "./lookup.ts";
+
+export interface ClassicGroupsDeps {
+  readonly random: Random;
+  readonly metadata: { readonly view: View };
+}
+
+export class ClassicGroups implements ClassicGroupService {
+  constructor(
+    private readonly deps: ClassicGroupsDeps,
+    private readonly lookup: GroupLookup,
+  ) {}
+
+  async join(group: string, request: ClassicJoin, signal: AbortSignal): Promise<JoinResult> {
+    const { memberId, profile } = request;
+    if (memberId === null) requireKafkaVersion(this.deps.metadata.view, "Kafka groups");
+    const coordinator = await (memberId === null ? this.lookup.create(group) : this.lookup.ofMember(group, memberId));
+    this.lookup.checkGuard(coordinator);
+    const newId = newMemberId(this.deps.random, profile.instanceId ?? profile.clientId);
+    const start = (nowMs: number, reply: Reply<JoinResult>) => {
+      coordinator.checkNoMembers("http");
+      coordinator.classic.join(request, newId, nowMs, reply);
+    };
+    return awaitReply(this.lookup, coordinator, signal, start, (reply) => coordinator.classic.abandonJoin(reply));
+  }
+
+  async sync(group: string, request: ClassicSync, signal: AbortSignal): Promise<SyncResult> {
+    const coordinator = await this.lookup.ofMember(group, request.memberId);
+    return awaitReply<SyncResult>(this.lookup, coordinator, signal, (nowMs, reply) => coordinator.classic.sync(request, nowMs, reply));
+  }
+
+  async heartbeat(group: string, claim: ClassicClaim): Promise<void> {
+    const coordinator = await this.lookup.ofMember(group, claim.memberId);
+    return coordinator.respond((nowMs) => coordinator.classic.heartbeat(claim, nowMs));
+  }
+
+  async leave(group: string, leavers: readonly Leaver[]): Promise<readonly (PicoError | null)[]> {
+    const coordinator = await this.lookup.find(group);
+    if (coordinator === null) return leavers.map(({ memberId }) => unknownMember(memberId));
+    const leave = (leaver: Leaver, nowMs: number) => {
+      try {
+        coordinator.classic.leave(leaver, nowMs);
+        return null;
+      } catch (error) {
+        if (isPicoError(error)) return error;
+        throw error;
+      }
+    };
+    return coordinator.change((nowMs) => leavers.map((leaver) => leave(leaver, nowMs)));
+  }
+
+  async commit(group: string, changes: OffsetChanges, claim: ClassicClaim): Promise<void> {
+    const coordinator = await (claim.generation < 0 ? this.lookup.create(group) : this.lookup.find(group));
+    if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);
+    return coordinator.respond((nowMs) => {
+      if (claim.generation < 0) coordinator.checkNoMembers("http");
+      coordinator.classic.checkCommit(claim, nowMs);
+      coordinator.changeOffsets(changes);
+    });
+  }
+
+  async offsets(group: string, streamIds: readonly number[] | null): Promise<ReadonlyMap<number, CommittedOffset>> {
+    const coordinator = await this.lookup.find(group);
+    if (coordinator === null) return new Map();
+    return coordinator.respond(() => {
+      const found = new Map<number, CommittedOffset>();
+      for (const streamId of streamIds ?? coordinator.offsets.byStreamId.keys()) {
+        const offset = coordinator.offsets.byStreamId.get(streamId);
+        if (offset !== undefined) found.set(streamId, offset);
+      }
+      return found;
+    });
+  }
+
+  async deleteOffsets(group: string, streamIds: readonly number[]): Promise<ReadonlySet<number>> {
+    const { view } = this.deps.metadata;
+    const coordinator = await this.lookup.require(group);
+    return coordinator.respond(() => {
+      const { members, protocolType } = summarize(coordinator);
+      if (members.length > 0 && protocolType !== "consumer") throw new PicoError("conflict", "the group has members; stop them first");
+      const subscribed = new Set(members.flatMap(({ subscription }) => subscription));
+      const isSubscribed = (streamId: number) => {
+        const entry = liveEntry(view, streamId);
+        return entry !== null && subscribed.has(sourceName(view, entry));
+      };
+      const kept = new Set(streamIds.filter(isSubscribed));
+      coordinator.changeOffsets({ offsets: [], deletedOffsets: streamIds.filter((streamId) => !kept.has(streamId)) });
+      return kept;
+    });
+  }
+
+  async summary(group: string): Promise<GroupSummary | null> {
+    const coordinator = await this.lookup.find(group);
+    return coordinator?.respond(() => summarize(coordinator)) ?? null;
+  }
+}
+
+/**
+ * Starts a request that the membership may answer later, and holds that answer until the state behind it is durable. The guard sees the
+ * group as it is when the answer is made, because a member whose metadata is in the answer may leave before that is sent.
+ */
+async function awaitReply<Result>(
+  lookup: GroupLookup,
+  coordinator: Coordinator,
+  signal: AbortSignal,
+  start: (nowMs: number, reply: Reply<Result>) => void,
+  abandon?: (reply: Reply<Result>) => void,
+): Promise<Result> {
+  const { promise, resolve } = Promise.withResolvers<Result | PicoError | null>();
+  const reply: Reply<Result> = (answer) => {
+    try {
+      if (!(answer instanceof PicoError)) lookup.checkGuard(coordinator);
+      resolve(answer);
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      resolve(error);
+    }
+  };
+  await coordinator.change((nowMs) => start(nowMs, reply));
+  const interrupt = () => resolve(null);
+  if (signal.aborted) interrupt();
+  signal.addEventListener("abort", interrupt, { once: true });
+  const outcome = await promise;
+  signal.removeEventListener("abort", interrupt);
+  if (outcome === null) {
+    await coordinator.change(() => abandon?.(reply));
+    throw unavailable("the request was interrupted");
+  }
+  return coordinator.respond(() => {
+    if (outcome instanceof PicoError) throw outcome;
+    return outcome;
+  });
+}

@@ -1,0 +1,340 @@
+/**
+ * Runs one group on the owner of its stream: applies requests to the membership and the offsets, and writes what changed.
+ * It has a membership for HTTP members and one for Kafka members. At most one of them has members.
+ *
+ * The state in memory runs ahead of the stream. So every response waits until all earlier changes are durable, and a coordinator whose
+ * write fails ends. The next request then starts a new one from what is stored.
+ */
+import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
+import { PicoError, unavailable } from "../../lib/errors.ts";
+import { GROUP_UNITS_MAX } from "../../lib/limits.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import { olderNodeId, requireKafkaVersion } from "../../metadata/log/upgraded-nodes.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { isSegment } from "../../metadata/tables/topic-table.ts";
+import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
+import { liveEntry, sourceName } from "../topics/live-entry.ts";
+import { ClassicMembership, emptyClassicGroup, withoutMembers } from "./classic/membership.ts";
+import type {
+  AssignedUnit,
+  Assignment,
+  GroupKind,
+  HeldUnits,
+  JoinRequest,
+  MemberClaim,
+  OffsetChanges,
+  UnitCommit,
+} from "./group-service.ts";
+import { heldBy, type Member, Membership } from "./membership.ts";
+import { GroupOffsets, resolveCommits } from "./offsets.ts";
+import {
+  GROUP_RECORD_VERSION,
+  type GroupRecord,
+  groupRecordVersion,
+  type StoredMembership,
+  type StoredTotal,
+  TOPIC_TOTALS_COMMAND_VERSION,
+} from "./record-format.ts";
+import { findRewinds, type RestoreCheckDeps } from "./restore-check.ts";
+import { TrimmedSegments } from "./trimmed-segments.ts";
+import { unitName, unitsOf } from "./units.ts";
+
+/** A coordinator without members leaves memory after this long without a request. */
+const IDLE_MS = 60_000;
+const NO_MEMBERS: StoredMembership = { generation: 0, members: [] };
+
+export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
+  readonly log: Logger;
+  readonly clock: Clock;
+  readonly view: View;
+  /** Reports the names and stream ids whose changes must lead to `refreshUnits`. */
+  readonly watch: (coordinator: Coordinator, keys: readonly (string | number)[]) => void;
+  readonly onEnded: (coordinator: Coordinator) => void;
+}
+
+export class Coordinator {
+  #timer: Timer | null = null;
+  #lastUsedMs: number;
+  #isEnded = false;
+  /** Resolves at the next change of the membership, or when the coordinator ends. */
+  #change = Promise.withResolvers<void>();
+
+  private constructor(
+    private readonly deps: CoordinatorDeps,
+    readonly log: StateLog<GroupRecord>,
+    readonly membership: Membership,
+    public classic: ClassicMembership,
+    readonly offsets: GroupOffsets,
+    private readonly trimmed: TrimmedSegments,
+  ) {
+    this.#lastUsedMs = deps.clock.monotonicMs();
+  }
+
+  /** Call `refreshUnits` to start it. */
+  static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
+    const offsets = new GroupOffsets(deps.view);
+    const trimmed = new TrimmedSegments(deps.view, offsets);
+    let stored = NO_MEMBERS;
+    let classic = emptyClassicGroup(0);
+    const apply = (record: GroupRecord) => {
+      if (record.membership !== undefined) [stored, classic] = [record.membership, emptyClassicGroup(0)];
+      if (record.classic !== undefined) [stored, classic] = [NO_MEMBERS, record.classic];
+      if (record.classicLeft !== undefined) classic = withoutMembers(classic, record.classicLeft);
+      offsets.apply(record.offsets ?? []);
+      offsets.delete(record.deletedOffsets ?? []);
+      trimmed.apply(record.topicTotals ?? []);
+    };
+    const log = await StateLog.open(deps, streamName, GROUP_RECORD_VERSION, apply, groupRecordVersion);
+    const positions = Array.from(offsets.byStreamId, ([streamId, { position }]) => [streamId, position] as const);
+    const rewinds = await findRewinds(deps, log, positions);
+    if (rewinds.length > 0) {
+      // Members that outlived the restore hold the wrong positions too. Once they are removed, they join again and get the new ones.
+      const moved = rewinds.map(
+        ([streamId, position]) => [streamId, position, offsets.byStreamId.get(streamId)?.metadata ?? null] as const,
+      );
+      const record: GroupRecord = {
+        ...(classic.protocolType === ""
+          ? { membership: { ...stored, members: [] } }
+          : { classic: { ...emptyClassicGroup(classic.generation), protocolType: classic.protocolType } }),
+        offsets: moved,
+        ...withTotals(trimmed.isInUse ? trimmed.settle(moved, true) : []),
+      };
+      apply(record);
+      log.write(record);
+      await log.whenDurable();
+    }
+    const nowMs = deps.clock.monotonicMs();
+    return new Coordinator(deps, log, new Membership(stored, nowMs), new ClassicMembership(classic, nowMs), offsets, trimmed);
+  }
+
+  /** Requests that are waiting get `unavailable`. */
+  end(): void {
+    if (this.#isEnded) return;
+    this.#isEnded = true;
+    this.#timer?.cancel();
+    this.#change.resolve();
+    this.classic.interrupt(changed(this.log.name));
+    this.deps.onEnded(this);
+  }
+
+  /** Runs a request now, and holds its result or rejection until the state that it saw is durable and known to be current. */
+  async respond<T>(request: (nowMs: number) => T): Promise<T> {
+    if (this.#isEnded) throw changed(this.log.name);
+    this.#lastUsedMs = this.deps.clock.monotonicMs();
+    return this.log.confirm(
+      () => request(this.#lastUsedMs),
+      () => this.end(),
+    );
+  }
+
+  /** Like `respond`, for a request that changes the members. */
+  change<T>(request: (nowMs: number) => T): Promise<T> {
+    return this.respond((nowMs) => {
+      const result = request(nowMs);
+      this.#reconcile();
+      return result;
+    });
+  }
+
+  get kind(): GroupKind {
+    return this.classic.protocolType === "" ? "http" : "kafka";
+  }
+
+  get memberCount(): number {
+    return this.membership.members.size + this.classic.size;
+  }
+
+  /** Throws `inconsistent_protocol` if the group has members of this kind. */
+  checkNoMembers(kind: GroupKind): void {
+    if (this.kind !== kind || this.memberCount === 0) return;
+    const message = `the group has ${kind === "http" ? "HTTP" : "Kafka"} members, and cannot mix protocols; stop them, or use another group`;
+    throw new PicoError("inconsistent_protocol", message);
+  }
+
+  /** The streams and topics that the group subscribes to or has committed for, sorted. */
+  streamNames(): string[] {
+    const { membership, offsets } = this;
+    const { view } = this.deps;
+    const committed = [...offsets.byStreamId.keys()].flatMap((streamId) => liveEntry(view, streamId) ?? []);
+    // A consumer that fails before its first commit leaves no offsets, but its group still lags.
+    const subscribed =
+      this.kind === "kafka" ? this.classic.subscribedNames() : (membership.stored.lastSubscription ?? membership.subscribedNames());
+    return [...new Set([...subscribed, ...committed.map((entry) => sourceName(view, entry))])].sort();
+  }
+
+  async join(request: JoinRequest, newId: string, signal: AbortSignal): Promise<Assignment> {
+    const { membership } = this;
+    const member = await this.respond((nowMs) => {
+      // A member with an id learns first that it is no longer in the group.
+      if (request.memberId === null) this.checkNoMembers("kafka");
+      this.#checkUnitCount(request.subscription);
+      const joined = membership.join(request, newId, nowMs);
+      if (this.kind === "kafka") this.classic = new ClassicMembership(emptyClassicGroup(0), nowMs);
+      this.refreshUnits();
+      return joined;
+    });
+    const isCurrent = () => membership.members.get(member.stored.memberId) === member;
+    await this.#until(() => !member.isJoining || !isCurrent(), Number.POSITIVE_INFINITY, signal);
+    return this.respond(() => {
+      membership.check({ memberId: member.stored.memberId, instanceId: null, generation: null });
+      if (!isCurrent()) throw new PicoError("rebalance_in_progress", "a later join of the same member has replaced this one");
+      if (!member.isJoining) return this.assignmentOf(member);
+      membership.abandonJoin(member, this.deps.clock.monotonicMs());
+      this.#reconcile();
+      throw unavailable("the join was interrupted");
+    });
+  }
+
+  #checkUnitCount(subscription: readonly string[]): void {
+    const names = new Set([...this.membership.subscribedNames(), ...subscription]);
+    const count = names.values().reduce((sum, name) => sum + (this.deps.view.topics.byName(name)?.active.length ?? 1), 0);
+    if (count <= GROUP_UNITS_MAX) return;
+    const message = `the group would have ${count} streams, partitions and segments, the limit is ${GROUP_UNITS_MAX}; use several groups`;
+    throw new PicoError("capacity_exceeded", message, { limit: GROUP_UNITS_MAX });
+  }
+
+  /** Returns the member. Call it within `respond`. */
+  renewSession(claim: MemberClaim): Member {
+    const member = this.membership.check(claim);
+    member.lastSeenMs = this.deps.clock.monotonicMs();
+    return member;
+  }
+
+  async awaitAssignment(claim: MemberClaim, held: HeldUnits, signal: AbortSignal): Promise<Assignment> {
+    const { membership } = this;
+    const member = await this.respond(() => {
+      const renewed = this.renewSession(claim);
+      if (!renewed.stored.isIncremental) throw new PicoError("bad_request", "only a member that joined as incremental reports its units");
+      if (membership.release(renewed, held)) this.#reconcile();
+      return renewed;
+    });
+    const hasNews = () => member.stored.revision !== held.revision || membership.members.get(claim.memberId) !== member;
+    await this.#until(hasNews, Math.min(held.waitMs, member.stored.sessionTimeoutMs / 3), signal);
+    return this.respond(() => this.assignmentOf(membership.check(claim)));
+  }
+
+  leave(claim: MemberClaim): Promise<void> {
+    return this.respond(() => {
+      this.membership.leave(this.membership.check(claim), this.deps.clock.monotonicMs());
+      this.refreshUnits();
+    });
+  }
+
+  /** A member may commit during a rebalance, for as long as it holds the units. */
+  commit(commits: readonly UnitCommit[], claim: MemberClaim | null): Promise<void> {
+    const { view } = this.deps;
+    return this.respond(() => {
+      if (claim === null) this.checkNoMembers("kafka");
+      const held = claim === null ? null : new Set(heldBy(this.membership.check(claim).stored));
+      const offsets = resolveCommits(view, commits);
+      const entries = offsets.flatMap(([streamId]) => view.streamById(streamId) ?? []);
+      const foreign = entries.find(({ streamId }) => held?.has(streamId) === false);
+      if (foreign !== undefined)
+        throw new PicoError("conflict", `the member does not hold ${unitName(view, foreign)}, so nothing was committed`);
+      this.changeOffsets({ offsets, deletedOffsets: [] }, claim !== null);
+    });
+  }
+
+  /** Call it within `respond`. */
+  changeOffsets({ offsets, deletedOffsets }: OffsetChanges, isByMember = true): void {
+    const { view } = this.deps;
+    const deleted = deletedOffsets.filter((streamId) => this.offsets.byStreamId.has(streamId));
+    if (deleted.length > 0) requireKafkaVersion(view, "deleting offsets");
+    this.offsets.checkCapacity(offsets);
+    const canStoreTotals = this.trimmed.isInUse || olderNodeId(view, TOPIC_TOTALS_COMMAND_VERSION) === null;
+    const totals = canStoreTotals ? this.trimmed.settle(offsets, isByMember) : [];
+    this.offsets.apply(offsets);
+    this.offsets.delete(deleted);
+    this.trimmed.apply(totals);
+    this.log.write({ offsets, ...(deleted.length === 0 ? {} : { deletedOffsets: deleted }), ...withTotals(totals) });
+    // Only the offset of a sealed segment decides which units there are.
+    if (offsets.some(([streamId]) => view.streamById(streamId)?.segment?.seal)) this.refreshUnits();
+    else this.#snapshotIfDue();
+  }
+
+  assignmentOf({ stored: { memberId, generation, revision, assigned } }: Member): Assignment {
+    const { view } = this.deps;
+    const units = assigned.flatMap((streamId): AssignedUnit[] => {
+      const entry = liveEntry(view, streamId);
+      if (entry === null) return [];
+      const committed = this.offsets.byStreamId.get(streamId)?.position ?? null;
+      const position = committed === null ? null : Math.max(committed, entry.startOffset);
+      const skippedCount = (position ?? 0) - (committed ?? 0) + (isSegment(entry) ? this.trimmed.reportedBy(entry) : 0);
+      return [{ unit: unitName(view, entry), streamId, position, skippedCount }];
+    });
+    units.sort((left, right) => (left.unit < right.unit ? -1 : 1));
+    return { memberId, generation, revision, units, memberIds: [...this.membership.members.keys()].sort() };
+  }
+
+  /** Works out the units again from the view and the offsets. */
+  refreshUnits(): void {
+    if (this.#isEnded) return;
+    const { view, watch } = this.deps;
+    const readyIds = (name: string) =>
+      unitsOf(view, name, this.offsets.byStreamId).flatMap(({ entry, blockedBy }) => (blockedBy.length === 0 ? [entry.streamId] : []));
+    const units = new Map(
+      this.membership
+        .subscribedNames()
+        .values()
+        .map((name) => [name, readyIds(name)]),
+    );
+    if (this.trimmed.isInUse) {
+      const heldIds = new Set(this.membership.members.values().flatMap(({ stored }) => heldBy(stored)));
+      for (const [name, streamIds] of units) this.trimmed.chooseReporter(name, streamIds, heldIds);
+    }
+    this.membership.setUnits(units);
+    watch(this, [...units.keys(), ...[...units.values()].flat()]);
+    this.#reconcile();
+  }
+
+  #reconcile(): void {
+    const { clock } = this.deps;
+    const { membership, classic, log } = this;
+    const nowMs = clock.monotonicMs();
+    membership.reconcile(nowMs);
+    classic.reconcile(nowMs);
+    const change = membership.takeChange() ? { membership: membership.stored } : classic.takeChange();
+    if (change !== null) {
+      log.write(change);
+      log.whenDurable().catch(() => this.end());
+    }
+    this.#snapshotIfDue();
+    this.#change.resolve();
+    this.#change = Promise.withResolvers();
+    this.#timer?.cancel();
+    const dueAtMs = this.memberCount === 0 ? this.#lastUsedMs + IDLE_MS : Math.min(membership.dueAtMs, classic.dueAtMs);
+    this.#timer = clock.schedule(Math.max(1, Math.min(dueAtMs - nowMs, IDLE_MS)), () => this.#tick());
+  }
+
+  #tick(): void {
+    if (this.memberCount === 0 && this.deps.clock.monotonicMs() - this.#lastUsedMs >= IDLE_MS) this.end();
+    else this.#reconcile();
+  }
+
+  #snapshotIfDue(): void {
+    if (!this.log.isSnapshotDue) return;
+    const members = this.kind === "kafka" ? { classic: this.classic.stored } : { membership: this.membership.stored };
+    this.log.writeSnapshot([{ ...members, offsets: this.offsets.prune(), ...withTotals(this.trimmed.prune()) }]);
+  }
+
+  /** Also resolves after `timeoutMs`, when `signal` aborts, and when the coordinator ends. */
+  async #until(condition: () => boolean, timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const { clock } = this.deps;
+    const endMs = clock.monotonicMs() + timeoutMs;
+    // This wakes the other waiting requests too, which then wait again.
+    const wake = () => {
+      this.#change.resolve();
+      this.#change = Promise.withResolvers();
+    };
+    signal.addEventListener("abort", wake, { once: true });
+    while (!condition() && !this.#isEnded && !signal.aborted && endMs - clock.monotonicMs() >= 1) {
+      await settlesWithin(clock, this.#change.promise, Math.min(IDLE_MS, endMs - clock.monotonicMs()));
+    }
+    signal.removeEventListener("abort", wake);
+  }
+}
+
+/** A record without totals keeps its lower version. */
+function withTotals(topicTotals: readonly StoredTotal[]): GroupRecord {
+  return topicTotals.length === 0 ? {} : { topicTotals };
+}

@@ -1,0 +1,184 @@
+/**
+ * The consumer group operations that the protocols call. Each group has a hidden stream, whose owner is the group's coordinator.
+ * Everything but `list` must be called there, and fails like a request for that stream on any other node.
+ *
+ * Every result, and every rejection that depends on the group's state, is durable and has passed the ownership check.
+ */
+import type { PicoError } from "../../lib/errors.ts";
+import type { ListenerKind } from "../ownership/router.ts";
+import type {
+  ClassicClaim,
+  ClassicGroup,
+  ClassicJoin,
+  ClassicState,
+  ClassicSync,
+  JoinResult,
+  Leaver,
+  SyncResult,
+} from "./classic/protocol.ts";
+import type { StoredOffset } from "./record-format.ts";
+
+const STREAM_PREFIX = "group ";
+
+/** A client's stream name begins with a slash, so it cannot be this one. */
+export function groupStreamName(group: string): string {
+  return STREAM_PREFIX + group;
+}
+
+export function groupOfStream(streamName: string): string {
+  return streamName.slice(STREAM_PREFIX.length);
+}
+
+export interface JoinRequest {
+  /** Names of streams and topics. They need not exist yet. */
+  readonly subscription: readonly string[];
+  /** Null for a new member. */
+  readonly memberId: string | null;
+  /** A new member replaces the one that has the same instance id. */
+  readonly instanceId: string | null;
+  readonly clientId: string;
+  readonly sessionTimeoutMs: number;
+  readonly rebalanceTimeoutMs: number;
+  /** The member gets changes in its heartbeats, and does not rejoin for a rebalance. */
+  readonly isIncremental: boolean;
+}
+
+/** Identifies the member that makes a request. A null field is not checked. */
+export interface MemberClaim {
+  readonly memberId: string;
+  readonly instanceId: string | null;
+  readonly generation: number | null;
+}
+
+/** What an incremental member adds to a heartbeat. */
+export interface HeldUnits {
+  /** That of the last assignment it has received. */
+  readonly revision: number;
+  /** The stream ids of the units that it has not given up. */
+  readonly holding: readonly number[];
+  /** How long the heartbeat may wait for a new assignment. */
+  readonly waitMs: number;
+}
+
+export interface CommittedOffset {
+  /** The offset of the next record to read. */
+  readonly position: number;
+  readonly metadata: string | null;
+}
+
+export interface UnitCommit extends CommittedOffset {
+  readonly unit: string;
+  /** If given, the commit is rejected unless the unit is still this stream. */
+  readonly streamId: number | null;
+}
+
+export interface AssignedUnit {
+  readonly unit: string;
+  readonly streamId: number;
+  /** Where to read next: the committed offset, but at least the trim point. Null if the group has committed nothing. */
+  readonly position: number | null;
+  /** The records between the committed offset and the trim point, and any that the group missed in earlier segments of the topic. */
+  readonly skippedCount: number;
+}
+
+export interface Assignment {
+  readonly memberId: string;
+  readonly generation: number;
+  /** Increases each time the member's units change. */
+  readonly revision: number;
+  /** Sorted by name. */
+  readonly units: readonly AssignedUnit[];
+  readonly memberIds: readonly string[];
+}
+
+/** Only a Kafka group is ever `CompletingRebalance`. */
+export type GroupState = ClassicState;
+
+/** A group's members are all of one kind. An empty group has the kind of its last member, and accepts either. */
+export type GroupKind = "http" | "kafka";
+
+export interface MemberDescription extends Pick<JoinRequest, "instanceId" | "clientId" | "subscription"> {
+  readonly memberId: string;
+  readonly assignment: readonly string[];
+}
+
+export interface UnitDescription {
+  readonly unit: string;
+  /** The member that holds the unit. */
+  readonly memberId: string | null;
+  readonly position: number | null;
+  /** The unit's tail and its unread records. Both are null if its owner does not respond. */
+  readonly nextOffset: number | null;
+  readonly lag: number | null;
+  /** Present if the position is beyond the tail: the number of new records that the group would skip. */
+  readonly beyondTail?: number;
+  /** The parents that must be finished before the unit is assigned. */
+  readonly blockedBy: readonly string[];
+}
+
+export interface GroupDescription {
+  readonly kind: GroupKind;
+  /** Null for an HTTP group without members. */
+  readonly protocolType: string | null;
+  readonly state: GroupState;
+  readonly generation: number;
+  readonly members: readonly MemberDescription[];
+  /** The unfinished units of everything that the group subscribes to or has committed for. */
+  readonly units: readonly UnitDescription[];
+}
+
+/** A group in the terms of Kafka's protocol. The members of an HTTP group have no protocols and no opaque assignment. */
+export interface GroupSummary extends ClassicGroup {
+  readonly kind: GroupKind;
+}
+
+export interface OffsetChanges {
+  readonly offsets: readonly StoredOffset[];
+  /** Stream ids, none of which is in `offsets`. */
+  readonly deletedOffsets: readonly number[];
+}
+
+/** The operations of Kafka's classic protocol. Offsets are by stream id. A wait rejects with `unavailable` if `signal` aborts. */
+export interface ClassicGroupService {
+  /** Creates the group if needed. Resolves when the member is in a generation, or has been given an id to join with. */
+  join(group: string, request: ClassicJoin, signal: AbortSignal): Promise<JoinResult>;
+  /** Resolves when the leader has sent the assignment. */
+  sync(group: string, request: ClassicSync, signal: AbortSignal): Promise<SyncResult>;
+  heartbeat(group: string, claim: ClassicClaim): Promise<void>;
+  /** Returns for each member why it could not leave, or null. */
+  leave(group: string, leavers: readonly Leaver[]): Promise<readonly (PicoError | null)[]>;
+  /** Stores all of the changes or none. With a negative generation, creates the group if needed. */
+  commit(group: string, changes: OffsetChanges, claim: ClassicClaim): Promise<void>;
+  /** Null means all, which may include deleted streams. An unknown group has no offsets. */
+  offsets(group: string, streamIds: readonly number[] | null): Promise<ReadonlyMap<number, CommittedOffset>>;
+  /** Keeps and returns those that a member subscribes to. Throws `conflict` if the group has members that are not consumers. */
+  deleteOffsets(group: string, streamIds: readonly number[]): Promise<ReadonlySet<number>>;
+  /** Null if the group does not exist. */
+  summary(group: string): Promise<GroupSummary | null>;
+}
+
+/** Throws to reject a request for a group that has these streams and topics. */
+export type GroupGuard = (streams: readonly string[]) => void;
+
+export interface GroupService {
+  readonly classic: ClassicGroupService;
+  /** Returns the same service, except that each request for an existing group must pass `guard` first, and again after a wait. */
+  guardedBy(guard: GroupGuard): GroupService;
+  /** Creates the group if needed. Resolves when the rebalance is complete. Rejects with `unavailable` if `signal` aborts first. */
+  join(group: string, request: JoinRequest, signal: AbortSignal): Promise<Assignment>;
+  assignment(group: string, claim: MemberClaim): Promise<Assignment>;
+  /** Renews the member's session, even if it then throws `rebalance_in_progress`. */
+  heartbeat(group: string, claim: MemberClaim): Promise<void>;
+  /** The heartbeat of an incremental member. Returns its assignment once that changes, the wait is over, or `signal` aborts. */
+  awaitAssignment(group: string, claim: MemberClaim, held: HeldUnits, signal: AbortSignal): Promise<Assignment>;
+  leave(group: string, claim: MemberClaim): Promise<void>;
+  /** Stores all of the offsets or none. Without a claim, the commit is not fenced, and creates the group if needed. */
+  commit(group: string, commits: readonly UnitCommit[], claim: MemberClaim | null): Promise<void>;
+  /** Returns the offsets by unit. `names` are streams, topics or units; none means all. An unknown group has no offsets. */
+  offsets(group: string, names: readonly string[]): Promise<ReadonlyMap<string, CommittedOffset>>;
+  describe(group: string, listener: ListenerKind): Promise<GroupDescription>;
+  /** Throws `conflict` while the group has members. */
+  delete(group: string): Promise<void>;
+  /** Lists the cluster's groups in byte order, on any node. */
+  list(prefix: string, after: string | null, limit: number): Promise<{ readonly groups: readonly string[]; readonly hasMore: boolean }>;
+}

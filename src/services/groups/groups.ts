@@ -1,0 +1,141 @@
+/** Implements `GroupService` for one node. */
+import { PicoError, unavailable } from "../../lib/errors.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import type { ListenerKind } from "../ownership/router.ts";
+import type { StreamService } from "../streams/stream-service.ts";
+import { liveEntry, sourceName } from "../topics/live-entry.ts";
+import type { TopicService } from "../topics/topic-service.ts";
+import { ClassicGroups } from "./classic-groups.ts";
+import { CoordinatorTable, type CoordinatorTableDeps } from "./coordinator-table.ts";
+import { describeGroup } from "./describe.ts";
+import {
+  type Assignment,
+  type ClassicGroupService,
+  type CommittedOffset,
+  type GroupDescription,
+  type GroupGuard,
+  type GroupService,
+  groupOfStream,
+  groupStreamName,
+  type HeldUnits,
+  type JoinRequest,
+  type MemberClaim,
+  type UnitCommit,
+} from "./group-service.ts";
+import { GroupLookup, newMemberId } from "./lookup.ts";
+import { resolveCommits } from "./offsets.ts";
+import { findUnit, unitName } from "./units.ts";
+
+export interface GroupsDeps extends CoordinatorTableDeps {
+  readonly random: Random;
+  readonly metadata: Metadata;
+  readonly streams: StreamService;
+  readonly topics: Pick<TopicService, "tailsOf" | "firstOffsetsSince">;
+}
+
+export class Groups implements GroupService {
+  readonly classic: ClassicGroupService;
+
+  constructor(
+    private readonly deps: GroupsDeps,
+    private readonly lookup = new GroupLookup(deps, new CoordinatorTable(deps)),
+  ) {
+    this.classic = new ClassicGroups(deps, lookup);
+  }
+
+  guardedBy(guard: GroupGuard): GroupService {
+    return new Groups(this.deps, this.lookup.guardedBy(guard));
+  }
+
+  async join(group: string, request: JoinRequest, signal: AbortSignal): Promise<Assignment> {
+    // The first assignment should include a stream that was just created on another node.
+    await refreshView(this.deps.metadata);
+    const coordinator = request.memberId === null ? await this.lookup.create(group) : await this.lookup.ofMember(group, request.memberId);
+    this.lookup.checkGuard(coordinator);
+    const assignment = await coordinator.join(request, newMemberId(this.deps.random, request.clientId), signal);
+    this.lookup.checkGuard(coordinator);
+    return assignment;
+  }
+
+  async assignment(group: string, claim: MemberClaim): Promise<Assignment> {
+    const coordinator = await this.lookup.ofMember(group, claim.memberId);
+    return coordinator.respond(() => {
+      const member = coordinator.membership.check(claim);
+      coordinator.membership.checkStable(member);
+      return coordinator.assignmentOf(member);
+    });
+  }
+
+  async heartbeat(group: string, claim: MemberClaim): Promise<void> {
+    const coordinator = await this.lookup.ofMember(group, claim.memberId);
+    return coordinator.respond(() => coordinator.membership.checkStable(coordinator.renewSession(claim)));
+  }
+
+  async awaitAssignment(group: string, claim: MemberClaim, held: HeldUnits, signal: AbortSignal): Promise<Assignment> {
+    const coordinator = await this.lookup.ofMember(group, claim.memberId);
+    const assignment = await coordinator.awaitAssignment(claim, held, signal);
+    this.lookup.checkGuard(coordinator);
+    return assignment;
+  }
+
+  async leave(group: string, claim: MemberClaim): Promise<void> {
+    return (await this.lookup.ofMember(group, claim.memberId)).leave(claim);
+  }
+
+  async commit(group: string, commits: readonly UnitCommit[], claim: MemberClaim | null): Promise<void> {
+    const { metadata } = this.deps;
+    if (commits.some(({ unit }) => findUnit(metadata.view, unit) === null)) await requireCurrentView(metadata);
+    if (claim !== null) return (await this.lookup.ofMember(group, claim.memberId)).commit(commits, claim);
+    // A commit that is rejected must not create the group.
+    resolveCommits(metadata.view, commits);
+    return (await this.lookup.create(group)).commit(commits, null);
+  }
+
+  async offsets(group: string, names: readonly string[]): Promise<ReadonlyMap<string, CommittedOffset>> {
+    const { view } = this.deps.metadata;
+    const coordinator = await this.lookup.find(group);
+    if (coordinator === null) return new Map();
+    const wanted = new Set(names);
+    return coordinator.respond(() => {
+      const found = new Map<string, CommittedOffset>();
+      for (const [streamId, offset] of coordinator.offsets.byStreamId) {
+        const entry = liveEntry(view, streamId);
+        const unit = entry === null ? "" : unitName(view, entry);
+        if (entry !== null && (wanted.size === 0 || wanted.has(unit) || wanted.has(sourceName(view, entry)))) found.set(unit, offset);
+      }
+      return found;
+    });
+  }
+
+  async describe(group: string, listener: ListenerKind): Promise<GroupDescription> {
+    const { metadata, topics } = this.deps;
+    return describeGroup(metadata.view, await this.lookup.require(group), (streamIds) => topics.tailsOf(streamIds, listener));
+  }
+
+  async delete(group: string): Promise<void> {
+    const coordinator = await this.lookup.require(group);
+    const { log } = coordinator;
+    const tail = await coordinator.respond(() => {
+      const count = coordinator.memberCount;
+      if (count > 0) throw new PicoError("conflict", `group ${JSON.stringify(group)} still has members (${count}); stop them first`);
+      return log.tail;
+    });
+    await this.deps.streams.delete(log.name, ({ streamId, nextOffset }) => {
+      if (streamId !== log.streamId || nextOffset !== tail)
+        throw unavailable(`group ${JSON.stringify(group)} changed while it was being deleted`);
+    });
+  }
+
+  async list(
+    prefix: string,
+    after: string | null,
+    limit: number,
+  ): Promise<{ readonly groups: readonly string[]; readonly hasMore: boolean }> {
+    const { metadata } = this.deps;
+    await refreshView(metadata);
+    const entries = metadata.view.listStreams(groupStreamName(prefix), after === null ? null : groupStreamName(after), limit + 1);
+    return { groups: entries.slice(0, limit).map(({ name }) => groupOfStream(name)), hasMore: entries.length > limit };
+  }
+}

@@ -1,0 +1,76 @@
+/** Finds or creates the coordinator for a request, and applies the request's guard to its group. */
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import { type Random, randomHex } from "../../lib/random.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { requireUpgradedNodes } from "../../metadata/log/upgraded-nodes.ts";
+import { STATE_STREAM } from "../streams/state-log.ts";
+import type { StreamService } from "../streams/stream-service.ts";
+import { unknownMember } from "./classic/admission.ts";
+import type { Coordinator } from "./coordinator.ts";
+import type { CoordinatorTable } from "./coordinator-table.ts";
+import { type GroupGuard, groupStreamName } from "./group-service.ts";
+
+export interface LookupDeps {
+  readonly metadata: Pick<Metadata, "view">;
+  readonly streams: Pick<StreamService, "create">;
+}
+
+export class GroupLookup {
+  constructor(
+    private readonly deps: LookupDeps,
+    private readonly table: CoordinatorTable,
+    private readonly guard: GroupGuard | null = null,
+  ) {}
+
+  guardedBy(guard: GroupGuard): GroupLookup {
+    return new GroupLookup(this.deps, this.table, guard);
+  }
+
+  /**
+   * A join calls this again, without an await before it takes effect: two tokens may have created the group together. So does every
+   * request after a wait, during which a member with other streams may have joined.
+   */
+  checkGuard(coordinator: Coordinator): void {
+    this.guard?.(coordinator.streamNames());
+  }
+
+  async find(group: string): Promise<Coordinator | null> {
+    try {
+      const coordinator = await this.table.get(groupStreamName(group));
+      this.checkGuard(coordinator);
+      return coordinator;
+    } catch (error) {
+      if (isPicoError(error, "not_found")) return null;
+      throw error;
+    }
+  }
+
+  async require(group: string): Promise<Coordinator> {
+    const coordinator = await this.find(group);
+    if (coordinator === null) throw new PicoError("not_found", `there is no group ${JSON.stringify(group)}`);
+    return coordinator;
+  }
+
+  async ofMember(group: string, memberId: string): Promise<Coordinator> {
+    const coordinator = await this.find(group);
+    if (coordinator === null) throw unknownMember(memberId);
+    return coordinator;
+  }
+
+  async create(group: string): Promise<Coordinator> {
+    const { metadata, streams } = this.deps;
+    const known = await this.find(group);
+    if (known !== null) return known;
+    // An older node could be given the group's stream, and would not coordinate it.
+    requireUpgradedNodes(metadata.view, "groups");
+    await streams.create({ ...STATE_STREAM, records: [], name: groupStreamName(group) });
+    const created = await this.find(group);
+    if (created === null) throw unavailable(`group ${JSON.stringify(group)} was deleted while it was being created`);
+    return created;
+  }
+}
+
+/** The client id and a version 4 UUID. */
+export function newMemberId(random: Random, clientId: string): string {
+  return `${clientId}-${randomHex(random, 16).replace(/^(.{8})(.{4}).(.{3}).(.{3})/, "$1-$2-4$3-8$4-")}`;
+}

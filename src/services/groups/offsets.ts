@@ -1,0 +1,75 @@
+/** A group's committed offsets, by stream id. They are kept for as long as their stream exists. */
+import { PicoError } from "../../lib/errors.ts";
+import { GROUP_METADATA_BYTES_MAX, GROUP_OFFSETS_MAX } from "../../lib/limits.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { liveEntry } from "../topics/live-entry.ts";
+import type { CommittedOffset, UnitCommit } from "./group-service.ts";
+import type { StoredOffset } from "./record-format.ts";
+import { findUnit } from "./units.ts";
+
+export class GroupOffsets {
+  readonly #byStreamId = new Map<number, CommittedOffset>();
+  #metadataBytes = 0;
+
+  constructor(private readonly view: View) {}
+
+  get byStreamId(): ReadonlyMap<number, CommittedOffset> {
+    return this.#byStreamId;
+  }
+
+  apply(offsets: readonly StoredOffset[]): void {
+    for (const [streamId, position, metadata] of offsets) {
+      this.#metadataBytes += sizeOf(metadata) - sizeOf(this.#byStreamId.get(streamId)?.metadata);
+      this.#byStreamId.set(streamId, { position, metadata });
+    }
+  }
+
+  delete(streamIds: readonly number[]): void {
+    for (const streamId of streamIds) {
+      this.#metadataBytes -= sizeOf(this.#byStreamId.get(streamId)?.metadata);
+      this.#byStreamId.delete(streamId);
+    }
+  }
+
+  /** Drops the offsets of deleted streams, and returns the others. */
+  prune(): StoredOffset[] {
+    this.delete([...this.#byStreamId.keys()].filter((streamId) => liveEntry(this.view, streamId) === null));
+    return Array.from(this.#byStreamId, ([streamId, { position, metadata }]) => [streamId, position, metadata]);
+  }
+
+  /** Throws `capacity_exceeded` unless the offsets can be applied. */
+  checkCapacity(offsets: readonly StoredOffset[]): void {
+    if (this.#excessOf(offsets) === null) return;
+    this.prune();
+    const excess = this.#excessOf(offsets);
+    if (excess !== null) throw new PicoError("capacity_exceeded", `the group would exceed its limit of ${excess}; use several groups`);
+  }
+
+  #excessOf(offsets: readonly StoredOffset[]): string | null {
+    const known = this.#byStreamId;
+    if (known.size + offsets.filter(([streamId]) => !known.has(streamId)).length > GROUP_OFFSETS_MAX) return `${GROUP_OFFSETS_MAX} offsets`;
+    const bytes = offsets.reduce(
+      (sum, [streamId, , metadata]) => sum + sizeOf(metadata) - sizeOf(known.get(streamId)?.metadata),
+      this.#metadataBytes,
+    );
+    return bytes > GROUP_METADATA_BYTES_MAX ? `${GROUP_METADATA_BYTES_MAX} bytes of metadata` : null;
+  }
+}
+
+/** Throws `not_found` for an unknown unit. Leaves out removed segments, which are finished for every group. */
+export function resolveCommits(view: View, commits: readonly UnitCommit[]): StoredOffset[] {
+  return commits.flatMap(({ unit, streamId, position, metadata }): StoredOffset[] => {
+    const entry = findUnit(view, unit);
+    if (entry === "removed") return [];
+    if (entry === null) {
+      const units = "a unit is a stream's name, or a topic's with ?partition=N or ?segment=N";
+      throw new PicoError("not_found", `there is no unit ${JSON.stringify(unit)}, so nothing was committed; ${units}`);
+    }
+    if (streamId === null || streamId === entry.streamId) return [[entry.streamId, position, metadata]];
+    throw new PicoError("not_found", `${JSON.stringify(unit)} was deleted and created again, so nothing was committed`);
+  });
+}
+
+function sizeOf(metadata: string | null = null): number {
+  return metadata === null ? 0 : Buffer.byteLength(metadata);
+}

@@ -1,0 +1,94 @@
+/**
+ * Finds the stored positions of a group or a subscription that a restore has left beyond the records that survived it.
+ *
+ * A backup copies each node's WAL at a different moment. It can therefore hold a commit of position 537, but only 462 records of that
+ * stream. New records then get the offsets from 462 on, and the reader would skip 75 of them.
+ *
+ * To the nodes, a restore looks like a crash of all of them, so the check runs after every such crash. New records may arrive long before
+ * the reader is next loaded. It therefore compares times instead of tails: a reader cannot have read a record that was appended after
+ * its position was stored.
+ */
+import { PicoError, unavailable } from "../../lib/errors.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { RegistrationEntry, StreamEntry } from "../../metadata/state/entries.ts";
+import { liveEntry } from "../topics/live-entry.ts";
+import type { TopicService } from "../topics/topic-service.ts";
+
+/** Timestamps come from each node's estimate of the database's clock. The estimates differ by less than this, and a restore takes longer. */
+const CLOCK_MARGIN_MS = 2000;
+
+export type Position = readonly [streamId: number, position: number];
+
+export interface RestoreCheckDeps {
+  readonly log: Pick<Logger, "warn">;
+  readonly metadata: Pick<Metadata, "view" | "registration" | "databaseNowMs">;
+  readonly topics: Pick<TopicService, "firstOffsetsSince">;
+}
+
+/**
+ * Returns the positions that must move back, each to the first record that the reader cannot have read. The caller must store them
+ * before it writes anything else. Rejects with `unavailable` while the owner of a stream is being recovered.
+ */
+export async function findRewinds(
+  deps: RestoreCheckDeps,
+  reader: { readonly name: string; readonly lastWrittenAtMs: number },
+  positions: Iterable<Position>,
+): Promise<Position[]> {
+  const { view, registration } = deps.metadata;
+  const self = registration === null ? null : view.registration(registration);
+  if (self === null || self.registeredAtMs <= reader.lastWrittenAtMs) return [];
+  const earlier = [...view.registrations()].filter((each) => wasRunning(each, reader.lastWrittenAtMs));
+  // The copy of a single WAL is consistent, and a node that stopped gracefully was not restored.
+  if (earlier.length < 2 || earlier.some(({ state, fencedNumber }) => state === "ended" && fencedNumber === null)) return [];
+  const suspects = new Map([...positions].filter(([streamId, position]) => mayHaveLost(liveEntry(view, streamId), position)));
+  const firstUnread = await locate(deps, reader.name, [...suspects.keys()], reader.lastWrittenAtMs + CLOCK_MARGIN_MS);
+  // An owner from that time which has just responded shows that the cluster kept running.
+  const owners = [...firstUnread.keys()].flatMap((streamId) => view.streamById(streamId) ?? []).map((entry) => view.ownerOf(entry)?.owner);
+  if (owners.some((owner) => owner?.state === "live" && wasRunning(owner, reader.lastWrittenAtMs))) return [];
+  const ahead = [...firstUnread].filter(([streamId, offset]) => offset < (suspects.get(streamId) ?? 0));
+  if (ahead.length === 0) return [];
+  // After the clock was set back, a stream's timestamps stay in the future, and do not show when its records were appended. Only its tail
+  // then limits the position. The tails are found first, so that a record that arrives meanwhile shows that the timestamps are sound.
+  const streamIds = ahead.map(([streamId]) => streamId);
+  const tails = await locate(deps, reader.name, streamIds, null);
+  const firstInFuture = await locate(deps, reader.name, streamIds, deps.metadata.databaseNowMs() + CLOCK_MARGIN_MS);
+  return ahead.flatMap(([streamId, offset]): Position[] => {
+    const from = suspects.get(streamId) ?? 0;
+    const to = firstInFuture.get(streamId) === offset ? (tails.get(streamId) ?? offset) : offset;
+    if (to >= from) return [];
+    const fields = { reader: reader.name, stream: view.streamById(streamId)?.name, from, to };
+    deps.log.warn("moving a reader back, because its position is beyond the records that it can have read", fields);
+    return [[streamId, to]];
+  });
+}
+
+function wasRunning({ registeredAtMs, endedAtMs }: RegistrationEntry, atMs: number): boolean {
+  return registeredAtMs <= atMs && (endedAtMs === null || endedAtMs > atMs);
+}
+
+/** The trim point and a seal are in the metadata, so the records before them were acknowledged before the backup began. */
+function mayHaveLost(entry: StreamEntry | null, position: number): boolean {
+  return entry !== null && position > entry.startOffset && !entry.segment?.seal;
+}
+
+/**
+ * Leaves out the streams that could otherwise block the reader indefinitely: corrupt ones, and those of a stopped node with a WAL on its
+ * own disk, which no other node recovers.
+ */
+async function locate(
+  { metadata: { view }, topics }: RestoreCheckDeps,
+  readerName: string,
+  streamIds: readonly number[],
+  sinceMs: number | null,
+): Promise<Map<number, number>> {
+  const offsets = new Map<number, number>();
+  for (const [streamId, result] of await topics.firstOffsetsSince(streamIds, sinceMs)) {
+    const entry = liveEntry(view, streamId);
+    if (!(result instanceof PicoError)) offsets.set(streamId, result);
+    else if (entry !== null && result.code !== "corrupt" && view.ownerOf(entry)?.owner.wal.kind !== "local") {
+      throw unavailable(`cannot check the position of ${readerName} in ${entry.name} yet: ${result.message}`, { cause: result });
+    }
+  }
+  return offsets;
+}

@@ -1,0 +1,346 @@
+/**
+ * Balances nodes in proportion to their slots: first their traffic, by moving busy streams, and then their stream counts, by moving
+ * quiet ones. The lease holder proposes the transfers, and also clears stale transfers that have no owner to finish them. A stale or
+ * duplicate lease holder is harmless: `apply` rejects a second transfer of the same stream, and a later plan corrects an extra move.
+ *
+ * If a node finishes a transfer without releasing the stream (because its upload fails), the balancer backs off from that node,
+ * since clients wait at the target for as long as a transfer is pending.
+ */
+
+import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import type { RegistrationName } from "../../../lib/identity/registration.ts";
+import { TRANSFER_TIMEOUT_MS, TRANSFERS_PROPOSED_MAX } from "../../../lib/limits.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
+import { isTransferPending } from "../../../metadata/apply/ownership.ts";
+import type { Command, Outcome } from "../../../metadata/commands/command.ts";
+import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { TrafficReport } from "../../../metadata/membership/heartbeat-traffic.ts";
+import type { RegistrationEntry, StreamEntry } from "../../../metadata/state/entries.ts";
+import { DRAIN_MOVES_MAX } from "../limits.ts";
+import type { OwnerLiveness } from "../owner-liveness.ts";
+import { LISTENER_KINDS } from "../router.ts";
+import type { BalanceNode } from "./balance-node.ts";
+import { type ClusterTraffic, combineReports, type TrafficSample } from "./cluster-traffic.ts";
+import { type BalanceBounds, type Move, planCountMoves } from "./count-plan.ts";
+import { creditSuccessors, reshapingSegments } from "./segment-traffic.ts";
+import { TrafficHistory } from "./traffic-history.ts";
+import { countLimitsOf, planTrafficMoves, type StreamMove, TRAFFIC_MOVES_MAX } from "./traffic-plan.ts";
+
+/** Time between two rounds of the balancer. */
+const BALANCE_INTERVAL_MS = 1000;
+/** Maximum number of concurrent transfers for balancing. */
+const BALANCE_MOVES_MAX = 256;
+/** Balancing pauses for this long after a node joins or leaves, so that a restart does not move streams twice. */
+const BALANCE_SETTLE_MS = 10_000;
+/** Backoff for a node that failed to release a stream. It doubles with each further failure. */
+const BALANCE_BACKOFF_MS_MIN = 30_000;
+const BALANCE_BACKOFF_MS_MAX = 10 * 60_000;
+/** A stream that was moved for its traffic is not moved for it again this soon, unless the nodes or their slots change. */
+const TRAFFIC_COOLDOWN_MS = 5 * 60_000;
+/** The same after any other transfer of a busy stream, so that an operator's move is not undone at once. */
+const TRANSFER_COOLDOWN_MS = 30_000;
+/** Streams scanned per turn of the event loop when searching for streams to move. */
+const BALANCE_STREAMS_PER_TURN = 4096;
+
+export interface BalancerOptions {
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly metadata: Metadata;
+  /** Whether this node holds the lease and is serving. */
+  readonly isAllowed: () => boolean;
+  readonly liveness: OwnerLiveness;
+  /** Returns a live node's current traffic report, or null if it has none. */
+  readonly trafficOf: (name: RegistrationName) => TrafficReport | null;
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Transfers that this node has started as the lease holder, by reason. */
+export type BalanceStats = Record<"traffic" | "count" | "drain", number>;
+
+interface Backoff {
+  readonly untilMs: number;
+  readonly lengthMs: number;
+}
+
+/** What one round plans with. */
+interface Situation {
+  readonly nodes: readonly BalanceNode[];
+  readonly traffic: ClusterTraffic;
+  /** The node id of each segment that is left alone because of a split or merge, by stream id. */
+  readonly reshaping: ReadonlyMap<number, number>;
+}
+
+export class Balancer {
+  readonly loop: BackgroundLoop;
+  readonly stats: BalanceStats = { traffic: 0, count: 0, drain: 0 };
+  readonly #options: BalancerOptions;
+  /** Backoffs of the nodes that failed to release streams, by node id. Times are monotonic. */
+  readonly #backoffs = new Map<number, Backoff>();
+  readonly #history = new TrafficHistory();
+  /** Cursor of the incremental scan over all streams. Null between scans, because an idle iterator retains old map contents. */
+  #scan: Iterator<StreamEntry> | null = null;
+  /** The serving nodes as last seen, and the monotonic time at which that set last changed. */
+  #members = "";
+  #membersSinceMs = 0;
+  /** Whether a segment was split or merged since the last round. Its children are then placed without waiting for a sample. */
+  #hasReshaped = false;
+
+  constructor(options: BalancerOptions) {
+    this.#options = options;
+    const { clock, log: logger, metadata, onFatal } = options;
+    this.loop = new BackgroundLoop({
+      name: "balance",
+      task: "balancing streams",
+      intervalMs: BALANCE_INTERVAL_MS,
+      clock,
+      logger,
+      round: () => this.#round(),
+      onFatal,
+    });
+    metadata.onApplied((commands, outcomes, proposer) => this.#noteApplied(commands, outcomes, proposer));
+  }
+
+  #noteApplied(commands: readonly Command[], outcomes: readonly Outcome[], { nodeId }: RegistrationName): void {
+    for (const [at, command] of commands.entries()) {
+      if (outcomes[at]?.applied !== true) continue;
+      if (command.type === "start_transfer") this.#noteTransfer(command.streamId);
+      else if (command.type === "reshape") this.#hasReshaped = true;
+      else if (command.type === "resize") this.#history.endCooldowns();
+      else if (command.type === "release_stream" || command.type === "hand_over_stream" || command.type === "register")
+        this.#backoffs.delete(nodeId);
+      // Only a cancellation by the owner counts as a failure. Any node may finish the transfer of an unowned stream.
+      else if (command.type === "finish_transfer" && this.#ownerIdOf(command.streamId) === nodeId) this.#backOff(nodeId);
+    }
+  }
+
+  #noteTransfer(streamId: number): void {
+    if (this.#history.lists(streamId)) this.#history.startCooldown(streamId, this.#options.clock.monotonicMs() + TRANSFER_COOLDOWN_MS);
+  }
+
+  /** Transfers that fail together count as one failure. */
+  #backOff(nodeId: number): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    const before = this.#backoffs.get(nodeId);
+    if (before !== undefined && nowMs < before.untilMs) return;
+    const lengthMs = before === undefined ? BALANCE_BACKOFF_MS_MIN : Math.min(before.lengthMs * 2, BALANCE_BACKOFF_MS_MAX);
+    this.#backoffs.set(nodeId, { untilMs: nowMs + lengthMs, lengthMs });
+  }
+
+  async #round(): Promise<void> {
+    if (!(await this.#move())) this.#scan = null;
+  }
+
+  /** Returns whether more streams may need to move. */
+  async #move(): Promise<boolean> {
+    const { isAllowed, metadata, clock } = this.#options;
+    // Do not balance during a GC hold. A backup uses the database as of its start, so a moved stream would revert to its previous owner.
+    const mayBalance = this.#checkMembersStable() && !isGcHeld(metadata);
+    // Every node samples, so that a new lease holder can plan at once.
+    const sample = this.#sample();
+    const hasNews = this.#history.record(sample, clock.monotonicMs()) || this.#hasReshaped;
+    this.#hasReshaped = false;
+    if (!isAllowed() || !metadata.isDatabaseClockSteady) return false;
+    const { pending, stale } = this.#transfers();
+    await this.#propose(stale);
+    const bounds: BalanceBounds = {
+      drainMax: Math.max(0, DRAIN_MOVES_MAX - pending.length),
+      moveMax: mayBalance ? Math.max(0, BALANCE_MOVES_MAX - pending.length) : 0,
+    };
+    const nodes = this.#nodes(pending);
+    if (nodes.length < 2) return false;
+    const situation = this.#situation(nodes, [...this.#history.samples, sample]);
+    const mayMoveBusy = hasNews && this.#history.isComplete && bounds.moveMax >= TRAFFIC_MOVES_MAX;
+    if (mayMoveBusy && (await this.#evenOutTraffic(situation))) return true;
+    return this.#evenOutCounts(situation, bounds);
+  }
+
+  #situation(nodes: readonly BalanceNode[], samples: readonly TrafficSample[]): Situation {
+    const { view } = this.#options.metadata;
+    const reshaping = new Map<number, number>();
+    for (const streamId of reshapingSegments(view, samples)) {
+      const nodeId = this.#placeOf(streamId);
+      if (nodeId !== null) reshaping.set(streamId, nodeId);
+    }
+    return { nodes, traffic: combineReports(creditSuccessors(view, samples), (streamId) => this.#placeOf(streamId)), reshaping };
+  }
+
+  #sample(): TrafficSample {
+    const { metadata, trafficOf } = this.#options;
+    const sample = new Map<number, TrafficReport>();
+    for (const { name, state } of metadata.view.unendedRegistrations()) {
+      const report = state === "live" ? trafficOf(name) : null;
+      if (report !== null) sample.set(name.nodeId, report);
+    }
+    return sample;
+  }
+
+  /** Returns whether it moved any stream. */
+  async #evenOutTraffic({ nodes, traffic, reshaping }: Situation): Promise<boolean> {
+    const { metadata, clock, log } = this.#options;
+    const nowMs = clock.monotonicMs();
+    const mayMove = (streamId: number) =>
+      metadata.view.streamById(streamId)?.transfer === null && !reshaping.has(streamId) && !this.#history.isCoolingDown(streamId, nowMs);
+    const moves = planTrafficMoves(nodes, traffic, mayMove);
+    for (const move of moves) log.info("moving a busy stream to even out traffic", { ...move });
+    const started = await this.#start(moves);
+    for (const { streamId } of started) this.#history.startCooldown(streamId, nowMs + TRAFFIC_COOLDOWN_MS);
+    this.stats.traffic += started.length;
+    return moves.length > 0;
+  }
+
+  /** Also drains nodes. Returns whether more streams may need to move. */
+  async #evenOutCounts({ nodes, traffic, reshaping }: Situation, bounds: BalanceBounds): Promise<boolean> {
+    const moves = planCountMoves(nodes, bounds, countLimitsOf(nodes, traffic, reshaping));
+    if (moves.length === 0) return false;
+    const draining = new Set(nodes.filter(({ slots }) => slots === 0).map(({ nodeId }) => nodeId));
+    const isPinned = (streamId: number) => traffic.busy.has(streamId) || reshaping.has(streamId);
+    const found = await this.#findStreams(moves, (streamId, nodeId) => draining.has(nodeId) || !isPinned(streamId));
+    for (const move of moves) this.#options.log.info("moving streams to another node", { ...move });
+    for (const { fromNodeId } of await this.#start(found)) this.stats[draining.has(fromNodeId) ? "drain" : "count"] += 1;
+    return true;
+  }
+
+  /** True once the set of serving nodes has been stable for a while and no node is being recovered. */
+  #checkMembersStable(): boolean {
+    const { metadata, clock, liveness } = this.#options;
+    const nowMs = clock.monotonicMs();
+    let isRecovering = false;
+    const serving: string[] = [];
+    for (const { name, state } of metadata.view.unendedRegistrations()) {
+      if (state === "live" && liveness.isServing(name)) serving.push(`${name.nodeId}@${name.nodeEpoch}`);
+      if (state === "fenced") isRecovering = true;
+    }
+    const members = serving.sort().join(" ");
+    if (members !== this.#members) {
+      this.#members = members;
+      this.#membersSinceMs = nowMs;
+      this.#history.endCooldowns();
+    }
+    return !isRecovering && nowMs - this.#membersSinceMs >= BALANCE_SETTLE_MS;
+  }
+
+  /** Returns the pending transfers, and commands to finish the stale ones that have no serving owner. */
+  #transfers(): { readonly pending: readonly StreamEntry[]; readonly stale: readonly Command[] } {
+    const { metadata, liveness } = this.#options;
+    const { view } = metadata;
+    const nowMs = metadata.databaseNowMs();
+    const isServing = (owner: RegistrationEntry | undefined) => owner !== undefined && liveness.isServing(owner.name);
+    const pending: StreamEntry[] = [];
+    const stale: Command[] = [];
+    for (const entry of view.transferringStreams()) {
+      if (isTransferPending(view, entry, nowMs)) pending.push(entry);
+      else if (!isServing(view.ownerOf(entry)?.owner)) stale.push({ type: "finish_transfer", streamId: entry.streamId });
+    }
+    return { pending, stale: stale.slice(0, TRANSFERS_PROPOSED_MAX) };
+  }
+
+  #nodes(pending: readonly StreamEntry[]): BalanceNode[] {
+    const { metadata, liveness, clock } = this.#options;
+    const { view } = metadata;
+    const counts = new Map<number, number>();
+    const add = (nodeId: number, by: number) => counts.set(nodeId, (counts.get(nodeId) ?? 0) + by);
+    for (const [{ name, state }, count] of view.ownedCounts()) if (state === "live") add(name.nodeId, count);
+    for (const entry of pending) {
+      const owner = view.ownerOf(entry);
+      if (owner !== null) add(owner.owner.name.nodeId, -1);
+      if (entry.transfer !== null) add(entry.transfer.toNodeId, 1);
+    }
+    const nodes: BalanceNode[] = [];
+    for (const { nodeId, slots } of view.nodes()) {
+      const registration = view.currentRegistration(nodeId);
+      if (registration === null || registration.state !== "live") continue;
+      const isBackingOff = clock.monotonicMs() < (this.#backoffs.get(nodeId)?.untilMs ?? 0);
+      const canGive = liveness.isServing(registration.name) && !isBackingOff;
+      const canTake = liveness.takesStreams(registration.name);
+      const listeners = LISTENER_KINDS.filter((kind) => registration.addresses[kind] !== null);
+      nodes.push({ nodeId, slots, streamCount: counts.get(nodeId) ?? 0, listeners, canGive, canTake });
+    }
+    return nodes;
+  }
+
+  /**
+   * Picks streams for the moves, resuming the previous scan and making at most one full pass. A cluster may have a million
+   * streams, only a few of which are on a draining node.
+   */
+  async #findStreams(moves: readonly Move[], mayMove: (streamId: number, nodeId: number) => boolean): Promise<StreamMove[]> {
+    const { metadata, clock, isAllowed } = this.#options;
+    const { view } = metadata;
+    const targets = new Map<number, { toNodeId: number; left: number }[]>();
+    let wanted = 0;
+    for (const { fromNodeId, toNodeId, count } of moves) {
+      const list = targets.get(fromNodeId) ?? [];
+      list.push({ toNodeId, left: count });
+      targets.set(fromNodeId, list);
+      wanted += count;
+    }
+    const found: StreamMove[] = [];
+    const steps = view.streamCount;
+    for (let step = 1; step <= steps && found.length < wanted; step++) {
+      if (step % BALANCE_STREAMS_PER_TURN === 0) {
+        await new Promise<void>((resolve) => clock.soon(resolve));
+        if (!isAllowed()) return [];
+      }
+      const entry = this.#nextStream();
+      const fromNodeId = entry === null ? null : this.#movableFrom(entry);
+      if (entry === null || fromNodeId === null || !mayMove(entry.streamId, fromNodeId)) continue;
+      const target = targets.get(fromNodeId)?.find(({ left }) => left > 0);
+      if (target === undefined) continue;
+      target.left -= 1;
+      found.push({ streamId: entry.streamId, fromNodeId, toNodeId: target.toNodeId });
+    }
+    return found;
+  }
+
+  /** Returns null at the end of a scan. The iterator stays valid across state changes. */
+  #nextStream(): StreamEntry | null {
+    this.#scan ??= this.#options.metadata.view.streams()[Symbol.iterator]();
+    const step = this.#scan.next();
+    if (step.done !== true) return step.value;
+    this.#scan = null;
+    return null;
+  }
+
+  /** Returns the owner's node id, or null if the stream is deleted or already being transferred. */
+  #movableFrom(entry: StreamEntry): number | null {
+    if (entry.isDeleted || entry.transfer !== null) return null;
+    return this.#ownerIdOf(entry.streamId);
+  }
+
+  /** Returns the id of the node that has the stream, or will have it after a pending transfer. */
+  #placeOf(streamId: number): number | null {
+    const { metadata } = this.#options;
+    const entry = metadata.view.streamById(streamId);
+    if (entry === null || entry.isDeleted) return null;
+    const isMoving = entry.transfer !== null && isTransferPending(metadata.view, entry, metadata.databaseNowMs());
+    return isMoving ? entry.transfer.toNodeId : this.#ownerIdOf(streamId);
+  }
+
+  #ownerIdOf(streamId: number): number | null {
+    const { view } = this.#options.metadata;
+    const entry = view.streamById(streamId);
+    const ownership = entry === null ? null : view.ownerOf(entry);
+    return ownership === null || ownership.recovering ? null : ownership.owner.name.nodeId;
+  }
+
+  /** Starts the transfers, and returns those that were accepted. */
+  async #start(moves: readonly StreamMove[]): Promise<StreamMove[]> {
+    const deadlineMs = Math.ceil(this.#options.metadata.databaseNowMs() + TRANSFER_TIMEOUT_MS);
+    const outcomes = await this.#propose(
+      moves.map(({ streamId, toNodeId }) => ({ type: "start_transfer", streamId, toNodeId, deadlineMs })),
+    );
+    return moves.filter((_, at) => outcomes[at]?.applied === true);
+  }
+
+  /** Stops early if this node loses the lease, so there may be fewer outcomes than commands. */
+  async #propose(commands: readonly Command[]): Promise<Outcome[]> {
+    const { metadata, isAllowed } = this.#options;
+    const outcomes: Outcome[] = [];
+    for (let at = 0; at < commands.length && isAllowed(); at += TRANSFERS_PROPOSED_MAX) {
+      const batch = commands.slice(at, at + TRANSFERS_PROPOSED_MAX);
+      outcomes.push(...(await Promise.all(batch.map((command) => metadata.proposeUnderLease(command).outcome))));
+    }
+    return outcomes;
+  }
+}

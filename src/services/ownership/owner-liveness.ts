@@ -1,0 +1,14 @@
+/** What a node knows about the health of its peers, so that it does not send clients or streams to a dead node. */
+import type { RegistrationName } from "../../lib/identity/registration.ts";
+
+export interface OwnerLiveness {
+  /**
+   * How long the registration's heartbeat has been stalled, in monotonic time, while this node's own heartbeats succeeded.
+   * Returns 0 if unknown: a node that cannot reach the database suspects no peer.
+   */
+  silentForMs(registration: RegistrationName): number;
+  /** Whether a live node is responsive and serving, so that it will release streams on request. */
+  isServing(registration: RegistrationName): boolean;
+  /** Whether a live node can accept streams: it is serving and can write. If not, streams released to it stay unowned. */
+  takesStreams(registration: RegistrationName): boolean;
+}

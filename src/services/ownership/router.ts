@@ -1,0 +1,36 @@
+/** Decides which node serves a request. Routing happens before the body is read or the method is checked. */
+import type { RegistrationName } from "../../lib/identity/registration.ts";
+
+/** The listener that received a request. A redirect points to the owner's listener for the same protocol. */
+export type ListenerKind = "pico" | "durableStreams";
+export const LISTENER_KINDS: readonly ListenerKind[] = ["pico", "durableStreams"];
+
+/**
+ * How a node handles a request for a stream that another node owns: redirect the client, proxy the request, or reject it with
+ * `unavailable` (`local`, intended for a single node).
+ */
+export type RoutingMode = "redirect" | "proxy" | "local";
+export const ROUTING_MODES: readonly RoutingMode[] = ["redirect", "proxy", "local"];
+
+export type Route =
+  /** This node serves the request: the stream is owned here, unowned or unknown. */
+  | { readonly kind: "here" }
+  | RouteElsewhere
+  /** No node can serve the request now, for example because the stream is in recovery or its owner is unresponsive. */
+  | { readonly kind: "unavailable"; readonly retryAfterSeconds: number; readonly reason: string };
+
+/** Another node serves the request. The address has no trailing slash. */
+export interface RouteElsewhere {
+  readonly kind: "elsewhere";
+  readonly address: string;
+  readonly node: RegistrationName;
+  /** Set if the node runs a version without retention and topics. */
+  readonly isOlderVersion?: true;
+}
+
+export interface Router {
+  /** Returns a promise if the request must wait for a transfer or a fresher view. The wait is bounded. */
+  route(name: string, listener: ListenerKind): Route | Promise<Route>;
+  /** Whether the registration was fenced or is unresponsive, so that no response can be expected from it. */
+  isLost(node: RegistrationName): boolean;
+}

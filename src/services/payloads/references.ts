@@ -1,0 +1,81 @@
+/** Finds out which of a scope's payloads are still needed, and which periods may have lost a reference. */
+import type { Engine } from "../../engine/engine.ts";
+import type { ClaimCheck } from "../../lib/claim-check.ts";
+import { isPicoError, messageOf, unavailable } from "../../lib/errors.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { ownRetainedRange } from "../streams/service/payload-scan.ts";
+import type { PayloadScanPage, PayloadScanRequest } from "../streams/stream-service.ts";
+
+export interface ReferencesDeps {
+  readonly view: View;
+  readonly engine: Pick<Engine, "committedTailState" | "timestampAt">;
+  /** Runs the scan on the stream's owner. */
+  readonly scan: (request: PayloadScanRequest) => Promise<PayloadScanPage>;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
+}
+
+/** Every failure is reported as `unavailable`: one corrupt stream must not stop the node that sweeps it. */
+export class References {
+  constructor(private readonly deps: ReferencesDeps) {}
+
+  /** The plain stream, or all segments of the topic. Forks have scopes of their own. Empty if the scope is gone. */
+  streamsOf(scopeId: number): readonly StreamEntry[] {
+    const { view } = this.deps;
+    if (view.topics.byId(scopeId) !== null) return [...view.topics.segmentsOf(scopeId)];
+    const entry = view.streamById(scopeId);
+    return entry === null ? [] : [entry];
+  }
+
+  /** Yields every needed reference to a closed period, and possibly others. With null, yields all needed references. */
+  async *of(scopeId: number, period: number | null): AsyncGenerator<ClaimCheck> {
+    const { scan, stopping } = this.deps;
+    for (const { streamId, name } of this.streamsOf(scopeId)) {
+      let from: number | null = null;
+      do {
+        if (stopping.aborted) throw unavailable("this node is stopping");
+        const page: PayloadScanPage = await reading(name, scan({ streamId, period, from }));
+        yield* page.claims;
+        from = page.next;
+      } while (from !== null);
+    }
+  }
+
+  /** Returns a text that changes whenever the scope stops needing a record. */
+  extentOf(scopeId: number): string {
+    const ranges = this.streamsOf(scopeId).map((entry) => ({ streamId: entry.streamId, ...ownRetainedRange(this.deps.view, entry) }));
+    return ranges.map(({ streamId, start, end }) => `${streamId}:${start}-${end}`).join();
+  }
+
+  /** Returns a time after which the scope still needs all of its records. That is 0 if it needs all of them anyway. */
+  async intactAfterMs(scopeId: number): Promise<number> {
+    let latestMs = 0;
+    for (const entry of this.streamsOf(scopeId)) latestMs = Math.max(latestMs, await reading(entry.name, this.#intactAfterMs(entry)));
+    return latestMs;
+  }
+
+  async #intactAfterMs(entry: StreamEntry): Promise<number> {
+    const { view, engine } = this.deps;
+    const { segment, fork } = entry;
+    if (entry.isDeleted) return Number.POSITIVE_INFINITY;
+    const { start } = ownRetainedRange(view, entry);
+    if (start === (fork?.offset ?? 0)) {
+      const hasLostParent = segment?.parents.some((segmentId) => view.topics.segment(segment.topicId, segmentId) === null) === true;
+      return hasLostParent ? entry.createdAtMs : 0;
+    }
+    const committed = await engine.committedTailState(entry.streamId);
+    // Only the owner can read a record that is not uploaded.
+    if (committed === null || committed.nextOffset < start) return Number.POSITIVE_INFINITY;
+    return committed.nextOffset === start ? committed.lastTimestampMs : engine.timestampAt(entry, start);
+  }
+}
+
+async function reading<T>(name: string, read: Promise<T>): Promise<T> {
+  try {
+    return await read;
+  } catch (error) {
+    if (!isPicoError(error)) throw error;
+    throw unavailable(`cannot read the payload references of ${name}: ${messageOf(error)}`, { cause: error });
+  }
+}

@@ -1,0 +1,94 @@
+/**
+ * Reads committed records from data objects. Works on any node, even if the stream's owner is down, so history stays available
+ * during a takeover. Records that are only in the owner's WAL are not returned: a page ends at the committed tail, which never
+ * moves backwards.
+ *
+ * These reads need no ownership, propose no commands and do not renew a TTL.
+ */
+import type { Engine } from "../../../engine/engine.ts";
+import { unavailable } from "../../../lib/errors.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { isSincePosition } from "../read-position.ts";
+import { resolvePosition } from "../sessions/read-position.ts";
+import { gone, notFound } from "../sessions/session-table.ts";
+import type { CommittedService, ReadPage, ReadRequest, StreamInfo } from "../stream-service.ts";
+
+/** The end of the part of a stream that is in data objects. */
+interface CommittedTail {
+  readonly nextOffset: number;
+  readonly isClosed: boolean;
+}
+
+export class CommittedReads implements CommittedService {
+  constructor(
+    private readonly metadata: Metadata,
+    private readonly engine: Pick<Engine, "committedTailState" | "findByTime" | "read">,
+  ) {}
+
+  async head(name: string): Promise<StreamInfo> {
+    const entry = await this.#find(name);
+    return infoOf(entry, await this.#tailOf(entry));
+  }
+
+  async read({ name, from: position, recordsMax, bytesMax }: ReadRequest): Promise<ReadPage> {
+    const entry = await this.#find(name);
+    const tail = await this.#tailOf(entry);
+    if (typeof position === "number" && position > tail.nextOffset) {
+      throw unavailable(`offset ${position} of stream ${name} is not in the store yet: the committed tail is ${tail.nextOffset}`);
+    }
+    const from = isSincePosition(position)
+      ? (await this.engine.findByTime(entry, tail.nextOffset, position.sinceMs)).offset
+      : resolvePosition(position, entry, tail.nextOffset);
+    const built = await this.engine.read(entry, { from, end: tail.nextOffset, recordsMax, bytesMax });
+    const isUpToDate = built.next >= tail.nextOffset;
+    return {
+      info: infoOf(entry, tail),
+      from,
+      next: built.next,
+      slices: built.slices,
+      sizeBytes: bytesMax - built.bytesLeft,
+      isUpToDate,
+      isEnd: isUpToDate && tail.isClosed,
+    };
+  }
+
+  async #find(name: string): Promise<StreamEntry> {
+    let entry = this.metadata.view.streamByName(name);
+    // Another node may have created the stream since this view was updated.
+    if (entry === null || entry.isDeleted || this.#isExpired(entry)) {
+      await this.metadata.catchUp();
+      entry = this.metadata.view.streamByName(name);
+    }
+    if (entry === null || this.#isExpired(entry)) throw notFound(name);
+    if (entry.isDeleted) throw gone(name);
+    return entry;
+  }
+
+  /** Checks fixed expiry times only. Only the owner knows the current deadline of a TTL stream. */
+  #isExpired({ settings: { expiresAtMs } }: StreamEntry): boolean {
+    return expiresAtMs !== null && this.metadata.isDatabaseClockSteady && this.metadata.databaseNowMs() >= expiresAtMs;
+  }
+
+  /** Returns the committed tail, or the trim point if that is higher. */
+  async #tailOf(entry: StreamEntry): Promise<CommittedTail> {
+    const { nextOffset, isClosed } = await this.#uploadedOf(entry);
+    const end = Math.max(nextOffset, entry.startOffset);
+    return { nextOffset: end, isClosed: isClosed || end === entry.segment?.seal?.finalOffset };
+  }
+
+  /** If a fork has uploaded nothing, the records it inherits may not be uploaded either. The source's trim point is ignored. */
+  async #uploadedOf({ streamId, fork }: StreamEntry): Promise<CommittedTail> {
+    const stored = await this.engine.committedTailState(streamId);
+    const ownTail = stored?.nextOffset ?? fork?.offset ?? 0;
+    const source = stored === null && fork !== null ? this.metadata.view.streamById(fork.sourceId) : null;
+    const nextOffset = source === null ? ownTail : Math.min(ownTail, (await this.#uploadedOf(source)).nextOffset);
+    // A stream created as closed is marked closed in the metadata before its records are uploaded, so use the stored state.
+    return { nextOffset, isClosed: stored?.isClosed ?? false };
+  }
+}
+
+function infoOf(entry: StreamEntry, { nextOffset, isClosed }: CommittedTail): StreamInfo {
+  const { streamId, name, settings, startOffset, fork, isRetyped } = entry;
+  return { streamId, name, settings, startOffset, nextOffset, isClosed, fork, isRetyped };
+}

@@ -1,0 +1,29 @@
+/** Reads a stream's durable tail for operators, without opening the stream, acquiring it or renewing its TTL. */
+import type { Engine } from "../../../engine/engine.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import type { StreamSession } from "../sessions/session.ts";
+
+export interface TailSummary {
+  readonly nextOffset: number;
+  /** Null if the stream has never had a record of its own. */
+  readonly lastTimestampMs: number | null;
+  readonly isClosed: boolean;
+}
+
+/** The stream must be owned by this node or by none, because another owner may have records that are not uploaded yet. */
+export async function peekTail(engine: Engine, entry: StreamEntry, session: StreamSession | undefined): Promise<TailSummary> {
+  const firstOffset = entry.fork?.offset ?? 0;
+  if (session === undefined) {
+    const stored = await engine.tailState(entry.streamId);
+    const nextOffset = stored?.nextOffset ?? firstOffset;
+    const lastTimestampMs = stored !== null && nextOffset > firstOffset ? stored.lastTimestampMs : null;
+    return { nextOffset, lastTimestampMs, isClosed: stored?.isClosed === true || entry.isClosed };
+  }
+  const { tail, log, isDurablyClosed: isClosed } = session;
+  const nextOffset = log.durableOffset;
+  if (nextOffset <= firstOffset) return { nextOffset, lastTimestampMs: null, isClosed };
+  if (tail.nextOffset === nextOffset) return { nextOffset, lastTimestampMs: tail.lastTimestampMs, isClosed };
+  // The session's timestamp is that of an append which is not durable yet.
+  const lastTimestampMs = nextOffset > session.entry.startOffset ? await engine.timestampAt(session.entry, nextOffset - 1) : null;
+  return { nextOffset, lastTimestampMs, isClosed };
+}

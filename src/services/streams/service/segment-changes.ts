@@ -1,0 +1,134 @@
+/**
+ * The changes that the owner of a topic segment makes: split, merge, close and remove, and turning a stream into a first partition.
+ * A method that needs a session acquires the stream if it is unowned, and throws as a request does if another node owns it.
+ *
+ * A reshape is one command, so it has no intermediate state:
+ *
+ * ```
+ *  freeze the parents ─▶ write each child's first state to the WAL ─▶ all durable ─▶ propose ─▶ applied: the parents are sealed
+ * ```
+ */
+import type { Engine } from "../../../engine/engine.ts";
+import { emptyTailState } from "../../../engine/records/tail-state-format.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
+import type { HashRange } from "../../../lib/key-hash.ts";
+import { PRODUCERS_MAX } from "../../../lib/limits.ts";
+import { whyNotGrowable } from "../../../metadata/apply/topic.ts";
+import type { Command, Outcome } from "../../../metadata/commands/command.ts";
+import type { Placement } from "../../../metadata/commands/topic-commands.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { SegmentEntry } from "../../../metadata/state/entries.ts";
+import { inheritProducers } from "../sessions/keyed-append.ts";
+import type { StreamSession } from "../sessions/session.ts";
+import { type SessionTable, settle } from "../sessions/session-table.ts";
+import type { AppendRequest } from "../stream-service.ts";
+import { writeFirstEntry } from "./first-entry.ts";
+import type { StreamIdAllocator } from "./id-allocator.ts";
+import type { SessionChanges } from "./session-changes.ts";
+
+export interface SegmentChangesDeps {
+  readonly clock: Clock;
+  readonly metadata: Metadata;
+  readonly engine: Engine;
+  readonly table: SessionTable;
+  readonly ids: StreamIdAllocator;
+  readonly changes: SessionChanges;
+  /** Calls `run` with the stream's session once it is not frozen. */
+  readonly use: <T>(name: string, run: (session: StreamSession) => T) => T | Promise<Awaited<T>>;
+}
+
+interface Parent {
+  readonly entry: SegmentEntry;
+  readonly session: StreamSession;
+}
+
+const CLOSE: Omit<AppendRequest, "name"> = { records: [], close: true, producer: null, matchTail: null, streamSeq: null, mimeType: null };
+
+export class SegmentChanges {
+  constructor(private readonly deps: SegmentChangesDeps) {}
+
+  /** Replaces the parents with new segments. Throws `capacity_exceeded` if a merge would leave too many producers. */
+  async reshape(entries: readonly SegmentEntry[], ranges: readonly HashRange[], reason: string): Promise<Outcome> {
+    const { clock, metadata, engine, table, ids, changes, use } = this.deps;
+    await ids.whenStocked(clock);
+    const parents = await Promise.all(entries.map((entry) => use(entry.name, (session): Parent => ({ entry, session }))));
+    const name = entries.map((entry) => entry.name).join(" and ");
+    const isReady = ({ entry, session }: Parent) => session.frozen === null && table.byId(entry.streamId) === session;
+    if (!parents.every(isReady)) throw unavailable(`another change of ${name} is in progress`);
+    // The parents would stay frozen until the database responds.
+    if (metadata.isProposalOverdue) throw unavailable("the database is not responding");
+
+    // There is no await from here to the freeze, so no append comes in between.
+    const lastTimestampMs = Math.max(...parents.map(({ session }) => session.tail.lastTimestampMs));
+    const inheritance = parents.map(({ entry: { segment }, session }) => ({
+      lo: segment.lo,
+      hi: segment.hi,
+      producers: session.tail.producers,
+    }));
+    const children = ranges.map(({ lo, hi }) => {
+      const producers = inheritProducers(inheritance, { lo, hi }, metadata.databaseNowMs());
+      if (producers === null) throw tooManyProducers();
+      return { streamId: ids.take(), lo, hi, tail: { ...emptyTailState(), lastTimestampMs, producers } };
+    });
+    const command: Command = {
+      type: "reshape",
+      parents: parents.map(({ session: { streamId, tail } }) => ({
+        streamId,
+        finalOffset: tail.nextOffset,
+        lastTimestampMs: tail.lastTimestampMs,
+      })),
+      children: children.map(({ streamId, lo, hi }) => ({ streamId, lo, hi })),
+      reason,
+    };
+    const written = Promise.all(
+      children.map(({ streamId, tail }) => writeFirstEntry(engine, { streamId, tail, records: [], isClosed: false })),
+    );
+    const sessions = parents.map(({ session }) => session);
+    const sent = changes.changeWhenSettled(sessions, command, written);
+    const decided = sent.then((proposal) => proposal.outcome);
+    for (const { streamId } of children) engine.holdUpload(streamId, decided);
+    return settle(clock, await sent, name);
+  }
+
+  /** Turns a plain stream into partition 0 of a topic with the added partitions. */
+  async grow(name: string, added: readonly Placement[]): Promise<Outcome> {
+    const { clock, metadata, changes, use } = this.deps;
+    const proposal = await use(name, (session) => {
+      const entry = metadata.view.streamById(session.streamId) ?? session.entry;
+      const obstacle = whyNotGrowable({ ...entry, isClosed: session.isClosed });
+      if (obstacle === null)
+        return changes.changeWhenSettled([session], { type: "grow_topic", topicId: entry.streamId, fromCount: 1, added });
+      return session.reject(
+        new PicoError("bad_request", `stream ${name} cannot get partitions, because ${obstacle}`, { what: "partitions" }),
+      );
+    });
+    return settle(clock, proposal, name);
+  }
+
+  /** Closes a segment of a closing topic, and confirms that in the command log. */
+  async close({ streamId, name }: SegmentEntry): Promise<void> {
+    const { clock, metadata, engine, use } = this.deps;
+    const result = await use(name, (session) =>
+      session.streamId === streamId && engine.isStarted ? session.append({ ...CLOSE, name }) : null,
+    );
+    if (result !== null) await settle(clock, metadata.propose({ type: "close_segment", streamId }), name);
+  }
+
+  /** Removes a segment that this node or no node owns, without opening it. Does nothing while another change of it is in progress. */
+  async remove({ streamId, name }: SegmentEntry): Promise<void> {
+    const { clock, metadata, table, changes } = this.deps;
+    const command: Command = { type: "remove_segment", streamId };
+    const session = table.byId(streamId);
+    if (session?.frozen === null) await changes.change(session, command);
+    else if (!table.isNeeded(streamId) && !table.isWithheld(streamId)) {
+      const proposal = metadata.propose(command);
+      table.withhold(streamId, proposal.outcome);
+      await settle(clock, proposal, name);
+    }
+  }
+}
+
+function tooManyProducers(): PicoError {
+  return new PicoError("capacity_exceeded", `together they have more than ${PRODUCERS_MAX} producers`, { limit: PRODUCERS_MAX });
+}

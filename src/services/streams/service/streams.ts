@@ -1,0 +1,460 @@
+/** Implements `StreamService` for one node, on top of the sessions, the engine and the command log. */
+
+import type { Engine } from "../../../engine/engine.ts";
+import type { ProducerState } from "../../../engine/records/tail-state.ts";
+import type { CreateTimePosition, CreateTimeQuery } from "../../../engine/search/create-time-search.ts";
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import type { Clock, Timer } from "../../../lib/clock.ts";
+import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
+import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
+import { type LoopStats, LoopStatsRecorder } from "../../../lib/telemetry/loop-stats.ts";
+import type { Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
+import type { RetentionChange } from "../../../metadata/commands/retention.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { scopeIdOf } from "../../../metadata/state/payload-scope.ts";
+import { StreamLister } from "../listing/list.ts";
+import { OPEN_GATE, type OwnershipGate } from "../ownership-gate.ts";
+import { type RetentionStats, RetentionTrimmer } from "../retention/trimmer.ts";
+import { checkPrecondition } from "../sessions/append-decision.ts";
+import type { StreamSession } from "../sessions/session.ts";
+import { notFound, SESSION_BYTES, SessionTable, type SessionTableEvents, settle } from "../sessions/session-table.ts";
+import { measureRecords, type RecordsSize, StreamStats } from "../stats/stream-stats.ts";
+import type {
+  AppendRequest,
+  AppendResult,
+  CreateRequest,
+  CreateResult,
+  ListRequest,
+  ListResult,
+  PayloadScanPage,
+  PayloadScanRequest,
+  Precondition,
+  ReadPage,
+  ReadRequest,
+  StreamInfo,
+  StreamService,
+  SubmittedAppend,
+  Waiter,
+  WaitOutcome,
+} from "../stream-service.ts";
+import { StreamCreator } from "./create.ts";
+import { StreamDeadlines } from "./deadlines.ts";
+import { StreamExpirer } from "./expirer.ts";
+import type { StreamIdAllocator } from "./id-allocator.ts";
+import { LiveWaits } from "./live-waits.ts";
+import { scanPayloads } from "./payload-scan.ts";
+import { peekTail, type TailSummary } from "./peek.ts";
+import { StreamReleaser } from "./release.ts";
+import { SegmentChanges } from "./segment-changes.ts";
+import { SessionAccess } from "./session-access.ts";
+import { SessionChanges } from "./session-changes.ts";
+import { TailFeed } from "./tail-feed.ts";
+
+/** The interval between sweeps for idle sessions and unused records in the log cache. */
+const SWEEP_MS = 10_000;
+
+export interface StreamsDeps {
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly metadata: Metadata;
+  readonly engine: Engine;
+  readonly ids: StreamIdAllocator;
+  /** Whether this node serves the registration's streams: it is this node's own, or one that it recovers under a lock. */
+  readonly isOwn: (registration: RegistrationName, streamId: number) => boolean;
+  /** Where appends and reads are counted. @default new counters */
+  readonly stats?: StreamStats | undefined;
+  /** This node trims nothing by retention. @default false */
+  readonly isRetentionPaused?: boolean | undefined;
+  /** @default SESSIONS_MAX */
+  readonly sessionsMax?: number | undefined;
+  /** Holds back responses until ownership is verified. @default OPEN_GATE */
+  readonly gate?: OwnershipGate;
+  /** Whether a live node, this one or a peer, can take on an unowned stream. @default always true */
+  readonly takesStreams?: (registration: RegistrationName) => boolean;
+  /** Resolves once the mirror has the command at `index`. Throws `unavailable`. @default there is no mirror */
+  readonly whenMirrored?: ((index: number) => Promise<void>) | undefined;
+}
+
+/** The state of a stream that is open on this node. */
+export interface SessionStats {
+  /** Durable tail. */
+  readonly nextOffset: number;
+  readonly isClosed: boolean;
+  /** Database time, or null if the stream never expires. */
+  readonly deadlineMs: number | null;
+  /** The number of live reads waiting for records. */
+  readonly waiterCount: number;
+  /** Keyed by producer id. Includes appends that are not yet durable. */
+  readonly producers: ReadonlyMap<string, ProducerState>;
+}
+
+export class Streams implements StreamService {
+  readonly stats: StreamStats;
+  readonly segments: SegmentChanges;
+  readonly tailFeed: TailFeed;
+  readonly #isRetentionPaused: boolean;
+  readonly #clock: Clock;
+  readonly #log: Logger;
+  readonly #metadata: Metadata;
+  readonly #engine: Engine;
+  readonly #table: SessionTable;
+  readonly #deadlines: StreamDeadlines;
+  readonly #retention: RetentionTrimmer;
+  readonly #changes: SessionChanges;
+  readonly #lister: StreamLister;
+  readonly #creator: StreamCreator;
+  readonly #releaser: StreamReleaser;
+  readonly #sweeps: LoopStatsRecorder;
+  readonly #isOwn: (registration: RegistrationName, streamId: number) => boolean;
+  readonly #access: SessionAccess;
+  readonly #waits: LiveWaits;
+  #sweepTimer: Timer | null = null;
+  #unsubscribe: () => void;
+  #isStopped = false;
+
+  constructor(deps: StreamsDeps) {
+    const { clock, log, metadata, engine, ids, isOwn, gate = OPEN_GATE, takesStreams = () => true, whenMirrored } = deps;
+    this.stats = deps.stats ?? new StreamStats();
+    this.#isRetentionPaused = deps.isRetentionPaused ?? false;
+    this.tailFeed = new TailFeed(clock);
+    this.#clock = clock;
+    this.#log = log;
+    this.#metadata = metadata;
+    this.#engine = engine;
+    this.#isOwn = isOwn;
+    const isOurs = (entry: StreamEntry) => this.#isOurs(entry);
+    const events: SessionTableEvents = {
+      // A restore that knows a topic promises all its records, so it must know a new segment before that takes any.
+      opening: ({ segment }) => (segment === undefined || segment.addedIndex === 0 ? null : (whenMirrored?.(segment.addedIndex) ?? null)),
+      opened: (session) => this.#deadlines.opened(session),
+      waitEnded: (session) => {
+        this.#waits.noteEnded(session);
+        this.#deadlines.touch(session);
+      },
+      appended: (session) => this.tailFeed.note(session.streamId, session.log.durableOffset),
+      dropped: (session) => this.#deadlines.dropped(session),
+      expire: (session) => expirer.expire(session),
+    };
+    const table = new SessionTable(clock, metadata, engine, isOwn, takesStreams, gate, events, deps.sessionsMax);
+    this.#table = table;
+    this.#access = new SessionAccess(table, gate);
+    this.#waits = new LiveWaits({ clock, metadata, table, access: this.#access });
+    const changes = new SessionChanges({ clock, metadata, engine, table, isOurs, forget: (streamId) => this.#deadlines.forget(streamId) });
+    this.#changes = changes;
+    const deadlineMs = (streamId: number): number | null => this.#deadlines.current(streamId);
+    const expirer: StreamExpirer = new StreamExpirer({ log, metadata, table, changes, deadlineMs });
+    this.segments = new SegmentChanges({ clock, metadata, engine, table, ids, changes, use: (name, run) => this.#access.use(name, run) });
+    this.#lister = new StreamLister({ clock, metadata, table, gate, isExpired: (entry) => this.#deadlines.isExpired(entry) });
+    this.#deadlines = new StreamDeadlines({ clock, log, metadata, table, isOurs, expire: (streamId) => expirer.expireById(streamId) });
+    this.#retention = new RetentionTrimmer({ clock, log, metadata, engine, table, isOurs });
+    this.#sweeps = new LoopStatsRecorder("session_sweep", SWEEP_MS, clock);
+    this.#creator = new StreamCreator({ clock, metadata, engine, table, ids, gated: (operation) => this.#access.gated(operation) });
+    this.#releaser = new StreamReleaser({
+      clock,
+      log,
+      metadata,
+      engine,
+      table,
+      takesStreams,
+      deadlineMs,
+      change: (session, command) => this.#changes.change(session, command),
+    });
+    this.#unsubscribe = metadata.onApplied((commands) => this.#changes.noteLateCommands(commands));
+  }
+
+  /** Whether the stream is open on this node, which implies that no other node owns it. */
+  isInUse(name: string): boolean {
+    return this.#table.byName(name) !== undefined;
+  }
+
+  /** Whether the stream is open on this node or being opened. */
+  isNeeded(streamId: number): boolean {
+    return this.#table.isNeeded(streamId);
+  }
+
+  /** Prevents a stream that is not open on this node from being opened until `applied` settles. */
+  withhold(streamId: number, applied: Promise<unknown>): void {
+    this.#table.withhold(streamId, applied);
+  }
+
+  /** The number of open sessions. */
+  get sessionCount(): number {
+    return this.#table.size;
+  }
+
+  /** Estimates the memory of the sessions and the log cache. */
+  get cachedBytes(): number {
+    return this.#table.size * SESSION_BYTES + this.#engine.cache.sizeBytes;
+  }
+
+  get waiterCount(): number {
+    return this.#waits.count;
+  }
+
+  /** The number of streams whose deadlines this node watches. */
+  get watchedCount(): number {
+    return this.#deadlines.watchedCount;
+  }
+
+  get retentionStats(): RetentionStats {
+    return this.#retention.stats;
+  }
+
+  /** Returns a stream's state for operators, or null if it is not open here. Never opens the stream, counts as a use or waits. */
+  inspect(streamId: number): SessionStats | null {
+    const session = this.#table.byId(streamId);
+    if (session === undefined) return null;
+    const { deadlineMs, isDurablyClosed, waiterCount, tail, log } = session;
+    return { nextOffset: log.durableOffset, isClosed: isDurablyClosed, deadlineMs, waiterCount, producers: tail.producers };
+  }
+
+  /** Returns the tail of a stream that no other node owns. Never opens the stream or counts as a use. */
+  async peek(entry: StreamEntry): Promise<TailSummary> {
+    this.#access.assertServing();
+    // The WAL of a previous incarnation may have records that are not replayed yet.
+    if (!this.#engine.isStarted) throw unavailable("this node is still starting");
+    return this.#access.gated(() => peekTail(this.#engine, entry, this.#table.byId(entry.streamId)));
+  }
+
+  /** Whether the stream is past its deadline, as far as this node knows. */
+  isExpired(entry: StreamEntry): boolean {
+    return this.#deadlines.isExpired(entry);
+  }
+
+  /** Returns when a stream expires, as far as this node knows. Touches on other nodes are not included. */
+  deadlineOf(entry: StreamEntry): number | null {
+    return this.#deadlines.known(entry);
+  }
+
+  get loops(): readonly LoopStats[] {
+    return [this.#deadlines.loopStats, this.#retention.loopStats, this.#sweeps];
+  }
+
+  /** Starts expiring and trimming streams, and dropping idle sessions. Call it once this node is registered. */
+  start(): void {
+    this.#table.dropProvisional();
+    this.#deadlines.start();
+    if (this.#isRetentionPaused) this.#log.warn("retention is paused by --pause-retention; this node trims nothing");
+    else this.#retention.start();
+    this.#unsubscribe();
+    this.#unsubscribe = this.#metadata.onApplied((commands, outcomes, proposer) => {
+      this.#deadlines.noteApplied(commands, outcomes);
+      this.#retention.noteApplied(commands, outcomes);
+      if (sameRegistration(proposer, this.#metadata.registration)) this.#changes.noteReleases(commands, outcomes);
+    });
+    this.#scheduleSweep();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#unsubscribe();
+    this.#deadlines.stop();
+    this.#retention.stop();
+    this.#sweepTimer?.cancel();
+  }
+
+  /** Stops serving, and ends waiting reads, because this node's state may already be stale. */
+  abandon(): void {
+    this.stop();
+    this.#access.isAbandoned = true;
+    this.endWaits();
+  }
+
+  /** Ends all waiting reads, because new records may be going to another node. The readers retry. */
+  endWaits(): void {
+    for (const session of this.#table.sessions()) session.endWaits("moved");
+  }
+
+  /** Releases as many of the streams as it can in a bounded time. The others stay on this node. Rejects if the engine fails. */
+  release(streamIds: readonly number[]): Promise<void> {
+    return this.#releaser.release(streamIds);
+  }
+
+  /** Stores the deadlines of TTL streams in a bounded time. Call it after `abandon` in a graceful stop. Rejects if a proposal does. */
+  storeDeadlines(): Promise<void> {
+    return this.#releaser.storeDeadlines();
+  }
+
+  create(request: CreateRequest): Promise<CreateResult> {
+    this.#access.assertServing();
+    const size = measureRecords(request.records);
+    return this.#creator.create(request).then((result) => {
+      if (result.isNew) this.stats.countRecords(size);
+      return result;
+    });
+  }
+
+  append(request: AppendRequest): Promise<AppendResult> {
+    const startedMs = this.#clock.monotonicMs();
+    return this.#useForAppend(request, (session) => this.#append(session, request, startedMs));
+  }
+
+  submit(request: AppendRequest): MaybePromise<SubmittedAppend> {
+    const startedMs = this.#clock.monotonicMs();
+    return this.#useForAppend(request, (session) => ({ result: this.#append(session, request, startedMs) }));
+  }
+
+  /** Catches up first if the topic may have got the type of the append on another node. */
+  #useForAppend<T>(request: AppendRequest, use: (session: StreamSession) => T): T | Promise<Awaited<T>>;
+  #useForAppend<T>({ name, mimeType }: AppendRequest, use: (session: StreamSession) => T): unknown {
+    return this.#access.use(name, (session) => {
+      const refreshed = session.mayHaveNewType(mimeType) ? refreshView(this.#metadata) : null;
+      return refreshed === null ? use(session) : refreshed.then(() => this.#access.use(name, use));
+    });
+  }
+
+  #append(session: StreamSession, request: AppendRequest, startedMs: number): Promise<AppendResult> {
+    if (request.routed !== undefined && request.routed.streamId !== session.streamId) throw notFound(request.name);
+    // A rejected append renews the TTL too.
+    this.#deadlines.touch(session);
+    // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
+    if (!this.#engine.isStarted) throw unavailable("this node cannot accept appends yet");
+    const scope = request.payloads === undefined ? null : this.#metadata.view.payloadScope(scopeIdOf(session.entry));
+    const size = measureRecords(request.records);
+    const ack = session.append(request, scope?.closedBelow ?? 0, this.#appendCounter(session, size, startedMs));
+    if (session.entry.settings.retention !== undefined) this.#retention.noteAppend(session.entry, size, ack);
+    return this.#deadlines.touchUntilAcked(session, ack);
+  }
+
+  /** The callback must not share a scope with the request, or the records would stay in memory. */
+  #appendCounter(session: StreamSession, size: RecordsSize, startedMs: number): () => void {
+    return () => this.stats.countAppend(session.entry.name, size, this.#clock.monotonicMs() - startedMs);
+  }
+
+  async trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }> {
+    const { session, change } = await this.#access.use(name, (session) => {
+      this.#deadlines.touch(session);
+      const rejection = checkPrecondition(session, precondition);
+      if (rejection !== null) return session.reject(rejection);
+      const durableTail = session.log.durableOffset;
+      const startOffset = offset < BigInt(durableTail) ? Number(offset) : durableTail;
+      if (startOffset <= session.entry.startOffset) return { session, change: null };
+      return { session, change: this.#changes.change(session, { type: "trim_stream", streamId: session.streamId, startOffset }) };
+    });
+    if (change === null) return this.#access.gated(() => ({ startOffset: session.entry.startOffset }));
+    const outcome = await change;
+    if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`stream ${name} cannot be trimmed now`);
+    return { startOffset: outcome.details.startOffset ?? session.entry.startOffset };
+  }
+
+  /** The stream is not frozen: until the change is applied, the old settings hold. */
+  async setRetention(name: string, change: RetentionChange): Promise<StreamSettings> {
+    const { streamId, outcome } = await this.#access.use(name, async ({ streamId }) => {
+      const proposal = this.#metadata.propose({ type: "set_retention", streamId, change });
+      return { streamId, outcome: await settle(this.#clock, proposal, name) };
+    });
+    const entry = this.#metadata.view.streamById(streamId);
+    if (entry === null || entry.isDeleted) throw notFound(name);
+    if (!outcome.applied) throw unavailable(`the retention of stream ${name} cannot be changed now`);
+    return entry.settings;
+  }
+
+  async delete(name: string, precondition?: Precondition): Promise<void> {
+    let outcome: Outcome;
+    try {
+      outcome = await this.#access.use(name, (session) => {
+        const rejection = checkPrecondition(session, precondition);
+        if (rejection !== null) return session.reject(rejection);
+        return this.#changes.change(session, { type: "delete_stream", streamId: session.streamId });
+      });
+    } catch (error) {
+      if (!isPicoError(error, "corrupt") || precondition !== undefined) throw error;
+      outcome = await this.#deleteCorrupt(name, error);
+    }
+    if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`stream ${name} cannot be deleted now`);
+  }
+
+  /** Deletes a stream that is too corrupt to have a session. Rethrows `corruption` if this node does not own the stream. */
+  #deleteCorrupt(name: string, corruption: PicoError): Promise<Outcome> {
+    const entry = this.#metadata.view.streamByName(name);
+    if (entry === null || entry.isDeleted || !this.#isOurs(entry)) throw corruption;
+    // Another request is trying to open it.
+    if (this.#table.isNeeded(entry.streamId)) throw unavailable(`stream ${name} cannot be deleted now`);
+    const proposal = this.#metadata.propose({ type: "delete_stream", streamId: entry.streamId });
+    this.#table.withhold(entry.streamId, proposal.outcome);
+    return settle(this.#clock, proposal, name);
+  }
+
+  head(name: string): MaybePromise<StreamInfo> {
+    return this.#access.gated(() => this.#access.use(name, (session) => session.info()));
+  }
+
+  async findByCreateTime(name: string, query: CreateTimeQuery): Promise<CreateTimePosition | null> {
+    return this.#access.gated(() =>
+      this.#access.use(name, ({ entry, log }) => this.#engine.findByCreateTime(entry, log.durableOffset, query)),
+    );
+  }
+
+  read(request: ReadRequest): MaybePromise<ReadPage> {
+    const startedMs = this.#clock.monotonicMs();
+    const page = this.#access.gated(() =>
+      this.#access.use(request.name, (session) => {
+        this.#deadlines.touch(session);
+        return session.read(request);
+      }),
+    );
+    if (!(page instanceof Promise)) return this.#countRead(page, startedMs);
+    return page.then(
+      (ready) => this.#countRead(ready, startedMs),
+      (error: unknown) => {
+        // A trim overtook a read that named no offset, so it starts again at the new trim point.
+        if (typeof request.from !== "number" && isPicoError(error, "offset_gone")) return this.read(request);
+        throw error;
+      },
+    );
+  }
+
+  scanPayloads(request: PayloadScanRequest): Promise<PayloadScanPage> {
+    const settledTail = async ({ name, streamId }: StreamEntry): Promise<number> =>
+      this.#access.gated(() =>
+        this.#access.use(name, async (session) => {
+          if (session.streamId !== streamId) throw notFound(name);
+          // Until this node can write, a commit of its previous incarnation may still add records.
+          if (!this.#engine.isStarted) throw unavailable("this node is still starting");
+          await session.whenSettled();
+          return session.log.durableOffset;
+        }),
+      );
+    return scanPayloads({ metadata: this.#metadata, engine: this.#engine, settledTail }, request);
+  }
+
+  #countRead(page: ReadPage, startedMs: number): ReadPage {
+    this.stats.countRead(page, this.#clock.monotonicMs() - startedMs);
+    return page;
+  }
+
+  wait(streamId: number, offset: number, timeoutMs: number, signal: AbortSignal | null): Promise<WaitOutcome> {
+    return this.#waits.wait(streamId, offset, timeoutMs, signal);
+  }
+
+  park(streamId: number, waiter: Waiter): boolean {
+    return this.#waits.park(streamId, waiter);
+  }
+
+  unpark(streamId: number, waiter: Waiter): void {
+    this.#waits.unpark(streamId, waiter);
+  }
+
+  list(request: ListRequest): MaybePromise<ListResult> {
+    return this.#lister.list(request);
+  }
+
+  #isOurs(entry: StreamEntry): boolean {
+    const ownership = this.#metadata.view.ownerOf(entry);
+    return ownership !== null && this.#isOwn(ownership.owner.name, entry.streamId);
+  }
+
+  #scheduleSweep(): void {
+    if (this.#isStopped) return;
+    this.#sweepTimer = this.#clock.schedule(SWEEP_MS, () => {
+      this.#table.sweep();
+      this.#engine.sweepCache();
+      this.tailFeed.dropIdleReaders();
+      this.#sweeps.succeeded();
+      this.#scheduleSweep();
+    });
+  }
+}

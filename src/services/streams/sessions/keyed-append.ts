@@ -1,0 +1,113 @@
+/**
+ * Decides which records of an append that was routed by key a segment writes, and what producer state a new segment inherits. Pure.
+ *
+ * A segment sees only some of a producer's requests, so sequences may have gaps, and a producer has one request in flight. The
+ * segment remembers the producer's highest (epoch, sequence). After a merge, that request may have been written in only a part of
+ * the range, so the segment also remembers where. A retry then writes exactly the records that are missing.
+ */
+import { PackedRecords } from "../../../engine/records/packed-records.ts";
+import { producerSlots } from "../../../engine/records/tail-fold.ts";
+import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
+import { closedAt, PicoError } from "../../../lib/errors.ts";
+import type { HashRange } from "../../../lib/key-hash.ts";
+import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../lib/limits.ts";
+import type { AppendRequest } from "../stream-service.ts";
+import { type AppendDecision, type AppendState, decideAppend, staleEpoch } from "./append-decision.ts";
+
+/** `hashes` has the hash of each record, or a single one that all of them share. */
+export function decideKeyedAppend(state: AppendState, request: AppendRequest, hashes: readonly number[]): AppendDecision {
+  const { producer, records } = request;
+  const known = producer === null ? undefined : state.producer(producer.producerId);
+  if (producer === null || known === undefined || compareMarks(markOf(producer), known) > 0) {
+    return decideAppend(state, producer === null ? request : { ...request, producer: null });
+  }
+  const error = checkRetry(producer, known);
+  if (error !== null) return { kind: "reject", error };
+  const { writtenRanges } = known;
+  const isMissing = (hash: number) => writtenRanges?.every(({ lo, hi }) => hash < lo || hash >= hi) === true;
+  if (!hashes.some(isMissing)) return { kind: "duplicate", lastSeq: known.lastSeq };
+  if (state.isClosed) return { kind: "reject", error: closedAt(state.nextOffset) };
+  if (hashes.length === 1 || records instanceof PackedRecords) return { kind: "write" };
+  return { kind: "write", records: records.filter((_, at) => isMissing(hashes[at] ?? 0)) };
+}
+
+/** Returns null if the request repeats the producer's last one. */
+function checkRetry(producer: ProducerStamp, known: ProducerState): PicoError | null {
+  const { producerEpoch, seq } = producer;
+  if (producerEpoch < known.producerEpoch) return staleEpoch(producerEpoch, known);
+  if (seq < known.lastSeq) {
+    const message = `producer sequence ${seq} is stale: ${known.lastSeq} was already accepted. On a topic, send one request at a time per producer id`;
+    return new PicoError("stale_sequence", message, { expected: (known.lastSeq + 1n).toString(), received: seq.toString() });
+  }
+  // A mark without a count was left before the stream had partitions.
+  const partitions = known.partitionCount ?? 1;
+  if (producer.partitionCount === undefined || producer.partitionCount === partitions) return null;
+  const message = `producer sequence ${seq} was first routed over ${partitions} partitions, not ${producer.partitionCount}; retry it with Pico-Partitions: ${partitions}`;
+  const other =
+    known.partitionCount === undefined ? ". If it is not a retry, this id has appended to one partition directly: use another id" : "";
+  return new PicoError("conflict", message + other, { partitions });
+}
+
+export interface ParentProducers extends HashRange {
+  readonly producers: ReadonlyMap<string, ProducerState>;
+}
+
+/**
+ * Returns the producers of a new segment with `range`. `parents` are in range order. Returns null if they exceed the limit even
+ * without those that could be evicted at `nowMs`.
+ */
+export function inheritProducers(parents: readonly ParentProducers[], range: HashRange, nowMs: number): Map<string, ProducerState> | null {
+  const inherited = new Map<string, ProducerState>();
+  for (const parent of parents) {
+    for (const [producerId, state] of parent.producers) {
+      const writtenRanges = clip(state.writtenRanges ?? [parent], range);
+      inherited.set(producerId, combine(inherited.get(producerId), { ...state, writtenRanges }));
+    }
+  }
+  for (const [producerId, { writtenRanges = [], ...state }] of inherited) {
+    if (writtenRanges[0]?.lo === range.lo && writtenRanges[0].hi === range.hi) inherited.set(producerId, state);
+  }
+  if (parents.length === 1 || slotsOf(inherited) <= PRODUCERS_MAX) return inherited;
+  for (const [producerId, { lastUsedMs }] of inherited) if (nowMs - lastUsedMs >= PRODUCER_IDLE_MS) inherited.delete(producerId);
+  return slotsOf(inherited) <= PRODUCERS_MAX ? inherited : null;
+}
+
+/** `right` is from the higher range. */
+function combine(left: ProducerState | undefined, right: ProducerState): ProducerState {
+  if (left === undefined) return right;
+  const order = compareMarks(left, right);
+  const lastUsedMs = Math.max(left.lastUsedMs, right.lastUsedMs);
+  if (order !== 0) return { ...(order > 0 ? left : right), lastUsedMs };
+  return { ...left, lastUsedMs, writtenRanges: coalesce([...(left.writtenRanges ?? []), ...(right.writtenRanges ?? [])]) };
+}
+
+function clip(ranges: readonly HashRange[], bounds: HashRange): HashRange[] {
+  return ranges.map(({ lo, hi }) => ({ lo: Math.max(lo, bounds.lo), hi: Math.min(hi, bounds.hi) })).filter(({ lo, hi }) => lo < hi);
+}
+
+function coalesce(ascending: readonly HashRange[]): HashRange[] {
+  const joined: HashRange[] = [];
+  for (const range of ascending) {
+    const last = joined.at(-1);
+    if (last?.hi === range.lo) joined[joined.length - 1] = { lo: last.lo, hi: range.hi };
+    else joined.push(range);
+  }
+  return joined;
+}
+
+/** Each range after a producer's first takes a slot of its own. */
+function slotsOf(producers: ReadonlyMap<string, ProducerState>): number {
+  let slots = producerSlots(producers.keys());
+  for (const { writtenRanges = [] } of producers.values()) slots += Math.max(0, writtenRanges.length - 1);
+  return slots;
+}
+
+type Mark = Pick<ProducerState, "producerEpoch" | "lastSeq">;
+
+function markOf({ producerEpoch, seq }: ProducerStamp): Mark {
+  return { producerEpoch, lastSeq: seq };
+}
+
+function compareMarks(left: Mark, right: Mark): number {
+  return Number(left.producerEpoch === right.producerEpoch ? left.lastSeq - right.lastSeq : left.producerEpoch - right.producerEpoch);
+}

@@ -1,0 +1,399 @@
+/**
+ * A stream that is open on its owner. Holds the newest assigned tail state, the durable tail that readers see, and the waiting
+ * requests. Offsets are assigned in arrival order, with no await between reading and advancing the tail. Appends are
+ * acknowledged once the WAL is durable.
+ *
+ * Invariants:
+ * - The durable tail never passes the assigned tail, and readers never pass the durable tail.
+ * - A response that depends on assigned state waits until that state is durable.
+ */
+
+import { notDurable } from "../../../engine/appender.ts";
+import type { Engine } from "../../../engine/engine.ts";
+import type { EntryCompletion } from "../../../engine/log-cache/pending-appends.ts";
+import type { StreamLog } from "../../../engine/log-cache/stream-log.ts";
+import type { PageBuilder } from "../../../engine/read/page-builder.ts";
+import type { TailFold } from "../../../engine/records/tail-fold.ts";
+import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../../lib/limits.ts";
+import { mimeOf, OCTET_STREAM } from "../../../lib/mime.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import type { OwnershipGate } from "../ownership-gate.ts";
+import { isSincePosition } from "../read-position.ts";
+import type { AppendRequest, AppendResult, KafkaTerms, ReadPage, ReadRequest, StreamInfo, WaitOutcome } from "../stream-service.ts";
+import { type AppendState, decideAppend } from "./append-decision.ts";
+import { deadlineAfter } from "./expiry.ts";
+import { decideKafkaAppend } from "./kafka-append.ts";
+import { decideKeyedAppend } from "./keyed-append.ts";
+import { checkPayloads } from "./payload-rule.ts";
+import { resolvePosition } from "./read-position.ts";
+import { WaiterList } from "./waiter-list.ts";
+
+/** A request that waits until the change with this number is durable. */
+interface DurabilityWait {
+  readonly changeNumber: number;
+  readonly resolve: () => void;
+  readonly reject: (error: Error) => void;
+}
+
+export interface SessionEvents {
+  /** A live read stopped waiting in the session. */
+  waitEnded(session: StreamSession): void;
+  /** An append became durable. */
+  appended(session: StreamSession): void;
+}
+
+/** Estimates the JSON overhead of a page: about 60 bytes per record, less per header. Each has at least two bytes of framing. */
+const JSON_BYTES_PER_FRAMING_BYTE = 32;
+
+/** Shared by all sessions that have no waiting requests. */
+const NO_WAITS: DurabilityWait[] = [];
+
+export class StreamSession implements AppendState {
+  mimeType: string;
+  /** When the stream expires, in database time, or null if it never does. Touches extend it. */
+  deadlineMs: number | null = null;
+  /** Settles when a command that may end this node's ownership has its outcome; requests wait for it. */
+  frozen: Promise<void> | null = null;
+  /** Appends to a TTL stream that have not been acknowledged yet. */
+  pendingAppends = 0;
+  /** Monotonic time of the last request. */
+  lastUsedMs = 0;
+  /** The close is durable, or the stream is a sealed topic segment. */
+  #isDurablyClosed: boolean;
+  /** Created by the first live read. */
+  #waiters: WaiterList | null = null;
+  #durabilityWaits: DurabilityWait[] = NO_WAITS;
+  /** Readers that request the same page share one object, so its encoded form can be shared too. */
+  #lastPage: { readonly page: ReadPage; readonly recordsMax: number; readonly bytesMax: number; readonly tail: number } | null = null;
+
+  constructor(
+    /** The stream's entry in the view. Replaced when it changes. */
+    public entry: StreamEntry,
+    readonly log: StreamLog,
+    /** Assigned state. */
+    readonly tail: TailFold,
+    private readonly engine: Engine,
+    /** Holds back responses until ownership is verified. */
+    private readonly gate: OwnershipGate,
+    private readonly events: SessionEvents,
+  ) {
+    this.mimeType = mimeOf(entry.settings.contentType);
+    this.#isDurablyClosed = tail.isClosed || this.isSealed;
+    log.isHeld = true;
+  }
+
+  get streamId(): number {
+    return this.entry.streamId;
+  }
+
+  /** A sealed topic segment reads as a closed stream and takes no append, whatever its tail state says. */
+  get isSealed(): boolean {
+    return (this.entry.segment?.seal ?? null) !== null;
+  }
+
+  /** Takes the stream's new entry from the view, unless that renames it. The session then ends, and is still known by its old name. */
+  update(entry: StreamEntry): void {
+    if (entry.name !== this.entry.name) return;
+    if (entry.settings.contentType !== this.entry.settings.contentType) {
+      this.mimeType = mimeOf(entry.settings.contentType);
+      this.releasePage();
+    }
+    this.entry = entry;
+    if (!this.isSealed) return;
+    this.#isDurablyClosed = true;
+    this.#wakeReaders();
+  }
+
+  /** Whether an append of this type would be wrongly rejected if another node has just changed the topic's type. */
+  mayHaveNewType(mimeType: string | null): boolean {
+    return mimeType !== null && mimeType !== this.mimeType && this.mimeType === OCTET_STREAM && this.entry.segment !== undefined;
+  }
+
+  /** Extends a sliding deadline to one TTL after `atMs` (database time). Never shortens it, even if the clock went backwards. */
+  renew(atMs: number): void {
+    const { ttlSeconds } = this.entry.settings;
+    if (ttlSeconds !== null) this.deadlineMs = Math.max(this.deadlineMs ?? 0, deadlineAfter(atMs, ttlSeconds));
+  }
+
+  get isDurablyClosed(): boolean {
+    return this.#isDurablyClosed;
+  }
+
+  // The assigned state, for `decideAppend`.
+
+  get nextOffset(): number {
+    return this.tail.nextOffset;
+  }
+
+  get isClosed(): boolean {
+    return this.tail.isClosed || this.isSealed;
+  }
+
+  get closedBy(): ProducerStamp | null {
+    return this.tail.closedBy;
+  }
+
+  get streamSeq(): string | null {
+    return this.tail.streamSeq;
+  }
+
+  producer(producerId: string): ProducerState | undefined {
+    return this.tail.producer(producerId);
+  }
+
+  assignedInfo(): StreamInfo {
+    return { ...this.info(), nextOffset: this.nextOffset, isClosed: this.isClosed };
+  }
+
+  // Live reads.
+
+  get waiterCount(): number {
+    return this.#waiters?.size ?? 0;
+  }
+
+  /** Returns the immediate outcome of a wait at `offset`. If that is null, the caller must park in the same event loop turn. */
+  outcomeAt(offset: number): "data" | "closed" | null {
+    if (offset < this.log.durableOffset) return "data";
+    return this.#isDurablyClosed ? "closed" : null;
+  }
+
+  /** The reads that wait until the durable tail passes their offset, or the stream is closed. */
+  get waiters(): WaiterList {
+    this.#waiters ??= new WaiterList(() => this.events.waitEnded(this));
+    return this.#waiters;
+  }
+
+  /** Wakes all waiting reads because this node no longer serves the stream. */
+  endWaits(outcome: WaitOutcome): void {
+    this.#waiters?.wakeAll(outcome);
+  }
+
+  #wakeReaders(): void {
+    const waiters = this.#waiters;
+    if (waiters === null || waiters.size === 0) return;
+    waiters.wakeBelow(this.log.durableOffset);
+    if (this.#isDurablyClosed) waiters.wakeAll("closed");
+  }
+
+  /** Everything assigned is durable. */
+  get isSettled(): boolean {
+    return this.log.durableChangeNumber >= this.tail.changeNumber;
+  }
+
+  info(): StreamInfo {
+    const { entry, log } = this;
+    return {
+      streamId: entry.streamId,
+      name: entry.name,
+      settings: entry.settings,
+      startOffset: entry.startOffset,
+      nextOffset: log.durableOffset,
+      isClosed: this.#isDurablyClosed,
+      fork: entry.fork,
+      isRetyped: entry.isRetyped,
+    };
+  }
+
+  /**
+   * `closedBelow` is the lowest period whose payloads the stream still accepts. `onWritten` is called once the append is durable, unless
+   * it wrote nothing. Throws at once if the WAL refuses the append.
+   */
+  append(request: AppendRequest, closedBelow = 0, onWritten?: () => void): Promise<AppendResult> {
+    const { routed, payloads, kafka } = request;
+    const unwritten = kafka === undefined ? null : this.#checkKafkaProducer(kafka);
+    if (unwritten !== null) return unwritten;
+    // Checked before the producer: the children, not this segment, know whether a retry is a duplicate.
+    if (routed !== undefined && this.isSealed)
+      throw unavailable(`${request.name} is sealed`, { details: { ownedElsewhere: request.name } });
+    const decision =
+      routed === undefined || routed.isGapless === true ? decideAppend(this, request) : decideKeyedAppend(this, request, routed.hashes);
+    switch (decision.kind) {
+      case "write": {
+        const timestampMs = this.engine.nextTimestampMs(this.tail);
+        const rejection = payloads === undefined ? null : checkPayloads(payloads, this.entry, timestampMs, closedBelow);
+        if (rejection !== null) return this.reject(rejection);
+        if (!this.#hasProducerCapacity(request.producer, timestampMs)) return this.reject(tooManyProducers());
+        return this.#write(decision.records === undefined ? request : { ...request, records: decision.records }, timestampMs, onWritten);
+      }
+      case "duplicate":
+        return this.#respondWithoutWrite("duplicate", decision.lastSeq);
+      case "closed_before":
+        return this.#respondWithoutWrite("closed_before", request.producer?.seq ?? null);
+      case "reject":
+        return this.reject(decision.error);
+    }
+  }
+
+  /** Returns null if the batch is the producer's next. */
+  #checkKafkaProducer({ stamp, ifUnknown }: KafkaTerms): Promise<AppendResult> | null {
+    const decision = decideKafkaAppend(this.tail.kafkaProducers.get(stamp.producerId), stamp);
+    switch (decision.kind) {
+      case "write":
+        return null;
+      case "duplicate":
+        return this.#respondWithoutWrite("duplicate", null, decision.baseOffset);
+      case "reject":
+        return this.reject(decision.error);
+      case "unknown":
+        if (ifUnknown === "accept") return null;
+        throw unavailable(`producer ${stamp.producerId} is unknown here, and may have earlier batches to send`);
+    }
+  }
+
+  /** Rejects with an error that depends on the assigned state, once that state is durable. */
+  async reject(error: PicoError): Promise<never> {
+    await this.#whenSafeToRespond();
+    throw error;
+  }
+
+  async #respondWithoutWrite(
+    kind: "duplicate" | "closed_before",
+    producerSeq: bigint | null,
+    startOffset: number | null = null,
+  ): Promise<AppendResult> {
+    await this.#whenSafeToRespond();
+    return {
+      kind,
+      startOffset,
+      nextOffset: this.log.durableOffset,
+      timestampMs: null,
+      isClosed: this.#isDurablyClosed,
+      producerSeq,
+    };
+  }
+
+  #write(request: AppendRequest, timestampMs: number, onWritten: (() => void) | undefined): Promise<AppendResult> {
+    const { producer, records, streamSeq, close: closes } = request;
+    const startOffset = this.tail.nextOffset;
+    const hasRecords = records.length > 0;
+    const hasReferences = request.payloads !== undefined;
+    const result: AppendResult = {
+      kind: "appended",
+      startOffset: hasRecords ? startOffset : null,
+      nextOffset: startOffset + records.length,
+      timestampMs: hasRecords ? timestampMs : null,
+      isClosed: closes,
+      producerSeq: producer?.seq ?? null,
+    };
+    const ack = Promise.withResolvers<AppendResult>();
+    const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp: request.kafka?.stamp };
+    this.engine.append(this.log, this.tail, append, this.#completionOf(result, ack, onWritten));
+    return ack.promise;
+  }
+
+  /** Separate from `#write`, where a closure would keep the records in memory until the entry is durable. */
+  #completionOf(result: AppendResult, ack: PromiseWithResolvers<AppendResult>, onWritten: (() => void) | undefined): EntryCompletion {
+    return (error) => {
+      if (error !== null) {
+        ack.reject(error);
+        this.#failWaits(error);
+        return;
+      }
+      if (result.isClosed) this.#isDurablyClosed = true;
+      ack.resolve(result);
+      this.#wake();
+      this.events.appended(this);
+      onWritten?.();
+    };
+  }
+
+  /** At the producer limit, a new producer is accepted only if it can evict producers that have long been idle. */
+  #hasProducerCapacity(producer: ProducerStamp | null, nowMs: number): boolean {
+    return producer === null || this.tail.hasProducerCapacity(producer.producerId, nowMs);
+  }
+
+  #wake(): void {
+    this.#wakeReaders();
+    const waits = this.#durabilityWaits;
+    if (waits.length === 0) return;
+    const durable = this.log.durableChangeNumber;
+    this.#durabilityWaits = waits.filter((wait) => wait.changeNumber > durable);
+    for (const wait of waits) if (wait.changeNumber <= durable) wait.resolve();
+  }
+
+  #failWaits(error: Error): void {
+    const waits = this.#durabilityWaits;
+    this.#durabilityWaits = NO_WAITS;
+    for (const wait of waits) wait.reject(error);
+  }
+
+  /** Resolves when everything assigned so far is durable and this node is verified to still be the owner. */
+  async #whenSafeToRespond(): Promise<void> {
+    await this.whenSettled();
+    if (!this.gate.isOpen) await this.gate.whenOpen();
+  }
+
+  /** Resolves when everything assigned so far is durable; rejects if it never will be. */
+  whenSettled(): Promise<void> {
+    if (this.isSettled) return Promise.resolve();
+    const { failure } = this.engine;
+    if (failure !== null) return Promise.reject(notDurable(failure));
+    const { changeNumber } = this.tail;
+    return new Promise((resolve, reject) => {
+      this.#durabilityWaits = [...this.#durabilityWaits, { changeNumber, resolve, reject }];
+    });
+  }
+
+  /** Releases the shared page, which keeps its underlying buffers in memory. */
+  releasePage(): void {
+    if (this.#lastPage === null) return;
+    this.#lastPage = null;
+    this.engine.pageCache.remove(this);
+  }
+
+  read(request: ReadRequest): MaybePromise<ReadPage> {
+    if (isSincePosition(request.from)) return this.#readSince(request, request.from.sinceMs);
+    const durableTail = this.log.durableOffset;
+    // Another node may already have served this offset: entries that do not fit in a full WAL are committed to data objects first.
+    if (typeof request.from === "number" && request.from > durableTail && request.from <= this.tail.nextOffset)
+      throw unavailable(`records below offset ${request.from} are still being written`);
+    const from = resolvePosition(request.from, this.entry, durableTail);
+    const { recordsMax, bytesMax } = request;
+    const last = this.#lastPage;
+    if (
+      last !== null &&
+      last.tail === durableTail &&
+      last.page.from === from &&
+      last.recordsMax === recordsMax &&
+      last.bytesMax === bytesMax &&
+      last.page.info.startOffset === this.entry.startOffset &&
+      last.page.info.isClosed === this.#isDurablyClosed
+    ) {
+      return last.page;
+    }
+    const built = this.engine.read(this.entry, { from, end: durableTail, recordsMax, bytesMax });
+    const finish = (ready: PageBuilder) => {
+      const page = this.#page(from, durableTail, ready, bytesMax - ready.bytesLeft);
+      // The session has ended, so nothing would release a cached page.
+      if (!this.log.isHeld) return page;
+      this.#lastPage = { page, recordsMax, bytesMax, tail: durableTail };
+      this.engine.pageCache.add(this, page.slices, page.sizeBytes + ready.framingBytes * JSON_BYTES_PER_FRAMING_BYTE);
+      return page;
+    };
+    return built instanceof Promise ? built.then(finish) : finish(built);
+  }
+
+  async #readSince(request: ReadRequest, sinceMs: number): Promise<ReadPage> {
+    const { offset } = await this.engine.findByTime(this.entry, this.log.durableOffset, sinceMs);
+    // The stream may have been trimmed during the search.
+    return this.read({ ...request, from: Math.max(offset, this.entry.startOffset) });
+  }
+
+  /** `durableTail` is the tail when the read began. The page is not marked as the end if the stream has grown since. */
+  #page(from: number, durableTail: number, built: PageBuilder, sizeBytes: number): ReadPage {
+    const info = this.info();
+    const isUpToDate = built.next >= info.nextOffset && built.next >= durableTail;
+    return { info, from, next: built.next, slices: built.slices, sizeBytes, isUpToDate, isEnd: isUpToDate && info.isClosed };
+  }
+}
+
+function tooManyProducers(): PicoError {
+  return new PicoError(
+    "capacity_exceeded",
+    `the stream has reached its limit of ${PRODUCERS_MAX} producers (a long id counts once per ${PRODUCER_SLOT_BYTES} bytes), and too few have been idle for 7 days: use fewer or shorter producer ids`,
+    { limit: PRODUCERS_MAX },
+  );
+}

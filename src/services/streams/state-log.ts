@@ -1,0 +1,190 @@
+/**
+ * A hidden stream that stores the state of a consumer group or a subscription, as its one writer uses it. Records are written without
+ * waiting for each other. Each is stored only directly after the one before it, so once one fails, or another writer has written, no
+ * later one is stored.
+ *
+ * A record is a JSON object with the `version` of its format. The store's checksums cover the bytes, so only the version is checked.
+ */
+import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import { KIB, PAGE_BYTES_MAX } from "../../lib/limits.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Precondition, ReadPage, StreamService } from "./stream-service.ts";
+
+/** A snapshot is due once the records after the last one exceed both this size and twice that snapshot's. */
+const SNAPSHOT_AFTER_BYTES = 256 * KIB;
+
+export interface StateLogDeps {
+  readonly streams: Pick<StreamService, "append" | "head" | "read" | "trim">;
+  readonly log: Pick<Logger, "debug">;
+}
+
+/** The settings of a hidden stream. */
+export const STATE_STREAM = { contentType: "application/json", ttlSeconds: null, expiresAtMs: null, isClosed: false, fork: null };
+
+export class StateLog<Change extends object> {
+  /** Includes the records in flight. */
+  #tail: number;
+  /** The end of the records that this log has read, or that the stream has accepted from it. */
+  #acceptedTail: number;
+  #written: Promise<unknown> = Promise.resolve();
+  #snapshotBytes = 0;
+
+  private constructor(
+    private readonly deps: StateLogDeps,
+    readonly name: string,
+    private readonly versionOf: (record: Change) => number,
+    readonly streamId: number,
+    tail: number,
+    private bytesSinceSnapshot: number,
+    /** The timestamp of the last record that was stored when the log was opened, or 0 if there was none. */
+    readonly lastWrittenAtMs: number,
+  ) {
+    this.#tail = tail;
+    this.#acceptedTail = tail;
+  }
+
+  /** Passes each stored record to `apply`, in order. Reads the versions up to `version`, and writes those of `versionOf`. */
+  static async open<Change extends object>(
+    deps: StateLogDeps,
+    name: string,
+    version: number,
+    apply: (record: Change) => void,
+    versionOf: (record: Change) => number = () => version,
+  ): Promise<StateLog<Change>> {
+    const read = (from: number | "start") => deps.streams.read({ name, from, recordsMax: 0, bytesMax: PAGE_BYTES_MAX });
+    let page: ReadPage = await read("start");
+    const { streamId } = page.info;
+    let lastWrittenAtMs = 0;
+    for (let sizeBytes = 0; ; page = await read(page.next)) {
+      if (page.info.streamId !== streamId) throw changed(name);
+      for (const { batch, from, to } of page.slices) {
+        for (const { offset, body, timestampMs } of batch.records(from).take(to - from)) {
+          apply(decodeStateRecord<Change>(version, body, `record ${offset} of ${name}`));
+          lastWrittenAtMs = timestampMs;
+        }
+      }
+      sizeBytes += page.sizeBytes;
+      if (page.isUpToDate) return new StateLog(deps, name, versionOf, streamId, page.next, sizeBytes, lastWrittenAtMs);
+    }
+  }
+
+  get tail(): number {
+    return this.#tail;
+  }
+
+  get isSnapshotDue(): boolean {
+    return this.bytesSinceSnapshot > Math.max(SNAPSHOT_AFTER_BYTES, 2 * this.#snapshotBytes);
+  }
+
+  /** Resolves when everything written so far is durable. After a failure it always rejects. */
+  whenDurable(): Promise<unknown> {
+    return this.#written;
+  }
+
+  /** Returns the record's size. */
+  write(record: Change): number {
+    const body = encodeStateRecord(this.versionOf(record), record);
+    const appended = this.#append(body, this.#tail);
+    this.#tail += 1;
+    this.bytesSinceSnapshot += body.length;
+    this.#written = Promise.all([this.#written, appended]).then(() => {});
+    // Each caller of `whenDurable` gets the error.
+    this.#written.catch(() => {});
+    return body.length;
+  }
+
+  async #append(body: Uint8Array, offset: number): Promise<void> {
+    const { name, streamId } = this;
+    // The tail alone is not enough: another writer's record may have taken the place of this log's previous one.
+    const precondition: Precondition = (info) => {
+      if (info.streamId !== streamId || info.nextOffset !== offset || this.#acceptedTail !== offset) throw changed(name);
+      this.#acceptedTail += 1;
+    };
+    const records = [{ key: null, headers: [], body }];
+    try {
+      await this.deps.streams.append({
+        name,
+        records,
+        close: false,
+        producer: null,
+        matchTail: null,
+        precondition,
+        streamSeq: null,
+        mimeType: null,
+      });
+    } catch (error) {
+      throw isPicoError(error, "not_found") ? changed(name) : error;
+    }
+  }
+
+  /** The records must hold the whole state. A trim that fails is made up for by the next snapshot's. */
+  writeSnapshot(records: readonly Change[]): void {
+    const { streams, log } = this.deps;
+    const { name, streamId } = this;
+    const offset = BigInt(this.#tail);
+    this.#snapshotBytes = records.reduce((sizeBytes, record) => sizeBytes + this.write(record), 0);
+    this.bytesSinceSnapshot = 0;
+    const precondition = (info: { readonly streamId: number }) => {
+      if (info.streamId !== streamId) throw changed(name);
+    };
+    this.#written
+      .then(() => streams.trim(name, offset, precondition))
+      .catch((error: unknown) => log.debug("failed to trim a hidden stream", { stream: name, error }));
+  }
+
+  /**
+   * Runs a request now, and holds its result or rejection until the state that it saw is durable and known to be current. If it is not,
+   * this calls `onOutdated` and rejects.
+   */
+  async confirm<T>(request: () => T, onOutdated: () => void): Promise<T> {
+    const tailBefore = this.#tail;
+    let result: () => T;
+    try {
+      const value = request();
+      result = () => value;
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      result = () => {
+        throw error;
+      };
+    }
+    // A write of the request's own shows that this node is the owner.
+    const hasWritten = this.#tail > tailBefore;
+    try {
+      await this.#written;
+      if (!hasWritten) await this.#verify();
+    } catch (error) {
+      onOutdated();
+      throw error;
+    }
+    return result();
+  }
+
+  /** Passes the ownership check, and throws unless the stream holds only what this log has read and written. */
+  async #verify(): Promise<void> {
+    const { streamId, nextOffset } = await this.deps.streams.head(this.name);
+    if (streamId !== this.streamId || nextOffset > this.#tail) throw changed(this.name);
+  }
+}
+
+export function changed(name: string): PicoError {
+  return unavailable(`the coordinator of ${name} has changed`);
+}
+
+export function encodeStateRecord(version: number, record: object): Uint8Array {
+  return utf8Encoder.encode(JSON.stringify({ version, ...record }));
+}
+
+/** Throws `incompatible` or `corrupt`. */
+export function decodeStateRecord<Change extends object>(versionMax: number, bytes: Uint8Array | null, where: string): Change {
+  let record: { readonly version?: unknown };
+  try {
+    record = JSON.parse((bytes === null ? null : decodeUtf8(bytes)) ?? "");
+  } catch (error) {
+    throw new PicoError("corrupt", `${where} is not JSON`, { where }, error);
+  }
+  const { version, ...content } = record;
+  if (typeof version === "number" && version >= 1 && version <= versionMax) return content as Change;
+  throw new PicoError("incompatible", `${where} has version ${version}, this program reads ${versionMax}; upgrade PicoMQ`, { where });
+}

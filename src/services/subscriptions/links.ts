@@ -1,0 +1,190 @@
+/**
+ * How far a subscription has got in each stream, and which streams have more. Streams are known by id, so a new stream of the same name
+ * does not inherit a cursor. A stream without a cursor counts from its start.
+ */
+
+import { SUBSCRIPTION_WAKE_STREAMS_MAX } from "../../lib/limits.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { findUnit, unitName, unitsOf } from "../groups/units.ts";
+import { liveEntry, sourceName } from "../topics/live-entry.ts";
+import type { StoredCursor, SubscriptionRecord } from "./record-format.ts";
+import { type Selection, streamIdsOfName } from "./selection.ts";
+import { type Ack, type Link, rejection } from "./subscription-service.ts";
+
+/** A wake also lists the streams without new records, unless the subscription has more links than this. */
+const IDLE_LINKS_LISTED_MAX = 100;
+
+export interface StreamLink extends Link {
+  /** Null for an explicit link to a name that does not exist. */
+  readonly streamId: number | null;
+}
+
+export class Links {
+  readonly #cursors = new Map<number, { readonly position: number }>();
+  /** The known tails that are beyond their cursors. The stream that has waited longest comes first. */
+  readonly #tails = new Map<number, number>();
+
+  constructor(
+    private readonly view: View,
+    readonly selection: Selection,
+  ) {}
+
+  apply({ linked = [], unlinked = [], cursors = [] }: SubscriptionRecord): void {
+    for (const name of linked) this.selection.explicit.add(name);
+    for (const name of unlinked) this.selection.explicit.delete(name);
+    for (const [streamId, position] of cursors) {
+      const tail = this.#tails.get(streamId) ?? 0;
+      this.#cursors.set(streamId, { position });
+      this.#tails.delete(streamId);
+      this.noteTail(streamId, tail);
+    }
+  }
+
+  noteTail(streamId: number, tail: number): void {
+    if (tail > this.#knownTail(streamId)) this.#tails.set(streamId, tail);
+  }
+
+  get hasWork(): boolean {
+    return this.#pending().next().done !== true;
+  }
+
+  /** The links that a wake lists. */
+  listForWake(): StreamLink[] {
+    const pending = [...this.#pending().take(SUBSCRIPTION_WAKE_STREAMS_MAX)];
+    const isSmall = this.#cursors.size + this.selection.explicit.size <= IDLE_LINKS_LISTED_MAX;
+    const idle = isSmall ? this.listAll().filter(({ position, tail }) => position === tail) : [];
+    return [...pending.map((entry) => this.#linkOf(entry)), ...idle];
+  }
+
+  /** Sorted by name. */
+  listAll(): StreamLink[] {
+    const streamIds = new Set([...this.#cursors.keys(), ...this.#tails.keys()]);
+    const links: StreamLink[] = [];
+    for (const name of this.selection.explicit) {
+      const found = streamIdsOfName(this.view, name);
+      if (found.length === 0) links.push({ streamId: null, name, query: "", isExplicit: true, position: 0, tail: 0 });
+      for (const streamId of found) streamIds.add(streamId);
+    }
+    for (const streamId of streamIds) {
+      const entry = this.#linkedEntry(streamId);
+      if (entry !== null) links.push(this.#linkOf(entry));
+    }
+    return links.sort((left, right) => (left.name === right.name ? 0 : left.name < right.name ? -1 : 1));
+  }
+
+  /** Returns the cursors that these links lack. They must be stored before a worker gets the links; see `resolveAcks`. */
+  missingCursors(links: readonly StreamLink[]): StoredCursor[] {
+    return links.flatMap(({ streamId, position }): StoredCursor[] =>
+      streamId === null || this.#cursors.has(streamId) ? [] : [[streamId, position]],
+    );
+  }
+
+  /** Returns the streams whose acks are beyond the tail that is known here. A worker reads from the owners, so it may be ahead. */
+  streamsAhead(acks: readonly Ack[]): number[] {
+    return acks.flatMap(({ unit, position }) => {
+      const entry = this.#acknowledgeable(unit);
+      return entry !== null && position > this.#linkOf(entry).tail ? [entry.streamId] : [];
+    });
+  }
+
+  /**
+   * Returns the cursors that the acks set, or throws `INVALID_OFFSET`. An ack of a stream that was unlinked or deleted during the wake is
+   * ignored, even if the name has a new stream by now: no wake has listed that one, so it has no cursor.
+   */
+  resolveAcks(acks: readonly Ack[]): StoredCursor[] {
+    return acks.flatMap(({ unit, position }): StoredCursor[] => {
+      const reject = (problem: string) => rejection("INVALID_OFFSET", `${problem}, so no ack was stored`);
+      const entry = this.#acknowledgeable(unit);
+      if (entry === null) {
+        if (position === 0 || this.#mayHaveBeenListed(unit)) return [];
+        throw reject(`stream ${unit} is not linked to the subscription`);
+      }
+      const acked = this.#cursors.get(entry.streamId)?.position ?? 0;
+      const { tail } = this.#linkOf(entry);
+      if (position < acked) throw reject(`offset ${position} of ${unit} is below the acknowledged offset ${acked}`);
+      if (position > tail) throw reject(`offset ${position} of ${unit} is beyond its tail ${tail}`);
+      return [[entry.streamId, position]];
+    });
+  }
+
+  isProgress(cursors: readonly StoredCursor[]): boolean {
+    return cursors.some(([streamId, position]) => position > (this.#cursors.get(streamId)?.position ?? 0));
+  }
+
+  /** Returns the cursors that acknowledge everything that the links show, except those that would move back. */
+  cursorsAtTails(links: readonly StreamLink[]): StoredCursor[] {
+    return links.flatMap(({ streamId, tail }): StoredCursor[] =>
+      streamId !== null && tail > (this.#cursors.get(streamId)?.position ?? tail) ? [[streamId, tail]] : [],
+    );
+  }
+
+  /** Forgets the streams that are deleted or no longer linked, and returns the other cursors. */
+  prune(): StoredCursor[] {
+    for (const streamId of this.#cursors.keys()) if (this.#linkedEntry(streamId) === null) this.#cursors.delete(streamId);
+    return this.cursors();
+  }
+
+  cursors(): StoredCursor[] {
+    return Array.from(this.#cursors, ([streamId, { position }]) => [streamId, position]);
+  }
+
+  /** A segment waits until its parents are acknowledged to their ends, which keeps each key in order. */
+  *#pending(): Generator<StreamEntry> {
+    const readyByTopic = new Map<string, ReadonlySet<number>>();
+    for (const [streamId, tail] of this.#tails) {
+      const entry = this.#linkedEntry(streamId);
+      if (entry === null || tail <= entry.startOffset) {
+        this.#tails.delete(streamId);
+        continue;
+      }
+      if (entry.segment !== undefined && entry.segment.parents.length > 0) {
+        const name = sourceName(this.view, entry);
+        const ready = readyByTopic.get(name) ?? this.#readySegments(name);
+        readyByTopic.set(name, ready);
+        if (!ready.has(streamId)) continue;
+      }
+      yield entry;
+    }
+  }
+
+  #readySegments(topicName: string): Set<number> {
+    const units = unitsOf(this.view, topicName, this.#cursors);
+    return new Set(units.flatMap(({ entry, blockedBy }) => (blockedBy.length === 0 ? [entry.streamId] : [])));
+  }
+
+  #mayHaveBeenListed(unit: string): boolean {
+    const entry = findUnit(this.view, unit);
+    if (entry !== null && entry !== "removed" && this.#cursors.has(entry.streamId)) return true;
+    return this.selection.includes(unit) || this.selection.includes(unit.replace(/\?[^?]*$/, ""));
+  }
+
+  #acknowledgeable(unit: string): StreamEntry | null {
+    const entry = findUnit(this.view, unit);
+    return entry === null || entry === "removed" || !this.#cursors.has(entry.streamId) ? null : this.#linkedEntry(entry.streamId);
+  }
+
+  #linkedEntry(streamId: number): StreamEntry | null {
+    const entry = liveEntry(this.view, streamId);
+    return entry !== null && this.selection.includes(sourceName(this.view, entry)) ? entry : null;
+  }
+
+  #knownTail(streamId: number): number {
+    return this.#tails.get(streamId) ?? this.#cursors.get(streamId)?.position ?? 0;
+  }
+
+  #linkOf(entry: StreamEntry): StreamLink {
+    const { streamId, startOffset } = entry;
+    const name = sourceName(this.view, entry);
+    const position = Math.max(startOffset, this.#cursors.get(streamId)?.position ?? 0);
+    const tail = Math.max(position, this.#knownTail(streamId));
+    return {
+      streamId,
+      name,
+      query: unitName(this.view, entry).slice(name.length),
+      isExplicit: this.selection.explicit.has(name),
+      position,
+      tail,
+    };
+  }
+}

@@ -1,0 +1,122 @@
+/** Tells workers of a wake: calls the webhook, or appends an event to the wake stream, wherever that is. */
+import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
+import { isPicoError, messageOf } from "../../lib/errors.ts";
+import { parseRetryAfter } from "../../lib/retry-after.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { refreshView } from "../../metadata/log/refresh-view.ts";
+import type { StreamService } from "../streams/stream-service.ts";
+import { type PeerDeps, sendToPeer } from "../topics/send-to-peer.ts";
+import type { TopicService } from "../topics/topic-service.ts";
+import { callbackUrl, linkDocument, linkPath } from "./documents.ts";
+import type { SubscriptionKeys } from "./keys.ts";
+import { ownerListener } from "./owner-listener.ts";
+import { type AnnounceMessage, type AnnounceReply, decodeMessage, encodeMessage } from "./peer-format.ts";
+import type { Offer, WebhookTransport } from "./subscription-service.ts";
+
+/** `done` means that the worker has already processed everything in the wake. */
+export type NotifyResult =
+  | { readonly kind: "accepted" | "done" }
+  | { readonly kind: "failed"; readonly problem: string; readonly retryAfterMs?: number | undefined };
+
+export interface NotifierDeps extends PeerDeps {
+  readonly metadata: Metadata;
+  readonly streams: Pick<StreamService, "append">;
+  readonly topics: Pick<TopicService, "append" | "find">;
+  readonly keys: SubscriptionKeys;
+  readonly webhooks: WebhookTransport;
+}
+
+export class Notifier {
+  /** The attempts since the node started. */
+  readonly counts = { delivered: 0, failed: 0 };
+
+  constructor(private readonly deps: NotifierDeps) {}
+
+  /** A null `baseUrl` stands for this node's own. Rejects only for a broken invariant. */
+  async notify(offer: Offer, baseUrl: string | null, signal: AbortSignal): Promise<NotifyResult> {
+    const { delivery } = offer.config;
+    const result = await (delivery.type === "webhook"
+      ? this.#callWebhook(delivery.url, offer, baseUrl ?? this.#ownUrl, signal)
+      : this.#announce(delivery.wakeStream, offer));
+    this.counts[result.kind === "failed" ? "failed" : "delivered"] += 1;
+    return result;
+  }
+
+  /** A node without a Durable Streams listener names another node's. */
+  get #ownUrl(): string {
+    const { view, registration } = this.deps.metadata;
+    const nodes = [registration === null ? null : view.registration(registration), ...view.unendedRegistrations()];
+    return nodes.find((node) => node?.state === "live" && node.addresses.durableStreams !== null)?.addresses.durableStreams ?? "";
+  }
+
+  async #callWebhook(
+    url: string,
+    { config, wakeId, generation, token, links }: Offer,
+    baseUrl: string,
+    signal: AbortSignal,
+  ): Promise<NotifyResult> {
+    const { clock, keys, webhooks } = this.deps;
+    const document = {
+      subscription_id: config.id,
+      wake_id: wakeId,
+      generation,
+      streams: links.map((link) => linkDocument(config.root, link)),
+      callback_url: callbackUrl(baseUrl, config),
+      callback_token: token,
+    };
+    const body = utf8Encoder.encode(JSON.stringify(document));
+    try {
+      const headers = { "content-type": "application/json", "webhook-signature": keys.sign(body, clock.nowMs()) };
+      const { status, retryAfter = null, body: reply } = await webhooks.post({ url, headers, body }, signal);
+      if (status >= 200 && status < 300) return { kind: isDone(reply) ? "done" : "accepted" };
+      return {
+        kind: "failed",
+        problem: `the webhook responded with status ${status}${status < 400 ? "; redirects are not followed" : ""}`,
+        retryAfterMs: parseRetryAfter(retryAfter, clock.nowMs()),
+      };
+    } catch (error) {
+      return { kind: "failed", problem: messageOf(error) };
+    }
+  }
+
+  async #announce(wakeStream: string, { config, generation, links }: Offer): Promise<NotifyResult> {
+    const { clock, metadata, router } = this.deps;
+    const stream = links[0] === undefined ? "" : linkPath(config.root, links[0]);
+    const event = JSON.stringify({ type: "wake", subscription_id: config.id, stream, generation, ts: clock.nowMs() });
+    const message: AnnounceMessage = { type: "announce", wakeStream, event };
+    if (metadata.view.streamByName(wakeStream) === null && metadata.view.topics.byName(wakeStream) === null) await refreshView(metadata);
+    const route = await router.route(wakeStream, ownerListener(metadata.view, metadata.view.streamByName(wakeStream)));
+    let problem = route.kind === "unavailable" ? route.reason : null;
+    if (route.kind === "here") ({ problem } = await this.appendEvent(message));
+    if (route.kind === "elsewhere") {
+      ({ problem } = await sendToPeer(this.deps, route, encodeMessage(message)).then(decodeMessage<AnnounceReply>, toReply));
+    }
+    return problem === null ? { kind: "accepted" } : { kind: "failed", problem: `failed to append to the wake stream: ${problem}` };
+  }
+
+  /** Appends to a topic, or to a stream that this node owns. */
+  async appendEvent({ wakeStream: name, event }: AnnounceMessage): Promise<AnnounceReply> {
+    const { streams, topics } = this.deps;
+    const request = { name, records: [{ key: null, headers: [], body: utf8Encoder.encode(event) }], producer: null, mimeType: null };
+    try {
+      if (topics.find(name) === null) await streams.append({ ...request, close: false, matchTail: null, streamSeq: null });
+      else await topics.append({ ...request, partitionCount: null, listener: "durableStreams", mayRedirect: false });
+      return { problem: null };
+    } catch (error) {
+      return toReply(error);
+    }
+  }
+}
+
+function toReply(error: unknown): AnnounceReply {
+  if (!isPicoError(error)) throw error;
+  return { problem: error.code === "not_found" ? `${error.message}; create it` : error.message };
+}
+
+function isDone(reply: Uint8Array): boolean {
+  try {
+    return JSON.parse(decodeUtf8(reply) ?? "")?.done === true;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,425 @@
+/**
+ * Runs one subscription on the owner of its stream: wakes a worker when a linked stream has new records, and keeps the worker's lease.
+ *
+ * ```
+ *  idle ─▶ due ─▶ announced (pull-wake only) ─▶ leased ─▶ idle, when the worker is done or the lease expires
+ *           └── a failed attempt is repeated with the same wake, unless a webhook's retry lists a new stream
+ * ```
+ *
+ * A subscription is *stalled* from the first wake that is wasted until a cursor moves or no records are left. Meanwhile its state has a
+ * failure in every phase, so that it does not look healthy between two attempts.
+ *
+ * The state in memory runs ahead of the stream. So nothing leaves the node until it is durable, and a runner whose write fails ends.
+ * Its successor starts from what is stored, and gives a lease its full length again.
+ */
+
+import { assert } from "../../lib/assert.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { SUBSCRIPTION_EXPLICIT_STREAMS_MAX } from "../../lib/limits.ts";
+import { type Random, randomHex } from "../../lib/random.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { findRewinds, type RestoreCheckDeps } from "../groups/restore-check.ts";
+import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
+import { liveEntry } from "../topics/live-entry.ts";
+import type { TopicService } from "../topics/topic-service.ts";
+import type { SubscriptionKeys } from "./keys.ts";
+import { Links, type StreamLink } from "./links.ts";
+import type { Notifier, NotifyResult } from "./notifier.ts";
+import {
+  type StoredCursor,
+  type StoredWake,
+  SUBSCRIPTION_RECORD_VERSION,
+  type SubscriptionRecord,
+  snapshotRecords,
+  type WakeState,
+} from "./record-format.ts";
+import { Selection } from "./selection.ts";
+import {
+  type Ack,
+  type DeliveryFailure,
+  type Offer,
+  rejection,
+  type SubscriptionConfig,
+  type SubscriptionDescription,
+  type WakeClaim,
+} from "./subscription-service.ts";
+import { TailLookup } from "./tail-lookup.ts";
+
+const RETRY_MS_MIN = 1000;
+const RETRY_MS_MAX = 60_000;
+const RETRY_JITTER = 0.2;
+const RETRY_AFTER_MS_MAX = 3_600_000;
+const FREE_WAKES_WITHOUT_PROGRESS = 2;
+const ANNOUNCE_INTERVAL_MS_MAX = 3_600_000;
+/** A handler may finish its wake by callback before it responds. Its request stays open this long, so that it is not cancelled. */
+const FINISHED_ATTEMPT_GRACE_MS = 5000;
+/** A worker that extends its lease for this long without moving a cursor counts as stalled. It keeps the lease. */
+const LEASE_WITHOUT_PROGRESS_MS_MAX = 3_600_000;
+
+const UNCLAIMED = "no worker claimed the wake within lease_ttl_ms; start a worker that follows the wake stream";
+const LEASE_EXPIRED = 'a lease expired without an ack that moved a cursor; send acks, or respond to the webhook with {"done": true}';
+const LEASE_OVERDUE = "a worker has held the lease for an hour without an ack that moved a cursor; check that it is not stuck";
+
+export const INITIAL_STATE: WakeState = { generation: 0, wake: null, failure: null };
+
+export interface RunnerDeps extends StateLogDeps, RestoreCheckDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Logger;
+  readonly view: View;
+  readonly topics: Pick<TopicService, "tailsOf" | "firstOffsetsSince">;
+  readonly keys: SubscriptionKeys;
+  readonly notifier: Pick<Notifier, "notify">;
+  readonly onEnded: (runner: Runner) => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
+interface RetryOptions {
+  /** @default one more than the last failure's */
+  readonly count?: number;
+  /** The delay that the webhook asked for. */
+  readonly retryAfterMs?: number | undefined;
+}
+
+export class Runner {
+  readonly links: Links;
+  readonly lookup: TailLookup;
+  #state = INITIAL_STATE;
+  #baseUrl: string | null = null;
+  /** The attempt to deliver the current wake, while it lasts. */
+  #attempt: AbortController | null = null;
+  #leaseTimer: Timer | null = null;
+  #retryTimer: Timer | null = null;
+  /** The wakes in a row that a worker ended without moving a cursor. -1 once the current one has moved one. */
+  #wakesWithoutProgress = 0;
+  /** How often the current wake has been announced in vain. */
+  #unclaimedCount = 0;
+  /** Why the subscription is stalled, or null if it is not. */
+  #stall: string | null = null;
+  /** When the current wake was offered or last moved a cursor, on the monotonic clock. */
+  #progressedMs: number;
+  #isEnded = false;
+
+  private constructor(
+    private readonly deps: RunnerDeps,
+    readonly log: StateLog<SubscriptionRecord>,
+    readonly config: SubscriptionConfig,
+  ) {
+    const { view, clock } = deps;
+    this.#progressedMs = clock.monotonicMs();
+    this.links = new Links(view, new Selection(config));
+    this.lookup = new TailLookup({
+      ...deps,
+      findAll: () => this.links.selection.findStreamIds(view, clock),
+      exists: (streamId) => liveEntry(view, streamId) !== null,
+      onTails: (tails) => this.noteTails(tails),
+    });
+  }
+
+  static async load(deps: RunnerDeps, streamName: string): Promise<Runner> {
+    const records: SubscriptionRecord[] = [];
+    const log = await StateLog.open<SubscriptionRecord>(deps, streamName, SUBSCRIPTION_RECORD_VERSION, (record) => records.push(record));
+    const config = records[0]?.config;
+    if (config === undefined) throw new PicoError("corrupt", `${streamName} does not begin with a configuration`, { where: streamName });
+    const runner = new Runner(deps, log, config);
+    for (const record of records) runner.#apply(record);
+    const rewinds = await findRewinds(deps, log, runner.links.cursors());
+    if (rewinds.length > 0) {
+      // A worker that outlived the restore could acknowledge the wrong positions again, so its wake ends.
+      const record = { state: { ...runner.#state, wake: null }, cursors: rewinds };
+      runner.#apply(record);
+      log.write(record);
+      await log.whenDurable();
+    }
+    return runner;
+  }
+
+  /** Call it once new tails are passed to this runner. */
+  start(): void {
+    const { wake, failure } = this.#state;
+    if (wake?.phase === "leased") this.#renewLease();
+    if (wake?.phase === "announced") this.#awaitClaim();
+    if (failure?.count === 0) this.#stall = failure.message;
+    else if (failure !== null) {
+      // The wall clock may have stepped, or be another node's.
+      const delayMsMax = Math.max(RETRY_MS_MAX * (1 + RETRY_JITTER), failure.requestedDelayMs ?? 0);
+      this.#pause(Math.min(failure.retryAtMs - this.deps.clock.nowMs(), delayMsMax));
+    }
+    this.lookup.request("all");
+  }
+
+  end(): void {
+    if (this.#isEnded) return;
+    this.#isEnded = true;
+    this.#leaseTimer?.cancel();
+    this.#retryTimer?.cancel();
+    this.#attempt?.abort();
+    this.#attempt = null;
+    this.lookup.stop();
+    this.deps.onEnded(this);
+  }
+
+  get failure(): DeliveryFailure | null {
+    return this.#state.failure;
+  }
+
+  noteTails(tails: Iterable<readonly [streamId: number, tail: number]>): void {
+    for (const [streamId, tail] of tails) this.links.noteTail(streamId, tail);
+    this.#advance();
+  }
+
+  /** Also stores `baseUrl`, if it is given. */
+  describe(baseUrl = this.#baseUrl): Promise<SubscriptionDescription> {
+    return this.#respond(() => {
+      if (baseUrl !== this.#baseUrl) this.#write({ baseUrl });
+      const createdAtMs = this.deps.view.streamById(this.log.streamId)?.createdAtMs ?? 0;
+      return { config: this.config, createdAtMs, failure: this.#state.failure, links: this.links.listAll() };
+    });
+  }
+
+  /** `tails` has the cursors of each name, which are used unless the name is linked already. */
+  link(tails: ReadonlyMap<string, readonly StoredCursor[]>): Promise<void> {
+    const { selection } = this.links;
+    return this.#respond(() => {
+      const linked = [...tails.keys()].filter((name) => !selection.explicit.has(name));
+      checkExplicitCount(selection.explicit.size + linked.length);
+      if (linked.length > 0)
+        this.#write({ linked, cursors: linked.flatMap((name) => (selection.includes(name) ? [] : (tails.get(name) ?? []))) });
+    });
+  }
+
+  unlink(name: string): Promise<void> {
+    return this.#respond(() => {
+      if (this.links.selection.explicit.has(name)) this.#write({ unlinked: [name] });
+    });
+  }
+
+  get isLeased(): boolean {
+    return this.#state.wake?.phase === "leased";
+  }
+
+  claim(worker: string): Promise<Offer> {
+    return this.#respond(() => {
+      const { wake, generation } = this.#state;
+      if (wake?.phase === "leased") {
+        const message = `worker ${JSON.stringify(wake.holder)} holds the lease`;
+        throw rejection("ALREADY_CLAIMED", message, { holder: wake.holder, generation });
+      }
+      if (!this.links.hasWork) {
+        // The worker has used up the wake's event, so later records need a new one.
+        if (wake !== null) this.#finishWake([]);
+        throw rejection("NO_PENDING_WORK", "no linked stream has new records");
+      }
+      if (this.#stall === UNCLAIMED) this.#stall = null;
+      const offer = this.#offer("leased", worker);
+      this.#cancelPause();
+      this.#renewLease();
+      return offer;
+    });
+  }
+
+  /** `tokenWakeId` is the wake that the claim's token was issued for. */
+  acknowledge(claim: WakeClaim, tokenWakeId: string, acks: readonly Ack[], isDone: boolean): Promise<boolean> {
+    return this.#respond(() => {
+      const { wake, generation } = this.#state;
+      if (wake === null || wake.id !== tokenWakeId || wake.id !== claim.wakeId || generation !== claim.generation) {
+        throw rejection("FENCED", `wake ${claim.wakeId} of generation ${claim.generation} is not in progress, so no ack was stored`);
+      }
+      const cursors = this.links.resolveAcks(acks);
+      if (this.links.isProgress(cursors)) this.#noteProgress();
+      if (isDone) return this.#finishByWorker(cursors);
+      if (cursors.length > 0) this.#write({ cursors });
+      if (this.deps.clock.monotonicMs() - this.#progressedMs >= LEASE_WITHOUT_PROGRESS_MS_MAX) this.#noteStall(LEASE_OVERDUE);
+      // A callback shows that the webhook arrived, whatever becomes of its response.
+      if (wake.phase !== "leased" || this.#stall !== (this.failure?.message ?? null)) this.#setPhase(wake, "leased");
+      this.#renewLease();
+      return false;
+    });
+  }
+
+  async #respond<T>(request: () => T): Promise<T> {
+    if (this.#isEnded) throw changed(this.log.name);
+    return this.log.confirm(request, () => this.end());
+  }
+
+  #apply(record: SubscriptionRecord): void {
+    this.#state = record.state ?? this.#state;
+    if (record.baseUrl !== undefined) this.#baseUrl = record.baseUrl;
+    this.links.apply(record);
+  }
+
+  #write(record: SubscriptionRecord): void {
+    const { log, links, config } = this;
+    this.#apply(record);
+    log.write(record);
+    if (log.isSnapshotDue) {
+      const linked = [...links.selection.explicit];
+      log.writeSnapshot(snapshotRecords({ config, baseUrl: this.#baseUrl, state: this.#state, linked, cursors: links.prune() }));
+    }
+    log.whenDurable().catch(() => this.end());
+  }
+
+  /** Starts the next attempt, if one is due. */
+  #advance(): void {
+    const { wake, failure } = this.#state;
+    if (this.#isEnded || this.#attempt !== null || wake?.phase === "leased" || this.#retryTimer !== null) return;
+    if (this.links.hasWork) {
+      if (wake?.phase === "announced") this.#noteStall(this.#stall ?? UNCLAIMED);
+      this.#deliver().catch(this.deps.onFatal);
+    } else if ((wake !== null || failure !== null) && this.lookup.isComplete) this.#finishWake([]);
+  }
+
+  /** Stores the current wake, or a new one, in the given phase, and returns what a worker needs for it. */
+  #offer(phase: StoredWake["phase"], holder: string | null): Offer & { readonly links: readonly StreamLink[] } {
+    const { clock, keys, random } = this.deps;
+    const failure = phase === "due" ? this.failure : this.#stallFailure(this.config.leaseTtlMs);
+    this.#progressedMs = clock.monotonicMs();
+    const links = this.links.listForWake();
+    const cursors = this.links.missingCursors(links);
+    // A failed attempt may have reached the webhook. Its acks name streams, so they must not apply to a new stream of the same name.
+    const wake = cursors.length > 0 && this.config.delivery.type === "webhook" ? null : this.#state.wake;
+    const generation = this.#state.generation + (wake === null ? 1 : 0);
+    const wakeId = wake?.id ?? `w_${randomHex(random, 12)}`;
+    const token = keys.issueToken(this.log.streamId, wakeId);
+    const state = { generation, wake: { id: wakeId, phase, holder }, failure };
+    this.#write({ state, cursors });
+    return { config: this.config, wakeId, generation, token, links };
+  }
+
+  async #deliver(): Promise<void> {
+    const attempt = new AbortController();
+    this.#attempt = attempt;
+    let links: readonly StreamLink[] = [];
+    let result: NotifyResult;
+    try {
+      const offer = await this.#respond(() => this.#offer("due", null));
+      if (this.#attempt !== attempt) return;
+      links = offer.links;
+      if (this.config.delivery.type === "webhook") this.#renewLease();
+      result = await this.deps.notifier.notify(offer, this.#baseUrl, attempt.signal);
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      result = { kind: "failed", problem: error.message };
+    }
+    if (this.#attempt !== attempt) return;
+    this.#attempt = null;
+    const { wake } = this.#state;
+    if (result.kind === "done") this.#finishWake(this.links.cursorsAtTails(links));
+    else if (wake?.phase === "leased") return;
+    else if (result.kind === "failed") this.#fail(result.problem, wake, { retryAfterMs: result.retryAfterMs });
+    else {
+      assert(wake !== null, "a wake lasts as long as its attempt");
+      this.#setPhase(wake, this.config.delivery.type === "webhook" ? "leased" : "announced");
+    }
+  }
+
+  #setPhase(wake: StoredWake, phase: "announced" | "leased"): void {
+    this.#cancelPause();
+    const nextAttemptMs = phase === "announced" ? this.#awaitClaim() : this.config.leaseTtlMs;
+    this.#write({ state: { ...this.#state, wake: { ...wake, phase }, failure: this.#stallFailure(nextAttemptMs) } });
+  }
+
+  #noteProgress(): void {
+    this.#wakesWithoutProgress = -1;
+    this.#progressedMs = this.deps.clock.monotonicMs();
+    this.#stall = null;
+  }
+
+  #noteStall(reason: string): void {
+    if (this.#stall === null) this.deps.log.warn("a subscription is making no progress", { subscription: this.config.id, reason });
+    this.#stall = reason;
+  }
+
+  #stallFailure(nextAttemptMs: number): DeliveryFailure | null {
+    return this.#stall === null ? null : { count: 0, message: this.#stall, retryAtMs: this.deps.clock.nowMs() + nextAttemptMs };
+  }
+
+  /**
+   * The event may have been trimmed, or its reader may have failed, so an unclaimed wake is announced again, ever more rarely. Returns
+   * the time until then.
+   */
+  #awaitClaim(): number {
+    const delayMs = Math.min(this.config.leaseTtlMs * 2 ** this.#unclaimedCount++, ANNOUNCE_INTERVAL_MS_MAX);
+    this.#pause(delayMs);
+    return delayMs;
+  }
+
+  /** A worker that keeps ending wakes without an ack would otherwise be woken in a tight loop. */
+  #finishByWorker(cursors: readonly StoredCursor[]): boolean {
+    const excessCount = ++this.#wakesWithoutProgress - FREE_WAKES_WITHOUT_PROGRESS;
+    if (excessCount <= 0 || !this.links.hasWork) return this.#finishWake(cursors);
+    this.#detachAttempt();
+    this.#stall = `the last ${this.#wakesWithoutProgress} wakes ended without an ack that moved a cursor; send acks with done`;
+    this.#fail(this.#stall, null, { count: excessCount });
+    return true;
+  }
+
+  #detachAttempt(): void {
+    const attempt = this.#attempt;
+    if (attempt !== null) this.deps.clock.schedule(FINISHED_ATTEMPT_GRACE_MS, () => attempt.abort());
+    this.#attempt = null;
+  }
+
+  /** Returns whether another wake follows. */
+  #finishWake(cursors: readonly StoredCursor[]): boolean {
+    if (this.links.isProgress(cursors)) this.#noteProgress();
+    if (!this.links.hasWork) this.#stall = null;
+    this.#wakesWithoutProgress = Math.max(0, this.#wakesWithoutProgress);
+    this.#unclaimedCount = 0;
+    this.#detachAttempt();
+    this.#leaseTimer?.cancel();
+    this.#cancelPause();
+    this.#write({ state: { ...this.#state, wake: null, failure: this.#stallFailure(0) }, cursors });
+    const { hasWork } = this.links;
+    this.#advance();
+    return hasWork;
+  }
+
+  /** `wake` is the one to attempt again, or null for a new one. */
+  #fail(message: string, wake: StoredWake | null, options: RetryOptions = {}): void {
+    const { clock, random, log } = this.deps;
+    const { count = (this.failure?.count ?? 0) + 1, retryAfterMs = 0 } = options;
+    const requestedDelayMs = Math.min(retryAfterMs, RETRY_AFTER_MS_MAX);
+    const jitter = 1 + RETRY_JITTER * (2 * random.fraction() - 1);
+    const delayMs = Math.max(requestedDelayMs, Math.round(Math.min(RETRY_MS_MIN * 2 ** (count - 1), RETRY_MS_MAX) * jitter));
+    if (count === 1) log.warn("failed to deliver a wake; retrying", { subscription: this.config.id, reason: message });
+    this.#leaseTimer?.cancel();
+    const failure = { count, message, retryAtMs: clock.nowMs() + delayMs, ...(requestedDelayMs > 0 ? { requestedDelayMs } : {}) };
+    this.#write({ state: { ...this.#state, wake, failure } });
+    this.#pause(delayMs);
+  }
+
+  #pause(delayMs: number): void {
+    this.#retryTimer?.cancel();
+    this.#retryTimer = this.deps.clock.schedule(Math.max(1, delayMs), () => {
+      this.#retryTimer = null;
+      this.#advance();
+    });
+  }
+
+  #cancelPause(): void {
+    this.#retryTimer?.cancel();
+    this.#retryTimer = null;
+  }
+
+  #renewLease(): void {
+    const { leaseTtlMs } = this.config;
+    this.#leaseTimer?.cancel();
+    this.#leaseTimer = this.deps.clock.schedule(leaseTtlMs, () => {
+      this.#attempt?.abort();
+      this.#attempt = null;
+      if (this.isLeased) {
+        if (this.#wakesWithoutProgress >= 0 && this.links.hasWork) this.#noteStall(LEASE_EXPIRED);
+        this.#finishWake([]);
+      } else this.#fail(`the webhook neither responded nor called back within lease_ttl_ms (${leaseTtlMs})`, null);
+    });
+  }
+}
+
+export function checkExplicitCount(count: number): void {
+  const limit = SUBSCRIPTION_EXPLICIT_STREAMS_MAX;
+  if (count <= limit) return;
+  throw new PicoError("capacity_exceeded", `the subscription would name ${count} streams, the limit is ${limit}; use a pattern`, { limit });
+}

@@ -1,0 +1,53 @@
+/** The streams and topics that a subscription follows: those that it names, and those that its pattern matches. */
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { Pattern } from "./pattern.ts";
+import type { SubscriptionConfig } from "./subscription-service.ts";
+
+const PAGE_SIZE = 500;
+
+export class Selection {
+  readonly explicit = new Set<string>();
+  readonly #pattern: Pattern | null;
+  /** The root itself has no relative path, and a wake stream's events must not cause further wakes. */
+  readonly #excluded: readonly string[];
+
+  constructor({ root, pattern, delivery }: SubscriptionConfig) {
+    this.#pattern = pattern === null ? null : new Pattern(root, pattern);
+    this.#excluded = [root, `${root}/`, ...(delivery.type === "pull-wake" ? [delivery.wakeStream] : [])];
+  }
+
+  /** Every selected name is one of these, or begins with one and a slash. */
+  get prefixes(): string[] {
+    return [...this.explicit, ...(this.#pattern === null ? [] : [this.#pattern.prefix])];
+  }
+
+  includes(name: string): boolean {
+    return !this.#excluded.includes(name) && (this.explicit.has(name) || this.#pattern?.matches(name) === true);
+  }
+
+  /** Returns the ids of the selected plain streams, partitions and segments. A long search does not block the event loop. */
+  async findStreamIds(view: View, clock: Clock): Promise<Set<number>> {
+    const names = new Set(this.explicit);
+    const slicer = new TimeSlicer(clock);
+    const prefix = this.#pattern?.prefix === "" ? "/" : this.#pattern?.prefix;
+    const lists = prefix === undefined ? [] : [view.listStreams.bind(view, prefix), view.topics.list.bind(view.topics, prefix)];
+    for (const list of lists) {
+      for (let page = list(null, PAGE_SIZE); page.length > 0; page = list(page.at(-1)?.name ?? "", PAGE_SIZE)) {
+        for (const { name } of page) if (this.includes(name)) names.add(name);
+        await slicer.step(0);
+      }
+    }
+    return new Set(names.values().flatMap((name) => streamIdsOfName(view, name)));
+  }
+}
+
+/** Returns the id of a plain stream, or those of a topic's segments. */
+export function streamIdsOfName(view: View, name: string): number[] {
+  const topic = view.topics.byName(name);
+  if (topic !== null)
+    return topic.status === "deleting" ? [] : Array.from(view.topics.segmentsOf(topic.topicId), ({ streamId }) => streamId);
+  const entry = view.streamByName(name);
+  return entry === null || entry.isDeleted ? [] : [entry.streamId];
+}

@@ -1,0 +1,238 @@
+/** Implements `SubscriptionService` for one node. */
+
+import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
+import { settlesWithin } from "../../lib/clock.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import { SUBSCRIPTION_INITIAL_STREAMS_MAX, SUBSCRIPTIONS_PER_NODE_MAX } from "../../lib/limits.ts";
+import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import { requireUpgradedNodes } from "../../metadata/log/upgraded-nodes.ts";
+import type { Streams } from "../streams/service/streams.ts";
+import { encodeStateRecord, STATE_STREAM } from "../streams/state-log.ts";
+import { liveEntry } from "../topics/live-entry.ts";
+import type { TopicService } from "../topics/topic-service.ts";
+import { SubscriptionKeys } from "./keys.ts";
+import { Notifier } from "./notifier.ts";
+import { decodeMessage, encodeMessage, type SubscriptionMessage } from "./peer-format.ts";
+import { type StoredCursor, SUBSCRIPTION_RECORD_VERSION, snapshotRecords } from "./record-format.ts";
+import { checkExplicitCount, INITIAL_STATE, type Runner } from "./runner.ts";
+import { RunnerTable, type RunnerTableDeps } from "./runner-table.ts";
+import { Selection, streamIdsOfName } from "./selection.ts";
+import {
+  type Ack,
+  type Offer,
+  rejection,
+  type SigningKey,
+  type SubscriptionConfig,
+  type SubscriptionDescription,
+  type SubscriptionName,
+  type SubscriptionService,
+  subscriptionStreamName,
+  type WakeClaim,
+  type WebhookTransport,
+} from "./subscription-service.ts";
+import { findTails } from "./tail-lookup.ts";
+
+/** How long a claim waits to learn of the latest appends. Any that it misses lead to another wake. */
+const CLAIM_CATCH_UP_MS = 2000;
+
+const NO_WEBHOOKS_PROBLEM = "this node cannot call webhooks";
+const NO_WEBHOOKS: WebhookTransport = {
+  findProblem: async () => NO_WEBHOOKS_PROBLEM,
+  post: () => Promise.reject(new Error(NO_WEBHOOKS_PROBLEM)),
+};
+
+export interface SubscriptionsDeps extends Omit<RunnerTableDeps, "view" | "keys" | "notifier" | "feed"> {
+  readonly streams: Streams;
+  readonly topics: TopicService;
+  readonly webhooks: WebhookTransport | undefined;
+  readonly secret: (() => string | null) | undefined;
+}
+
+const FAILING_LISTED_MAX = 20;
+
+export interface SubscriptionStats {
+  /** The subscriptions that run on this node, and those of them whose last attempt failed or that make no progress. */
+  readonly runningCount: number;
+  readonly failingCount: number;
+  /** The first few failing ones. */
+  readonly failing: readonly (SubscriptionName & { readonly error: string })[];
+  /** Attempts since the node started. */
+  readonly attempts: { readonly delivered: number; readonly failed: number };
+}
+
+export class Subscriptions implements SubscriptionService {
+  /** It must run while the node is serving. */
+  readonly loop: BackgroundLoop;
+  readonly #keys: SubscriptionKeys;
+  readonly #webhooks: WebhookTransport;
+  readonly #notifier: Notifier;
+  readonly #table: RunnerTable;
+
+  constructor(private readonly deps: SubscriptionsDeps) {
+    const { metadata, streams, webhooks = NO_WEBHOOKS, secret = () => null } = deps;
+    const keys = new SubscriptionKeys(secret);
+    this.#keys = keys;
+    this.#webhooks = webhooks;
+    this.#notifier = new Notifier({ ...deps, keys, webhooks });
+    this.#table = new RunnerTable({ ...deps, view: metadata.view, keys, notifier: this.#notifier, feed: streams.tailFeed });
+    this.loop = this.#table.loop;
+  }
+
+  get stats(): SubscriptionStats {
+    const runners = this.#table.runners();
+    const failing = runners.filter(({ failure }) => failure !== null);
+    return {
+      runningCount: runners.length,
+      failingCount: failing.length,
+      failing: failing
+        .slice(0, FAILING_LISTED_MAX)
+        .map(({ config: { root, id }, failure }) => ({ root, id, error: failure?.message ?? "" })),
+      attempts: this.#notifier.counts,
+    };
+  }
+
+  async create(config: SubscriptionConfig, reachedAt: string | null): Promise<SubscriptionDescription & { readonly isNew: boolean }> {
+    // A node's own address would be useless after a failover.
+    const isNodeAddress = [...this.deps.metadata.view.unendedRegistrations()].some(
+      ({ addresses }) => addresses.durableStreams === reachedAt,
+    );
+    const baseUrl = isNodeAddress ? null : reachedAt;
+    const isNew = (await this.#find(config)) === null && (await this.#store(config, baseUrl));
+    const runner = await this.#find(config);
+    if (runner === null) throw unavailable(`subscription ${JSON.stringify(config.id)} was deleted while it was being created`);
+    if (Bun.deepEquals(runner.config, config)) return { ...(await runner.describe(baseUrl)), isNew };
+    await runner.describe();
+    const message = `subscription ${JSON.stringify(config.id)} exists with a different configuration; delete it first, or use another id`;
+    throw rejection("SUBSCRIPTION_ALREADY_EXISTS", message);
+  }
+
+  /** Returns false if another request has created the subscription meanwhile. */
+  async #store(config: SubscriptionConfig, baseUrl: string | null): Promise<boolean> {
+    const { clock, metadata, streams } = this.deps;
+    const problem = config.delivery.type === "webhook" ? await this.#webhooks.findProblem(config.delivery.url) : null;
+    if (problem !== null) throw rejection("WEBHOOK_URL_REJECTED", problem);
+    checkExplicitCount(config.streams.length);
+    if (this.#table.size >= SUBSCRIPTIONS_PER_NODE_MAX) {
+      const limit = SUBSCRIPTIONS_PER_NODE_MAX;
+      throw new PicoError("capacity_exceeded", `this node has reached its limit of ${limit} subscriptions; delete some`, { limit });
+    }
+    requireUpgradedNodes(metadata.view, "subscriptions");
+    const selection = new Selection(config);
+    for (const name of config.streams) selection.explicit.add(name);
+    const cursors = await this.#cursorsAtTails([...(await selection.findStreamIds(metadata.view, clock))]);
+    const records = snapshotRecords({ config, baseUrl, state: INITIAL_STATE, linked: config.streams, cursors }).map((record) => ({
+      key: null,
+      headers: [],
+      body: encodeStateRecord(SUBSCRIPTION_RECORD_VERSION, record),
+    }));
+    return (await streams.create({ ...STATE_STREAM, name: subscriptionStreamName(config), records })).isNew;
+  }
+
+  async #cursorsAtTails(streamIds: readonly number[]): Promise<StoredCursor[]> {
+    const limit = SUBSCRIPTION_INITIAL_STREAMS_MAX;
+    if (streamIds.length > limit) {
+      const message = `the subscription would start with ${streamIds.length} streams, the limit is ${limit}; use a narrower pattern`;
+      throw new PicoError("capacity_exceeded", message, { limit });
+    }
+    const tails = await findTails({ topics: this.deps.topics, view: this.deps.metadata.view }, streamIds);
+    for (const streamId of streamIds) {
+      const entry = tails.has(streamId) ? null : liveEntry(this.deps.metadata.view, streamId);
+      if (entry !== null) throw unavailable(`the tail of stream ${entry.name} cannot be read now`);
+    }
+    return [...tails];
+  }
+
+  async describe(name: SubscriptionName): Promise<SubscriptionDescription> {
+    return (await this.#require(name)).describe();
+  }
+
+  async delete(name: SubscriptionName): Promise<void> {
+    try {
+      await this.deps.streams.delete(subscriptionStreamName(name));
+    } catch (error) {
+      if (!isPicoError(error, "not_found")) throw error;
+    }
+  }
+
+  async addStreams(name: SubscriptionName, streams: readonly string[]): Promise<void> {
+    const { metadata } = this.deps;
+    checkExplicitCount(streams.length);
+    const runner = await this.#require(name);
+    await requireCurrentView(metadata);
+    const idsByName = new Map(streams.map((stream) => [stream, streamIdsOfName(metadata.view, stream)]));
+    const tails = new Map(await this.#cursorsAtTails([...idsByName.values()].flat()));
+    const cursorsOf = (streamIds: readonly number[]) => streamIds.map((streamId): StoredCursor => [streamId, tails.get(streamId) ?? 0]);
+    await runner.link(new Map(Array.from(idsByName, ([stream, streamIds]) => [stream, cursorsOf(streamIds)])));
+    this.#table.reindex(runner);
+    // The streams may have grown, or been created, before the index knew of them.
+    runner.lookup.request(streams.flatMap((stream) => streamIdsOfName(metadata.view, stream)));
+  }
+
+  async removeStream(name: SubscriptionName, stream: string): Promise<void> {
+    const runner = await this.#require(name);
+    await runner.unlink(stream);
+    this.#table.reindex(runner);
+  }
+
+  async claim(name: SubscriptionName, worker: string): Promise<Offer> {
+    const runner = await this.#require(name);
+    if (runner.config.delivery.type !== "pull-wake") {
+      throw new PicoError("bad_request", `subscription ${JSON.stringify(name.id)} has a webhook; only a pull-wake subscription is claimed`);
+    }
+    if (!runner.isLeased && !runner.links.hasWork) await settlesWithin(this.deps.clock, this.#catchUp(runner), CLAIM_CATCH_UP_MS);
+    return runner.claim(worker);
+  }
+
+  async #catchUp(runner: Runner): Promise<void> {
+    await Promise.all([refreshView(this.deps.metadata), this.#table.watch.catchUp()]);
+    await runner.lookup.whenAttempted();
+  }
+
+  async acknowledge(name: SubscriptionName, claim: WakeClaim, acks: readonly Ack[], isDone: boolean): Promise<boolean> {
+    const runner = await this.#require(name);
+    const tokenWakeId = this.#keys.readToken(runner.log.streamId, claim.token);
+    const ahead = runner.links.streamsAhead(acks);
+    if (ahead.length > 0) runner.noteTails(await this.#cursorsAtTails(ahead));
+    return runner.acknowledge(claim, tokenWakeId, acks, isDone);
+  }
+
+  async list(root: string, after: string | null, limit: number): Promise<{ readonly ids: readonly string[]; readonly hasMore: boolean }> {
+    const { metadata } = this.deps;
+    await refreshView(metadata);
+    const prefix = subscriptionStreamName({ root, id: "" });
+    const entries = metadata.view.listStreams(prefix, after === null ? null : subscriptionStreamName({ root, id: after }), limit + 1);
+    return {
+      ids: entries.slice(0, limit).map((entry) => decodeURIComponent(entry.name.slice(prefix.length))),
+      hasMore: entries.length > limit,
+    };
+  }
+
+  signingKey(): SigningKey {
+    return this.#keys.publicKey;
+  }
+
+  isNameTaken(streamName: string): boolean {
+    return streamIdsOfName(this.deps.metadata.view, streamName).length > 0;
+  }
+
+  async servePeer(bytes: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    const message = decodeMessage<SubscriptionMessage>(bytes);
+    if (message.type === "announce") return encodeMessage(await this.#notifier.appendEvent(message));
+    return encodeMessage(await this.deps.streams.tailFeed.poll(message.reader, message.acknowledged, message.waitMs, signal));
+  }
+
+  async #find(name: SubscriptionName): Promise<Runner | null> {
+    try {
+      return await this.#table.get(subscriptionStreamName(name));
+    } catch (error) {
+      if (isPicoError(error, "not_found")) return null;
+      throw error;
+    }
+  }
+
+  async #require(name: SubscriptionName): Promise<Runner> {
+    const runner = await this.#find(name);
+    if (runner === null) throw rejection("SUBSCRIPTION_NOT_FOUND", `there is no subscription ${JSON.stringify(name.id)}`);
+    return runner;
+  }
+}

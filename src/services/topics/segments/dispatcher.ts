@@ -1,0 +1,181 @@
+/**
+ * Takes each part of a request to the owner of its segment, with one message per owner, and serves such messages from other nodes.
+ *
+ * Both directions carry the sender's position in the command log. If the two nodes disagree about a segment, the one that is behind
+ * catches up. So when a part comes back as outdated, this node's view already shows why. A message is never passed on a second time.
+ */
+import { type Clock, sleep } from "../../../lib/clock.ts";
+import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { ListenerKind, Route, RouteElsewhere, Router } from "../../ownership/router.ts";
+import { sendToPeer } from "../send-to-peer.ts";
+import type { PeerTransport } from "../topic-service.ts";
+import type { SegmentHandlers } from "./local-segments.ts";
+import {
+  OUTDATED,
+  type PartResult,
+  type PartResults,
+  type SegmentOperation,
+  type SegmentPart,
+  type SegmentRequests,
+  type SegmentValues,
+} from "./messages.ts";
+import { decodePeerMessage, encodePeerMessage, type PeerReply, type PeerRequest } from "./peer-format.ts";
+
+/** How long a request follows segments that keep moving or being replaced. */
+const REROUTE_MS_MAX = 15_000;
+const REROUTE_PAUSE_MS_MAX = 200;
+
+export interface DispatcherDeps {
+  readonly clock: Clock;
+  readonly metadata: Pick<Metadata, "view" | "catchUp">;
+  readonly router: Router;
+  readonly local: SegmentHandlers;
+  readonly peers: PeerTransport;
+  readonly isInUse: (streamId: number) => boolean;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
+}
+
+/** The parts that go the same way, as indexes into the request's. A null route means that the segments are not in the view. */
+export interface PartGroup {
+  readonly route: Route | null;
+  readonly indexes: number[];
+}
+
+export class Dispatcher {
+  constructor(private readonly deps: DispatcherDeps) {}
+
+  /** Rejects only for a broken invariant. Parts whose segments are being transferred do not delay the others. */
+  async send<Operation extends SegmentOperation>(
+    operation: Operation,
+    request: SegmentRequests[Operation],
+    listener: ListenerKind,
+    peerSignal: AbortSignal | null = null,
+  ): Promise<PartResults<Operation>> {
+    const { ready, delayed } = this.group(request.parts, listener);
+    const [first] = ready;
+    // On a single node every request takes this path, which has no results to put back in order.
+    if (first?.route?.kind === "here" && first.indexes.length === request.parts.length)
+      return await this.deps.local[operation](request, peerSignal ?? this.deps.stopping);
+    const results: PartResult<SegmentValues[Operation]>[] = [];
+    const sendGroup = async (group: PartGroup): Promise<void> => {
+      const replies = await this.sendGroup(operation, request, group, listener, peerSignal);
+      for (const [at, index] of group.indexes.entries()) results[index] = replies[at] ?? OUTDATED;
+    };
+    const sent = ready.map(sendGroup);
+    if (delayed !== null) sent.push(delayed.then(async (groups) => void (await Promise.all(groups.map(sendGroup)))));
+    await Promise.all(sent);
+    return results;
+  }
+
+  /** `delayed` has the parts whose route is not known yet, and is null if there are none. */
+  group(
+    parts: readonly SegmentPart[],
+    listener: ListenerKind,
+  ): { readonly ready: PartGroup[]; readonly delayed: Promise<PartGroup[]> | null } {
+    const { metadata, router } = this.deps;
+    const ready: RoutedPart[] = [];
+    const delayed: Promise<RoutedPart>[] = [];
+    for (const [index, { streamId }] of parts.entries()) {
+      const entry = metadata.view.streamById(streamId);
+      const route = entry === null ? null : router.route(entry.name, listener);
+      if (route instanceof Promise) delayed.push(route.then((settled) => ({ index, route: settled })));
+      else ready.push({ index, route });
+    }
+    return { ready: groupByRoute(ready), delayed: delayed.length === 0 ? null : Promise.all(delayed).then(groupByRoute) };
+  }
+
+  /** Returns one result per index of the group. `peerSignal` is given if the request came from another node. */
+  async sendGroup<Operation extends SegmentOperation>(
+    operation: Operation,
+    whole: SegmentRequests[Operation],
+    { route, indexes }: PartGroup,
+    listener: ListenerKind,
+    peerSignal: AbortSignal | null = null,
+  ): Promise<PartResults<Operation>> {
+    const request = indexes.length === whole.parts.length ? whole : { ...whole, parts: indexes.map((index) => whole.parts[index]) };
+    if (route?.kind === "here") return this.deps.local[operation](request, peerSignal ?? this.deps.stopping);
+    if (route?.kind === "unavailable") return failAll(indexes, unavailable(route.reason));
+    if (route === null || peerSignal !== null) return indexes.map(() => OUTDATED);
+    try {
+      return await this.#call(route, { operation, request, listener, index: this.deps.metadata.view.appliedIndex });
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      const isHarmless = error.code === "unknown_outcome" && operation !== "append" && operation !== "change";
+      return failAll(indexes, isHarmless ? unavailable(`the response from node ${route.node.nodeId} was lost`, { cause: error }) : error);
+    }
+  }
+
+  async #call<Operation extends SegmentOperation>(route: RouteElsewhere, message: PeerRequest<Operation>): Promise<PartResults<Operation>> {
+    const { metadata } = this.deps;
+    const { results, index } = decodePeerMessage<PeerReply<Operation>>(await sendToPeer(this.deps, route, encodePeerMessage(message)));
+    if (index <= metadata.view.appliedIndex || !results.some((result, at) => this.#isNews(message.request.parts[at], result)))
+      return results;
+    try {
+      await metadata.catchUp();
+      return results;
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      const failure = unavailable("the topic has changed, and the database is not responding", { cause: error });
+      return results.map((result, at) => (this.#isNews(message.request.parts[at], result) ? { kind: "failed", error: failure } : result));
+    }
+  }
+
+  /** Whether the result may depend on a command that is not in this node's view. */
+  #isNews(part: SegmentPart | undefined, result: PartResult<SegmentValues[SegmentOperation]>): boolean {
+    if (result.kind !== "done") return result.kind === "outdated";
+    const isSealed = result.value !== null && "isSealed" in result.value && result.value.isSealed;
+    return isSealed && part !== undefined && this.deps.metadata.view.streamById(part.streamId)?.segment?.seal === null;
+  }
+
+  /** Handles a message from another node. Rejects with `unavailable` if it does nothing. */
+  async serve(bytes: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    const { metadata, isInUse } = this.deps;
+    const { operation, request, listener, index } = decodePeerMessage<PeerRequest>(bytes);
+    if (index > metadata.view.appliedIndex && !request.parts.every(({ streamId }) => isInUse(streamId))) await metadata.catchUp();
+    const results = await this.send(operation, request, listener, signal);
+    return encodePeerMessage({ results, index: metadata.view.appliedIndex });
+  }
+}
+
+/** Paces the attempts of one request whose parts came back as outdated. */
+export class Reroutes {
+  #count = 0;
+  #giveUpAtMs = 0;
+
+  constructor(private readonly clock: Clock) {}
+
+  /** Resolves when the next attempt may start: the first time at once. Returns false if the request has tried for too long. */
+  async next(): Promise<boolean> {
+    const { clock } = this;
+    if (this.#count === 0) this.#giveUpAtMs = clock.monotonicMs() + REROUTE_MS_MAX;
+    else await sleep(clock, Math.min(2 ** this.#count, REROUTE_PAUSE_MS_MAX));
+    this.#count += 1;
+    return clock.monotonicMs() < this.#giveUpAtMs;
+  }
+}
+
+export function keepsMoving(name: string): PicoError {
+  return unavailable(`a segment of topic ${name} is moving to another node`);
+}
+
+interface RoutedPart {
+  readonly index: number;
+  readonly route: Route | null;
+}
+
+function groupByRoute(parts: readonly RoutedPart[]): PartGroup[] {
+  const groups = new Map<string | number | null, PartGroup>();
+  for (const { index, route } of parts) {
+    const key = route === null ? null : route.kind === "elsewhere" ? route.node.nodeId : route.kind;
+    const group = groups.get(key);
+    if (group === undefined) groups.set(key, { route, indexes: [index] });
+    else group.indexes.push(index);
+  }
+  return [...groups.values()];
+}
+
+function failAll(indexes: readonly number[], error: PicoError): PartResult<never>[] {
+  return indexes.map(() => ({ kind: "failed", error }));
+}

@@ -1,0 +1,160 @@
+/**
+ * The encoding of the requests and replies between nodes (`messages.ts`). It is never stored.
+ *
+ *     u8    version, 1
+ *     text  the message as JSON, in which each `records` and `hashes` member is 0
+ *           the values of those members, in the order in which they occur
+ *
+ * The event times of records are the JSON member `eventTimes` next to `records`, which a node that does not know them ignores.
+ */
+
+import { PackedBatch, PackedRecords } from "../../../engine/records/packed-records.ts";
+import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
+import { isReference } from "../../../engine/records/record-batch.ts";
+import { ByteReader, ByteWriter } from "../../../lib/bytes.ts";
+import { type ErrorCode, type ErrorDetails, PicoError } from "../../../lib/errors.ts";
+import { readList, writeList } from "../../../metadata/commands/field-format.ts";
+import type { ListenerKind } from "../../ownership/router.ts";
+import type { PartResults, SegmentOperation, SegmentRequests } from "./messages.ts";
+
+const VERSION = 1;
+const NEW_RECORDS = 1;
+const STORED_RECORDS = 2;
+const PACKED_RECORDS = 3;
+/** Precedes a list with payload references, and is followed by one byte per record. Only a cluster that has payloads sends it. */
+const REFERENCE_MARKS = 4;
+
+/** `index` is how far the sender has applied the command log. */
+export interface PeerRequest<Operation extends SegmentOperation = SegmentOperation> {
+  readonly operation: Operation;
+  readonly request: SegmentRequests[Operation];
+  readonly listener: ListenerKind;
+  readonly index: number;
+}
+
+export interface PeerReply<Operation extends SegmentOperation = SegmentOperation> {
+  readonly results: PartResults<Operation>;
+  readonly index: number;
+}
+
+type Records = readonly NewRecord[] | readonly StoredRecord[] | PackedRecords;
+
+export function encodePeerMessage(message: PeerRequest | PeerReply): Uint8Array {
+  const attachments: ((out: ByteWriter) => void)[] = [];
+  const json = JSON.stringify(message, (member, value) => {
+    if (member === "records") attachments.push((out) => writeRecords(out, value));
+    else if (member === "hashes") attachments.push((out) => writeList<number>(out, value, (target, hash) => target.u32(hash)));
+    else if (value instanceof PicoError) return { code: value.code, message: value.message, details: value.details };
+    else if (Array.isArray(value?.records)) return withEventTimesMember(value);
+    else return typeof value === "bigint" ? { bigint: value.toString() } : value;
+    return 0;
+  });
+  const out = new ByteWriter(1024);
+  out.u8(VERSION);
+  out.text(json);
+  for (const attach of attachments) attach(out);
+  return out.written();
+}
+
+/** The message comes from a node of the cluster, so its shape is trusted. Records share memory with `bytes`. */
+export function decodePeerMessage<Message extends PeerRequest | PeerReply>(bytes: Uint8Array): Message {
+  const reader = new ByteReader(bytes, 0, bytes.length, "message from another node");
+  const version = reader.u8();
+  if (version !== VERSION)
+    throw new PicoError("incompatible", `another node sent a message of version ${version}; upgrade PicoMQ`, { version });
+  const message: Message = JSON.parse(reader.text(), (member, value) => {
+    if (member === "records") return readRecords(reader);
+    if (member === "hashes") return readList(reader, (source) => source.u32());
+    if (member === "error" && value !== null) return toError(value);
+    if (value?.eventTimes !== undefined) return withoutEventTimesMember(value);
+    return typeof value?.bigint === "string" ? BigInt(value.bigint) : value;
+  });
+  reader.expectEnd();
+  return message;
+}
+
+interface RecordsHolder {
+  readonly records: readonly StoredRecord[];
+  readonly eventTimes?: readonly (number | null)[];
+}
+
+function withEventTimesMember(holder: RecordsHolder): RecordsHolder {
+  if (holder.records.every(({ eventTimeMs }) => eventTimeMs === undefined)) return holder;
+  return { ...holder, eventTimes: holder.records.map(({ eventTimeMs }) => eventTimeMs ?? null) };
+}
+
+function withoutEventTimesMember({ eventTimes, ...holder }: RecordsHolder): RecordsHolder {
+  return { ...holder, records: holder.records.map((record, at) => ({ ...record, eventTimeMs: eventTimes?.[at] ?? undefined })) };
+}
+
+function toError({ code, message, details }: { code: ErrorCode; message: string; details: ErrorDetails }): PicoError {
+  return new PicoError(code, message, details);
+}
+
+function writeRecords(out: ByteWriter, records: Records): void {
+  if (records instanceof PackedRecords) {
+    out.u8(PACKED_RECORDS);
+    writeList(out, records.batches, writePackedBatch);
+    return;
+  }
+  if (records.some(isReference)) {
+    out.u8(REFERENCE_MARKS);
+    out.lengthPrefixed(Uint8Array.from(records, (record) => Number(isReference(record))));
+  }
+  out.u8(records[0] !== undefined && "offset" in records[0] ? STORED_RECORDS : NEW_RECORDS);
+  writeList<NewRecord | StoredRecord>(out, records, writeRecord);
+}
+
+function readRecords(reader: ByteReader): Records {
+  const first = reader.u8();
+  const marks = first === REFERENCE_MARKS ? reader.lengthPrefixed() : null;
+  const kind = marks === null ? first : reader.u8();
+  if (kind === PACKED_RECORDS) return new PackedRecords(readList(reader, readPackedBatch));
+  const records = readList(reader, kind === STORED_RECORDS ? readStoredRecord : readRecord);
+  return marks === null ? records : records.map((record, at) => (marks[at] === 1 ? { ...record, isReference: true } : record));
+}
+
+function writePackedBatch(out: ByteWriter, { length, meta, bodies }: PackedBatch): void {
+  out.varint(length);
+  out.lengthPrefixed(meta);
+  out.lengthPrefixed(bodies);
+}
+
+function readPackedBatch(reader: ByteReader): PackedBatch {
+  return new PackedBatch(reader.varint(), reader.lengthPrefixed(), reader.lengthPrefixed());
+}
+
+function writeRecord(out: ByteWriter, record: NewRecord | StoredRecord): void {
+  writeNullable(out, record.key);
+  writeList(out, record.headers, (target, { name, value }) => {
+    target.text(name);
+    writeNullable(target, value);
+  });
+  writeNullable(out, record.body);
+  if (!("offset" in record)) return;
+  out.varint(record.offset);
+  out.varint(record.timestampMs);
+}
+
+function readRecord(reader: ByteReader): NewRecord {
+  return {
+    key: readNullable(reader),
+    headers: readList(reader, (source) => ({ name: source.text(), value: readNullable(source) })),
+    body: readNullable(reader),
+  };
+}
+
+function readStoredRecord(reader: ByteReader): StoredRecord {
+  const { key, headers, body } = readRecord(reader);
+  return { key, headers, body, offset: reader.varint(), timestampMs: reader.varint() };
+}
+
+function writeNullable(out: ByteWriter, bytes: Uint8Array | null): void {
+  out.varint(bytes === null ? 0 : bytes.length + 1);
+  if (bytes !== null) out.bytes(bytes);
+}
+
+function readNullable(reader: ByteReader): Uint8Array | null {
+  const length = reader.varint() - 1;
+  return length < 0 ? null : reader.bytes(length);
+}

@@ -1,0 +1,249 @@
+/**
+ * Routes the records of an append to a topic's segments by key, and follows segments that are sealed or moved meanwhile.
+ *
+ * Invariant: a segment that gets any record of a producer's request gets all of that request's records in its range. It then
+ * remembers the request for its whole range, so a record that was left out could never be added.
+ *
+ * Once a part is stored, a client without a producer cannot retry the request. So from then on this node retries the parts whose
+ * owners are unavailable, and it finishes its appends before it stops.
+ */
+import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
+import type { NewRecord } from "../../../engine/records/record.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { type Clock, sleep } from "../../../lib/clock.ts";
+import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
+import { HASH_SPACE, hashKey, hashKeyless, partitionOf, rangeIndexOf } from "../../../lib/key-hash.ts";
+import { type Random, randomBelow } from "../../../lib/random.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { SegmentEntry } from "../../../metadata/state/entries.ts";
+import type { SegmentDetails, TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import type { RouteElsewhere, Router } from "../../ownership/router.ts";
+import { currentTopic, requireTopic } from "../find-topic.ts";
+import { type Dispatcher, keepsMoving, Reroutes } from "../segments/dispatcher.ts";
+import type { AppendPart } from "../segments/messages.ts";
+import type { StoredPart, TopicAppendRequest, TopicAppendResult } from "../topic-service.ts";
+
+export interface TopicAppenderDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly metadata: Pick<Metadata, "view" | "catchUp">;
+  readonly router: Router;
+  readonly dispatcher: Dispatcher;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
+}
+
+/** The active segments. Only what never changes in their entries may be used. */
+interface Targets {
+  readonly entries: readonly SegmentEntry[];
+  readonly ranges: readonly SegmentDetails[];
+}
+
+/** The records for one segment, as indexes into the request's hashes. */
+export interface Assignment {
+  readonly entry: SegmentEntry;
+  readonly indexes: readonly number[];
+}
+
+/** The errors after which a retry may succeed. */
+const TRANSIENT_CODES: ReadonlySet<string> = new Set(["unavailable", "storage_failed", "storage_full", "database_failed", "fenced_node"]);
+/** The errors that leave it open whether the part is stored. */
+const UNCERTAIN_CODES: ReadonlySet<string> = new Set(["durability", "unknown_outcome"]);
+/** How long a graceful stop waits for the appends in flight. */
+const DRAIN_MS_MAX = 5000;
+
+export class TopicAppender {
+  readonly #targets = new WeakMap<TopicEntry, Targets>();
+  #inFlightCount = 0;
+  /** Null until `drain` is called. Aborts when no append is left. */
+  #drained: AbortController | null = null;
+
+  constructor(private readonly deps: TopicAppenderDeps) {}
+
+  async append(request: TopicAppendRequest): Promise<TopicAppendResult> {
+    if (this.#drained !== null) throw unavailable("this node is stopping");
+    this.#inFlightCount += 1;
+    try {
+      return await this.#append(request);
+    } finally {
+      this.#finishOne();
+    }
+  }
+
+  /** Rejects new appends, and waits for those in flight for a limited time. Parts from other nodes are still served. */
+  async drain(): Promise<void> {
+    const { clock, stopping } = this.deps;
+    this.#drained = new AbortController();
+    if (this.#inFlightCount > 0) await sleep(clock, DRAIN_MS_MAX, AbortSignal.any([this.#drained.signal, stopping]));
+  }
+
+  #finishOne(): void {
+    this.#inFlightCount -= 1;
+    if (this.#inFlightCount === 0) this.#drained?.abort();
+  }
+
+  async #append(request: TopicAppendRequest): Promise<TopicAppendResult> {
+    const { clock, metadata, dispatcher, stopping } = this.deps;
+    const { name, records, mimeType, listener, isGapless = false } = request;
+    const hashes = this.#hashesOf(request);
+    let topic = requireTopic(metadata.view, name);
+    if (request.partitionCount !== null && !canRouteOver(topic, request.partitionCount))
+      topic = await this.#checkCount(name, request.partitionCount);
+    const partitionCount = topic.scaling !== null ? null : isGapless ? 1 : (request.partitionCount ?? topic.active.length);
+    const producer =
+      request.producer === null || partitionCount === null || isGapless ? request.producer : { ...request.producer, partitionCount };
+    let assignments = this.assign(topic, partitionCount, hashes, null, false);
+    const [first] = assignments;
+    if (request.mayRedirect && first !== undefined && assignments.length === 1 && isRepeatable(request)) {
+      const route = await this.#redirectionTo(first.entry, request);
+      if (route !== null) return route;
+    }
+    const stored: StoredPart[] = [];
+    const errors: PicoError[] = [];
+    for (const reroutes = new Reroutes(clock); ; ) {
+      const parts = assignments.map((assignment) =>
+        isGapless ? { streamId: assignment.entry.streamId, records, hashes, isGapless } : partOf(records, hashes, assignment),
+      );
+      const results = await dispatcher.send("append", { parts, producer, mimeType, payloads: request.payloads }, listener);
+      const returned = new Set<number>();
+      const isAnyStored = stored.length > 0 || results.some(({ kind }) => kind === "done");
+      let outage: PicoError | null = null;
+      for (const [at, { entry, indexes }] of assignments.entries()) {
+        const result = results[at];
+        const { segmentId, lo, hi } = entry.segment;
+        if (result?.kind === "done") stored.push({ segmentId, lo, hi, result: result.value });
+        else if (result?.kind === "failed" && !(isAnyStored && result.error.code === "unavailable")) errors.push(result.error);
+        else {
+          if (result?.kind === "failed") outage = result.error;
+          for (const index of indexes) returned.add(index);
+        }
+      }
+      if (errors.length === 0 && returned.size === 0)
+        return { kind: "stored", topic: metadata.view.topics.byId(topic.topicId) ?? topic, parts: stored };
+      try {
+        if (errors.length === 0 && (stopping.aborted || !(await reroutes.next()))) throw outage ?? keepsMoving(name);
+        if (errors.length === 0) topic = currentTopic(metadata.view, topic);
+      } catch (error) {
+        if (!isPicoError(error)) throw error;
+        errors.push(error);
+      }
+      if (errors.length > 0) throw failureOf(name, errors, isAnyStored);
+      assignments = this.assign(topic, partitionCount, hashes, returned, producer !== null);
+    }
+  }
+
+  /** Returns the hash of each record, or a single one if no record has a key. */
+  #hashesOf({ records, producer, isGapless }: TopicAppendRequest): number[] {
+    if (isGapless === true && producer !== null) return [hashKey(utf8Encoder.encode(producer.producerId))];
+    let keylessHash: number | null = null;
+    const keyless = (): number => {
+      keylessHash ??=
+        producer === null
+          ? randomBelow(this.deps.random, HASH_SPACE)
+          : hashKeyless(producer.producerId, producer.producerEpoch, producer.seq);
+      return keylessHash;
+    };
+    if (records instanceof PackedRecords || !records.some(hasKey)) return [keyless()];
+    const hashes = new Array<number>(records.length);
+    for (let at = 0; at < records.length; at++) {
+      const key = records[at]?.key ?? null;
+      hashes[at] = key === null ? keyless() : hashKey(key);
+    }
+    return hashes;
+  }
+
+  /** The client may know of a growth that is not in the view yet. */
+  async #checkCount(name: string, partitionCount: number): Promise<TopicEntry> {
+    await this.deps.metadata.catchUp();
+    const topic = requireTopic(this.deps.metadata.view, name);
+    if (canRouteOver(topic, partitionCount)) return topic;
+    const problem = topic.scaling === null ? `has only ${topic.active.length}` : "is elastic and has none; leave the header out";
+    throw new PicoError("bad_request", `the append is to be routed over ${partitionCount} partitions, but topic ${name} ${problem}`, {
+      what: "partitions",
+    });
+  }
+
+  /**
+   * Groups the records by segment. If `returned` is given, only the segments of those records are included: with all their records
+   * if `isWholeRange`, otherwise with only those.
+   */
+  assign(
+    topic: TopicEntry,
+    partitionCount: number | null,
+    hashes: readonly number[],
+    returned: ReadonlySet<number> | null,
+    isWholeRange: boolean,
+  ): Assignment[] {
+    const { entries, ranges } = this.#targetsOf(topic);
+    const groups = new Array<number[] | undefined>(entries.length);
+    for (let index = 0; index < hashes.length; index++) {
+      if (returned !== null && !isWholeRange && !returned.has(index)) continue;
+      const hash = hashes[index] ?? 0;
+      const at = partitionCount === null ? rangeIndexOf(hash, ranges) : partitionOf(hash, partitionCount);
+      const group = groups[at];
+      if (group === undefined) groups[at] = [index];
+      else group.push(index);
+    }
+    const assignments: Assignment[] = [];
+    for (let at = 0; at < entries.length; at++) {
+      const indexes = groups[at];
+      const entry = entries[at];
+      if (indexes === undefined || entry === undefined) continue;
+      if (returned === null || indexes.some((index) => returned.has(index))) assignments.push({ entry, indexes });
+    }
+    return assignments;
+  }
+
+  #targetsOf(topic: TopicEntry): Targets {
+    const known = this.#targets.get(topic);
+    if (known !== undefined) return known;
+    const entries = this.deps.metadata.view.topics.activeOf(topic);
+    const targets = { entries, ranges: entries.map(({ segment }) => segment) };
+    this.#targets.set(topic, targets);
+    return targets;
+  }
+
+  /** Returns null if the segment is not on another node, or was sealed while the router caught up. */
+  async #redirectionTo({ name, streamId }: SegmentEntry, { listener }: TopicAppendRequest): Promise<RouteElsewhere | null> {
+    const route = await this.deps.router.route(name, listener);
+    return route.kind === "elsewhere" && this.deps.metadata.view.streamById(streamId)?.segment?.seal === null ? route : null;
+  }
+}
+
+function canRouteOver(topic: TopicEntry, partitionCount: number): boolean {
+  return topic.scaling === null && partitionCount <= topic.active.length;
+}
+
+function hasKey({ key }: NewRecord): boolean {
+  return key !== null;
+}
+
+/** Whether another node would route the request the same way. It would choose another random hash for keyless records. */
+function isRepeatable({ records, producer }: TopicAppendRequest): boolean {
+  return producer !== null || (!(records instanceof PackedRecords) && records.every(hasKey));
+}
+
+function partOf(records: NewRecords, hashes: readonly number[], { entry: { streamId }, indexes }: Assignment): AppendPart {
+  if (indexes.length === hashes.length || records instanceof PackedRecords) return { streamId, records, hashes };
+  const part = { streamId, records: new Array<NewRecord>(indexes.length), hashes: new Array<number>(indexes.length) };
+  for (let at = 0; at < indexes.length; at++) {
+    const index = indexes[at] ?? 0;
+    part.records[at] = records[index] as NewRecord;
+    part.hashes[at] = hashes[index] ?? 0;
+  }
+  return part;
+}
+
+/** A permanent error comes first, because a retry would meet it again. `unavailable` must mean that nothing was stored. */
+function failureOf(name: string, errors: readonly PicoError[], isAnyStored: boolean): PicoError {
+  const uncertain = errors.find(({ code }) => UNCERTAIN_CODES.has(code));
+  const permanent = errors.find(({ code }) => !UNCERTAIN_CODES.has(code) && !TRANSIENT_CODES.has(code));
+  const error = permanent ?? uncertain ?? errors[0] ?? keepsMoving(name);
+  // A segment's offsets mean nothing to the topic's client.
+  const { tail: _tail, ...details } = error.details;
+  const message = error.code === "closed" ? `topic ${name} is closed and accepts no more records` : error.message;
+  if (!isAnyStored && (uncertain === undefined || error === uncertain)) return new PicoError(error.code, message, details, error.cause);
+  if (permanent !== undefined)
+    return new PicoError(error.code, `${message}; other records of the request may be stored`, { ...details, isPartial: true });
+  return new PicoError("unknown_outcome", `only some records of the request are known to be stored in topic ${name}`, {}, error);
+}

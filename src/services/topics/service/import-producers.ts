@@ -1,0 +1,34 @@
+/** Collects the producers of `pico import` from the owners of a stream, or of a topic's active segments, which inherit their parents'. */
+import type { Clock } from "../../../lib/clock.ts";
+import type { ImportProducer } from "../../../lib/import-producer.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import type { ListenerKind } from "../../ownership/router.ts";
+import { requireTopic } from "../find-topic.ts";
+import { type Dispatcher, keepsMoving, Reroutes } from "../segments/dispatcher.ts";
+
+export interface ImportProducersDeps {
+  readonly clock: Clock;
+  readonly view: View;
+  readonly dispatcher: Dispatcher;
+}
+
+/** Returns null if an owner runs a version that does not list them. */
+export async function findImportProducers(
+  { clock, view, dispatcher }: ImportProducersDeps,
+  name: string,
+  listener: ListenerKind,
+): Promise<ImportProducer[] | null> {
+  for (const reroutes = new Reroutes(clock); ; ) {
+    const stream = view.streamByName(name);
+    const parts = (stream === null ? view.topics.activeOf(requireTopic(view, name)) : [stream]).map(({ streamId }) => ({ streamId }));
+    const results = await dispatcher.send("locate", { parts, sinceMs: null, listsImports: true }, listener);
+    for (const result of results) if (result.kind === "failed") throw result.error;
+    const lists = results.flatMap((result) => (result.kind === "done" && !result.value.isSealed ? [result.value.imports] : []));
+    if (lists.includes(undefined)) return null;
+    if (lists.length === parts.length) {
+      const byProgress = lists.flatMap((list) => list ?? []).sort((left, right) => left.lastSeq - right.lastSeq);
+      return [...new Map(byProgress.map((producer) => [producer.id, producer])).values()];
+    }
+    if (!(await reroutes.next())) throw keepsMoving(name);
+  }
+}

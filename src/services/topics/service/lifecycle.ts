@@ -1,0 +1,225 @@
+/** Creates, changes, closes and deletes topics. Any node can, because each of these starts with one command that needs no owner. */
+import type { Clock } from "../../../lib/clock.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
+import type { RegistrationName } from "../../../lib/identity/registration.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { hasMediaTypeSyntax, isDefaultType, mimeOf, OCTET_STREAM } from "../../../lib/mime.ts";
+import type { Command, Outcome } from "../../../metadata/commands/command.ts";
+import { sameRetention } from "../../../metadata/commands/retention.ts";
+import type { Placement, Scaling } from "../../../metadata/commands/topic-commands.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import { type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
+import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { servesClientsOf } from "../../ownership/failover-plan.ts";
+import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
+import { describeRetention } from "../../streams/service/create.ts";
+import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
+import type { SegmentChanges } from "../../streams/service/segment-changes.ts";
+import { notFound, settle } from "../../streams/sessions/session-table.ts";
+import { currentTopic, requireTopic } from "../find-topic.ts";
+import type { TopicChange, TopicCreateRequest, TopicShape } from "../topic-service.ts";
+import type { ViewWatch } from "../view-watch.ts";
+import { type Candidate, placeSegments } from "./placement.ts";
+
+export const DEFAULT_POLICY: Omit<Scaling, "minSegments" | "maxSegments"> = {
+  splitRecordsPerSec: 10_000,
+  splitBytesPerSec: 10 * MIB,
+  splitAfterMs: 10_000,
+  mergeAfterMs: 5 * 60_000,
+};
+
+/** How long a close or delete waits for the owners. Long enough for one of them to fail over. */
+const OWNERS_WAIT_MS = 20_000;
+
+export interface TopicLifecycleDeps {
+  readonly clock: Clock;
+  readonly metadata: Metadata;
+  readonly watch: ViewWatch;
+  readonly ids: StreamIdAllocator;
+  readonly changes: SegmentChanges;
+  readonly liveness: OwnerLiveness;
+  readonly trafficOf: (name: RegistrationName) => TrafficReport | null;
+  readonly stopping: AbortSignal;
+}
+
+export class TopicLifecycle {
+  constructor(private readonly deps: TopicLifecycleDeps) {}
+
+  async create(request: TopicCreateRequest): Promise<{ readonly isNew: boolean; readonly topic: TopicEntry }> {
+    const { metadata, watch, stopping } = this.deps;
+    const { view } = metadata;
+    const { name, contentType, retention = null, shape } = request;
+    if (view.topics.byName(name) !== null || view.streamByName(name) !== null) await refreshView(metadata);
+    const isFree = await watch.until(() => view.topics.byName(name)?.status !== "deleting", OWNERS_WAIT_MS, stopping);
+    if (!isFree) throw unavailable(`topic ${name} is still being deleted`);
+    const count = "partitions" in shape ? shape.partitions : shape.minSegments;
+    const scaling = "partitions" in shape ? null : { ...DEFAULT_POLICY, ...shape };
+    if (view.topics.byName(name) === null && view.streamByName(name) === null && (scaling !== null || count > 1)) {
+      const outcome = await this.#propose(
+        { type: "create_topic", name, contentType, retention, scaling, segments: await this.#place(count) },
+        name,
+      );
+      const topic = outcome.applied ? view.topics.byId(outcome.details.topicId ?? 0) : null;
+      if (topic !== null) return { isNew: true, topic };
+    }
+    const topic = view.topics.byName(name);
+    if (topic !== null && topic.status !== "deleting") return { isNew: false, topic: checkSettings(topic, request) };
+    if (view.streamByName(name) === null || (scaling === null && count === 1))
+      throw unavailable(`${name} changed while it was being created`);
+    const remedy = scaling === null ? `use PATCH /_streams${name} to give it partitions` : "delete it, or choose another name";
+    throw new PicoError("conflict", `${name} already exists as a plain stream; ${remedy}`);
+  }
+
+  async configure(name: string, { retention, scaling, partitions }: TopicChange): Promise<TopicEntry> {
+    const { metadata } = this.deps;
+    await refreshView(metadata);
+    if (metadata.view.topics.byName(name) === null && partitions !== null) await this.#growStream(name, partitions);
+    const topic = requireTopic(metadata.view, name);
+    checkScaling(topic, scaling);
+    if (partitions !== null) await this.#grow(topic, partitions);
+    if (Object.keys(retention).length + Object.keys(scaling).length > 0) {
+      const outcome = await this.#propose({ type: "configure_topic", topicId: topic.topicId, retention, scaling }, name);
+      if (!outcome.applied) checkScaling(currentTopic(metadata.view, topic), scaling);
+      if (!outcome.applied) throw unavailable(`topic ${name} cannot be changed now`);
+    }
+    return currentTopic(metadata.view, topic);
+  }
+
+  async setContentType(name: string, contentType: string): Promise<void> {
+    const { metadata } = this.deps;
+    await refreshView(metadata);
+    const before = this.#typeOf(name);
+    if (isDefaultType(before.contentType) && !isDefaultType(contentType)) {
+      // Stricter than a create, because a mistake cannot be undone.
+      if (!hasMediaTypeSyntax(contentType))
+        throw invalid("contentType", `${JSON.stringify(contentType)} is not a media type; use one such as application/json or text/plain`);
+      const outcome = await this.#propose({ type: "set_content_type", scopeId: before.scopeId, contentType }, name);
+      if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`${name} cannot be changed now`);
+    }
+    // A concurrent request may have come first.
+    const current = this.#typeOf(name).contentType;
+    if (mimeOf(current) === mimeOf(contentType)) return;
+    const problem = `${name} has the content type ${current}, and only ${OCTET_STREAM} can be changed`;
+    throw new PicoError("conflict", `${problem}; copy the records to a new stream of type ${contentType}`, { contentType: current });
+  }
+
+  #typeOf(name: string): { readonly scopeId: number; readonly contentType: string } {
+    const { view } = this.deps.metadata;
+    const found = view.topics.byName(name) ?? view.streamByName(name);
+    if (found === null) throw notFound(name);
+    return { scopeId: "topicId" in found ? found.topicId : found.streamId, contentType: found.settings.contentType };
+  }
+
+  async #growStream(name: string, partitions: number): Promise<void> {
+    const outcome = await this.deps.changes.grow(name, await this.#place(partitions - 1));
+    if (!outcome.applied) throw outcome.code === "gc_held" ? layoutHeld(name) : unavailable(`stream ${name} cannot get partitions now`);
+  }
+
+  async #grow(before: TopicEntry, partitions: number): Promise<void> {
+    for (;;) {
+      const { topicId, name, scaling, active, status } = currentTopic(this.deps.metadata.view, before);
+      if (scaling !== null)
+        throw invalid("partitions", `topic ${name} is elastic and has no partitions; change minSegments or maxSegments`);
+      if (partitions < active.length)
+        throw invalid("partitions", `topic ${name} has ${active.length} partitions, and cannot shrink to ${partitions}`);
+      if (partitions === active.length) return;
+      if (status !== "open") throw new PicoError("closed", `topic ${name} is closed and cannot grow`);
+      const outcome = await this.#propose(
+        { type: "grow_topic", topicId, fromCount: active.length, added: await this.#place(partitions - active.length) },
+        name,
+      );
+      if (outcome.applied) return;
+      if (outcome.code === "gc_held") throw layoutHeld(name);
+      if (outcome.code !== "layout" && outcome.code !== "topic_state") throw unavailable(`topic ${name} cannot grow now`);
+    }
+  }
+
+  async close(name: string): Promise<TopicEntry> {
+    const { view } = this.deps.metadata;
+    const topic = await this.#mark(name, "close", (topicId) => view.topics.byId(topicId)?.status !== "closing");
+    return currentTopic(view, topic);
+  }
+
+  async delete(name: string): Promise<void> {
+    await this.#mark(name, "delete", (topicId) => this.deps.metadata.view.topics.byId(topicId) === null);
+  }
+
+  async #mark(name: string, mark: "close" | "delete", isDone: (topicId: number) => boolean): Promise<TopicEntry> {
+    const { metadata, watch, stopping } = this.deps;
+    await refreshView(metadata);
+    const topic = metadata.view.topics.byName(name) ?? requireTopic(metadata.view, name);
+    const { topicId, status } = topic;
+    if (status === "open" || (mark === "delete" && status !== "deleting")) {
+      const outcome = await this.#propose({ type: "mark_topic", topicId, mark }, name);
+      if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`topic ${name} cannot be changed now`);
+    }
+    if (await watch.until(() => isDone(topicId), OWNERS_WAIT_MS, stopping)) return topic;
+    throw new PicoError(
+      "unknown_outcome",
+      `the ${mark} of topic ${name} has begun, and will complete once the owners of all its segments respond`,
+    );
+  }
+
+  #propose(command: Command, name: string): Promise<Outcome> {
+    return settle(this.deps.clock, this.deps.metadata.propose(command), name);
+  }
+
+  /** This node takes the segments if no node takes streams. */
+  async #place(count: number): Promise<Placement[]> {
+    const { clock, metadata, ids, liveness, trafficOf } = this.deps;
+    await ids.whenStocked(clock);
+    const { view, registration } = metadata;
+    const self = registration === null ? null : view.registration(registration);
+    if (self === null) throw unavailable("this node is starting");
+    const counts = view.ownedCounts();
+    const candidates: Candidate[] = [];
+    for (const other of view.unendedRegistrations()) {
+      const { name, state } = other;
+      const slots = view.node(name.nodeId)?.slots ?? 0;
+      if (state !== "live" || slots === 0 || !liveness.takesStreams(name) || !servesClientsOf(self, other)) continue;
+      const traffic = trafficOf(name);
+      candidates.push({ name, slots, traffic: traffic === null ? 0 : weightOf(traffic), streamCount: counts.get(other) ?? 0 });
+    }
+    const owners = placeSegments(candidates, count);
+    return Array.from({ length: count }, (_, at) => ({ streamId: ids.take(), owner: owners[at] ?? self.name }));
+  }
+}
+
+export function layoutHeld(name: string): PicoError {
+  return unavailable(
+    `the segments of ${name} cannot change while garbage collection is held for a backup (pico admin gc release ends that)`,
+  );
+}
+
+function checkSettings(topic: TopicEntry, { contentType, retention, shape }: TopicCreateRequest): TopicEntry {
+  const { name, settings, scaling, active, status } = topic;
+  const shown = describeShape(scaling ?? { partitions: active.length });
+  const isSame =
+    shown === describeShape(shape) && mimeOf(contentType) === mimeOf(settings.contentType) && sameRetention(retention, settings.retention);
+  if (isSame && status === "open") return topic;
+  const described = [
+    shown,
+    `content type ${settings.contentType}`,
+    describeRetention(settings.retention),
+    ...(status === "open" ? [] : ["closed"]),
+  ];
+  throw new PicoError("conflict", `topic ${name} already exists with different settings (${described.join(", ")})`);
+}
+
+function describeShape(shape: TopicShape): string {
+  return "partitions" in shape ? `${shape.partitions} partitions` : `${shape.minSegments}..${shape.maxSegments} segments`;
+}
+
+function checkScaling({ name, scaling }: TopicEntry, change: Partial<Scaling>): void {
+  const [member] = Object.keys(change);
+  if (member === undefined) return;
+  if (scaling === null) throw invalid(member, `${member} applies only to elastic topics, and ${name} is partitioned`);
+  const { minSegments, maxSegments } = { ...scaling, ...change };
+  if (minSegments > maxSegments)
+    throw invalid("minSegments", `minSegments (${minSegments}) must not be above maxSegments (${maxSegments})`);
+}
+
+function invalid(what: string, message: string): PicoError {
+  return new PicoError("bad_request", message, { what });
+}

@@ -1,0 +1,211 @@
+/**
+ * The topic operations that the protocols call. Any node serves any topic: it passes on to the segments' owners what it cannot do
+ * itself. The guarantees and errors are those of `services/streams/stream-service.ts`, and any method may throw `not_found` or `unavailable`.
+ *
+ * `listener` is the listener that received the request. Owners are reached at their listener of the same kind.
+ */
+import type { NewRecords } from "../../engine/records/packed-records.ts";
+import type { StoredRecord } from "../../engine/records/record.ts";
+import type { ProducerStamp } from "../../engine/records/tail-state.ts";
+import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
+import type { PicoError } from "../../lib/errors.ts";
+import type { ImportProducer } from "../../lib/import-producer.ts";
+import type { HashRange } from "../../lib/key-hash.ts";
+import type { Retention, RetentionChange } from "../../metadata/commands/retention.ts";
+import type { ReshapeAction, Scaling } from "../../metadata/commands/topic-commands.ts";
+import type { AppendRates } from "../../metadata/membership/heartbeat-traffic.ts";
+import type { SegmentEntry } from "../../metadata/state/entries.ts";
+import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
+import type { ListenerKind, RouteElsewhere } from "../ownership/router.ts";
+import type { LastPosition, SincePosition } from "../streams/read-position.ts";
+import type { AppendResult, PayloadTerms } from "../streams/stream-service.ts";
+
+export type TopicShape = { readonly partitions: number } | Pick<Scaling, "minSegments" | "maxSegments">;
+
+export interface TopicCreateRequest {
+  readonly name: string;
+  readonly contentType: string;
+  readonly retention: Retention | undefined;
+  /** One partition describes a plain stream, so it never matches a topic and creates none. */
+  readonly shape: TopicShape;
+}
+
+export interface TopicChange {
+  readonly retention: RetentionChange;
+  /** Only for an elastic topic. */
+  readonly scaling: Partial<Scaling>;
+  /** The new number of partitions, or null to keep it. */
+  readonly partitions: number | null;
+}
+
+/** A change of a plain stream that only its owner can make. */
+export type StreamChange =
+  | { readonly kind: "delete" }
+  | { readonly kind: "retention"; readonly retention: RetentionChange }
+  | { readonly kind: "grow"; readonly partitions: number };
+
+export interface TopicAppendRequest {
+  readonly name: string;
+  /** Empty only with `isGapless`, to check and use up a sequence. */
+  readonly records: NewRecords;
+  readonly producer: ProducerStamp | null;
+  /**
+   * Sends all of the producer's requests to one place, whatever their keys, so that it may pipeline them as on a plain stream. That is
+   * partition 0, which growth does not change, or the segment that holds the hash of the producer's id. @default false
+   */
+  readonly isGapless?: boolean;
+  /** The number of partitions to route over. Null means all. */
+  readonly partitionCount: number | null;
+  /** See `AppendRequest`. */
+  readonly mimeType: string | null;
+  readonly payloads?: PayloadTerms | undefined;
+  readonly listener: ListenerKind;
+  /** Return `elsewhere` instead of passing the records on, if they all belong to one segment on another node. */
+  readonly mayRedirect: boolean;
+}
+
+/** The records of an append that went to one segment. */
+export interface StoredPart extends HashRange {
+  readonly segmentId: number;
+  readonly result: AppendResult;
+}
+
+export type TopicAppendResult =
+  | RouteElsewhere
+  | { readonly kind: "stored"; readonly topic: TopicEntry; readonly parts: readonly StoredPart[] };
+
+/** `position` is that of an earlier page. */
+export type TopicStart = "start" | "tail" | SincePosition | LastPosition | { readonly position: string };
+
+export interface TopicReadRequest {
+  readonly name: string;
+  readonly from: TopicStart;
+  /** The maximum number of records, or 0 for as many as a page holds. */
+  readonly recordsMax: number;
+  /** At most this many bytes, but at least one record. */
+  readonly bytesMax: number;
+  readonly listener: ListenerKind;
+  /** The read follows a `wait`, so it may get the same page as other readers, from a read that began earlier. @default false */
+  readonly isWoken?: boolean;
+}
+
+export interface TopicRecord {
+  readonly segmentId: number;
+  readonly record: StoredRecord;
+}
+
+export interface TopicPage {
+  readonly topic: TopicEntry;
+  /** Oldest first, and each key's in order. Empty only if the page is up to date. */
+  readonly records: readonly TopicRecord[];
+  readonly sizeBytes: number;
+  /** Where the next read starts. */
+  readonly position: string;
+  /** The page reaches the durable tail of every active segment. */
+  readonly isUpToDate: boolean;
+  /** Up to date, and the topic is closed: nothing will ever follow. */
+  readonly isEnd: boolean;
+  /** For `wait`, if the page is up to date: the tails of the segments that can still grow. */
+  readonly tails: readonly { readonly streamId: number; readonly from: number }[];
+}
+
+/** The document at `/_sys/topics/{name}`. A plain stream is described as one partition. */
+export interface TopicLayout {
+  readonly name: string;
+  readonly id: number;
+  readonly kind: "elastic" | "partitioned" | "stream";
+  readonly version: number;
+  readonly closed: boolean;
+  readonly minSegments: number | null;
+  readonly maxSegments: number | null;
+  /** The number of older sealed segments that are not listed. */
+  readonly omittedSegments: number;
+  /** By ascending id. */
+  readonly segments: readonly SegmentLayout[];
+  /** Newest first. */
+  readonly decisions: readonly DecisionLayout[];
+}
+
+export interface SegmentLayout {
+  readonly id: number;
+  readonly state: "active" | "sealed";
+  /** Null unless the topic is elastic. */
+  readonly lo: number | null;
+  readonly hi: number | null;
+  readonly parents: readonly number[];
+  readonly children: readonly number[];
+  /** A node id, or null while the segment is unowned. */
+  readonly owner: number | null;
+  /** The owner's listener, or null if clients should not go there themselves. */
+  readonly address: string | null;
+  /** Null if the segment is sealed or its owner's load is unknown. */
+  readonly load: AppendRates | null;
+  readonly startSeq: number;
+  readonly finalSeq: number | null;
+  readonly createdAtMs: number;
+  readonly sealedAtMs: number | null;
+  /** Why its parents were split or merged. */
+  readonly reason: string | null;
+}
+
+export interface DecisionLayout {
+  readonly atMs: number;
+  readonly action: ReshapeAction;
+  readonly outcome: "done" | "skipped";
+  readonly segments: readonly number[];
+  readonly children: readonly number[];
+  readonly reason: string;
+}
+
+export interface TopicService {
+  /** Looks the name up in this node's view, which may lag. Includes a topic that is being deleted. */
+  find(name: string): TopicEntry | null;
+  findSegment(topicId: number, segmentId: number): SegmentEntry | null;
+  /** Like `find`, but first catches up with the command log unless the view has a stream or an undeleted topic of this name. */
+  lookUp(name: string): MaybePromise<TopicEntry | null>;
+  /** Reflects every change that any node has acknowledged, unless the database is unreachable. */
+  head(name: string): Promise<TopicEntry>;
+  /** Like `head`. Also describes a plain stream. */
+  describe(name: string, listener: ListenerKind, isActiveOnly: boolean): Promise<TopicLayout>;
+  /** Lists the producers of `pico import` in a topic or a plain stream. Returns null if an owner is too old to do that. */
+  importsOf(name: string, listener: ListenerKind): Promise<readonly ImportProducer[] | null>;
+  /** Returns a segment, so that it can be used as a stream. Throws `gone` if it has been removed. */
+  segment(name: string, segmentId: number): MaybePromise<SegmentEntry>;
+  /** `isNew` is false if the topic already exists with the same settings. Different settings, or a plain stream, throw `conflict`. */
+  create(request: TopicCreateRequest): Promise<{ readonly isNew: boolean; readonly topic: TopicEntry }>;
+  /** Also gives a plain stream partitions, if this node owns it. */
+  configure(name: string, change: TopicChange): Promise<TopicEntry>;
+  /** Also for a plain stream. Does nothing if it has this MIME type, and throws `conflict` if it has another than the default. */
+  setContentType(name: string, contentType: string): Promise<void>;
+  /** Has the owner of a plain stream change it, for clients that cannot be sent there. */
+  changeStream(streamId: number, change: StreamChange): Promise<void>;
+  /** Splits one segment or merges two, and resolves when that is done. */
+  reshape(name: string, segmentIds: readonly number[]): Promise<void>;
+  /** Resolves once every segment is closed. The close completes even if the caller does not wait. So does a delete. */
+  close(name: string): Promise<TopicEntry>;
+  delete(name: string): Promise<void>;
+  /**
+   * Each part is atomic; the whole append is not. If some parts are or may be stored, a transient failure throws `unknown_outcome`,
+   * and a permanent one has the detail `isPartial`.
+   */
+  append(request: TopicAppendRequest): Promise<TopicAppendResult>;
+  /** Throws `offset_gone`, with the detail `position` to continue from, if records after the given position are trimmed. */
+  read(request: TopicReadRequest): Promise<TopicPage>;
+  /** Resolves when there may be something after an up-to-date page, after `timeoutMs`, or when `signal` aborts. */
+  wait(page: Pick<TopicPage, "topic" | "tails">, listener: ListenerKind, timeoutMs: number, signal: AbortSignal): Promise<void>;
+  /** Returns the durable tails of any streams, by id, wherever they are. Leaves out those whose owners do not respond. */
+  tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>>;
+  /** Returns for each stream its first offset at or after `sinceMs`, its tail if that is null, or the reason why it cannot be found. */
+  firstOffsetsSince(streamIds: readonly number[], sinceMs: number | null): Promise<ReadonlyMap<number, number | PicoError>>;
+  /** Handles a message from another node's `PeerTransport`, and returns the reply. */
+  servePeer(message: Uint8Array, signal: AbortSignal): Promise<Uint8Array>;
+}
+
+/** Carries a message to another node's `servePeer`, once. */
+export interface PeerTransport {
+  /**
+   * Resolves with the reply. Rejects with `unknown_outcome` if the node may have acted on the message, and with another `PicoError`
+   * if it has not. Rejects promptly when `signal` aborts.
+   */
+  send(to: RouteElsewhere, message: Uint8Array, signal: AbortSignal): Promise<Uint8Array>;
+}

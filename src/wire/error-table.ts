@@ -1,0 +1,89 @@
+/**
+ * Maps every error code to its HTTP status and wire code. The wire codes belong to the Pico protocol and are never renamed.
+ * `docs/errors.md` explains them.
+ */
+import { type ErrorCode, type ErrorDetails, isPicoError, PicoError } from "../lib/errors.ts";
+
+export interface WireError {
+  readonly status: number;
+  /** The `error` field of a Pico response. Durable Streams clients derive their code from the status. */
+  readonly code: string;
+  /** True if the message is sent to the client. Otherwise the client gets a generic message. */
+  readonly isMessageExposed: boolean;
+}
+
+const exposed = (status: number, code: string): WireError => ({ status, code, isMessageExposed: true });
+const masked = (status: number, code: string): WireError => ({ status, code, isMessageExposed: false });
+
+/** Both protocols use these statuses, except that `gone` becomes 409 for a PUT, because the name is still in use. */
+export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
+  bad_request: exposed(400, "bad_request"),
+  not_found: exposed(404, "not_found"),
+  gone: exposed(410, "gone"),
+  conflict: exposed(409, "conflict"),
+  closed: exposed(409, "closed"),
+  sequence_gap: exposed(409, "sequence_gap"),
+  stale_sequence: exposed(409, "stale_sequence"),
+  fenced: exposed(403, "fenced"),
+  unknown_member: exposed(404, "unknown_member"),
+  illegal_generation: exposed(409, "illegal_generation"),
+  inconsistent_protocol: exposed(409, "inconsistent_protocol"),
+  rebalance_in_progress: exposed(409, "rebalance_in_progress"),
+  match_failed: exposed(412, "match_failed"),
+  stream_seq_conflict: exposed(409, "conflict"),
+  content_type_mismatch: exposed(409, "conflict"),
+  offset_gone: exposed(410, "offset_gone"),
+  capacity_exceeded: exposed(429, "capacity_exceeded"),
+  // The Pico protocol specifies this code for an oversized body.
+  payload_too_large: exposed(413, "internal"),
+  payload_mismatch: exposed(422, "payload_mismatch"),
+  payload_missing: exposed(409, "payload_missing"),
+  payload_exists: exposed(412, "payload_exists"),
+  invalid_ticket: exposed(403, "invalid_ticket"),
+  expired_ticket: exposed(403, "expired_ticket"),
+  foreign_ticket: exposed(403, "foreign_ticket"),
+  method_not_allowed: exposed(405, "method_not_allowed"),
+  unauthenticated: exposed(401, "unauthenticated"),
+  permission_denied: exposed(403, "permission_denied"),
+  forbidden_origin: exposed(403, "permission_denied"),
+  unavailable: exposed(503, "unavailable"),
+  durability: exposed(500, "durability"),
+  unknown_outcome: exposed(500, "unknown_outcome"),
+  internal: masked(500, "internal"),
+  storage_failed: masked(503, "unavailable"),
+  storage_full: masked(503, "unavailable"),
+  database_failed: masked(503, "unavailable"),
+  // The message names the corrupt object, which the operator needs to know.
+  corrupt: exposed(500, "internal"),
+  incompatible: exposed(500, "internal"),
+  fenced_node: masked(503, "unavailable"),
+  locked: masked(500, "internal"),
+  settings: masked(500, "internal"),
+};
+
+/** The messages that replace those not meant for clients, by status. */
+const GENERIC_MESSAGES: Readonly<Record<number, string>> = {
+  500: "the server failed; its log has the cause",
+  503: "the server is temporarily unavailable; try again",
+};
+
+export interface Rejection extends WireError {
+  readonly errorCode: ErrorCode;
+  readonly message: string;
+  readonly details: ErrorDetails;
+}
+
+/** Converts any thrown value to its wire form. Anything other than a `PicoError` becomes `internal`. */
+export function toRejection(error: unknown): Rejection {
+  if (isAbortedUpload(error))
+    return toRejection(new PicoError("bad_request", "the upload ended early; nothing was stored", { what: "body" }));
+  if (!isPicoError(error)) return { ...WIRE_ERRORS.internal, errorCode: "internal", message: GENERIC_MESSAGES[500] ?? "", details: {} };
+  const wire = WIRE_ERRORS[error.code];
+  const message = wire.isMessageExposed ? error.message : (GENERIC_MESSAGES[wire.status] ?? "");
+  return { ...wire, errorCode: error.code, message, details: error.details };
+}
+
+/** Bun rejects the body with an `AbortError` if the client aborts the upload. */
+function isAbortedUpload(error: unknown): boolean {
+  return error instanceof Error && error.name === "AbortError";
+}

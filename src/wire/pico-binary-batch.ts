@@ -1,0 +1,174 @@
+/**
+ * The binary batch format of the Pico protocol. Big-endian, without padding:
+ *
+ *     u8   version = 1
+ *     u32  record count
+ *     per record:
+ *       u64 seq, i64 timestamp ms        (reads only)
+ *       i32 key length (-1 = no key), key
+ *       u32 header count; each: u32 name length, name (UTF-8), i32 value length (-1 = null), value
+ *       i32 body length (-1 = null), body
+ */
+import type { NewRecord, RecordHeader, StoredRecord } from "../engine/records/record.ts";
+import { ByteReader, ByteWriter, decodeUtf8, utf8Encoder } from "../lib/bytes.ts";
+import { isPicoError, PicoError } from "../lib/errors.ts";
+import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../lib/limits.ts";
+
+export const PICO_BINARY_VERSION = 1;
+export const PICO_BINARY_HEADER_BYTES = 5;
+/** Records and headers decoded per step. */
+const STEP_ITEMS = 256;
+
+/**
+ * Decodes the records of an append; the batch may be empty. The records share memory with `body`. Throws `bad_request` with the
+ * byte position for a wrong version, an invalid length, a header name that is not UTF-8, or trailing bytes.
+ */
+export function decodePicoBinaryBatch(body: Uint8Array): NewRecord[] {
+  const steps = picoBinaryBatchSteps(body);
+  for (;;) {
+    const next = steps.next();
+    if (next.done) return next.value;
+  }
+}
+
+/** The same in steps, for the work queue. The client library includes this file, so it must not import the queue. */
+export function* picoBinaryBatchSteps(body: Uint8Array): Generator<undefined, NewRecord[], void> {
+  const reader = new ByteReader(body, 0, body.length, "binary batch");
+  try {
+    return yield* decodeRecords(reader);
+  } catch (error) {
+    if (isPicoError(error, "corrupt")) throw badRequest(error.message);
+    throw error;
+  }
+}
+
+/** Writes the version and record count of a read batch. Call `encodePicoBinaryRecord` `count` times afterwards. */
+export function encodePicoBinaryHeader(out: ByteWriter, count: number): void {
+  out.u8(PICO_BINARY_VERSION);
+  out.u32(count);
+}
+
+export function encodePicoBinaryRecord(out: ByteWriter, record: StoredRecord): void {
+  out.u64(record.offset);
+  out.u64(record.timestampMs);
+  writeRecord(out, record);
+}
+
+/** An append batch, as clients send it. */
+export function encodePicoBinaryAppend(records: readonly NewRecord[]): Uint8Array {
+  const out = new ByteWriter();
+  encodePicoBinaryHeader(out, records.length);
+  for (const record of records) writeRecord(out, record);
+  return out.copy();
+}
+
+/** Encodes one record of an append batch, without the batch header. */
+export function encodePicoNewRecord(record: NewRecord): Uint8Array {
+  const out = new ByteWriter();
+  writeRecord(out, record);
+  return out.copy();
+}
+
+/** Builds an append batch from records encoded by `encodePicoNewRecord`. */
+export function joinPicoBinaryAppend(encoded: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
+  const size = encoded.reduce((sum, bytes) => sum + bytes.length, PICO_BINARY_HEADER_BYTES);
+  const batch = new Uint8Array(size);
+  batch[0] = PICO_BINARY_VERSION;
+  new DataView(batch.buffer).setUint32(1, encoded.length);
+  let at = PICO_BINARY_HEADER_BYTES;
+  for (const bytes of encoded) {
+    batch.set(bytes, at);
+    at += bytes.length;
+  }
+  return batch;
+}
+
+/**
+ * Decodes a read batch on the client. Throws `corrupt` or `bad_request` for malformed bytes. The records are copies, so
+ * retaining one does not retain the page.
+ */
+export function decodePicoBinaryPage(body: Uint8Array): StoredRecord[] {
+  const reader = new ByteReader(body, 0, body.length, "binary page");
+  const version = reader.u8();
+  if (version !== PICO_BINARY_VERSION)
+    throw badRequest(`binary page: version ${version} at byte 0, only ${PICO_BINARY_VERSION} is supported`);
+  const count = reader.u32();
+  const records: StoredRecord[] = [];
+  for (let i = 0; i < count; i++) {
+    const offset = reader.u64();
+    const timestampMs = reader.u64();
+    const key = readNullable(reader)?.slice() ?? null;
+    const headers = readHeaders(reader).map(({ name, value }) => ({ name, value: value?.slice() ?? null }));
+    records.push({ offset, timestampMs, key, headers, body: readNullable(reader)?.slice() ?? null });
+  }
+  reader.expectEnd();
+  return records;
+}
+
+function* decodeRecords(reader: ByteReader): Generator<undefined, NewRecord[], void> {
+  const version = reader.u8();
+  if (version !== PICO_BINARY_VERSION)
+    throw badRequest(`binary batch: version ${version} at byte 0, only ${PICO_BINARY_VERSION} is supported`);
+  const count = reader.u32();
+  if (count > BATCH_RECORDS_MAX) throw badRequest(`binary batch: ${count} records, the limit is ${BATCH_RECORDS_MAX} per request`);
+  const records: NewRecord[] = [];
+  let headerCount = 0;
+  let stepEnd = STEP_ITEMS;
+  for (let i = 0; i < count; i++) {
+    const record = { key: readNullable(reader), headers: readHeaders(reader), body: readNullable(reader) };
+    headerCount += record.headers.length;
+    if (headerCount > BATCH_HEADERS_MAX) {
+      throw badRequest(`binary batch: more than ${BATCH_HEADERS_MAX} headers, the limit per request; send fewer records at a time`);
+    }
+    records.push(record);
+    if (records.length + headerCount < stepEnd) continue;
+    stepEnd = records.length + headerCount + STEP_ITEMS;
+    yield;
+  }
+  reader.expectEnd();
+  return records;
+}
+
+function readHeaders(reader: ByteReader): RecordHeader[] {
+  const at = reader.at;
+  const count = reader.u32();
+  if (count > RECORD_HEADERS_MAX) {
+    throw badRequest(`binary batch: ${count} headers at byte ${at}, the limit is ${RECORD_HEADERS_MAX} per record`);
+  }
+  const headers: RecordHeader[] = [];
+  for (let i = 0; i < count; i++) {
+    const nameAt = reader.at;
+    const name = decodeUtf8(reader.bytes(reader.u32()));
+    if (name === null) throw badRequest(`binary batch: the header name at byte ${nameAt} is not UTF-8`);
+    headers.push({ name, value: readNullable(reader) });
+  }
+  return headers;
+}
+
+function readNullable(reader: ByteReader): Uint8Array | null {
+  const at = reader.at;
+  const length = reader.i32();
+  if (length < -1) throw badRequest(`binary batch: invalid length ${length} at byte ${at}`);
+  return length === -1 ? null : reader.bytes(length);
+}
+
+function writeRecord(out: ByteWriter, record: NewRecord): void {
+  writeNullable(out, record.key);
+  out.u32(record.headers.length);
+  for (const header of record.headers) {
+    const name = utf8Encoder.encode(header.name);
+    out.u32(name.length);
+    out.bytes(name);
+    writeNullable(out, header.value);
+  }
+  writeNullable(out, record.body);
+}
+
+function writeNullable(out: ByteWriter, bytes: Uint8Array | null): void {
+  out.i32(bytes?.length ?? -1);
+  if (bytes !== null) out.bytes(bytes);
+}
+
+function badRequest(message: string): PicoError {
+  return new PicoError("bad_request", message, { what: "body" });
+}

@@ -1,0 +1,41 @@
+import { describe, expect, test } from "bun:test";
+import { READS_PER_TURN_MAX, READS_PER_TURN_MIN, TurnQueue } from "../../../../src/api/http/live/turn-queue.ts";
+
+/** A queue whose turns the test runs one by one, each after `turnMs` of other work. */
+function startQueue(readers: number) {
+  let nowMs = 0;
+  const due: (() => void)[] = [];
+  const served: number[] = [];
+  const queue = new TurnQueue({ monotonicMs: () => nowMs, soon: (run) => void due.push(run) });
+  const add = (reader: number) => queue.add({ serve: () => void served.push(reader) });
+  for (let reader = 0; reader < readers; reader++) add(reader);
+  const runTurn = (turnMs: number): number => {
+    const before = served.length;
+    nowMs += turnMs;
+    for (const run of due.splice(0)) run();
+    return served.length - before;
+  };
+  return { add, due, served, runTurn };
+}
+
+describe("TurnQueue", () => {
+  test("readers are served in the order in which they were woken", () => {
+    const { add, due, served, runTurn } = startQueue(20);
+    runTurn(0);
+    for (let reader = 20; reader < 50; reader++) add(reader);
+    expect(due).toHaveLength(1);
+    while (due.length > 0) runTurn(0);
+    expect(served).toEqual(Array.from({ length: 50 }, (_, reader) => reader));
+  });
+
+  test("turns grow while the node is busy, and shrink afterwards", () => {
+    const { runTurn } = startQueue(5000);
+    const lastOf = (turnMs: number) => Array.from({ length: 30 }, () => runTurn(turnMs)).at(-1);
+    expect([lastOf(0.1), lastOf(5), lastOf(0.1)]).toEqual([READS_PER_TURN_MIN, READS_PER_TURN_MAX, READS_PER_TURN_MIN]);
+  });
+
+  test("one stall does not lengthen the turns", () => {
+    const { runTurn } = startQueue(100);
+    expect([runTurn(1000), runTurn(0)]).toEqual([READS_PER_TURN_MIN, READS_PER_TURN_MIN]);
+  });
+});

@@ -1,0 +1,156 @@
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { ERROR_CODES, type KafkaErrorName } from "../../../../src/api/kafka/wire/errors.ts";
+import type { CreateTopicsRequestCreatableTopic } from "../../../../src/api/kafka/wire/messages.ts";
+import { ok } from "../../../services/auth/secure-cluster.ts";
+import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
+import type { RawKafkaClient } from "../support/raw-client.ts";
+import { KAFKA_TOPIC_CONFIG_DEFAULTS } from "../support/topic-config-defaults.ts";
+
+const TOPIC = 2;
+const BROKER = 4;
+let node: KafkaNode;
+let client: RawKafkaClient;
+
+beforeAll(async () => {
+  node = await startKafkaNode();
+  client = await node.connect();
+});
+afterAll(() => node[Symbol.asyncDispose]());
+
+type NewTopic = Partial<CreateTopicsRequestCreatableTopic>;
+
+const configs = (values: Record<string, string | null>) => Object.entries(values).map(([name, value]) => ({ name, value }));
+
+async function create(topic: NewTopic, validateOnly = false) {
+  return (await client.request("CreateTopics", 7, { topics: [{ numPartitions: -1, replicationFactor: -1, ...topic }], validateOnly }))
+    .topics[0];
+}
+
+async function overridesOf(resourceName: string) {
+  const [result] = (await client.request("DescribeConfigs", 4, { resources: [{ resourceType: TOPIC, resourceName }] })).results;
+  return result?.configs.filter(({ configSource }) => configSource === 1).map(({ name, value }) => `${name}=${value}`);
+}
+
+const listed = async () => (await client.request("Metadata", 12, { topics: null })).topics.map(({ name }) => name);
+
+test.each([1, 3])("a topic with %i partitions is created, changed, grown and deleted", async (numPartitions) => {
+  const name = `life.${numPartitions}`;
+  const resource = { resourceType: TOPIC, resourceName: name };
+  const common = configs({ "retention.ms": "5000", "cleanup.policy": "delete", "segment.bytes": "52428800", "min.insync.replicas": "2" });
+  const { topicId = "", ...created } = { ...(await create({ name, numPartitions, replicationFactor: 3, configs: common })) };
+  expect(created).toMatchObject({ errorCode: 0, numPartitions, replicationFactor: 1 });
+  expect((await create({ name }))?.errorCode).toBe(ERROR_CODES.TOPIC_ALREADY_EXISTS);
+
+  await client.request("IncrementalAlterConfigs", 1, { resources: [{ ...resource, configs: configs({ "retention.bytes": "900" }) }] });
+  expect(await overridesOf(name)).toEqual(["retention.bytes=900", "retention.ms=5000"]);
+  await client.request("IncrementalAlterConfigs", 1, {
+    resources: [{ ...resource, configs: [{ name: "retention.ms", configOperation: 1 }] }],
+  });
+  expect(await overridesOf(name)).toEqual(["retention.bytes=900"]);
+  await client.request("AlterConfigs", 2, { resources: [{ ...resource, configs: configs({ "retention.ms": "7000" }) }] });
+
+  const grow = async (count: number) => (await client.request("CreatePartitions", 3, { topics: [{ name, count }] })).results[0]?.errorCode;
+  expect([await grow(4), await grow(4), await grow(1025)]).toEqual([0, ERROR_CODES.INVALID_PARTITIONS, ERROR_CODES.INVALID_PARTITIONS]);
+  const url = `${node.http.pico}/_streams/life/${numPartitions}`;
+  const config = await ok(null, url);
+  expect(config).toMatchObject({ kafkaTopic: name, partitions: 4, retentionMs: 7000, retentionBytes: null });
+  expect(await ok(null, url, { method: "PATCH", body: { kafkaTopic: name } })).toEqual(config);
+
+  const remove = async () => (await client.request("DeleteTopics", 6, { topics: [{ name: null, topicId }] })).responses[0];
+  expect(await remove()).toMatchObject({ errorCode: 0, name });
+  expect((await create({ name }))?.topicId).not.toBe(topicId);
+  expect((await remove())?.errorCode).toBe(ERROR_CODES.UNKNOWN_TOPIC_ID);
+});
+
+test.each<[NewTopic, KafkaErrorName, string]>([
+  [{ configs: configs({ "cleanup.policy": "compact" }) }, "INVALID_CONFIG", "compacted topics are not offered"],
+  [{ configs: configs({ "cleanup.policy": "delete, compact" }) }, "INVALID_CONFIG", "compacted topics are not offered"],
+  [{ configs: configs({ "message.timestamp.type": "LogAppendTime" }) }, "INVALID_CONFIG", "producer's timestamp"],
+  [{ configs: configs({ "max.message.bytes": "999999999" }) }, "INVALID_CONFIG", "the limit is"],
+  [{ configs: configs({ "message.timestamp.after.max.ms": "3600001" }) }, "INVALID_CONFIG", "the limit is"],
+  [{ configs: configs({ "cleanup.policy": "", "retention.ms": "1000" }) }, "INVALID_CONFIG", "to keep all records"],
+  [{ configs: configs({ "retention.ms": "1h" }) }, "INVALID_CONFIG", "whole number"],
+  [{ configs: configs({ "retention.ms": "-2" }) }, "INVALID_CONFIG", "-1 or more"],
+  [{ configs: configs({ "retention.hours": "1" }) }, "INVALID_CONFIG", "unknown topic config"],
+  [{ numPartitions: 0 }, "INVALID_PARTITIONS", "1 to 1024"],
+  [{ replicationFactor: 0 }, "INVALID_REPLICATION_FACTOR", "1 or more"],
+  [{ assignments: [{ partitionIndex: 0, brokerIds: [1] }] }, "INVALID_REPLICA_ASSIGNMENT", "not offered"],
+  [{ name: "a b" }, "INVALID_TOPIC_EXCEPTION", "letters"],
+  [{ name: "__ds.subscriptions.x" }, "INVALID_TOPIC_EXCEPTION", "reserved"],
+])("creating %j fails with %s", async (topic, error, reason) => {
+  expect(await create({ name: "refused", ...topic })).toMatchObject({
+    errorCode: ERROR_CODES[error],
+    errorMessage: expect.stringContaining(reason),
+  });
+  expect(await listed()).not.toContain("refused");
+});
+
+test("every topic config of Kafka is accepted by each request, and so are limits that are stricter than ours", async () => {
+  const stricter = { "message.timestamp.before.max.ms": "1000", "message.timestamp.after.max.ms": "1000" };
+  const all = (retentionMs: string) =>
+    configs({ ...KAFKA_TOPIC_CONFIG_DEFAULTS, ...stricter, "internal.segment.bytes": "1024", "retention.ms": retentionMs });
+  expect(await create({ name: "all", configs: all("1000") })).toMatchObject({ errorCode: 0 });
+  for (const [api, retentionMs] of [
+    ["AlterConfigs", "2000"],
+    ["IncrementalAlterConfigs", "3000"],
+  ] as const) {
+    await client.request(api, 1, { resources: [{ resourceType: TOPIC, resourceName: "all", configs: all(retentionMs) }] });
+    expect(await overridesOf("all")).toEqual([`retention.ms=${retentionMs}`]);
+  }
+});
+
+test("a request that sets the retention and resets all other configs, as MirrorMaker's does, may name an unknown one", async () => {
+  await create({ name: "mirrored", configs: configs({ "retention.bytes": "900" }) });
+  const changes = [...Object.keys(KAFKA_TOPIC_CONFIG_DEFAULTS), "of.a.later.version"].map((name) =>
+    name === "retention.ms" ? { name, configOperation: 0, value: "5000" } : { name, configOperation: 1, value: null },
+  );
+  await client.request("IncrementalAlterConfigs", 1, { resources: [{ resourceType: TOPIC, resourceName: "mirrored", configs: changes }] });
+  expect(await overridesOf("mirrored")).toEqual(["retention.ms=5000"]);
+});
+
+test("a dry run changes nothing, and the largest 64-bit retention means none", async () => {
+  expect(await create({ name: "dry" }, true)).toMatchObject({ errorCode: 0, numPartitions: 1 });
+  expect(await listed()).not.toContain("dry");
+  await create({ name: "dry", configs: configs({ "retention.ms": "9223372036854775807" }) });
+  const resources = [{ resourceType: TOPIC, resourceName: "dry", configs: configs({ "retention.ms": "1" }) }];
+  await client.request("IncrementalAlterConfigs", 1, { resources, validateOnly: true });
+  await client.request("CreatePartitions", 3, { topics: [{ name: "dry", count: 2 }], validateOnly: true });
+  expect(await ok(null, `${node.http.pico}/_streams/dry`)).toMatchObject({ partitions: 1, retentionMs: null });
+});
+
+test("topics of one request succeed or fail one by one", async () => {
+  await ok(null, `${node.http.pico}/elastic`, { method: "PUT", headers: { "pico-segments": "1..4" } });
+  await create({ name: "doomed" });
+  const { responses } = await client.request("DeleteTopics", 5, { topicNames: ["twice", "missing", "twice", "elastic", "doomed"] });
+  expect(responses).toMatchObject([
+    { name: "twice", errorCode: ERROR_CODES.INVALID_REQUEST },
+    { name: "missing", errorCode: ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION },
+    { name: "elastic", errorCode: ERROR_CODES.INVALID_TOPIC_EXCEPTION, errorMessage: expect.stringContaining("elastic topic") },
+    { name: "doomed", errorCode: 0 },
+  ]);
+});
+
+test("a config without a value is refused, and does not reset the retention", async () => {
+  const empty = configs({ "retention.ms": null });
+  expect((await create({ name: "valueless", configs: empty }))?.errorCode).toBe(ERROR_CODES.INVALID_CONFIG);
+  await create({ name: "valueless", configs: configs({ "retention.ms": "5000" }) });
+  const resources = [{ resourceType: TOPIC, resourceName: "valueless", configs: empty }];
+  expect((await client.request("AlterConfigs", 2, { resources })).responses[0]?.errorCode).toBe(ERROR_CODES.INVALID_REQUEST);
+  expect(await overridesOf("valueless")).toEqual(["retention.ms=5000"]);
+});
+
+test("a request may describe a topic twice", async () => {
+  await create({ name: "repeated" });
+  const keys = ["retention.ms", "retention.bytes"];
+  const resources = keys.map((key) => ({ resourceType: TOPIC, resourceName: "repeated", configurationKeys: [key] }));
+  const { results } = await client.request("DescribeConfigs", 4, { resources });
+  expect(results).toMatchObject(keys.map((name) => ({ errorCode: 0, configs: [{ name }] })));
+});
+
+test("a broker's configs can be read but not changed", async () => {
+  const resource = { resourceType: BROKER, resourceName: "1" };
+  const { results } = await client.request("DescribeConfigs", 4, { resources: [{ ...resource, configurationKeys: ["num.partitions"] }] });
+  expect(results[0]?.configs).toMatchObject([{ name: "num.partitions", value: "1", readOnly: true }]);
+  const { responses } = await client.request("IncrementalAlterConfigs", 1, { resources: [resource] });
+  expect(responses[0]?.errorCode).toBe(ERROR_CODES.INVALID_REQUEST);
+});

@@ -1,0 +1,23 @@
+import { expect, test } from "bun:test";
+import { PREPARED_BYTES_MAX, PREPARED_MS_MAX, PreparedBatches } from "../../../../src/api/kafka/data/prepared-batches.ts";
+import { ManualClock } from "../../../support/manual-clock.ts";
+
+test("batches are encoded once, and hold their room until they are taken or expire", async () => {
+  const clock = new ManualClock();
+  const prepared = new PreparedBatches(clock);
+  const encoded: number[] = [];
+  const prepare = (offset: number) =>
+    prepared.prepare(1, offset, PREPARED_BYTES_MAX / 2, async () => {
+      encoded.push(offset);
+      return Uint8Array.of(offset);
+    });
+  for (const offset of [1, 1, 2, 3]) prepare(offset);
+  expect(encoded).toEqual([1, 2]);
+  expect([await prepared.find(1, 2), prepared.find(2, 2)]).toEqual([Uint8Array.of(2), undefined]);
+  prepared.remove(1, 2);
+  for (const offset of [4, 5]) prepare(offset);
+  await clock.advance(PREPARED_MS_MAX);
+  expect(prepared.find(1, 1)).toBeUndefined();
+  for (const offset of [6, 7, 8]) prepare(offset);
+  expect(encoded).toEqual([1, 2, 4, 6, 7]);
+});

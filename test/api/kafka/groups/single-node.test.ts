@@ -1,0 +1,129 @@
+/** Kafka groups on one node, and what they share with HTTP groups. */
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { decodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
+import { GROUP_UNITS_MAX, KAFKA_GROUP_BYTES_MAX } from "../../../../src/lib/limits.ts";
+import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { ok, send } from "../../../services/auth/secure-cluster.ts";
+import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
+import { defineGroupCases, TOPIC } from "./cases.ts";
+import { errorName, GroupClient, subscriptionTo } from "./group-client.ts";
+
+setDefaultTimeout(120_000);
+
+const NAME = "/shop/orders";
+const UNITS = [`${NAME}?partition=0`, `${NAME}?partition=1`] as const;
+
+let node: KafkaNode;
+
+beforeAll(async () => {
+  node = await startKafkaNode();
+  await ok(null, node.http.pico + NAME, { method: "PUT", headers: { "content-type": "text/plain", "pico-partitions": "2" } });
+  for (const body of ["a", "b", "c"]) await ok(null, node.http.pico + UNITS[0], { method: "POST", body });
+});
+afterAll(() => node[Symbol.asyncDispose]());
+
+const clientOf = async (group: string) => new GroupClient(await node.connect(), group, TOPIC);
+const urlOf = (path: string) => `${node.http.pico}/_groups/${path}`;
+
+describe("as Kafka", () => defineGroupCases(() => node.connect()));
+
+test("HTTP describes a Kafka group with its assignment and lag", async () => {
+  const member = await (await clientOf("shown")).start();
+  await member.commit({ 0: 1 });
+  const { memberId } = member;
+  expect(await ok(null, urlOf("shown"))).toEqual({
+    ...{ group: "shown", kind: "kafka", protocolType: "consumer", state: "Stable", generation: 1 },
+    members: [{ memberId, instanceId: null, clientId: "raw-client", subscription: [NAME], assignment: UNITS }],
+    units: [
+      { unit: UNITS[0], memberId, position: 1, nextSeq: 3, lag: 2, blockedBy: [] },
+      { unit: UNITS[1], memberId, position: null, nextSeq: 0, lag: 0, blockedBy: [] },
+    ],
+  });
+  expect((await send(null, urlOf("shown"), { method: "DELETE" })).status).toBe(409);
+});
+
+test("a commit of -2, with which kafkajs resets a group, stores the partition's first offset", async () => {
+  await ok(null, `${node.http.pico}/rewound`, { method: "PUT", headers: { "content-type": "text/plain" } });
+  for (const body of ["a", "b", "c"]) await ok(null, `${node.http.pico}/rewound`, { method: "POST", body });
+  const connection = await node.connect();
+  await connection.request("DeleteRecords", 2, { topics: [{ name: "rewound", partitions: [{ partitionIndex: 0, offset: 1 }] }] });
+  const tool = new GroupClient(connection, "rewinding", "rewound");
+  expect([await tool.commit({ 0: 3 }), await tool.commit({ 0: -2 }), await tool.offsets()]).toEqual(["NONE", "NONE", "rewound/0=1:"]);
+});
+
+test("the consumer group protocol is announced and refused, so that librdkafka reports an error", async () => {
+  const connection = await node.connect();
+  expect((await connection.request("ApiVersions", 3, {})).apiKeys).toContainEqual({ apiKey: 68, minVersion: 0, maxVersion: 1 });
+  const { errorCode, errorMessage } = await connection.request("ConsumerGroupHeartbeat", 1, { groupId: "next", memberId: "m" });
+  expect([errorName(errorCode), errorMessage]).toEqual(["UNSUPPORTED_VERSION", expect.stringContaining("group.protocol=classic")]);
+});
+
+test("a group that is being deleted does not fail the list", async () => {
+  const [owner, lister] = [await clientOf("brief"), await node.connect()];
+  const errors = new Set<string>();
+  for (let round = 0; round < 10; round++) {
+    await owner.commit({ 0: 1 });
+    let isDeleted = false;
+    const deleted = owner.delete().finally(() => {
+      isDeleted = true;
+    });
+    while (!isDeleted) errors.add(errorName((await lister.request("ListGroups", 5, {})).errorCode));
+    errors.add(await deleted);
+  }
+  expect([...errors]).toEqual(["NONE"]);
+});
+
+test("a group has members of one kind at a time, and keeps its offsets when that changes", async () => {
+  const [first, second] = [await (await clientOf("mixed")).start(), await clientOf("mixed")];
+  await first.commit({ 0: 2 });
+  const join = { method: "POST", body: JSON.stringify({ subscription: [NAME], sessionTimeoutMs: 300_000 }) };
+  const commit = { method: "PUT", body: JSON.stringify({ offsets: { [UNITS[1]]: { position: 5, metadata: "m" } } }) };
+  for (const response of [await send(null, urlOf("mixed/members"), join), await send(null, urlOf("mixed/offsets"), commit)]) {
+    expect([response.status, await response.json()]).toMatchObject([409, { error: "inconsistent_protocol" }]);
+  }
+  await first.leave();
+
+  const joined = await ok(null, urlOf("mixed/members"), join);
+  expect(joined.units).toMatchObject([{ position: 2 }, { position: null }]);
+  await ok(null, urlOf("mixed/offsets"), commit);
+  expect([(await second.join()).error, await second.commit({ 0: 0 })]).toEqual(Array(2).fill("INCONSISTENT_GROUP_PROTOCOL"));
+  expect([await first.heartbeat(), await second.deleteOffset(0)]).toEqual(["UNKNOWN_MEMBER_ID", "GROUP_SUBSCRIBED_TO_TOPIC"]);
+  const { members } = await second.describe();
+  const assignments = members.map(({ memberAssignment }) => decodeConsumerMessage("ConsumerProtocolAssignment", memberAssignment));
+  expect(assignments).toMatchObject([{ assignedPartitions: [{ topic: TOPIC, partitions: [0, 1] }] }]);
+  await ok(null, urlOf(`mixed/members/${joined.memberId}`), { method: "DELETE" });
+
+  expect(await (await second.start()).offsets()).toBe(`${TOPIC}/0=2:,${TOPIC}/1=5:m`);
+});
+
+test("a new member whose connection closes is not waited for", async () => {
+  const [leader, gone] = [await (await clientOf("closed")).start(), await clientOf("closed")];
+  const joining = gone.join().catch(() => null);
+  await leader.awaitHeartbeat("REBALANCE_IN_PROGRESS");
+  gone.connection[Symbol.dispose]();
+  await joining;
+  await eventually("the member is removed", async () => (await leader.describe()).members.length === 1);
+  expect((await leader.join()).members).toHaveLength(1);
+});
+
+test("a transaction coordinator is refused with an error that clients do not retry", async () => {
+  const found = await (await node.connect()).request("FindCoordinator", 3, { key: "tx", keyType: 1 });
+  expect([errorName(found.errorCode), found.errorMessage]).toEqual([
+    "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+    expect.stringContaining("transactions"),
+  ]);
+});
+
+test("values beyond the limits are rejected", async () => {
+  const client = await clientOf("limits");
+  const large = { protocols: [{ name: "range", metadata: new Uint8Array(KAFKA_GROUP_BYTES_MAX * 0.8) }] };
+  const wide = {
+    protocols: [{ name: "range", metadata: subscriptionTo(...Array.from({ length: GROUP_UNITS_MAX + 1 }, (_, at) => `t${at}`)) }],
+  };
+  const errors: string[] = [];
+  for (const fields of [{ groupId: "g".repeat(256) }, { groupId: ".." }, { groupInstanceId: "i".repeat(256) }, large, wide]) {
+    errors.push((await client.join(fields)).error);
+  }
+  expect(errors).toEqual(["INVALID_GROUP_ID", "INVALID_GROUP_ID", "INVALID_REQUEST", "GROUP_MAX_SIZE_REACHED", "GROUP_MAX_SIZE_REACHED"]);
+  expect(await client.commit({ 0: 2n ** 60n })).toBe("OFFSET_OUT_OF_RANGE");
+});

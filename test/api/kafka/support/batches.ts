@@ -1,0 +1,155 @@
+/** Builds and reads Kafka record batches for tests. */
+import { gzipSync, zstdCompressSync } from "node:zlib";
+import { snappyCompressor } from "hysnappy";
+import * as format from "../../../../src/api/kafka/records/batch-format.ts";
+import { COMPRESSIONS, type Compression, decompress } from "../../../../src/api/kafka/records/compression.ts";
+import { crc32c } from "../../../../src/api/kafka/records/crc32c.ts";
+import { encodeFetchBatch } from "../../../../src/api/kafka/records/fetch-batch.ts";
+import {
+  type BatchLimits,
+  type BatchProducer,
+  decodeProduceBatch,
+  type ProduceBatch,
+} from "../../../../src/api/kafka/records/produce-batch.ts";
+import type { PageSlice } from "../../../../src/engine/read/page-builder.ts";
+import { type NewRecords, PackedBatch, PackedRecords } from "../../../../src/engine/records/packed-records.ts";
+import type { NewRecord } from "../../../../src/engine/records/record.ts";
+import { encodePackedBatch, encodeRecordBatch } from "../../../../src/engine/records/record-batch.ts";
+import { RecordBatchView } from "../../../../src/engine/records/record-batch-view.ts";
+import { runInline, type Steps } from "../../../../src/lib/async/work-queue.ts";
+import { ByteWriter, concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
+
+export const TIMESTAMP_MS = 1_700_000_000_000;
+
+const snappyCompress = snappyCompressor();
+
+export interface BatchOptions {
+  readonly compression?: Compression;
+  readonly producer?: BatchProducer;
+  /** @default `TIMESTAMP_MS` for each record */
+  readonly timestampsMs?: readonly number[];
+}
+
+export interface FetchedRecord extends NewRecord {
+  readonly offset: number;
+  readonly timestampMs: number;
+}
+
+export function textRecord(value: string, key: string | null = null): NewRecord {
+  return { key: key === null ? null : utf8Encoder.encode(key), headers: [], body: utf8Encoder.encode(value) };
+}
+
+/** Without a background decompressor, the jobs never wait. */
+export function decodeNow(batch: Uint8Array | null, produceVersion = 12, limits?: BatchLimits): ProduceBatch {
+  return runInline(decodeProduceBatch(batch, produceVersion, limits) as Steps<ProduceBatch>);
+}
+
+export function decompressNow(codec: Exclude<Compression, "none">, input: Uint8Array, bytesMax: number): Uint8Array {
+  return runInline(decompress(codec, input, bytesMax) as Steps<Uint8Array>);
+}
+
+export function createTimesOf(records: NewRecords): number[] {
+  return storeRecords(records).flatMap(({ batch }) => {
+    const cursor = batch.cursorAt(batch.baseOffset);
+    const times = [cursor.createTimeMs];
+    while (cursor.next()) times.push(cursor.createTimeMs);
+    return times;
+  });
+}
+
+/** Each record in a stored batch of its own, with its create time. */
+function storeWithTimes(records: readonly NewRecord[], timestampsMs: readonly number[]): PageSlice[] {
+  return records.flatMap((record, offset) => {
+    const [slice] = storeRecords([record], offset);
+    if (slice === undefined) return [];
+    const { batch } = slice;
+    const extras = batch.bytes.subarray(batch.cursorAt(offset).extrasStart, batch.bodiesStart);
+    const meta = new ByteWriter(16 + extras.length);
+    for (const value of [0, record.body === null ? 0 : record.body.length + 1, 0]) meta.varint(value);
+    meta.bytes(extras);
+    const timeMs = timestampsMs[offset] ?? TIMESTAMP_MS;
+    const packed = new PackedBatch(1, meta.written(), batch.bodies(), batch.isPlain, { firstMs: timeMs, maxMs: timeMs });
+    return storeRecords(new PackedRecords([packed]), offset);
+  });
+}
+
+/** Stores records the way an append does. */
+export function storeRecords(records: NewRecords, baseOffset = 0, timestampMs = TIMESTAMP_MS): PageSlice[] {
+  let offset = baseOffset;
+  return (records instanceof PackedRecords ? records.batches : [records]).map((part) => {
+    const out = new ByteWriter();
+    if ("meta" in part) encodePackedBatch(out, offset, timestampMs, part);
+    else encodeRecordBatch(out, offset, timestampMs, part);
+    offset += part.length;
+    return { batch: new RecordBatchView(out.written()), from: offset - part.length, to: offset };
+  });
+}
+
+export function unpackRecords(records: NewRecords): NewRecord[] {
+  return storeRecords(records).flatMap(({ batch }) => [...batch.records()].map(({ key, headers, body }) => ({ key, headers, body })));
+}
+
+/** A batch as a producer sends it. */
+export function buildBatch(records: readonly NewRecord[], { compression = "none", producer, timestampsMs }: BatchOptions = {}): Uint8Array {
+  const plain = encodeFetchBatch(timestampsMs === undefined ? storeRecords(records) : storeWithTimes(records, timestampsMs));
+  return editBatch(withPayload(plain, compression, compress(compression, plain.subarray(format.RECORDS_AT))), (header) => {
+    if (producer === undefined) return;
+    header.setBigInt64(format.PRODUCER_ID_AT, producer.producerId);
+    header.setInt16(format.PRODUCER_EPOCH_AT, producer.producerEpoch);
+    header.setInt32(format.BASE_SEQUENCE_AT, producer.baseSequence);
+  });
+}
+
+/** Returns an edited copy with a correct checksum. */
+export function editBatch(batch: Uint8Array, edit: (view: DataView) => void): Uint8Array {
+  const copy = new Uint8Array(batch);
+  const view = new DataView(copy.buffer);
+  edit(view);
+  view.setUint32(format.CRC_AT, crc32c(copy.subarray(format.ATTRIBUTES_AT)));
+  return copy;
+}
+
+/** Returns a batch with the same header, and any bytes in place of its records. */
+export function withPayload(batch: Uint8Array, compression: Compression, payload: Uint8Array): Uint8Array {
+  return editBatch(concatBytes([batch.subarray(0, format.RECORDS_AT), payload]), (view) => {
+    view.setInt32(format.LENGTH_AT, view.byteLength - format.LEADER_EPOCH_AT);
+    view.setInt16(format.ATTRIBUTES_AT, COMPRESSIONS.indexOf(compression));
+  });
+}
+
+/** The records in a Fetch response. Like a consumer, ignores a partial batch at the end. */
+export function readFetchedRecords(bytes: Uint8Array | null): FetchedRecord[] {
+  const fetched: FetchedRecord[][] = [];
+  for (let rest = Buffer.from(bytes ?? []); rest.length >= format.RECORDS_AT; ) {
+    const size = format.LEADER_EPOCH_AT + rest.readInt32BE(format.LENGTH_AT);
+    if (size > rest.length) break;
+    const baseOffset = Number(rest.readBigInt64BE(0));
+    // The checksum does not cover the base offset.
+    const batch = rest.subarray(0, size).fill(0, 0, format.LENGTH_AT);
+    const { records } = decodeNow(batch, 12, { batchBytesMax: size, decompressedBytesMax: 2 ** 28 });
+    const timestampsMs = createTimesOf(records);
+    fetched.push(unpackRecords(records).map((record, i) => ({ ...record, offset: baseOffset + i, timestampMs: timestampsMs[i] ?? -1 })));
+    rest = rest.subarray(size);
+  }
+  return fetched.flat();
+}
+
+export function compress(compression: Compression, bytes: Uint8Array): Uint8Array {
+  if (compression === "gzip") return gzipSync(bytes);
+  if (compression === "zstd") return zstdCompressSync(bytes);
+  if (compression === "snappy") return snappyCompress(bytes);
+  if (compression === "none") return bytes;
+  const blockBytes = 65_536;
+  const blocks = Array.from({ length: Math.ceil(bytes.length / blockBytes) }, (_, i) =>
+    bytes.subarray(i * blockBytes, (i + 1) * blockBytes),
+  );
+  return lz4Frame(blocks, { isCompressed: false });
+}
+
+/** An LZ4 frame of blocks that are already encoded. Each may decode to 64 KiB. */
+export function lz4Frame(blocks: readonly Uint8Array[], { isCompressed = true, flags = 0x60 } = {}): Uint8Array {
+  const descriptor = Uint8Array.of(flags, 0x40);
+  const word = (value: number): Uint8Array => new Uint8Array(Uint32Array.of(value).buffer);
+  const body = blocks.flatMap((block) => [word(block.length + (isCompressed ? 0 : 2 ** 31)), block]);
+  return concatBytes([word(0x184d2204), descriptor, Uint8Array.of(Bun.hash.xxHash32(descriptor) >>> 8), ...body, word(0)]);
+}

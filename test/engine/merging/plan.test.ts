@@ -1,0 +1,221 @@
+import { describe, expect, test } from "bun:test";
+import { type CompactionLimits, type CompactionPlan, depthOf, planCompaction } from "../../../src/engine/merging/plan.ts";
+import { OFFSET_MAX } from "../../../src/lib/limits.ts";
+import type { ObjectSummary, RecordPosition } from "../../../src/metadata/commands/command.ts";
+import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
+import { comparePositions } from "../../../src/metadata/tables/object-index.ts";
+import { RandomRecords } from "../records/record-fixtures.ts";
+
+const LIMITS: CompactionLimits = { depthMax: 8, inputsMax: 64, inputBytesMax: 1000, smallBytes: 0, levelMax: 20 };
+
+function entryOf(objectId: number, summary: Partial<ObjectSummary>, liveIndex = objectId): ObjectEntry {
+  return {
+    objectId,
+    random: "0",
+    state: "live",
+    preparedBy: { nodeId: 1, nodeEpoch: 1 },
+    preparedUntilMs: 0,
+    summary: { objectId, level: 0, sizeBytes: 10, streamCount: 1, recordCount: 1, first: at(1), last: at(9), ...summary },
+    liveIndex,
+    destroyedIndex: null,
+    destroyedAtMs: null,
+  };
+}
+
+function at(streamId: number, offset = 0): RecordPosition {
+  return { streamId, offset };
+}
+
+function many(count: number, summary: (at: number) => Partial<ObjectSummary>): ObjectEntry[] {
+  return Array.from({ length: count }, (_, i) => entryOf(i + 1, summary(i)));
+}
+
+function idsOf(plan: CompactionPlan | null): number[] {
+  return plan === null ? [] : plan.inputs.map(({ objectId }) => objectId);
+}
+
+describe("planning level 0", () => {
+  test("seven objects are left alone, eight are merged into level 1", () => {
+    expect(
+      planCompaction(
+        many(7, () => ({})),
+        LIMITS,
+      ),
+    ).toBeNull();
+    const plan = planCompaction(
+      many(8, () => ({})),
+      LIMITS,
+    );
+    expect(plan).toMatchObject({ outputLevel: 1, reason: "level_0" });
+    expect(idsOf(plan)).toEqual([1, 2, 3, 4, 5, 6, 7, 8]);
+  });
+
+  test("takes the oldest commits first, whatever their ids, up to the count and byte limits but at least two", () => {
+    const objects = Array.from({ length: 100 }, (_, i) => entryOf(i + 1, {}, 1000 - i));
+    expect(idsOf(planCompaction(objects, LIMITS))).toEqual(Array.from({ length: 64 }, (_, i) => 100 - i));
+    expect(idsOf(planCompaction(objects, { ...LIMITS, inputBytesMax: 35 }))).toEqual([100, 99, 98]);
+    expect(idsOf(planCompaction(objects, { ...LIMITS, inputBytesMax: 1 }))).toEqual([100, 99]);
+  });
+
+  test("ignores objects that are prepared, destroyed or unusable", () => {
+    const objects = many(10, () => ({})).map((entry, i): ObjectEntry => {
+      if (i === 0) return { ...entry, state: "prepared", summary: null };
+      return i === 1 ? { ...entry, state: "destroyed" } : entry;
+    });
+    expect(idsOf(planCompaction(objects, LIMITS))).toEqual([3, 4, 5, 6, 7, 8, 9, 10]);
+    const known = { isUnusable: ({ objectId }: ObjectEntry) => objectId === 5, isDense: () => false };
+    expect(planCompaction(objects, LIMITS, known)).toBeNull();
+  });
+});
+
+describe("planning deeper levels", () => {
+  test("leaves any number of disjoint objects alone, and merges eight that cover one position into the next level", () => {
+    const run = many(100, (i) => ({ level: 1, first: at(i, 0), last: at(i, 9) }));
+    expect(planCompaction(run, LIMITS)).toBeNull();
+    const over = Array.from({ length: 7 }, (_, i) => entryOf(200 + i, { level: 1, first: at(40, 5), last: at(60, 0) }));
+    const plan = planCompaction([...run, ...over], LIMITS);
+    expect(plan).toMatchObject({ outputLevel: 2, reason: "depth" });
+    expect(idsOf(plan)).toEqual([41, 200, 201, 202, 203, 204, 205, 206]);
+    expect(planCompaction([...run, ...over.slice(1)], LIMITS)).toBeNull();
+  });
+
+  test("adjacent offsets do not overlap, but equal offsets do", () => {
+    const limits = { ...LIMITS, depthMax: 2 };
+    const low = entryOf(1, { level: 1, first: at(5, 0), last: at(5, 9) });
+    const high = (offset: number) => entryOf(2, { level: 1, first: at(5, offset), last: at(OFFSET_MAX, OFFSET_MAX) });
+    expect(planCompaction([low, high(10)], limits)).toBeNull();
+    expect(idsOf(planCompaction([low, high(9)], limits))).toEqual([1, 2]);
+  });
+
+  test("objects of other levels do not count towards the depth", () => {
+    expect(
+      planCompaction(
+        many(14, (i) => ({ level: 1 + (i % 2) })),
+        LIMITS,
+      ),
+    ).toBeNull();
+  });
+
+  test("objects of the last level are merged within it", () => {
+    expect(
+      planCompaction(
+        many(8, () => ({ level: 20 })),
+        LIMITS,
+      ),
+    ).toMatchObject({ outputLevel: 20 });
+  });
+
+  test("merges adjacent small objects within their level, but not across a large one", () => {
+    const limits = { ...LIMITS, smallBytes: 50 };
+    const small = (i: number) => ({ level: 3, first: at(i), last: at(i, 9) });
+    const plan = planCompaction(many(9, small), limits);
+    expect(plan).toMatchObject({ outputLevel: 3, reason: "small" });
+    expect(idsOf(plan)).toEqual([1, 2, 3, 4, 5, 6, 7, 8]);
+    expect(
+      planCompaction(
+        many(14, (i) => ({ ...small(i), sizeBytes: i === 7 ? 50 : 10 })),
+        limits,
+      ),
+    ).toBeNull();
+  });
+});
+
+/** Simulates plans on summaries alone. The outputs are a run over the inputs' range and are no larger than the inputs. */
+class PlanModel {
+  objects: ObjectEntry[] = [];
+  written = 0;
+  uploaded = 0;
+  #nextId = 1;
+
+  constructor(
+    private readonly chance: RandomRecords,
+    private readonly limits: CompactionLimits,
+    private readonly objectBytes: number,
+  ) {}
+
+  add(level: number, first: RecordPosition, last: RecordPosition, sizeBytes: number): void {
+    const objectId = this.#nextId++;
+    if (level === 0) this.uploaded += sizeBytes;
+    this.objects.push(entryOf(objectId, { level, first, last, sizeBytes }));
+  }
+
+  /** Executes the next plan and returns whether there was one. */
+  step(): boolean {
+    const plan = planCompaction(this.objects, this.limits);
+    if (plan === null) return false;
+    const { inputs, outputLevel } = plan;
+    expect(inputs.length).toBeGreaterThanOrEqual(2);
+    expect(inputs.length).toBeLessThanOrEqual(this.limits.inputsMax);
+    expect(new Set(inputs).size).toBe(inputs.length);
+    for (const input of inputs) expect(this.objects).toContain(input);
+    expect(new Set(inputs.map(({ summary }) => summary?.level)).size).toBe(1);
+    const bytes = inputs.reduce((sum, { summary }) => sum + (summary?.sizeBytes ?? 0), 0);
+    if (inputs.length > 2) expect(bytes).toBeLessThanOrEqual(this.limits.inputBytesMax);
+    this.objects = this.objects.filter((entry) => !inputs.includes(entry));
+    const positions = inputs.flatMap(({ summary }) => (summary === null ? [] : [summary.first, summary.last])).sort(comparePositions);
+    this.#putRun(outputLevel, positions, bytes);
+    this.written += bytes;
+    return true;
+  }
+
+  /** Splits the inputs' range at some of their boundary positions. */
+  #putRun(level: number, positions: readonly RecordPosition[], bytes: number): void {
+    const [lowest, highest] = [positions[0] ?? at(0), positions.at(-1) ?? at(0)];
+    const count = Math.max(1, Math.ceil(bytes / this.objectBytes));
+    let first = lowest;
+    for (let i = 0; i < count; i++) {
+      const cut = positions[Math.floor((positions.length * (i + 1)) / count)];
+      const isLast = i === count - 1 || cut === undefined || comparePositions(cut, first) < 0 || comparePositions(cut, highest) >= 0;
+      const last = isLast ? highest : cut;
+      this.add(level, first, last, Math.floor(bytes / count) * (this.chance.happens(0.2) ? 0.1 : 1));
+      if (isLast) return;
+      first = at(last.streamId, last.offset + 1);
+    }
+  }
+
+  depths(): number[] {
+    const levels = Map.groupBy(this.objects, ({ summary }) => summary?.level ?? 0);
+    return [...levels].filter(([level]) => level > 0).map(([, entries]) => depthOf(entries.flatMap(({ summary }) => summary ?? [])));
+  }
+
+  levelCount(): number {
+    return Math.max(...this.objects.map(({ summary }) => summary?.level ?? 0));
+  }
+}
+
+describe("planning over any layout", () => {
+  test("terminates with level 0 and every depth below the limit, and rewrites each byte about once per level", () => {
+    for (let seed = 1; seed <= 60; seed++) {
+      const chance = new RandomRecords(seed);
+      const limits = { ...LIMITS, depthMax: 2 + chance.below(7), inputBytesMax: 200 + chance.below(3000), smallBytes: chance.below(40) };
+      const model = new PlanModel(chance, limits, 100);
+      const uploads = 20 + chance.below(300);
+      let plans = 0;
+      for (let upload = 0; upload < uploads; upload++) {
+        const first = chance.below(1000);
+        const width = chance.happens(0.5) ? chance.below(20) : chance.below(1000);
+        model.add(0, at(first, upload * 10), at(first + width, upload * 10 + 9), 1 + chance.below(100));
+        // Sometimes planning falls behind.
+        if (chance.happens(0.9)) while (model.step()) plans += 1;
+        expect(plans).toBeLessThan(uploads * 20);
+      }
+      while (model.step()) plans += 1;
+      for (const depth of model.depths()) expect(depth).toBeLessThan(limits.depthMax);
+      expect(model.objects.filter(({ summary }) => summary?.level === 0).length).toBeLessThan(limits.depthMax);
+      expect(model.written / model.uploaded).toBeLessThanOrEqual(model.levelCount() + 1);
+      // Positions at the edges of runs count twice, so a level may fill with half as many objects of the previous level.
+      if (limits.depthMax < 4) continue;
+      expect(model.levelCount()).toBeLessThanOrEqual(2 + Math.ceil(Math.log(uploads) / Math.log(limits.depthMax / 2)));
+    }
+  });
+
+  test("with the server's limits, 5,000 uploads that span all streams are rewritten fewer than five times each", () => {
+    const model = new PlanModel(new RandomRecords(5), { ...LIMITS, inputBytesMax: 1024, smallBytes: 8 }, 64);
+    for (let upload = 0; upload < 5000; upload++) {
+      model.add(0, at(1, upload), at(1000, upload), 1 + (upload % 16));
+      while (model.step());
+    }
+    expect(model.written / model.uploaded).toBeLessThan(5);
+    for (const depth of model.depths()) expect(depth).toBeLessThan(8);
+  });
+});

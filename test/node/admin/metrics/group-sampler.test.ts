@@ -1,0 +1,61 @@
+import { expect, test } from "bun:test";
+import { unavailable } from "../../../../src/lib/errors.ts";
+import {
+  GROUP_SAMPLE_INTERVAL_MS,
+  GROUPS_SAMPLED_MAX,
+  GroupSampler,
+  type SampledCore,
+} from "../../../../src/node/admin/metrics/group-sampler.ts";
+import { ManualClock, settled } from "../../../support/manual-clock.ts";
+import { startMemoryCore } from "../../../support/memory-core.ts";
+import { silentLog } from "../../../support/silent-log.ts";
+import { record } from "../../../support/test-node.ts";
+
+async function pass(clock: ManualClock, ms: number) {
+  for (let passed = 0; passed <= ms; passed += 1000) await clock.advance(1000);
+}
+
+test("a group without members keeps its lag, and sampling does not renew the TTL of its stream", async () => {
+  const clock = new ManualClock();
+  const core = await startMemoryCore(clock);
+  const sampler = new GroupSampler(clock, silentLog, () => core);
+  sampler.start();
+  const stream = { name: "/jobs", contentType: "text/plain", ttlSeconds: 120n, expiresAtMs: null, isClosed: false, fork: null };
+  await settled(core.streams.create({ ...stream, records: ["a", "b", "c"].map((body) => record(body)) }));
+  await settled(core.groups.commit("workers", [{ unit: "/jobs", position: 1, metadata: null, streamId: null }], null));
+  await pass(clock, 90_000);
+  expect(sampler.latest).toEqual({ groups: [{ group: "workers", memberCount: 0, lag: 2 }], isTruncated: false });
+  await pass(clock, 60_000);
+  expect(core.metadata.view.streamByName("/jobs")).toBeNull();
+  await settled(core.groups.delete("workers"));
+  await pass(clock, GROUP_SAMPLE_INTERVAL_MS);
+  expect(sampler.latest.groups).toEqual([]);
+  sampler.stop();
+});
+
+test("only a bounded number of this node's groups are sampled, and an unknown lag is not reported as a smaller one", async () => {
+  const names = ["elsewhere", "moving", "partial", ...Array.from({ length: GROUPS_SAMPLED_MAX }, (_, at) => `z${at}`)];
+  const describe = async (group: string) => {
+    if (group === "moving") throw unavailable("it is moving");
+    return { members: [{}], units: [{ lag: 2 }, { lag: group === "partial" ? null : 3 }] };
+  };
+  const core = {
+    isReady: true,
+    metadata: {
+      view: { listStreams: (prefix: string, _: null, limit: number) => names.slice(0, limit).map((name) => ({ name: prefix + name })) },
+    },
+    router: { route: (name: string) => ({ kind: name.endsWith("elsewhere") ? "elsewhere" : "here" }) },
+    groups: { describe },
+  } as unknown as SampledCore;
+  const clock = new ManualClock();
+  const sampler = new GroupSampler(clock, silentLog, () => core);
+  sampler.start();
+  await pass(clock, GROUP_SAMPLE_INTERVAL_MS);
+  sampler.stop();
+  const { groups, isTruncated } = sampler.latest;
+  expect(groups.slice(0, 2)).toEqual([
+    { group: "partial", memberCount: 1, lag: null },
+    { group: "z0", memberCount: 1, lag: 5 },
+  ]);
+  expect([groups.length, isTruncated]).toEqual([GROUPS_SAMPLED_MAX - 2, true]);
+});

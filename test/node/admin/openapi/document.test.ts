@@ -1,0 +1,207 @@
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { Validator } from "@seriousme/openapi-schema-validator";
+import type { TSchema } from "@sinclair/typebox";
+import { Value } from "@sinclair/typebox/value";
+import {
+  durableStreamsAppendHeaders,
+  durableStreamsCreateHeaders,
+  durableStreamsReadQuery,
+} from "../../../../src/api/http/durable-streams/schemas.ts";
+import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../../../src/api/http/pico/schemas.ts";
+import { DURABLE_STREAMS_PATHS, durableStreamsOperations } from "../../../../src/node/admin/openapi/streams/durable-streams.ts";
+import { picoOperations } from "../../../../src/node/admin/openapi/streams/pico.ts";
+import { adminRoutes } from "../../../../src/node/admin/routes/all.ts";
+import type { CompiledFields } from "../../../../src/wire/schema-check.ts";
+import { openAdmin, type TestAdmin, testAdminContext } from "../../../support/admin-listener.ts";
+import { listenTo, type TestListeners, testContext } from "../../../support/test-listener.ts";
+import { TestNode } from "../../../support/test-node.ts";
+
+const METHODS = ["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH"];
+
+interface Parameter {
+  readonly name: string;
+  readonly in: string;
+  readonly description: string;
+  readonly schema: { readonly pattern?: string };
+}
+
+interface Operation {
+  readonly operationId: string;
+  readonly summary: string;
+  readonly description: string;
+  readonly parameters?: readonly Parameter[];
+  readonly responses: Readonly<Record<string, { readonly description: string }>>;
+}
+
+interface Document {
+  readonly openapi: string;
+  readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>;
+  readonly components: { readonly schemas: Readonly<Record<string, unknown>> };
+}
+
+const toOpenApiPath = (path: string) => path.replace(/:(\w+)/g, "{$1}");
+
+const { routes } = adminRoutes(testAdminContext().service);
+const streamOperations = [...picoOperations(), ...durableStreamsOperations()];
+const served = [...routes, ...streamOperations].map(
+  ({ method, path }) => [`${method} ${toOpenApiPath(path)}`, method, toOpenApiPath(path)] as const,
+);
+
+let admin: TestAdmin;
+let node: TestNode;
+let listeners: TestListeners;
+let document: Document;
+const stopping = new AbortController();
+
+beforeAll(async () => {
+  node = await new TestNode().start(1);
+  listeners = listenTo(node.streams);
+  admin = openAdmin({ source: { durableStreamsUrl: () => listeners.durableStreams, stream: async () => null } });
+  admin.pico.open(testContext(node.streams, stopping.signal));
+  document = (await (await fetch(`${admin.address}/openapi.json`)).json()) as Document;
+});
+afterAll(async () => {
+  stopping.abort();
+  await listeners.stop();
+  await admin.listener.stop(0);
+  node.kill();
+});
+
+test("the document is valid OpenAPI 3.1", async () => {
+  expect(document.openapi).toBe("3.1.0");
+  const { valid, errors } = await new Validator().validate({ ...document });
+  expect({ valid, errors }).toEqual({ valid: true, errors: undefined });
+});
+
+test("the document lists exactly the operations that are served", async () => {
+  for (const [path, item] of Object.entries(document.paths)) {
+    const isDurableStreams = DURABLE_STREAMS_PATHS.includes(path);
+    const base = isDurableStreams ? listeners.durableStreams : admin.address;
+    for (const method of METHODS) {
+      // Only a 405 shows that a method is not served, so the stream does not have to exist.
+      const { status } = await fetch(base + path.replace("{name}", "not-there").replace("{id}", "7"), { method });
+      const isDescribed = method.toLowerCase() in item || (method === "HEAD" && "get" in item);
+      const isReserved = path === "/pico" || path.endsWith("/_streams/{name}") || path.endsWith("/_sys/topics/{name}");
+      if (isDescribed) expect({ path, method, status }).not.toMatchObject({ status: 405 });
+      // The stream protocols have their own statuses for unsupported methods on paths that are not stream names.
+      else if (isReserved) expect([400, 404, 405]).toContain(status);
+      else expect({ path, method, status }).toMatchObject({ status: 405 });
+    }
+  }
+  const described = Object.entries(document.paths).flatMap(([path, item]) =>
+    Object.keys(item).flatMap((method) => (method === "servers" ? [] : [`${method.toUpperCase()} ${path}`])),
+  );
+  expect(described.sort()).toEqual(served.map(([name]) => name).sort());
+});
+
+test("the Durable Streams operations are omitted if that listener is off", async () => {
+  const other = openAdmin();
+  const { paths } = (await (await fetch(`${other.address}/openapi.json`)).json()) as Document;
+  expect(Object.keys(paths)).not.toContain("/{name}");
+  await other.listener.stop(0);
+});
+
+test.each(served)("%s has a summary, and describes itself, its parameters and its responses", (_, method, path) => {
+  const operation = document.paths[path]?.[method.toLowerCase()];
+  expect(operation?.summary).toMatch(/^[A-Z].*[^.]$/);
+  expect(operation?.description).toMatch(/\.$/);
+  const { parameters = [], responses = {} } = operation ?? {};
+  for (const parameter of parameters) expect(parameter.description).toMatch(/\.$/);
+  expect(path.includes("{")).toBe(parameters.some((parameter) => parameter.in === "path"));
+  for (const response of Object.values(responses)) expect(response.description).not.toMatch(/^$|^Response for status/);
+  expect(Object.keys(responses).some((status) => status.startsWith("2"))).toBe(true);
+});
+
+test.each(routes.map((route) => [route.method, route.path, route] as const))(
+  "the examples of %s %s match their schemas",
+  (_method, _path, route) => {
+    const { body, response } = route.hooks as { body?: TSchema; response: Record<string, TSchema> };
+    expect(Object.keys(response)).toEqual(expect.arrayContaining(["403", "500"]));
+    const { 204: _bodyless, ...withBody } = response;
+    for (const schema of [...Object.values(withBody), ...(body === undefined ? [] : [body])])
+      expectValidExample(schema, schema.examples?.[0]);
+  },
+);
+
+test.each(streamOperations.map(({ method, path, spec: about }) => [method, path, about] as const))(
+  "the examples of %s %s match their schemas",
+  (_method, _path, about) => {
+    for (const { schema, example } of Object.values(about.responses)) if (schema !== undefined) expectValidExample(schema, example);
+  },
+);
+
+function expectValidExample(schema: TSchema, example: unknown): void {
+  expect(example).toBeDefined();
+  if (!Value.Check(schema, example)) expect([...Value.Errors(schema, example)]).toEqual([]);
+}
+
+test("the admin operations and schemas keep the ids that generated clients use", () => {
+  const ids = routes.map(({ method, path }) => document.paths[toOpenApiPath(path)]?.[method.toLowerCase()]?.operationId);
+  expect(ids).toEqual(
+    expect.arrayContaining([
+      "getHealth",
+      "getReady",
+      "getAdminCluster",
+      "getAdminNodes",
+      "postAdminNodesId",
+      "deleteAdminNodesId",
+      "postAdminTransfer",
+      "getAdminStreamsName",
+      "getAdminScrub",
+      "postAdminScrub",
+      "getAdminGc",
+      "postAdminGc",
+      "getAdminActivity",
+      "getMetrics",
+      "getOpenapiJson",
+    ]),
+  );
+  expect(Object.keys(document.components.schemas)).toEqual(
+    expect.arrayContaining([
+      "AdminError",
+      "Ready",
+      "Cluster",
+      "Node",
+      "Nodes",
+      "SlotsOrder",
+      "RemovedNode",
+      "TransferOrder",
+      "Transfer",
+      "Stream",
+      "Scrub",
+      "ScrubOrder",
+      "Gc",
+      "GcOrder",
+      "Activity",
+      "OpenApi",
+    ]),
+  );
+});
+
+test("the document contains no Elysia options, and allows new fields in responses", () => {
+  expect(JSON.stringify(document)).not.toContain("noValidate");
+  for (const name of ["Cluster", "Nodes", "Stream", "Activity"]) {
+    expect(JSON.stringify(document.components.schemas[name])).not.toContain("additionalProperties");
+  }
+});
+
+describe("the parameters of the stream protocols", () => {
+  const parts: readonly (readonly [string, string, CompiledFields<Record<string, TSchema>>])[] = [
+    ["put", "/pico/{name}", picoCreateHeaders],
+    ["post", "/pico/{name}", picoAppendHeaders],
+    ["get", "/pico/{name}", picoReadQuery],
+    ["get", "/pico", picoListQuery],
+    ["put", "/{name}", durableStreamsCreateHeaders],
+    ["post", "/{name}", durableStreamsAppendHeaders],
+    ["get", "/{name}", durableStreamsReadQuery],
+  ];
+  test.each(parts)("%s %s documents every parameter that it validates", (method, path, part) => {
+    const parameters = document.paths[path]?.[method]?.parameters ?? [];
+    for (const [name, schema] of Object.entries(part.schema.properties)) {
+      if (name === "content-type") continue;
+      const described = parameters.find((parameter) => parameter.name.toLowerCase() === name);
+      expect(described?.description).toStartWith(schema.title ?? "?");
+      expect(described?.schema.pattern).toBe(schema.pattern);
+    }
+  });
+});

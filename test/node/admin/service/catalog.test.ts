@@ -1,0 +1,67 @@
+import { expect, test } from "bun:test";
+import { describeCatalog } from "../../../../src/node/admin/service/catalog.ts";
+import type { NodeCore } from "../../../../src/node/core/node-core.ts";
+import type { CatalogRequest } from "../../../../src/services/streams/listing/catalog.ts";
+import { SESSION_IDLE_MS } from "../../../../src/services/streams/sessions/session-table.ts";
+import { append, create, entryOf, NodeGroup, ownerOf } from "../../../services/ownership/node-group.ts";
+import { settled } from "../../../support/manual-clock.ts";
+
+const EVERYTHING: CatalogRequest = { allowed: [{ prefix: "" }], prefix: "/", search: "", hasFolders: false, after: null, limit: 100 };
+
+async function itemsOf(group: NodeGroup, node: NodeCore) {
+  return (await settled(describeCatalog(node, group.clock, EVERYTHING))).items;
+}
+
+test("counts an idle stream's records without opening it or renewing its TTL", async () => {
+  using group = new NodeGroup();
+  const node = await group.start(1);
+  await create(node, "/empty");
+  await create(node, "/idle", ["a", "b", "c"], 100n);
+  const lastWriteAtMs = await node.engine.timestampAt(entryOf(node, "/idle"), 2);
+  await settled(node.streams.trim("/idle", 1n));
+  const expected = [
+    { name: "/empty", records: 0, lastWriteAtMs: null },
+    { name: "/idle", records: 2, lastWriteAtMs, ttlSeconds: 100n },
+  ];
+  await settled(node.engine.uploadNow());
+  await group.clock.advance(SESSION_IDLE_MS / 2);
+  expect(await itemsOf(group, node)).toMatchObject(expected);
+  await group.until("the sessions are dropped", () => node.streams.sessionCount === 0, SESSION_IDLE_MS);
+  expect(await itemsOf(group, node)).toMatchObject(expected);
+  expect(node.streams.sessionCount).toBe(0);
+  await group.clock.advance(lastWriteAtMs + 101_000 - node.metadata.databaseNowMs());
+  expect(await itemsOf(group, node)).toMatchObject([{ name: "/empty" }]);
+});
+
+test("counts an unowned stream's records without acquiring it", async () => {
+  using group = new NodeGroup();
+  const node = await group.start(1);
+  await create(node, "/released", ["a", "b"]);
+  await settled(node.streams.release([entryOf(node, "/released").streamId]));
+  expect(await itemsOf(group, node)).toMatchObject([{ records: 2 }]);
+  expect(ownerOf(node, "/released")).toBeNull();
+});
+
+test("sums a topic's segments, including sealed ones", async () => {
+  using group = new NodeGroup();
+  const node = await group.start(1);
+  const shape = { minSegments: 1, maxSegments: 4 };
+  await settled(node.topics.create({ name: "/topic", contentType: "text/plain", retention: undefined, shape }));
+  await append(node, "segment 0 of /topic", "a");
+  await settled(node.topics.reshape("/topic", [0]));
+  await group.clock.advance(1000);
+  await append(node, "segment 2 of /topic", "b");
+  const lastWriteAtMs = await node.engine.timestampAt(entryOf(node, "segment 2 of /topic"), 0);
+  expect(await itemsOf(group, node)).toMatchObject([{ kind: "elastic", name: "/topic", partitions: 2, records: 2, lastWriteAtMs }]);
+});
+
+test("reports no count for a stream whose owner cannot be reached, and still counts the others", async () => {
+  using group = new NodeGroup();
+  const [first, second] = [await group.start(1), await group.start(2)];
+  await create(first, "/here", ["a"]);
+  await create(second, "/there", ["a"]);
+  expect(await itemsOf(group, first)).toMatchObject([
+    { name: "/here", records: 1 },
+    { name: "/there", records: null, lastWriteAtMs: null },
+  ]);
+});

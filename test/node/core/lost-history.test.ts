@@ -1,0 +1,339 @@
+/** Starts nodes on a database that has been rolled back to an earlier state. */
+import type { Database } from "bun:sqlite";
+import { expect, test } from "bun:test";
+import { encodeMarker, listMarkers, markerKey } from "../../../src/engine/gc/markers.ts";
+import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
+import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
+import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
+import { PicoError } from "../../../src/lib/errors.ts";
+import { LOG_POLL_MS } from "../../../src/metadata/limits.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
+import { LOST_HISTORY_MARK_MS, NodeCore } from "../../../src/node/core/node-core.ts";
+import { MemoryDirectory } from "../../engine/wal/stores/memory-directory.ts";
+import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
+import { codeOf } from "../../support/code-of.ts";
+import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
+import { FaultyStore, failure } from "../../support/faulty-store.ts";
+import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { noted } from "../../support/noted-log.ts";
+import { SeededRandom } from "../../support/seeded-random.ts";
+import { bodiesOf, record } from "../../support/test-node.ts";
+
+const create = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null, isClosed: false, fork: null };
+
+class Host {
+  readonly clock = new ManualClock();
+  readonly store = new FaultyStore(this.clock);
+  readonly database = new MemoryDatabase(this.clock);
+  readonly noted = noted();
+  #seed = 0;
+
+  walOf(_nodeId: number): Promise<WalStore> {
+    return Promise.resolve(new ObjectWal(this.store, "c"));
+  }
+
+  async open(acceptsMissing = false, nodeId = 1): Promise<NodeCore> {
+    const wal = await settled(this.walOf(nodeId));
+    return settled(
+      NodeCore.open({
+        clock: this.clock,
+        random: new SeededRandom(++this.#seed),
+        log: this.noted.log,
+        sql: new MemorySqlStore(this.database),
+        store: this.store,
+        wal,
+        settings: coreSettings({ acceptsMissing, nodeId }),
+        incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
+      }),
+    );
+  }
+
+  async start(acceptsMissing = false, nodeId = 1): Promise<NodeCore> {
+    await this.clock.advance(10);
+    const core = await this.open(acceptsMissing, nodeId);
+    await settled(core.start(NO_ADDRESSES));
+    return core;
+  }
+
+  /** Tries to start a node. Returns the error code, or null if it started. */
+  async tryStart(acceptsMissing = false, nodeId = 1): Promise<string | null> {
+    await this.clock.advance(10);
+    const core = await this.open(acceptsMissing, nodeId);
+    const code = await settled(codeOf(() => core.start(NO_ADDRESSES)));
+    core.abandon();
+    return code;
+  }
+
+  /** Rolls the database back under a running node, which then stops. */
+  async rollBack(dump: () => void, core: NodeCore): Promise<void> {
+    dump();
+    await this.clock.advance(1000);
+    expect(await settled(core.failed)).toMatchObject({ code: "corrupt" });
+  }
+}
+
+/** Each node has a WAL on its own disk. */
+class LocalWalHost extends Host {
+  readonly #disks = new Map<number, MemoryDirectory>();
+
+  override walOf(nodeId: number): Promise<WalStore> {
+    const directory = this.#disks.get(nodeId) ?? new MemoryDirectory();
+    this.#disks.set(nodeId, directory);
+    directory.kill();
+    return LocalDiskWal.open({ directory, random: new SeededRandom(nodeId), firstFileBytes: 4 * 4096, fileBytes: 8 * 4096 });
+  }
+}
+
+/** Takes a dump, and returns a function that restores the database to it. */
+function dumpOf({ database }: MemoryDatabase): () => void {
+  const tables = namesOf(database).map((name) => ({ name, rows: database.query<unknown, []>(`SELECT * FROM "${name}"`).values() }));
+  return database.transaction(() => {
+    for (const { name, rows } of tables) {
+      database.run(`DELETE FROM "${name}"`);
+      for (const row of rows) database.query(`INSERT INTO "${name}" VALUES (${row.map(() => "?").join()})`).run(...(row as string[]));
+    }
+  });
+}
+
+function namesOf(database: Database): string[] {
+  return database
+    .query<{ name: string }, []>("SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'")
+    .all()
+    .map(({ name }) => name);
+}
+
+async function append(core: NodeCore, name: string, text: string): Promise<void> {
+  const request = { name, close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
+  await settled(core.streams.append({ ...request, records: [record(text)] }));
+}
+
+async function bodies(core: NodeCore, name: string, from: number | "start" = "start"): Promise<string[]> {
+  return bodiesOf(await settled(core.streams.read({ name, from, recordsMax: 0, bytesMax: 100_000 })));
+}
+
+/** Rolls the database back to a dump taken while the node was running. `newest` restores the state before the rollback. */
+async function rolledBackHost(commands = 3) {
+  const host = new Host();
+  const core = await host.start();
+  await settled(core.streams.create({ ...create, name: "/known", records: [record("1")] }));
+  const dump = dumpOf(host.database);
+  await append(core, "/known", "2");
+  await settled(core.streams.create({ ...create, name: "/lost", records: [record("x")] }));
+  for (let more = 1; more < commands; more++) await settled(core.metadata.propose({ type: "reserve_ids" }).outcome);
+  const newest = dumpOf(host.database);
+  const lostIds = core.metadata.nextIds;
+  await host.rollBack(dump, core);
+  return { host, newest, lostIds };
+}
+
+test("after a rollback, the node writes a marker and startup fails until the newest database is back", async () => {
+  const { host, newest } = await rolledBackHost();
+  for (let tries = 0; tries < 2; tries++) expect(await host.tryStart()).toBe("corrupt");
+  newest();
+  const core = await host.start();
+  expect([await bodies(core, "/known"), await bodies(core, "/lost")]).toEqual([["1", "2"], ["x"]]);
+  core.abandon();
+});
+
+test("an unresponsive store delays the node's stop after a rollback only briefly", async () => {
+  const host = new Host();
+  const core = await host.start();
+  const dump = dumpOf(host.database);
+  await settled(core.streams.create({ ...create, name: "/lost", records: [] }));
+  host.store.onCreate = () => new Promise(() => {});
+  dump();
+  await host.clock.advance(1000 + LOST_HISTORY_MARK_MS);
+  expect(await settled(core.failed)).toMatchObject({ code: "corrupt" });
+});
+
+test("after one start with --accept-missing, later starts are normal, no id is reused, and the abandoned database is rejected", async () => {
+  // The marker of the lost history may be at the index of any row that startup writes.
+  for (const commands of [1, 2, 3, 4, 20]) {
+    const { host, newest, lostIds } = await rolledBackHost(commands);
+    const first = await host.start(true);
+    const { nextStreamId, nextObjectId } = first.metadata.nextIds;
+    expect(nextStreamId).toBeGreaterThan(lostIds.nextStreamId);
+    expect(nextObjectId).toBeGreaterThan(lostIds.nextObjectId);
+    expect(await bodies(first, "/known")).toEqual(["1", "2"]);
+    await settled(first.streams.create({ ...create, name: "/lost", records: [record("y")] }));
+    expect(first.metadata.view.streamByName("/lost")?.streamId).toBeGreaterThan(lostIds.nextStreamId);
+    first.abandon();
+    const second = await host.start();
+    expect([await bodies(second, "/known"), await bodies(second, "/lost")]).toEqual([["1", "2"], ["y"]]);
+    second.abandon();
+    newest();
+    expect(await host.tryStart()).toBe("corrupt");
+  }
+});
+
+test("a start with --accept-missing can crash at any store call, and the next start still succeeds", async () => {
+  for (let calls = 1; ; calls++) {
+    const { host, lostIds } = await rolledBackHost();
+    let left = calls;
+    const crashIfDue = () => {
+      if (--left <= 0) throw new PicoError("corrupt", "the process dies here");
+    };
+    host.store.onCreate = crashIfDue;
+    host.store.onDelete = crashIfDue;
+    host.store.onList = crashIfDue;
+    const code = await host.tryStart(true);
+    host.store.onCreate = () => {};
+    host.store.onDelete = () => {};
+    host.store.onList = () => {};
+    const isRejected = (await listMarkers(host.store, "c")).length > 0 && (await host.tryStart()) === "corrupt";
+    const core = await host.start(isRejected);
+    expect(core.metadata.nextIds.nextStreamId).toBeGreaterThan(lostIds.nextStreamId);
+    expect(await bodies(core, "/known")).toEqual(["1", "2"]);
+    core.abandon();
+    if (code === null) break;
+    expect(calls).toBeLessThan(100);
+  }
+});
+
+test("a registration created after the dump is re-created, and its WAL records of known streams are recovered", async () => {
+  const host = new Host();
+  const first = await host.start();
+  await settled(first.streams.create({ ...create, name: "/known", records: [record("1")] }));
+  const dump = dumpOf(host.database);
+  first.abandon();
+  const second = await host.start();
+  await append(second, "/known", "2");
+  await host.rollBack(dump, second);
+  expect(await host.tryStart()).toBe("corrupt");
+  const third = await host.start(true);
+  // The second incarnation had uploaded the first one's record, and that commit is lost.
+  expect(await bodies(third, "/known", 1)).toEqual(["2"]);
+  third.abandon();
+});
+
+test("records uploaded and trimmed after the dump leave a gap, and the stream continues after it", async () => {
+  const host = new Host();
+  const core = await host.start();
+  await settled(core.streams.create({ ...create, name: "/known", records: [record("1")] }));
+  await settled(core.engine.uploadNow());
+  const dump = dumpOf(host.database);
+  await append(core, "/known", "2");
+  await settled(core.engine.uploadNow());
+  await settled(core.engine.trimmer.trimNow());
+  await append(core, "/known", "3");
+  await host.rollBack(dump, core);
+  expect(await host.tryStart()).toBe("corrupt");
+  for (const acceptsMissing of [true, false]) {
+    const next = await host.start(acceptsMissing);
+    expect(await bodies(next, "/known", 2)).toEqual(acceptsMissing ? ["3"] : ["3", "4"]);
+    if (acceptsMissing) await append(next, "/known", "4");
+    next.abandon();
+  }
+});
+
+test("a start with --accept-missing logs data objects that were compacted and deleted after the dump", async () => {
+  const host = new Host();
+  const core = await host.start();
+  await settled(core.streams.create({ ...create, name: "/known", records: [record("1")] }));
+  await settled(core.engine.uploadNow());
+  const inputs = await host.store.keys("c/data/");
+  const dump = dumpOf(host.database);
+  // Simulate a compaction: the store has an object that the dump does not know, and lacks the ones that it references.
+  await append(core, "/known", "2");
+  await settled(core.engine.uploadNow());
+  await host.store.delete(inputs);
+  await host.rollBack(dump, core);
+  const next = await host.start(true);
+  const reported = host.noted.lines.flatMap(({ text, fields }) => (text.startsWith("error: data objects") ? [fields.lost] : []));
+  expect([inputs.length, reported]).toEqual([
+    1,
+    [expect.stringContaining(`1 data object missing or truncated in ${host.store.description}: ${inputs[0]}`)],
+  ]);
+  expect(await codeOf(() => bodies(next, "/known"))).toBe("corrupt");
+  next.abandon();
+});
+
+test("startup waits while the store rejects the marker, and then continues", async () => {
+  const { host } = await rolledBackHost();
+  const core = await host.open(true);
+  host.store.onCreate = (key) => {
+    if (key.includes("/marker/")) throw failure();
+  };
+  const starting = core.start(NO_ADDRESSES);
+  await host.clock.advance(3000);
+  expect(core.phase).toBe("starting");
+  host.store.onCreate = () => {};
+  await host.clock.advance(20_000);
+  await settled(starting);
+  expect(await bodies(core, "/known")).toEqual(["1", "2"]);
+  core.abandon();
+});
+
+test("nodes with local WALs each need --accept-missing, and keep the records that they had not uploaded", async () => {
+  const host = new LocalWalHost();
+  const first = await host.start();
+  const previous = await host.start(false, 2);
+  await settled(previous.streams.create({ ...create, name: "/known", records: [record("1")] }));
+  const dump = dumpOf(host.database);
+  previous.abandon();
+  const second = await host.start(false, 2);
+  await append(second, "/known", "2");
+  // Let the first node catch up with the log.
+  await host.clock.advance(1000);
+  await host.rollBack(dump, first);
+  expect(await settled(second.failed)).toMatchObject({ code: "corrupt" });
+  for (const nodeId of [1, 2]) expect(await host.tryStart(false, nodeId)).toBe("corrupt");
+  const one = await host.start(true, 1);
+  expect(await host.tryStart(false, 2)).toBe("corrupt");
+  const two = await host.start(true, 2);
+  expect(await bodies(two, "/known", 1)).toEqual(["2"]);
+  one.abandon();
+  two.abandon();
+});
+
+test("a node that missed the lost commands stops before taking over from one that applied them, and either history can be kept", async () => {
+  for (const kept of ["/lost", "/since"]) {
+    const host = new Host();
+    const ahead = await host.start();
+    const behind = await host.start(false, 2);
+    await host.clock.advance(1000);
+    const dump = dumpOf(host.database);
+    await settled(ahead.streams.create({ ...create, name: "/lost", records: [record("/lost")] }));
+    const newest = dumpOf(host.database);
+    expect(behind.metadata.view.streamByName("/lost")).toBeNull();
+    const segments = await host.store.keys("c/wal/1/");
+    await host.rollBack(dump, ahead);
+    await settled(behind.streams.create({ ...create, name: "/since", records: [record("/since")] }));
+    expect(behind.phase).toBe("serving");
+    await host.clock.advance(30_000);
+    expect(await settled(behind.failed)).toMatchObject({ code: "corrupt", message: expect.stringContaining("rolled back") });
+    expect(await host.store.keys("c/wal/1/")).toEqual(segments);
+    const since = dumpOf(host.database);
+    for (const history of [newest, since]) {
+      history();
+      for (const nodeId of [1, 2]) expect(await host.tryStart(false, nodeId)).toBe("corrupt");
+    }
+    if (kept === "/lost") newest();
+    const core = await host.open(true, kept === "/lost" ? 1 : 2);
+    const starting = core.start(NO_ADDRESSES);
+    // Recovering a peer includes a wait before its registration is ended.
+    await host.clock.advance(5000);
+    await settled(starting);
+    expect(await bodies(core, kept)).toEqual([kept]);
+    core.abandon();
+  }
+});
+
+test("a node records the loss even if a peer has a marker of the new history at the same index", async () => {
+  const host = new Host();
+  const ahead = await host.start();
+  const behind = await host.start(false, 2);
+  await host.clock.advance(1000);
+  const dump = dumpOf(host.database);
+  await settled(ahead.streams.create({ ...create, name: "/lost", records: [record("x")] }));
+  dump();
+  await settled(behind.streams.create({ ...create, name: "/since", records: [] }));
+  const { appliedIndex: index, appliedRowId: rowId } = behind.metadata.view;
+  expect(index).toBe(ahead.metadata.view.appliedIndex);
+  const { clusterIdentity } = behind.metadata;
+  await host.store.create(markerKey("c", index), encodeMarker({ index, rowId, clusterIdentity, clusterId: "c" }));
+  await host.clock.advance(LOG_POLL_MS + 1000);
+  expect(await settled(ahead.failed)).toMatchObject({ code: "corrupt" });
+  expect(await host.tryStart()).toBe("corrupt");
+  behind.abandon();
+});

@@ -1,0 +1,102 @@
+/** What depends on time, on a manual clock. */
+import { expect, spyOn, test } from "bun:test";
+import { formatToken, generateToken } from "../../../src/lib/auth/token-format.ts";
+import { systemRandom } from "../../../src/lib/random.ts";
+import { Authenticator } from "../../../src/services/auth/authenticator.ts";
+import { EXPIRY_CHECK_MS } from "../../../src/services/auth/grant-watch.ts";
+import { Signer } from "../../../src/services/auth/signer.ts";
+import { TOKEN_SWEEP_MS, Tokens } from "../../../src/services/auth/tokens.ts";
+import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
+import { noted } from "../../support/noted-log.ts";
+
+async function start(expiresInMs: number | null) {
+  const clock = new ManualClock();
+  const backends = memoryBackends(clock);
+  const core = await startMemoryCore(clock, backends);
+  const authenticator = new Authenticator({ clock, metadata: core.metadata, secret: () => "cluster secret" });
+  const expiresAtMs = expiresInMs === null ? null : clock.nowMs() + expiresInMs;
+  const scope = { streams: [{ prefix: "/" }], ops: ["read"], audiences: ["pico"], expiresAtMs } as const;
+  const { token } = await settled(core.tokens.issue(null, "a", scope));
+  const authenticate = async (credential: string, request?: string) => authenticator.authenticate(credential, "pico", () => request ?? "");
+  return {
+    clock,
+    core,
+    sql: backends.sql,
+    scope,
+    token,
+    authenticate,
+    signer: new Signer(authenticator, clock),
+    [Symbol.dispose]: () => core.abandon(),
+  };
+}
+
+test("a token is refused from its expiry on, its live reads end, and the lease holder removes it", async () => {
+  using node = await start(5000);
+  const { clock, core, token, authenticate } = node;
+  let endedCount = 0;
+  (await authenticate(token)).watch(() => endedCount++);
+  await clock.advance(4999);
+  expect([(await authenticate(token)).isValid, endedCount]).toEqual([true, 0]);
+  await clock.advance(1);
+  await expect(authenticate(token)).rejects.toThrow('token "a" expired at');
+  await clock.advance(EXPIRY_CHECK_MS);
+  expect(endedCount).toBe(1);
+  await clock.advance(3 * TOKEN_SWEEP_MS);
+  expect([core.metadata.view.tokenCount, endedCount]).toEqual([0, 1]);
+});
+
+test("the id of an expired token can be used again before it is removed", async () => {
+  using node = await start(1000);
+  await node.clock.advance(1001);
+  const { token } = await settled(node.core.tokens.issue(null, "a", { ...node.scope, expiresAtMs: null }));
+  expect((await node.authenticate(token)).isValid).toBe(true);
+});
+
+test("a signed token expires, and a redirect's token limits only when its request begins", async () => {
+  using node = await start(null);
+  const { clock, signer, authenticate } = node;
+  const grant = await authenticate(node.token);
+  const { token } = await signer.sign(grant, { streams: [{ exact: "/s" }], ops: null, ttlMs: 60_000, audience: "pico" });
+  const redirect = await signer.signRedirect(grant, "request");
+  const [signed, redirected] = [await authenticate(token), await authenticate(redirect, "request")];
+  await clock.advance(60_000);
+  expect([signed.isValid, redirected.isValid]).toEqual([false, true]);
+  await expect(authenticate(token)).rejects.toThrow("the signed token expired at");
+  await expect(authenticate(redirect, "request")).rejects.toThrow("valid only briefly");
+});
+
+test("no check calls the database, even for an unknown token", async () => {
+  using node = await start(null);
+  const methods = Object.getOwnPropertyNames(Object.getPrototypeOf(node.sql)).filter((name) => /^(read|insert|cluster)/.test(name));
+  const spies = methods.map((name) => spyOn(node.sql, name as "readLog"));
+  await node.authenticate(node.token);
+  await expect(node.authenticate(formatToken(generateToken("b", systemRandom)))).rejects.toThrow("unknown");
+  expect(methods).toContain("readLog");
+  expect(spies.flatMap((spy) => spy.mock.calls)).toEqual([]);
+});
+
+test("a revocation is acknowledged once the mirror has it, or after a bounded wait", async () => {
+  using node = await start(null);
+  const { clock, core } = node;
+  const { log, lines } = noted();
+  const mirrored: number[] = [];
+  const whenMirrored = (index: number) => new Promise<void>(() => mirrored.push(index));
+  const tokens = new Tokens({
+    clock,
+    random: systemRandom,
+    log,
+    metadata: core.metadata,
+    whenMirrored,
+    isAllowed: () => false,
+    onFatal() {},
+  });
+  let isAcknowledged = false;
+  void tokens.revoke(null, "a").then(() => {
+    isAcknowledged = true;
+  });
+  await clock.advance(1000);
+  expect([core.metadata.view.tokenCount, mirrored, isAcknowledged]).toEqual([0, [core.metadata.view.appliedIndex], false]);
+  await clock.advance(5000);
+  expect([isAcknowledged, lines.at(-1)?.text]).toEqual([true, expect.stringContaining("the mirror does not have")]);
+});

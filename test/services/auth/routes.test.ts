@@ -1,0 +1,166 @@
+/** Compares the tables of permissions with the routes that are served, and checks which operation each request needs. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { Elysia } from "elysia";
+import { STREAM_ROUTES } from "../../../src/api/http/access/stream-routes.ts";
+import { SUBSCRIPTION_ROUTES } from "../../../src/api/http/durable-streams/subscription-routes.ts";
+import { GROUP_ROUTES } from "../../../src/api/http/groups/routes.ts";
+import { matchRoute } from "../../../src/api/http/pipeline/authorize.ts";
+import type { ProtocolContext } from "../../../src/api/http/pipeline/context.ts";
+import { openExchange } from "../../../src/api/http/server/exchange.ts";
+import { AUDIENCES, PERMISSIONS, type Permission, ROOT_SCOPE } from "../../../src/lib/auth/scope.ts";
+import { createAdminApi } from "../../../src/node/admin/api.ts";
+import { toApiRequest } from "../../../src/node/admin/http/api-request.ts";
+import { ADMIN_ROUTES } from "../../../src/node/admin/http/route-permissions.ts";
+import { durableStreamsOperations } from "../../../src/node/admin/openapi/streams/durable-streams.ts";
+import { picoOperations } from "../../../src/node/admin/openapi/streams/pico.ts";
+import { adminRoutes } from "../../../src/node/admin/routes/all.ts";
+import { Grant } from "../../../src/services/auth/grant.ts";
+import { testAdminContext } from "../../support/admin-listener.ts";
+import { MemoryNode } from "../../support/memory-node.ts";
+import { AUTH, type Call, issue, ok, ROOT, send, statusOf } from "./secure-cluster.ts";
+
+let node: MemoryNode;
+beforeAll(async () => {
+  node = await MemoryNode.start({ auth: AUTH });
+});
+afterAll(() => node[Symbol.asyncDispose]());
+
+const concrete = (path: string) => path.replace(/\{\w+\}|:\w+/g, "1");
+
+const STREAM_OPERATIONS = [
+  ...picoOperations().map(({ method, path }) => ["pico", method, concrete(path.replace(/^\/pico\/?/, "/"))] as const),
+  ...durableStreamsOperations().map(({ method, path }) => ["durableStreams", method, concrete(path)] as const),
+];
+const ADMIN_OPERATIONS = adminRoutes(testAdminContext().service).routes.map(({ method, path }) => [method, path] as const);
+
+function routeOf(listener: "pico" | "durableStreams", path: string) {
+  const context = { subscriptions: { isNameTaken: () => false } } as unknown as ProtocolContext;
+  return matchRoute(context, listener, openExchange(new Request(`http://localhost${path}`), null)).route;
+}
+
+test("the table of the admin API lists exactly its routes", () => {
+  expect(Object.keys(ADMIN_ROUTES).sort()).toEqual(ADMIN_OPERATIONS.map((route) => route.join(" ")).sort());
+});
+
+test.each(["pico", "durableStreams"] as const)("the table of the %s listener lists exactly its routes", (listener) => {
+  const described = STREAM_OPERATIONS.filter(([kind]) => kind === listener).map(
+    ([, method, path]) => `${method} ${routeOf(listener, path)}`,
+  );
+  const handled =
+    listener === "pico"
+      ? Object.entries(GROUP_ROUTES).map(([route, methods]) => [`/_groups/*${route && `/${route}`}`, methods] as const)
+      : Array.from(SUBSCRIPTION_ROUTES, ([route, methods]) => [`/__ds/${route}`, methods] as const);
+  const undocumented = ["POST /_sys/peer", "GET /"];
+  const served = [
+    ...described,
+    ...undocumented,
+    ...handled.flatMap(([route, methods]) => Object.keys(methods).map((each) => `${each} ${route}`)),
+  ];
+  const withHead = served.flatMap((route) => [route, route.replace(/^GET/, "HEAD")]);
+  const listed = Object.entries(STREAM_ROUTES[listener]).flatMap(([route, rules]) => Object.keys(rules).map((each) => `${each} ${route}`));
+  expect(listed.sort()).toEqual([...new Set(withHead)].sort());
+});
+
+test("a new admin route is denied even to the root token", async () => {
+  const api = createAdminApi(
+    { ...testAdminContext(), access: () => null },
+    new Elysia().get("/admin/new", () => "served"),
+  );
+  const exchange = openExchange(new Request("http://localhost/admin/new"), null);
+  exchange.grant = new Grant({ nowMs: () => 0, token: () => null, watch: () => () => {} }, "database", null, ROOT_SCOPE);
+  expect((await api.handle(toApiRequest(exchange))).status).toBe(403);
+});
+
+test("without a token, only the probes, the documents and the dashboard's files are served", async () => {
+  const requests = [
+    ...STREAM_OPERATIONS.map(([listener, method, path]) => [method, node[listener], path] as const),
+    ...STREAM_OPERATIONS.flatMap(([listener, method, path]) =>
+      listener === "pico" ? [[method, node.admin, `/pico${path}`] as const] : [],
+    ),
+    ...ADMIN_OPERATIONS.map(([method, path]) => [method, node.admin, concrete(path)] as const),
+    ...["/", "/docs", "/nothing"].map((path) => ["GET", node.admin, path] as const),
+    ["POST", node.pico, "/_sys/peer"] as const,
+    ["PATCH", node.pico, "/s"] as const,
+  ];
+  const admitted: string[] = [];
+  for (const [method, base, path] of requests) {
+    const response = await send(null, base + path, { method });
+    if (response.status === 401) expect(response.headers.get("www-authenticate")).toBe("Bearer");
+    else admitted.push(`${method} ${path} ${response.status}`);
+  }
+  expect(admitted.sort()).toEqual([
+    "GET / 200",
+    "GET /__ds/jwks.json 200",
+    "GET /docs 200",
+    "GET /health 200",
+    "GET /openapi.json 200",
+    "GET /ready 200",
+    // The ticket is missing.
+    "PUT /_sys/payloads/1/1/1 403",
+    "PUT /pico/_sys/payloads/1/1/1 403",
+  ]);
+  expect(await statusOf(null, `${node.pico}/s`, { method: "OPTIONS" })).toBe(204);
+});
+
+const post = (headers: Record<string, string>, body?: string): Call => ({
+  method: "POST",
+  headers,
+  ...(body === undefined ? {} : { body }),
+});
+const PULL = { type: "pull-wake", pattern: "*", wake_stream: "wake" };
+
+const NEEDS: readonly (readonly ["pico" | "durableStreams" | "admin", string, Call, readonly Permission[]])[] = [
+  ["pico", "/s", {}, ["read"]],
+  ["pico", "/s", { method: "HEAD" }, ["head"]],
+  ["pico", "/", {}, ["list"]],
+  ["pico", "/s", { method: "PUT" }, ["create"]],
+  ["pico", "/s", post({}, "a"), ["append"]],
+  ["pico", "/s", post({ "pico-closed": "false" }, "a"), ["append"]],
+  ["pico", "/s", post({ "pico-trim-seq": "" }, "a"), ["append"]],
+  ["pico", "/s", post({ "pico-trim-seq": "0" }), ["trim"]],
+  ["pico", "/s", post({ "pico-closed": "true" }), ["close"]],
+  ["pico", "/s", post({ "pico-closed": "TRUE" }, "a"), ["append", "close"]],
+  ["pico", "/s", post({ "pico-closed": "true, true" }, "a"), ["append", "close"]],
+  ["pico", "/s", post({ "pico-closed": "true", "pico-payload": "pt1.x" }), ["append", "close"]],
+  ["pico", "/s", { method: "DELETE" }, ["delete"]],
+  ["pico", "/_streams/s", {}, ["head"]],
+  ["pico", "/_streams/s", { method: "PATCH", body: { retentionMs: 1 } }, ["create", "trim"]],
+  ["pico", "/_sys/topics/s", { method: "POST", body: { split: 0 } }, ["create"]],
+  ["pico", "/_sys/payloads", { method: "POST", body: { stream: "/s", size: 1, sha256: "0".repeat(64) } }, ["append"]],
+  ["pico", "/_groups/g/offsets", {}, ["read"]],
+  ["durableStreams", "/s", post({ "pico-trim-seq": "0" }, "a"), ["append"]],
+  ["durableStreams", "/s", post({ "stream-closed": "true" }), ["close"]],
+  ["durableStreams", "/fork", { method: "PUT", headers: { "stream-forked-from": "/s" } }, ["create", "read"]],
+  ["durableStreams", "/__ds/subscriptions/a", { method: "PUT", body: PULL }, ["read", "create", "append"]],
+  ["durableStreams", "/__ds/subscriptions/a", { method: "DELETE" }, ["read", "delete"]],
+  ["admin", "/metrics", {}, ["cluster_read"]],
+  ["admin", "/admin/catalog", {}, ["list"]],
+  ["admin", "/admin/nodes", {}, ["node_read"]],
+  ["admin", "/admin/streams/s", {}, ["stream_inspect"]],
+  ["admin", "/admin/transfer", { method: "POST", body: { stream: "/s", toNode: 9 } }, ["transfer_stream"]],
+  ["admin", "/admin/nodes/9", { method: "POST", body: { slots: 1 } }, ["update_node_slots"]],
+  ["admin", "/admin/tokens", {}, ["list_tokens"]],
+  ["admin", "/admin/tokens/none", { method: "DELETE" }, ["revoke_token"]],
+  ["admin", "/pico/s", { method: "PUT" }, ["create"]],
+];
+
+test.each(NEEDS)("%s %s %j needs exactly %j", async (listener, path, call, needed) => {
+  const isDenied = async (ops: readonly Permission[]) => {
+    const token = await issue(node, { streams: [{ prefix: "" }], tokens: [{ prefix: "" }], ops, audiences: AUDIENCES });
+    const response = await send(token, node[listener] + path, call);
+    return response.status === 403 && !(await response.text()).includes("ticket");
+  };
+  expect(await isDenied(needed)).toBe(false);
+  for (const missing of needed) expect(await isDenied(PERMISSIONS.filter((each) => each !== missing))).toBe(true);
+});
+
+test("a token is valid only at its audiences, and the admin listener's mount is one of the admin listener's", async () => {
+  await ok(ROOT, `${node.pico}/audience`, { method: "PUT" });
+  const urls = { pico: node.pico, durable_streams: node.durableStreams, admin: `${node.admin}/pico`, kafka: null };
+  for (const audience of AUDIENCES) {
+    const token = await issue(node, { streams: [{ prefix: "/" }], ops: ["read"], audiences: [audience] });
+    for (const [listener, url] of Object.entries(urls)) {
+      if (url !== null) expect(await statusOf(token, `${url}/audience`)).toBe(listener === audience ? 200 : 401);
+    }
+  }
+});

@@ -1,0 +1,20 @@
+import { expect, test } from "bun:test";
+import { GROUP_RECORD_VERSION, type GroupRecord, groupRecordVersion } from "../../../src/services/groups/record-format.ts";
+import { decodeStateRecord, encodeStateRecord } from "../../../src/services/streams/state-log.ts";
+
+test.each<[string, GroupRecord]>([
+  ['{"version":1,"offsets":[[7,5,null]]}', { offsets: [[7, 5, null]] }],
+  ['{"version":2,"offsets":[],"deletedOffsets":[7]}', { offsets: [], deletedOffsets: [7] }],
+  ['{"version":2,"classicLeft":["a"]}', { classicLeft: ["a"] }],
+  ['{"version":3,"offsets":[[7,5,null]],"topicTotals":[[6,20]]}', { offsets: [[7, 5, null]], topicTotals: [[6, 20]] }],
+])("%s is a permanent form", (text, record) => {
+  expect(Buffer.from(encodeStateRecord(groupRecordVersion(record), record)).toString()).toBe(text);
+  expect(decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toEqual(record);
+});
+
+test.each([
+  ['{"version":4}', "incompatible"],
+  ['{"vers', "corrupt"],
+])("%s is %s", (text, code) => {
+  expect(() => decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toThrow(expect.objectContaining({ code }));
+});

@@ -1,0 +1,127 @@
+/** Nodes that share a database and a bucket, with simulated time and no sockets. */
+
+import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
+import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
+import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
+import type { ObjectStore } from "../../../src/io/storage/object-store.ts";
+import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
+import type { Command, Outcome } from "../../../src/metadata/commands/command.ts";
+import type { StreamEntry } from "../../../src/metadata/state/entries.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
+import { NodeCore } from "../../../src/node/core/node-core.ts";
+import type { NodeCoreSettings } from "../../../src/node/core/options.ts";
+import type { AppendRequest } from "../../../src/services/streams/stream-service.ts";
+import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
+import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
+import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { SeededRandom } from "../../support/seeded-random.ts";
+import { silentLog } from "../../support/silent-log.ts";
+import { bodiesOf, record } from "../../support/test-node.ts";
+
+const STEP_MS = 100;
+
+export class NodeGroup {
+  readonly clock = new ManualClock();
+  readonly database = new MemoryDatabase(this.clock);
+  readonly store: ObjectStore;
+  readonly nodes: NodeCore[] = [];
+  /** Applies to nodes opened from now on. */
+  log = silentLog;
+
+  constructor(store?: (clock: ManualClock) => ObjectStore) {
+    this.store = store?.(this.clock) ?? new MemoryObjectStore(this.clock);
+  }
+
+  async start(nodeId: number, changes: Partial<NodeCoreSettings> = {}): Promise<NodeCore> {
+    const core = await this.open(nodeId, changes);
+    await settled(core.start(NO_ADDRESSES));
+    return core;
+  }
+
+  /** Starts a node that registers as a build supporting commands only up to `commandVersion`. */
+  async startWithVersion(nodeId: number, commandVersion: number): Promise<NodeCore> {
+    const core = await this.open(nodeId);
+    const register = core.metadata.register.bind(core.metadata);
+    core.metadata.register = (command, ...rest) => register({ ...command, commandVersion }, ...rest);
+    await settled(core.start(NO_ADDRESSES));
+    return core;
+  }
+
+  /** Opens a node without starting it. */
+  async open(
+    nodeId: number,
+    changes: Partial<NodeCoreSettings> = {},
+    wal: WalStore = new ObjectWal(this.store, "c"),
+    store = this.store,
+    incarnationLock = EXCLUSIVE_INCARNATION_LOCK,
+  ): Promise<NodeCore> {
+    const core = await settled(
+      NodeCore.open({
+        clock: this.clock,
+        random: new SeededRandom(nodeId * 1000 + this.nodes.length),
+        log: this.log,
+        sql: new MemorySqlStore(this.database),
+        store,
+        wal,
+        settings: coreSettings({ nodeId, ...changes }),
+        incarnationLock,
+      }),
+    );
+    this.nodes.push(core);
+    return core;
+  }
+
+  /** Advances time until `condition` holds. */
+  async until(what: string, condition: () => boolean, limitMs = 60_000): Promise<void> {
+    for (let waitedMs = 0; !condition(); waitedMs += STEP_MS) {
+      if (waitedMs >= limitMs) throw new Error(`timed out after ${limitMs} ms waiting until ${what}`);
+      await this.clock.advance(STEP_MS);
+    }
+  }
+
+  [Symbol.dispose](): void {
+    for (const node of this.nodes) node.abandon();
+  }
+}
+
+export async function create(node: NodeCore, name: string, bodies: readonly string[] = [], ttlSeconds: bigint | null = null) {
+  const request = { name, contentType: "text/plain", ttlSeconds, expiresAtMs: null, isClosed: false, fork: null };
+  return settled(node.streams.create({ ...request, records: bodies.map(record) }));
+}
+
+export function append(node: NodeCore, name: string, body: string, changes: Partial<AppendRequest> = {}) {
+  const request = { name, close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
+  return settled(Promise.resolve().then(() => node.streams.append({ ...request, records: [record(body)], ...changes })));
+}
+
+export async function bodies(node: NodeCore, name: string): Promise<string[]> {
+  const reading = Promise.resolve().then(() => node.streams.read({ name, from: "start", recordsMax: 0, bytesMax: 4_000_000 }));
+  return bodiesOf(await settled(reading));
+}
+
+export function entryOf(node: NodeCore, name: string): StreamEntry {
+  const entry = node.metadata.view.streamByName(name);
+  if (entry === null) throw new Error(`there is no stream ${name}`);
+  return entry;
+}
+
+export function nameOf({ metadata }: NodeCore): RegistrationName {
+  if (metadata.registration === null) throw new Error("the node is not registered");
+  return metadata.registration;
+}
+
+/** Returns the owner's node id in this node's view, or null if the stream is unowned or not known yet. */
+export function ownerOf(node: NodeCore, name: string): number | null {
+  const entry = node.metadata.view.streamByName(name);
+  return entry === null ? null : (node.metadata.view.ownerOf(entry)?.owner.name.nodeId ?? null);
+}
+
+export function propose(node: NodeCore, command: Command): Promise<Outcome> {
+  return settled(node.metadata.propose(command).outcome);
+}
+
+/** Proposes a transfer from `node`, which need not be the owner or the target. */
+export async function startTransfer(node: NodeCore, name: string, toNodeId: number, forMs = 30_000): Promise<Outcome> {
+  const deadlineMs = Math.ceil(node.metadata.databaseNowMs() + forMs);
+  return propose(node, { type: "start_transfer", streamId: entryOf(node, name).streamId, toNodeId, deadlineMs });
+}

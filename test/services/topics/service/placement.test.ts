@@ -1,0 +1,13 @@
+import { expect, test } from "bun:test";
+import { placeSegments } from "../../../../src/services/topics/service/placement.ts";
+
+const node = (nodeId: number, more = {}) => ({ name: { nodeId, nodeEpoch: 1 }, slots: 1, traffic: 0, streamCount: 0, ...more });
+const place = (nodes: ReturnType<typeof node>[], count: number) => placeSegments(nodes, count).map(({ nodeId }) => nodeId);
+
+test("segments go round the nodes, least loaded first", () => {
+  expect(place([node(1, { traffic: 50 }), node(2, { streamCount: 3 }), node(3)], 4)).toEqual([3, 2, 1, 3]);
+});
+
+test("a node gets segments in proportion to its slots", () => {
+  expect(place([node(1), node(2, { slots: 3 })], 8).filter((nodeId) => nodeId === 2)).toHaveLength(6);
+});
