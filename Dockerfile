@@ -1,4 +1,4 @@
-# An image with the `pico` executable (docs/operations/deploy.md).
+# An image with the `pico` executable (docs/operate/deploy.md).
 #
 #   docker build --tag picomq:0.1.0 .
 

@@ -1,5 +1,5 @@
 /**
- * Draws docs/images/peers.svg and append-cpu.svg from the results of two benchmarks; docs/benchmarks.md has their commands.
+ * Draws docs/images/peers.svg and append-cpu.svg from the results of two benchmarks; docs/reference/benchmarks.md has their commands.
  *
  *   bun scripts/speed-charts.ts HTTP_JSON SUSTAINED_JSON
  */

@@ -1,4 +1,4 @@
-# Three nodes on S3 and Postgres. Build the image and create the two Secrets first (docs/operations/deploy.md).
+# Three nodes on S3 and Postgres. Build the image and create the two Secrets first (docs/operate/deploy.md).
 # They have no disks. A StatefulSet gives each a name and a number that outlive its pod, which Kafka clients need.
 apiVersion: apps/v1
 kind: StatefulSet

@@ -55,7 +55,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} fails requests, or cannot tell whether its writes took effect."
-          remedy: Find the error code in pico_http_errors_total and its cause in the node's log. docs/errors.md has a remedy for each code.
+          remedy: Find the error code in pico_http_errors_total and its cause in the node's log. docs/reference/errors.md has a remedy for each code.
 
       # Routine errors, such as a moved leader or a rebalance, are only in pico_kafka_errors_total.
       - alert: PicoKafkaFailing
@@ -67,7 +67,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} keeps failing Kafka requests with the error {{ $labels.code }}."
-          remedy: Check the database, the store, the disk and the node's log. docs/errors.md has a remedy for each code.
+          remedy: Check the database, the store, the disk and the node's log. docs/reference/errors.md has a remedy for each code.
 
       - alert: PicoAppendsStalled
         expr: pico_wal_stalled{job="picomq"} == 1

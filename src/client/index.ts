@@ -1,6 +1,6 @@
 /**
  * The entry point of `picomq/client`: typed clients for the Pico and Durable Streams protocols, for Bun, Node and browsers. See
- * `docs/client.md` for a tour.
+ * `docs/guides/client.md` for a tour.
  */
 // Only the names exported here are public.
 // biome-ignore-start lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.

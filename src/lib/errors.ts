@@ -2,7 +2,7 @@
  * The errors that cross module boundaries. There are three kinds: an expected rejection of a request, a failed dependency
  * (with a `cause`), and a broken invariant. The last is defined in `assert.ts` and stops the node.
  *
- * Codes are never renamed, and each has an entry in `docs/errors.md`. Details travel as fields, so no layer parses a message.
+ * Codes are never renamed, and each has an entry in `docs/reference/errors.md`. Details travel as fields, so no layer parses a message.
  * Add a code only if a caller would handle it differently.
  */
 

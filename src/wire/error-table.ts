@@ -1,6 +1,6 @@
 /**
  * Maps every error code to its HTTP status and wire code. The wire codes belong to the Pico protocol and are never renamed.
- * `docs/errors.md` explains them.
+ * `docs/reference/errors.md` explains them.
  */
 import { type ErrorCode, type ErrorDetails, isPicoError, PicoError } from "../lib/errors.ts";
 

@@ -1,4 +1,4 @@
-/** Runs the walkthrough in docs/cli.md verbatim, and checks the page's tables against the program. */
+/** Runs the walkthrough in docs/reference/cli.md verbatim, and checks the page's tables against the program. */
 import { expect, test } from "bun:test";
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -8,7 +8,7 @@ import { serveNode } from "../support/command.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
-const page = readFileSync(join(root, "docs/cli.md"), "utf8");
+const page = readFileSync(join(root, "docs/reference/cli.md"), "utf8");
 const OUTPUT_MARK = /^#> ?/;
 
 test("the walkthrough prints what the page shows", async () => {

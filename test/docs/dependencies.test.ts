@@ -1,4 +1,4 @@
-/** docs/dependencies.md matches package.json, and all bundled code has a permissive licence. */
+/** docs/internals/dependencies.md matches package.json, and all bundled code has a permissive licence. */
 import { expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -26,7 +26,7 @@ function resolvePackage(name: string, directory: string): string {
 }
 
 test("the page lists every dependency with its licence", () => {
-  const page = readFileSync(join(root, "docs/dependencies.md"), "utf8");
+  const page = readFileSync(join(root, "docs/internals/dependencies.md"), "utf8");
   const listed = [...page.matchAll(/^\| `([^`]+)` \| ([^|]+) \|/gm)].map(([, name, licence]) => `${name} ${licence}`);
   const names = Object.keys(readManifest(root).dependencies ?? {});
   expect(listed).toEqual(names.map((name) => `${name} ${readManifest(resolvePackage(name, root)).license}`));

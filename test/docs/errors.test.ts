@@ -1,11 +1,11 @@
-/** docs/errors.md has one entry per error code, with the statuses that the server sends. */
+/** docs/reference/errors.md has one entry per error code, with the statuses that the server sends. */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { WIRE_ERRORS } from "../../src/wire/error-table.ts";
 
 const root = dirname(dirname(import.meta.dir));
-const page = readFileSync(join(root, "docs/errors.md"), "utf8");
+const page = readFileSync(join(root, "docs/reference/errors.md"), "utf8");
 const entries = page.split(/^### /m).slice(1);
 
 test("every error code has one entry on the page, and no entry has an unknown code", () => {

@@ -1,10 +1,10 @@
-/** Every row of docs/faults.md is complete, and the tests that it names exist. */
+/** Every row of test/faults.md is complete, and the tests that it names exist. */
 import { expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
 const root = join(import.meta.dir, "../..");
-const page = readFileSync(join(root, "docs/faults.md"), "utf8");
+const page = readFileSync(join(root, "test/faults.md"), "utf8");
 
 test("every file that the page names exists", () => {
   const named = [...page.matchAll(/`([a-z][\w./-]*\.ts)`/g)].map(([, path = ""]) => path);

@@ -1,4 +1,4 @@
-/** Runs the walkthrough in docs/files.md verbatim, and checks the page's columns against the program. */
+/** Runs the walkthrough in docs/guides/files.md verbatim, and checks the page's columns against the program. */
 import { expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,7 +7,7 @@ import { serveNode } from "../support/command.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = join(import.meta.dir, "../..");
-const page = readFileSync(join(root, "docs/files.md"), "utf8");
+const page = readFileSync(join(root, "docs/guides/files.md"), "utf8");
 const OUTPUT_MARK = /^#> ?/;
 
 const withoutDaysAndIds = (text: string) =>

@@ -8,7 +8,7 @@ import { freePorts } from "../e2e/cluster/node-process.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
-const page = readFileSync(join(root, "docs/minio.md"), "utf8");
+const page = readFileSync(join(root, "docs/operate/minio.md"), "utf8");
 const OUTPUT_MARK = /^#> ?/;
 
 if (!isMinioThere() && process.env.CI === undefined) console.log(`skipped: ${MINIO_MISSING}`);

@@ -12,7 +12,7 @@ const withoutTimes = (text: string) => text.replaceAll(/"timestamp":\d{13}/g, '"
 test.each(["topics.md", "groups.md", "subscriptions.md", "payloads.md"])(
   "the walkthrough in %s prints what the page shows",
   async (file) => {
-    const page = readFileSync(join(import.meta.dir, "../../docs", file), "utf8");
+    const page = readFileSync(join(import.meta.dir, "../../docs/guides", file), "utf8");
     await using directory = await makeTemporaryFolder();
     const node = await serveNode(join(directory.path, "data"));
     const walkthrough = /^```sh\n([\s\S]*?)^```$/m.exec(page)?.[1] ?? "";

@@ -1,6 +1,6 @@
 /** The client's only error class. It covers server rejections, network failures and invalid arguments. */
 
-/** Stable error codes. The server's codes are explained in `docs/errors.md`. */
+/** Stable error codes. The server's codes are explained in `docs/reference/errors.md`. */
 export type StreamErrorCode =
   // The server rejected the request and changed nothing.
   | "bad_request"

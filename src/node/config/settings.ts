@@ -62,7 +62,7 @@ export type WalSettings = { readonly id: number; readonly parameters: WalParamet
   | { readonly kind: "memory"; readonly label: string }
 );
 
-/** The origins and hosts that a listener accepts requests from (see `docs/http.md`). */
+/** The origins and hosts that a listener accepts requests from (see `docs/reference/http.md`). */
 export interface OriginSettings {
   /** Allowed besides loopback ones and the advertised one; `*` allows all. @default [] */
   readonly allowedOrigins: readonly string[];

@@ -1,4 +1,4 @@
-/** A real `EventSource` against a node that ends each event stream after a second, and the examples of docs/ai-responses.md. */
+/** A real `EventSource` against a node that ends each event stream after a second, and the examples of docs/start/ai-responses.md. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { MemoryNode } from "../../support/memory-node.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 
-const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/ai-responses.md"), "utf8");
+const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/ai-responses.md"), "utf8");
 
 function example(language: string) {
   return DOCUMENT.split(`\`\`\`${language}\n`)[1]?.split("```")[0] ?? "";

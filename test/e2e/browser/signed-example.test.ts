@@ -1,4 +1,4 @@
-/** The example with tokens in docs/ai-responses.md, in a real browser. */
+/** The example with tokens in docs/start/ai-responses.md, in a real browser. */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { MemoryNode } from "../../support/memory-node.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 
-const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/ai-responses.md"), "utf8");
+const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/ai-responses.md"), "utf8");
 
 const example = (language: string, at: number) => DOCUMENT.split(`\`\`\`${language}\n`)[at + 1]?.split("```")[0] ?? "";
 

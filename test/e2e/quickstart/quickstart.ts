@@ -1,5 +1,5 @@
 /**
- * Follows `docs/quickstart.md` word for word, as a person at three terminals would. `run.ts` starts it in
+ * Follows `docs/start/quickstart.md` word for word, as a person at three terminals would. `run.ts` starts it in
  * namespaces where the page's ports are free and no other process is visible.
  *
  * Each code block names its terminal. Long-running commands (`pico serve`, `pico tail -f`) may print log lines between the expected
@@ -19,7 +19,7 @@ interface Block {
 const OUTPUT_MARK = /^#> ?/;
 const root = join(import.meta.dir, "../../..");
 const [home = ""] = process.argv.slice(2);
-const page = await Bun.file(join(root, "docs/quickstart.md")).text();
+const page = await Bun.file(join(root, "docs/start/quickstart.md")).text();
 const terminals = new Map<string, Terminal>();
 
 // This is the first process of its namespace, so its exit ends everything that it started.

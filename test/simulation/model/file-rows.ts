@@ -1,4 +1,4 @@
-/** Reads an exported JSON Lines file back into records, by the rules in docs/files.md. */
+/** Reads an exported JSON Lines file back into records, by the rules in docs/guides/files.md. */
 import type { StoredRecord } from "../../../src/engine/records/record.ts";
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
 

@@ -1,7 +1,7 @@
 /**
  * The HTTP server behind every listener: HTTP/1.1 and HTTP/2 on one port, with or without TLS. Elysia's first hook passes each
  * request to the handler with its method, path and body untouched. Stream requests never reach a router
- * (`docs/dependencies.md` explains why); the admin listener passes its API requests on to its own routes.
+ * (`docs/internals/dependencies.md` explains why); the admin listener passes its API requests on to its own routes.
  */
 
 import type { Server } from "bun";

@@ -1,5 +1,5 @@
 /**
- * The table of a node's metrics, which `docs/metrics.md` explains. Names follow the Prometheus conventions: base units,
+ * The table of a node's metrics, which `docs/reference/metrics.md` explains. Names follow the Prometheus conventions: base units,
  * `_total` for counters, and the standard `process_` names. Label values come from fixed sets or a bounded number of
  * groups, so the size of a scrape does not depend on the streams.
  */

@@ -1,5 +1,5 @@
 /**
- * The columns of an exported file, the same in every format. See docs/files.md#columns.
+ * The columns of an exported file, the same in every format. See docs/guides/files.md#columns.
  *
  * Keys, header values and bodies are arbitrary bytes, but a query fails on the first invalid string or JSON value. Each therefore has
  * a typed column and a `_binary` column, which holds the bytes that do not fit the type. Null in both means null.

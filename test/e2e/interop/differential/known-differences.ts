@@ -1,6 +1,6 @@
 /**
  * How to recognize each deliberate difference from the reference server. The reasons are in
- * `docs/durable-streams-differences.md`, under the same names; `run.ts` checks that the two lists agree.
+ * `docs/reference/durable-streams-differences.md`, under the same names; `run.ts` checks that the two lists agree.
  * The first entry that matches counts.
  */
 import { mimeOf } from "../../../../src/lib/mime.ts";

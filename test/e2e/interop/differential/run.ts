@@ -15,7 +15,7 @@ import type { Observation } from "./observation.ts";
 import { type Difference, type Outcome, type Pair, Session } from "./session.ts";
 import { generateSteps, type Step } from "./steps.ts";
 
-const DOCUMENT = "docs/durable-streams-differences.md";
+const DOCUMENT = "docs/reference/durable-streams-differences.md";
 /** The default seeds are known to meet every listed difference. */
 const DEFAULT_FROM = 1;
 const DEFAULT_SEEDS = 1000;

@@ -23,7 +23,7 @@ import { playRecords } from "./records.ts";
 import { type Pair, Session, SessionEnded, show } from "./session.ts";
 import { playTopics } from "./topics.ts";
 
-const DOCUMENT = "docs/kafka.md";
+const DOCUMENT = "docs/guides/kafka.md";
 /** The default seeds are known to meet every listed difference and every version. */
 const DEFAULT_FROM = 1;
 const DEFAULT_SEEDS = 100;

@@ -70,8 +70,8 @@ describe("the metrics of a node", () => {
     expect(METRICS.filter(({ name }) => UNITS.some((unit) => name.endsWith(`_${unit}`))).length).toBeGreaterThan(20);
   });
 
-  test("docs/metrics.md lists exactly the metrics that exist, with their types and labels", () => {
-    const page = readFileSync(join(import.meta.dir, "../../../../docs/metrics.md"), "utf8");
+  test("docs/reference/metrics.md lists exactly the metrics that exist, with their types and labels", () => {
+    const page = readFileSync(join(import.meta.dir, "../../../../docs/reference/metrics.md"), "utf8");
     const rows = [...page.matchAll(/^\| `([a-z_]+)` \| (\w+) \| [^|]+ \|([^|]*)\| [^|]+ \|$/gm)];
     const listed = rows.map(([, name = "", type = "", labels = ""]) => ({
       name,

@@ -8,7 +8,7 @@ const TOPIC = topicFields("Pico");
 
 const PicoError = t.Object(
   {
-    error: t.String({ description: "Error code; see docs/errors.md" }),
+    error: t.String({ description: "Error code; see docs/reference/errors.md" }),
     message: t.String({ description: "What failed, the value, and the remedy" }),
     next_seq: t.Optional(t.Integer({ minimum: 0, description: "The stream's tail, if it is relevant to the error" })),
     position: t.Optional(t.String({ description: "Where a read of a whole topic can continue after `offset_gone`" })),
