@@ -37,6 +37,8 @@ export class AppendHints {
         return `correct it, then resume with: ${this.resume(remedy.line)}`;
       case "decode":
         return `to read it in that encoding: ${this.resume(remedy.line, remedy.encoding)}`;
+      case "decompress":
+        return `to decompress it: ${remedy.compression} -dc FILE | ${this.#append(this.#repeat("--from-line", "--encoding"))}`;
       case "convert": {
         const iconv = `iconv -f ${remedy.encoding.toUpperCase()} -t UTF-8`;
         const source = remedy.line === 1 ? `${iconv} FILE` : `tail -n +${remedy.line} FILE | ${iconv}`;

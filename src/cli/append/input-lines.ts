@@ -2,6 +2,7 @@
 import { isUtf8 } from "node:buffer";
 import { concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { compressionOf } from "./compression.ts";
 import {
   couldBeWindows1252,
   decodeWindows1252,
@@ -70,6 +71,8 @@ export class InputLines {
 
   #checkStart(bytes: Uint8Array): void {
     const { encoding: given, fromLine: line } = this.#options;
+    const compression = compressionOf(bytes);
+    if (compression !== null) throw new InvalidInput(`the input is compressed with ${compression}`, { kind: "decompress", compression });
     const encoding = given === "utf-8" ? null : detectWideEncoding(bytes);
     if (encoding === null || encoding === given) return;
     const message = `the input is ${encoding.toUpperCase()}, not ${(given ?? "utf-8").toUpperCase()}`;

@@ -1,3 +1,4 @@
+import type { Compression } from "./compression.ts";
 import type { InputEncoding, WideEncoding } from "./input-encoding.ts";
 
 /** How a second run gets past invalid input. */
@@ -9,7 +10,8 @@ export type InputRemedy =
   /** The input is in `encoding`, at least from `line` on. */
   | { readonly kind: "decode"; readonly line: number; readonly encoding: InputEncoding }
   /** The same, but `pico append` cannot convert it itself. */
-  | { readonly kind: "convert"; readonly line: number; readonly encoding: WideEncoding };
+  | { readonly kind: "convert"; readonly line: number; readonly encoding: WideEncoding }
+  | { readonly kind: "decompress"; readonly compression: Compression };
 
 /** Part of the input of `pico append` cannot become a record. The message names the line. */
 export class InvalidInput extends Error {

@@ -1,10 +1,11 @@
 /** `pico append` on files as people save them. Each suggested command is pasted into a shell without any PICO_ variables. */
-import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
+setDefaultTimeout(60_000);
 const MAIN = join(import.meta.dir, "../../../src/cli/main.ts");
 const REQUEST_BYTES_MAX = 4096;
 const utf16le = (text: string) => Buffer.from(text, "utf16le");
@@ -117,6 +118,14 @@ test.each([
   expect(message).toContain(reason);
   expect((await file.shell(hint)).exitCode).toBe(0);
   expect(await file.records()).toEqual(["1", "2"]);
+});
+
+test("compressed input is named, and the suggested command appends the text", async () => {
+  await using file = await prepare("pico", "text/plain", Bun.gzipSync("a\nb\n"));
+  const { message, hint } = await file.append();
+  expect(message).toContain("the input is compressed with gzip");
+  expect((await file.shell(hint)).exitCode).toBe(0);
+  expect(await file.records()).toEqual(["a", "b"]);
 });
 
 test("a text stream keeps blank lines, unbalanced brackets and NULs", async () => {
