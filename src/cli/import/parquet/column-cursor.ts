@@ -8,12 +8,15 @@ import { readPlain } from "hyparquet/src/plain.js";
 import { KIB, MIB } from "../../../lib/limits.ts";
 import type { InputFile } from "../input/input-file.ts";
 import { InvalidFile } from "../input/invalid-file.ts";
+import { decompressLz4, decompressLz4Raw } from "./lz4-page.ts";
 
 /** The library itself decodes Snappy. */
 const DECOMPRESSORS: Compressors = {
   ZSTD: (bytes) => Bun.zstdDecompressSync(bytes),
   GZIP: (bytes) => gunzipSync(bytes),
   BROTLI: (bytes) => brotliDecompressSync(bytes),
+  LZ4: decompressLz4,
+  LZ4_RAW: decompressLz4Raw,
 };
 /** A page header does not state its length. Only statistics of long values make it large. */
 const HEADER_BYTES_USUAL = 4 * KIB;
@@ -42,7 +45,7 @@ export class ColumnCursor {
   /** `schemaPath` leads from the root to the column. */
   constructor(file: InputFile, column: ColumnMetaData, schemaPath: SchemaTree[]) {
     if (column.codec !== "UNCOMPRESSED" && column.codec !== "SNAPPY" && !(column.codec in DECOMPRESSORS)) {
-      throw new InvalidFile(`the compression ${column.codec} is not supported; save the file with snappy, zstd, gzip or brotli`);
+      throw new InvalidFile(`the compression ${column.codec} is not supported; save the file with snappy, zstd, gzip, brotli or lz4`);
     }
     this.#file = file;
     this.#column = column;

@@ -95,18 +95,20 @@ describe("files from pyarrow", () => {
     expect(await importedBodies("int96.parquet")).toEqual(['{"utc":"2030-01-31T09:00:00.123456789"}', '{"utc":null}']);
   });
 
-  test.each(["default", "zstd-v2", "gzip-delta", "brotli-full-dictionary", "checksums"])("nested rows are exact: %s", async (name) => {
-    expect(await importedBodies(`nested-${name}.parquet`)).toEqual(readFileSync(pathOf("nested.jsonl"), "utf8").trimEnd().split("\n"));
-  });
+  test.each(["default", "zstd-v2", "gzip-delta", "brotli-full-dictionary", "checksums", "lz4"])(
+    "nested rows are exact: %s",
+    async (name) => {
+      expect(await importedBodies(`nested-${name}.parquet`)).toEqual(readFileSync(pathOf("nested.jsonl"), "utf8").trimEnd().split("\n"));
+    },
+  );
 
-  test("a wrong checksum and an unsupported codec are named", async () => {
+  test("a wrong checksum is named", async () => {
     const corrupt = readFileSync(pathOf("nested-checksums.parquet"));
     write("corrupt.parquet", corrupt.fill(0xaa, 100, 101));
     await succeed("create /rejected");
     expect((await pico("import /rejected corrupt.parquet")).errors).toContain(
       'row 1, column "id" cannot be decoded (a page has a wrong checksum)',
     );
-    expect((await pico("import /rejected nested-lz4.parquet")).errors).toContain("the compression LZ4_RAW is not supported");
   });
 });
 

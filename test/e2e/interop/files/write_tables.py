@@ -64,6 +64,6 @@ for name, options in {
     "gzip-delta": {"compression": "gzip", "use_dictionary": False, "column_encoding": delta, **small},
     "brotli-full-dictionary": {"compression": "brotli", "dictionary_pagesize_limit": 1000, **small},
     "checksums": {"compression": "none", "write_page_checksum": True, **small},
-    "lz4": {"compression": "lz4"},
+    "lz4": {"compression": "lz4", **small},
 }.items():
     pq.write_table(table, f"nested-{name}.parquet", **options)
