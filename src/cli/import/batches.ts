@@ -1,19 +1,42 @@
-/** Groups records into requests. The same records always give the same batches, which is what lets a later run resume by number. */
+/**
+ * Groups records into requests, and hashes them. The same records always give the same batches, which is what lets a later run resume
+ * by number. Stored producer ids hold these hashes, so neither the batches nor the hashes may ever change.
+ */
 import { PRODUCER_BATCH_BYTES } from "../../client/core/limits.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
+import { ByteWriter } from "../../lib/bytes.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX } from "../../lib/limits.ts";
-import { encodePicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
+import { encodePicoBinaryAppend, encodePicoBinaryHeader, PICO_BINARY_HEADER_BYTES } from "../../wire/pico-binary-batch.ts";
 
 /** The lengths and counts in a binary batch. */
 const RECORD_FRAMING_BYTES = 12;
 const HEADER_FRAMING_BYTES = 8;
+/** 128 bits. */
+const HASH_DIGITS = 32;
 
 export type Batch = readonly NewRecord[];
 
 export class Batcher {
+  /** One for each full batch, which is at most one per MiB or 10,000 records. */
+  readonly digests: string[] = [];
+  /** All records so far. */
+  count = 0;
+  readonly #hasher: Bun.CryptoHasher;
   #records: NewRecord[] = [];
+  /** The first `#encodedCount` records of the unfinished batch. They are kept, because a caller may need the hash after each of many small files. */
+  readonly #encoded = new ByteWriter();
+  #encodedCount = 0;
   #bytes = 0;
   #headerCount = 0;
+
+  constructor(label: string) {
+    this.#hasher = new Bun.CryptoHasher("sha256").update(JSON.stringify(label));
+  }
+
+  /** The batch that ends with the last record. */
+  get unfinished(): Batch {
+    return this.#records;
+  }
 
   /** Returns the batch before `record` if that batch is full. */
   add(record: NewRecord): Batch | null {
@@ -22,20 +45,40 @@ export class Batcher {
       this.#records.length === BATCH_RECORDS_MAX ||
       this.#bytes + bytes > PRODUCER_BATCH_BYTES ||
       this.#headerCount + record.headers.length > BATCH_HEADERS_MAX;
-    const batch = isFull ? this.take() : null;
+    const batch = isFull && this.#records.length > 0 ? this.#finish() : null;
     this.#records.push(record);
     this.#bytes += bytes;
     this.#headerCount += record.headers.length;
+    this.count += 1;
     return batch;
   }
 
-  /** Returns the unfinished batch, or null if it is empty. */
-  take(): Batch | null {
+  /** Returns a hash of the label and all records so far, in hexadecimal. */
+  hash(): string {
+    return this.#hasher.copy().update(this.#digest()).digest("hex").slice(0, HASH_DIGITS);
+  }
+
+  #finish(): Batch {
     const records = this.#records;
+    const digest = this.#digest();
+    this.digests.push(digest);
+    this.#hasher.update(digest);
     this.#records = [];
+    this.#encoded.length = 0;
+    this.#encodedCount = 0;
     this.#bytes = 0;
     this.#headerCount = 0;
-    return records.length === 0 ? null : records;
+    return records;
+  }
+
+  /** Hashes the unfinished batch as it would be sent. */
+  #digest(): string {
+    const added = encodePicoBinaryAppend(this.#records.slice(this.#encodedCount));
+    this.#encoded.bytes(added.subarray(PICO_BINARY_HEADER_BYTES));
+    this.#encodedCount = this.#records.length;
+    const header = new ByteWriter(0);
+    encodePicoBinaryHeader(header, this.#records.length);
+    return new Bun.CryptoHasher("sha256").update(header.written()).update(this.#encoded.written()).digest("base64");
   }
 }
 
@@ -43,8 +86,4 @@ export function encodedBytesOf({ key, headers, body }: NewRecord): number {
   let bytes = RECORD_FRAMING_BYTES + (key?.length ?? 0) + (body?.length ?? 0);
   for (const { name, value } of headers) bytes += HEADER_FRAMING_BYTES + Buffer.byteLength(name) + (value?.length ?? 0);
   return bytes;
-}
-
-export function digestOf(batch: Batch): string {
-  return Bun.CryptoHasher.hash("sha256", encodePicoBinaryAppend(batch), "base64");
 }

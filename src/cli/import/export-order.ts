@@ -3,8 +3,8 @@
  * which have higher ids, and may share a day with them.
  */
 import { formatOfName } from "./file-format.ts";
-import type { ReadOptions, RecordOrigin } from "./input/reader.ts";
-import { openRows } from "./source-rows.ts";
+import type { RecordOrigin } from "./input/reader.ts";
+import type { RecordScanner } from "./record-scanner.ts";
 import { invalidOperand, type Source, streamDirectoryOf } from "./sources.ts";
 
 interface ExportedSource extends RecordOrigin {
@@ -12,11 +12,11 @@ interface ExportedSource extends RecordOrigin {
 }
 
 /** Returns the sources unchanged unless all that have records are exports. Throws `settings` and `InvalidFile`. */
-export async function inExportOrder(sources: readonly Source[], options: ReadOptions): Promise<readonly Source[]> {
+export async function inExportOrder(sources: readonly Source[], scanner: RecordScanner): Promise<readonly Source[]> {
   const exported: ExportedSource[] = [];
   for (const source of sources) {
     if (formatOfName(source.name) === "csv") return sources;
-    const [first] = await openRows(source, { options, note: () => {}, advance: () => {} });
+    const [first] = await scanner.open(source);
     if (first === undefined) continue;
     if (first.origin === undefined) return sources;
     exported.push({ source, ...first.origin });

@@ -1,8 +1,11 @@
 /** `pico import`: appends the rows of Parquet, JSON Lines and CSV files. */
 import { isStreamError } from "../../client/core/stream-error.ts";
+import { Transport } from "../../client/http/transport.ts";
+import { picoError } from "../../client/pico/errors.ts";
+import { formatCount } from "../../lib/format-count.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { INPUT_ENCODINGS } from "../append/input-encoding.ts";
-import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
+import { RETRY_FLAG, readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
 import { openPicoTopic } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
@@ -13,8 +16,10 @@ import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { inExportOrder } from "./export-order.ts";
+import { readHistory } from "./import-history.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import { IMPORT_FORMATS, type ReadOptions } from "./input/reader.ts";
+import { RecordScanner } from "./record-scanner.ts";
 import { ImportRun } from "./run.ts";
 import { findSources } from "./sources.ts";
 
@@ -23,12 +28,12 @@ export const IMPORT_COMMAND: CommandDefinition = {
   summary: "append the rows of Parquet, JSON Lines or CSV files",
   description: [
     "Appends each row as a JSON object, in order. Files that pico export wrote give back their keys, headers and bodies. A directory " +
-      "stands for the files in it and below it.",
+      "stands for the files in it and below it. Files may be compressed with gzip or zstd.",
     "All files are checked first, so an invalid one appends nothing. If the import is interrupted or killed, run the same command " +
-      "again: it appends only the missing records. After a complete import it appends none, unless --label differs.",
+      "again: it appends only the missing records. Later, it appends only new files and the rows that files have gained, unless --label differs.",
     "The delimiter and header of a CSV file are detected, and its cells become strings. Skipped lines are reported on stderr.",
   ],
-  operands: [STREAM_OPERAND, { name: "FILE...", help: "files or directories" }],
+  operands: [STREAM_OPERAND, { name: "FILE...", help: "files, directories or patterns" }],
   flags: [
     { ...defineCallFlag("--key-column", "COLUMN", "take each record's key from this column, such as id or user.id", null), short: "-k" },
     defineCallFlag("--format", IMPORT_FORMATS.join("|"), "format of the files", "by their names"),
@@ -60,19 +65,21 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
     progress.clear();
     self.errors.write(`pico: ${toPlainLine(text)}\n`);
   };
-  const topic = openPicoTopic(settings, name, new OutageNotice(self, readRetryMs(values), progress));
-  const found = await findSources(operands, self.workingDirectory, note);
-  const state = await topic.head();
+  const notice = new OutageNotice(self, readRetryMs(values), progress);
+  const topic = openPicoTopic(settings, name, notice);
+  const { sources, unreadable } = await findSources(operands, self.workingDirectory, note);
+  const { partitions } = await topic.head();
   const stopping = new AbortController();
-  self.onStopSignal(() => (stopping.signal.aborted ? self.exitImmediately(EXIT_CODE_INTERRUPTED) : stopping.abort()));
-  const run = new ImportRun(options, { clock: self.clock, progress, note, signal: stopping.signal });
+  const { signal } = stopping;
+  self.onStopSignal(() => (signal.aborted ? self.exitImmediately(EXIT_CODE_INTERRUPTED) : stopping.abort()));
+  const scanner = new RecordScanner(options, label, { clock: self.clock, signal });
+  const run = new ImportRun({ scanner, topic, partitions, progress, note, signal });
   try {
-    const sources = await inExportOrder(found, options);
-    await run.check(sources);
-    await run.append(sources, topic, state, label);
+    const transport = new Transport(toClientOptions(settings, notice), picoError);
+    await run.run(await inExportOrder(sources, scanner), await readHistory(transport, topic, partitions, signal), self.clock.nowMs());
   } catch (error) {
     progress.clear();
-    if (stopping.signal.aborted) {
+    if (signal.aborted) {
       note(`interrupted; ${describeStop(run, error)}`);
       return EXIT_CODE_INTERRUPTED;
     }
@@ -83,9 +90,12 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
     );
   }
   progress.clear();
-  if (run.recordCount > 0 && run.appendedCount === 0) note("these records were already imported; to append them again, add --label TEXT");
   self.errors.write(`records=${run.recordCount} appended=${run.appendedCount}\n`);
-  return 0;
+  if (unreadable.length === 0) return 0;
+  throw new Error(
+    `the rows of ${formatCount(unreadable.length, "skipped file")}, such as ${unreadable[0]}, are missing; ` +
+      "convert such files to Parquet, JSON Lines or CSV and run the same command again, or name them and give --format",
+  );
 }
 
 /** Throws `settings`. */

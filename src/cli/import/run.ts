@@ -1,23 +1,26 @@
 /**
- * One run of `pico import`. It reads the files twice. The first pass checks every record, so an invalid file appends nothing and can be
- * corrected without causing duplicates; it also yields the producer id. The second pass appends.
+ * One run of `pico import`. It reads the files at least twice. The first pass checks every record, so an invalid file appends nothing and
+ * can be corrected without causing duplicates; it also yields the producer ids. The last pass appends.
  */
 import type { PicoTopic } from "../../client/pico/topic.ts";
-import type { TopicState } from "../../client/topic/handle.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import type { ProgressLine } from "../framework/progress-line.ts";
-import { BatchProducer, producerIdOf } from "./batch-producer.ts";
-import { type Batch, Batcher, digestOf } from "./batches.ts";
+import { BatchProducer } from "./batch-producer.ts";
+import { type Batch, Batcher } from "./batches.ts";
+import type { ImportHistory } from "./import-history.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
-import type { ReadOptions } from "./input/reader.ts";
-import { openRows } from "./source-rows.ts";
+import { type Part, pathsOf } from "./part.ts";
+import { planImport } from "./plan.ts";
+import type { RecordScanner } from "./record-scanner.ts";
 import type { Source } from "./sources.ts";
 
 const BAR_CHARACTERS = 24;
 
 export interface ImportRunDeps {
-  readonly clock: Clock;
+  readonly scanner: RecordScanner;
+  readonly topic: PicoTopic;
+  /** Null for an elastic topic. */
+  readonly partitions: number | null;
   readonly progress: ProgressLine;
   readonly note: (text: string) => void;
   readonly signal: AbortSignal;
@@ -26,41 +29,42 @@ export interface ImportRunDeps {
 export class ImportRun {
   /** The records in the files. */
   recordCount = 0;
-  /** The records known to be durable, from the first one on, and how many of them this run stored. */
+  /** The records known to be durable, and how many of them this run stored. */
   durableCount = 0;
   appendedCount = 0;
   /** False as long as nothing can have been stored. */
   hasSent = false;
-  readonly #options: ReadOptions;
-  readonly #deps: ImportRunDeps;
-  /** One for each batch, which is at most one per MiB or 10,000 records. */
-  readonly #digests: string[] = [];
-  /** The share of the files that the current pass has read. */
-  #fraction = 0;
 
-  constructor(options: ReadOptions, deps: ImportRunDeps) {
-    this.#options = options;
-    this.#deps = deps;
-  }
+  constructor(private readonly deps: ImportRunDeps) {}
 
   /** Throws `InvalidFile`. */
-  async check(sources: readonly Source[]): Promise<void> {
-    for await (const batch of this.#batches(sources, this.#deps.note)) {
-      this.#digests.push(digestOf(batch));
-      this.recordCount += batch.length;
-      this.#deps.progress.show(() => `checking  ${bar(this.#fraction)} ${formatCount(this.recordCount, "record")}`);
+  async run(sources: readonly Source[], history: ImportHistory, nowMs: number): Promise<void> {
+    const { scanner, topic, partitions, progress, note, signal } = this.deps;
+    const onChecked = (fraction: number, count: number) =>
+      progress.show(() => `checking  ${bar(fraction)} ${formatCount(count, "record")}`);
+    const { recordCount, parts } = await planImport({ scanner, history, nowMs, note, onChecked }, sources);
+    this.recordCount = recordCount;
+    const unchanged = new Set(parts.flatMap(pathsOf));
+    for (const part of parts) {
+      const countBefore = this.appendedCount;
+      await this.#append(part, new BatchProducer(topic, partitions, part.producerId, await history.find(part.producerId), signal));
+      if (this.appendedCount > countBefore) for (const path of pathsOf(part)) unchanged.delete(path);
     }
+    if (unchanged.size === 0) return;
+    const subject = this.appendedCount === 0 ? "these records" : `the records of ${unchanged.size} of the ${sources.length} files`;
+    note(`${subject} were already imported; to append them again, add --label TEXT`);
   }
 
-  /** Call it after `check`, with the same sources. Reads the next batch while one is in flight. */
-  async append(sources: readonly Source[], topic: PicoTopic, state: TopicState, label: string): Promise<void> {
-    if (this.recordCount === 0) return;
-    const producer = await BatchProducer.open(topic, state, producerIdOf(this.#digests, label), this.#deps.signal);
+  /** Reads the next batch while one is in flight. */
+  async #append(part: Part, producer: BatchProducer): Promise<void> {
     let inFlight = Promise.resolve();
     let seq = 0;
+    let position = 0;
     try {
-      for await (const batch of this.#batches(sources, () => {})) {
-        if (digestOf(batch) !== this.#digests[seq]) throw filesChanged();
+      for await (const whole of this.#batches(part)) {
+        const batch = whole.slice(Math.max(0, part.start - position));
+        position += whole.length;
+        if (batch.length === 0) continue;
         await inFlight;
         inFlight = this.#send(producer, batch, seq++);
         // A failure is thrown where the promise is awaited, and must not count as unhandled before then.
@@ -69,40 +73,36 @@ export class ImportRun {
     } finally {
       await inFlight;
     }
-    if (seq < this.#digests.length) throw filesChanged();
   }
 
   async #send(producer: BatchProducer, batch: Batch, seq: number): Promise<void> {
     this.hasSent = true;
     const appendedCount = await producer.append(batch, seq);
     this.appendedCount += appendedCount;
-    this.durableCount += batch.length;
+    this.durableCount = Math.min(this.recordCount, this.durableCount + batch.length);
     const { durableCount, recordCount } = this;
-    this.#deps.progress.show(() => `importing ${bar(durableCount / recordCount)} ${durableCount} of ${formatCount(recordCount, "record")}`);
+    this.deps.progress.show(() => `importing ${bar(durableCount / recordCount)} ${durableCount} of ${formatCount(recordCount, "record")}`);
   }
 
-  async *#batches(sources: readonly Source[], note: (text: string) => void): AsyncGenerator<Batch, void, undefined> {
-    const { clock, signal } = this.#deps;
-    const batcher = new Batcher();
-    for (const [index, source] of sources.entries()) {
-      const rows = await openRows(source, {
-        options: this.#options,
-        note: (text) => note(`${source.name}: ${text}`),
-        advance: (fraction) => {
-          this.#fraction = (index + fraction) / sources.length;
-        },
-      });
-      for (const row of rows) {
-        const batch = batcher.add(row);
-        if (batch === null) continue;
-        yield batch;
-        // Reading is synchronous. This lets the request start, and a signal arrive.
-        await new Promise<void>((resolve) => clock.soon(resolve));
-        signal.throwIfAborted();
+  /** Yields only records that were checked. Those that a file has gained since are left for the next run. */
+  async *#batches({ sources, end, hash, digests }: Part): AsyncGenerator<Batch, void, undefined> {
+    const { scanner } = this.deps;
+    const batcher = new Batcher(scanner.label);
+    for (const source of sources) {
+      for (const record of await scanner.open(source)) {
+        const batch = batcher.add(record);
+        if (batch !== null) {
+          if (batcher.digests.at(-1) !== digests[batcher.digests.length - 1]) throw filesChanged();
+          yield batch;
+          await scanner.pause();
+        }
+        if (batcher.count < end) continue;
+        if (batcher.hash() !== hash) throw filesChanged();
+        yield batcher.unfinished;
+        return;
       }
     }
-    const last = batcher.take();
-    if (last !== null) yield last;
+    throw filesChanged();
   }
 }
 

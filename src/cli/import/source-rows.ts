@@ -9,26 +9,28 @@ import { InvalidInput } from "../append/invalid-input.ts";
 import { keyOfValue } from "../append/record-key.ts";
 import { encodedBytesOf } from "./batches.ts";
 import { detectFormat, loadReader } from "./file-format.ts";
-import { InputFile } from "./input/input-file.ts";
+import { openDecompressed } from "./input/decompress.ts";
+import type { InputFile } from "./input/input-file.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import type { FileReader, FileRow, ReadContext } from "./input/reader.ts";
 import type { Source } from "./sources.ts";
 
-/** Throws `InvalidFile`, and so does the iteration. */
-export async function openRows(source: Source, context: ReadContext): Promise<Iterable<FileRow>> {
+/** The caller must start the iteration, whose end closes the file. Throws `InvalidFile`, and so does the iteration. */
+export async function openRows(source: Source, context: ReadContext, signal: AbortSignal): Promise<Iterable<FileRow>> {
+  let file: InputFile | null = null;
   try {
-    using file = new InputFile(source.path);
-    const read = await loadReader(context.options.format ?? detectFormat(source.name, file));
-    return completeRows(source, read, context);
+    file = await openDecompressed(source.path, signal);
+    return completeRows(source, file, await loadReader(context.options.format ?? detectFormat(source.name, file)), context);
   } catch (error) {
+    file?.[Symbol.dispose]();
     throw inFile(source, error);
   }
 }
 
-function* completeRows(source: Source, read: FileReader, context: ReadContext): Generator<FileRow, void, undefined> {
+function* completeRows(source: Source, opened: InputFile, read: FileReader, context: ReadContext): Generator<FileRow, void, undefined> {
   const { keyColumn } = context.options;
   try {
-    using file = new InputFile(source.path);
+    using file = opened;
     for (const found of read(file, context)) {
       const row = source.partitions.length === 0 || found.origin !== undefined ? found : withPartitions(found, source);
       const record = keyColumn === null || row.isKeyed === true ? row : { ...row, key: keyOf(row, keyColumn) };
@@ -82,5 +84,6 @@ function inFile({ name }: Source, error: unknown): unknown {
 
 function remedyOf({ remedy }: InvalidInput): string {
   if (remedy.kind === "decode") return `use --encoding ${remedy.encoding}, or save the file as UTF-8`;
+  if (remedy.kind === "decompress") return "decompress it first";
   return remedy.kind === "convert" ? "save the file as UTF-8" : "correct or remove it";
 }

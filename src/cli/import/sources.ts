@@ -1,11 +1,22 @@
 /** Turns the FILE operands into a list of files. */
-import { dirname, join, resolve } from "node:path";
+import fs from "node:fs/promises";
+import { basename, dirname, join, normalize, resolve, sep } from "node:path";
 import { listDirectory, statPath } from "../../io/storage/file/path-info.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { formatOfName } from "./file-format.ts";
+import { formatCount } from "../../lib/format-count.ts";
+import { formatOfName, hasFormatExtension, isDataName, showsFormat } from "./file-format.ts";
 
-/** What Hive, Spark and pyarrow write for a null value in a directory's name. */
+/** What Hive, Spark, DuckDB and pyarrow write for a null value in a directory's name. */
 const NULL_PARTITION = "__HIVE_DEFAULT_PARTITION__";
+/** Checksums and markers that Spark, Hadoop and Dask put beside a table's files. */
+const MARKER_NAME = /^(?:_SUCCESS|_metadata|_common_metadata|_(?:started|committed)_\d+|\..+\.crc|\.DS_Store)$/;
+/** By the same convention, these are unfinished or no part of the table. A partition's column may start with `_`. */
+const HIDDEN_NAME = /^(?:\.|_[^=]*$)/;
+const PATTERN_CHARACTERS = /[*?[{]/;
+const MARKERS_LISTED_MAX = 3;
+const compareNames = new Intl.Collator("en", { numeric: true }).compare;
+
+type Partitions = readonly (readonly [column: string, value: string | null])[];
 
 export interface Source {
   /** As the user would write it. */
@@ -13,36 +24,95 @@ export interface Source {
   readonly path: string;
   /** The directory operand that the file was found in, or null if the file was named. */
   readonly operand: string | null;
-  /** The values of `column=value` directories below the operand. Programs that partition a table leave those columns out of its files. */
-  readonly partitions: readonly (readonly [column: string, value: string | null])[];
+  /** The values of the `column=value` directories in `name`. Programs that partition a table leave those columns out of its files. */
+  readonly partitions: Partitions;
+  /** Whether the file is to be read as earlier versions did, to recognise or finish an import of theirs. */
+  readonly isLegacy: boolean;
+  /** 0 if the file system does not know. */
+  readonly createdMs: number;
+  readonly modifiedMs: number;
 }
 
-/** A directory contributes its files in the order of their names, with numbers by value. Throws `settings`. */
-export async function findSources(operands: readonly string[], workingDirectory: string, note: (text: string) => void): Promise<Source[]> {
-  const byName = new Intl.Collator("en", { numeric: true }).compare;
+export interface FoundSources {
+  readonly sources: readonly Source[];
+  /** The files in directories that seem to hold rows, but in a format that cannot be read. */
+  readonly unreadable: readonly string[];
+}
+
+/** A directory or a pattern contributes its files in the order of their names, with numbers by value. Throws `settings`. */
+export async function findSources(
+  operands: readonly string[],
+  workingDirectory: string,
+  note: (text: string) => void,
+): Promise<FoundSources> {
   const sources = new Map<string, Source>();
-  const visit = async (source: Source): Promise<void> => {
-    const { name, path, operand } = source;
-    const kind = (await statPath(path))?.kind;
-    if (kind === "directory") {
-      // Hidden files and markers such as `_SUCCESS` are not data.
-      const entries = (await listDirectory(path)).filter((entry) => !/^[._]/.test(entry) || /^_.*=/.test(entry));
-      const partitions = operand === null ? [] : [...source.partitions, ...partitionOf(name)];
-      for (const entry of entries.sort().sort(byName)) {
-        await visit({ name: join(name, entry), path: join(path, entry), operand: operand ?? name, partitions });
-      }
-    } else if (operand !== null && formatOfName(name) === null) note(`${name}: skipped, because the name does not show a known format`);
-    else if (kind === undefined && name !== "-") throw invalidOperand(name, "does not exist; check the path");
-    else if (kind !== "file") throw invalidOperand(name, "is not a regular file, and an import reads its input twice; save it to a file");
-    else if (sources.has(path)) throw invalidOperand(name, "is given twice; name it once");
-    else sources.set(path, source);
+  const unreadable: string[] = [];
+  const markers: string[] = [];
+  const visit = async (name: string, operand: string | null): Promise<void> => {
+    const path = resolve(workingDirectory, name);
+    const info = await statPath(path);
+    if (info?.kind === "file" && MARKER_NAME.test(basename(name))) markers.push(name);
+    else if (operand !== null && HIDDEN_NAME.test(basename(name))) note(`${name}: ${describeHidden(name)}`);
+    else if (info?.kind === "directory") {
+      for (const entry of [...(await listDirectory(path))].sort().sort(compareNames)) await visit(join(name, entry), operand ?? name);
+    } else if (operand !== null && formatOfName(name) === null && !(info?.kind === "file" && (await showsFormat(path)))) {
+      note(`${name}: skipped, because the name does not show a known format`);
+      if (isDataName(name) && info?.sizeBytes !== 0) unreadable.push(name);
+    } else if (info === null && name !== "-") throw invalidOperand(name, "does not exist; check the path");
+    else if (info?.kind !== "file") {
+      throw invalidOperand(name, "is not a regular file, and an import reads its input twice; save it to a file");
+    } else if (sources.has(path)) throw invalidOperand(name, "is given twice; name it once");
+    else {
+      const { birthtimeMs: createdMs, mtimeMs: modifiedMs } = await fs.stat(path);
+      sources.set(path, { name, path, operand, partitions: partitionsOf(name), isLegacy: false, createdMs, modifiedMs });
+    }
   };
-  for (const name of operands) {
+  for (const operand of operands) {
     const countBefore = sources.size;
-    await visit({ name, path: resolve(workingDirectory, name), operand: null, partitions: [] });
-    if (sources.size === countBefore) throw invalidOperand(name, "has no .parquet, .jsonl, .json or .csv files; check the path");
+    for (const name of await expand(operand, workingDirectory, note)) await visit(name, null);
+    // A shell may have expanded a pattern to a table's markers and hidden directories.
+    if (sources.size === countBefore && !HIDDEN_NAME.test(basename(operand))) throw noFiles(operand);
   }
-  return [...sources.values()];
+  if (sources.size === 0) throw noFiles(operands[0] ?? "");
+  if (markers.length > 0) {
+    const names = `${markers.slice(0, MARKERS_LISTED_MAX).join(", ")}${markers.length > MARKERS_LISTED_MAX ? " and more" : ""}`;
+    note(`skipped ${formatCount(markers.length, "marker or checksum file")}: ${names}`);
+  }
+  return { sources: [...sources.values()], unreadable };
+}
+
+/** Expands a pattern that was quoted, or that the shell left as it is. A match inside a matching directory is part of that directory. */
+async function expand(operand: string, cwd: string, note: (text: string) => void): Promise<readonly string[]> {
+  if (!PATTERN_CHARACTERS.test(operand) || (await statPath(resolve(cwd, operand))) !== null) return [operand];
+  const start = operand.slice(0, operand.search(PATTERN_CHARACTERS)).replace(/[^\\/]*$/, "");
+  if ((await statPath(resolve(cwd, start)))?.kind !== "directory") return [operand];
+  const options = { cwd: resolve(cwd, start), onlyFiles: false, followSymlinks: true };
+  const matches = new Set(await Array.fromAsync(new Bun.Glob(operand.slice(start.length)).scan(options)));
+  const names: string[] = [];
+  for (const match of [...matches].sort().sort(compareNames)) {
+    const steps = match.split(sep);
+    if (steps.some((_, at) => matches.has(steps.slice(0, at).join(sep)))) continue;
+    const name = join(start, match);
+    if (steps.some((step) => HIDDEN_NAME.test(step) && !MARKER_NAME.test(step))) note(`${name}: ${describeHidden(name)}`);
+    else names.push(name);
+  }
+  return matches.size === 0 ? [operand] : names;
+}
+
+function describeHidden(name: string): string {
+  return basename(name) === "_delta_log"
+    ? "skipped, so rows that this Delta table has deleted or rewritten are imported too; export the table to Parquet to avoid that"
+    : "skipped, because a name that starts with . or _ is hidden; name it to import it";
+}
+
+/** Earlier versions took from a directory only files with a format's extension, and only the columns in directories below the operand. */
+export function inLegacyForm(sources: readonly Source[]): Source[] {
+  return sources.flatMap((source) => {
+    const { name, operand, partitions } = source;
+    if (operand === null) return { ...source, partitions: [], isLegacy: true };
+    if (!hasFormatExtension(name)) return [];
+    return { ...source, partitions: partitions.slice(partitionsOf(join(operand, basename(name))).length), isLegacy: true };
+  });
 }
 
 /** Returns the directory of the stream that an exported file belongs to. */
@@ -50,9 +120,17 @@ export function streamDirectoryOf({ name }: Source): string {
   return dirname(name).replace(/(^|[\\/])date=[^\\/]*$/, "");
 }
 
-function partitionOf(directory: string): Source["partitions"] {
-  const [, column, value = ""] = /([^\\/=]+)=([^\\/]*)$/.exec(directory) ?? [];
-  return column === undefined ? [] : [[percentDecoded(column), value === NULL_PARTITION ? null : percentDecoded(value)]];
+function partitionsOf(fileName: string): Partitions {
+  return dirname(normalize(fileName))
+    .split(/[\\/]/)
+    .flatMap((directory): Partitions => {
+      const [, column, value = ""] = /([^=]+)=(.*)$/s.exec(directory) ?? [];
+      return column === undefined ? [] : [[percentDecoded(column), value === NULL_PARTITION ? null : percentDecoded(value)]];
+    });
+}
+
+function noFiles(operand: string): PicoError {
+  return invalidOperand(operand, "has no .parquet, .jsonl, .json or .csv files; check the path");
 }
 
 /** Not every program escapes `%`. */

@@ -1,6 +1,9 @@
 /** `pico import` of files as people save them, against a real node. */
 import { describe, expect, setDefaultTimeout, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { parquetWriteBuffer } from "hyparquet-writer";
+import { CLI_LINE_BYTES_MAX } from "../../../src/cli/append/limits.ts";
 import { textOf, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(60_000);
@@ -35,6 +38,10 @@ describe("CSV", () => {
 
   test.each<[string, string | Uint8Array, string?]>([
     ["a clean file", CLEAN],
+    ["gzip", Bun.gzipSync(CLEAN)],
+    ["gzip in two members", Buffer.concat([Bun.gzipSync(CLEAN.slice(0, 20)), Bun.gzipSync(CLEAN.slice(20))])],
+    ["zstd", Bun.zstdCompressSync(CLEAN)],
+    ["zstd in two frames", Buffer.concat([Bun.zstdCompressSync(CLEAN.slice(0, 20)), Bun.zstdCompressSync(CLEAN.slice(20))])],
     ["a byte order mark", `\ufeff${CLEAN}`],
     ["CRLF", CLEAN.replaceAll("\n", "\r\n")],
     ["CR", CLEAN.replaceAll("\n", "\r")],
@@ -68,6 +75,27 @@ describe("CSV", () => {
     expect(errors).toMatch(/column 1 has no name on line 1, .*\n.*line 3 looks like a total/);
   });
 
+  test.each([
+    ["a,b\nx,y\n\n,\n,\n", "2 rows without any value, starting on line 4"],
+    ['a\nx\n""\ny\n', "1 row without any value, starting on line 3"],
+    ["a\nx\n\ny\n", "1 row without any value, starting on line 3"],
+  ])("the rows of nulls in %j are reported", async (content, message) => {
+    expect((await importFile("a.csv", content)).errors).toStartWith(`pico: a.csv: skipped ${message}\n`);
+  });
+
+  const sparkName = (directory: string, part: number) => `${directory}/part-0000${part}-fe7acc2c-09fb-4c35-8638-9b32f09f5468-c000.csv`;
+
+  test("Spark's backslashes escape quotes, but only inside quotes", async () => {
+    write(sparkName("escaped", 0), String.raw`"a \"q\", \\",back\slash`);
+    expect((await importPaths("escaped --columns a,b")).records).toEqual([`null ${JSON.stringify({ a: 'a "q", \\', b: "back\\slash" })}`]);
+  });
+
+  test("the first rows of Spark's parts are not taken for headers", async () => {
+    write(sparkName("headless", 0), "Ada,eu\nBob,us\n");
+    write(sparkName("headless", 1), "Cy,eu\nDi,us\n");
+    expect(await importPaths("headless")).toEqual(rejected('starts with "Cy", "eu", but another part of its table with "Ada", "eu"'));
+  });
+
   test("a skipped title is reported with its text", async () => {
     const { errors } = await importFile("a.csv", `Orders\n\n${CLEAN}`);
     expect(errors).toStartWith('pico: a.csv: skipped line 1, "Orders", as a title above the header on line 3;');
@@ -86,6 +114,7 @@ describe("CSV", () => {
     ["semicolons inside cells", "id,tags\nx,a;b;c\ny,d;e;f\n", ['{"id":"x","tags":"a;b;c"}', '{"id":"y","tags":"d;e;f"}']],
     ["an index without a name", ",a\n0,x\n", ['{"column1":"0","a":"x"}']],
     ["a blank line after sparse rows", "a,b,c\nx,,\n\ny,z,w\n", ['{"a":"x","b":"","c":""}', '{"a":"y","b":"z","c":"w"}']],
+    ["the numbered columns of pandas", ",0,1\n0,x,y\n", ['{"column1":"0","0":"x","1":"y"}']],
     ["only a header", "a,b\n", []],
     ["nothing", "", []],
   ])("a file with %s loses no cell", async (_, content, bodies) => {
@@ -105,7 +134,10 @@ describe("CSV", () => {
     ['the header on line 1 has no column "key", only "id", "name", "note"', CLEAN, "-k key"],
     ['line 5 has no value in the key column "note"', CLEAN, "-k note"],
     ["--header-line 9 is past the end", CLEAN, "--header-line 9"],
-    ["the file is compressed with gzip", Bun.gzipSync(CLEAN)],
+    ["the gzip data cannot be decompressed", Bun.gzipSync(CLEAN).subarray(0, -10)],
+    ["the zstd data cannot be decompressed (unexpected end of file)", Bun.zstdCompressSync(CLEAN).subarray(0, -10)],
+    ["the zstd data cannot be decompressed (other data follows", Buffer.concat([Bun.zstdCompressSync(CLEAN), Buffer.from("10,a,b\n")])],
+    ["the file is compressed with xz; decompress it first", Buffer.from("fd377a585a000004", "hex")],
   ])("nothing is appended if %s", async (message, content, flags = "") => {
     expect(await importFile("a.csv", content, flags)).toEqual(rejected(`pico: a.csv: ${message}`));
   });
@@ -126,6 +158,24 @@ describe("JSON Lines", () => {
     expect(await importFile("a.jsonl", content, "-k user.id")).toMatchObject({ exitCode: 0, records });
   });
 
+  test("an array may be larger than a record", async () => {
+    const element = JSON.stringify({ text: '],\\"'.repeat(100_000) });
+    const count = Math.ceil(CLI_LINE_BYTES_MAX / element.length) + 1;
+    write("large.json", `[${Array(count).fill(element)}]`);
+    const { records } = await importPaths("large.json");
+    expect([records.length, records.every((record) => record === `null ${element}`)]).toEqual([count, true]);
+  });
+
+  test.each<[string, string, string[], string?]>([
+    ["a default index", '{"a":{"0":1,"1":null},"b":{"0":"x","1":[2]}}', ['{"a":1,"b":"x"}', '{"a":null,"b":[2]}']],
+    ["a filtered index", '{\n "a": {\n  "2": 1\n }\n}', ['{"a":1,"__index_level_0__":2}']],
+    ["an index of text", '{"a":{"x":1}}', ['{"a":{"x":1}}']],
+    ["different labels", '{"a":{"0":1},"b":{"1":1}}', ['{"a":{"0":1},"b":{"1":1}}']],
+    ["--format jsonl", '{"a":{"0":1}}', ['{"a":{"0":1}}'], "--format jsonl"],
+  ])("the columns that pandas writes lose no value with %s", async (_, content, bodies, flags = "") => {
+    expect((await importFile("a.json", content, flags)).records).toEqual(bodies.map((body) => `null ${body}`));
+  });
+
   const EXPORTED = '{"key":null,"key_binary":null,"headers":[],"value":{"id":1},"value_binary":null';
 
   test("--key-column replaces the keys of an export", async () => {
@@ -135,6 +185,7 @@ describe("JSON Lines", () => {
   test.each<[string, string, string?]>([
     ["line 3 is not valid JSON", `${CLEAN}{"user":"cut`],
     ['line 3 has no field "user.id"', `${CLEAN}{"id":1}`, "-k user.id"],
+    ["element 2 is not valid JSON", '[{"id":1},{"id":}]'],
     ['element 2 has no field "id"', '[{"id":1},{}]', "-k id"],
     ["line 1 refers to a payload", `${EXPORTED},"payload_key":"c/payloads/1"}`],
     ['line 1 has the columns of an export and also "extra"', `${EXPORTED},"extra":1}`],
@@ -157,6 +208,12 @@ describe("Parquet", () => {
     expect(await importFile("part-0", FILE, "-k name")).toMatchObject({ exitCode: 0, records });
   });
 
+  test("LZ4 is read in the framing of Spark", async () => {
+    // Written by Spark 4.3 from `range(60).selectExpr("id", "repeat('ab', id) v")`.
+    const { records } = await importFile("a.parquet", readFileSync(join(import.meta.dir, "spark-lz4.parquet")));
+    expect(records).toEqual(Array.from({ length: 60 }, (_, id) => `null ${JSON.stringify({ id, v: "ab".repeat(id) })}`));
+  });
+
   test.each<[string, Uint8Array, string?]>([
     ['row 2 has null in field "id"', FILE, "-k id"],
     ["the file does not end like a Parquet file", FILE.subarray(0, -20)],
@@ -175,7 +232,36 @@ describe("operands", () => {
     expect(await importPaths("table -k id")).toEqual({
       exitCode: 0,
       records: ['a {"id":"a","region":null}', 'b {"id":"b","region":"e/u"}', 'c {"id":"c","region":"e/u"}'],
-      errors: "pico: table/README.md: skipped, because the name does not show a known format\nrecords=3 appended=3\n",
+      errors:
+        "pico: table/.hidden.csv: skipped, because a name that starts with . or _ is hidden; name it to import it\n" +
+        "pico: table/README.md: skipped, because the name does not show a known format\n" +
+        "pico: skipped 1 marker or checksum file: table/_SUCCESS\nrecords=3 appended=3\n",
+    });
+  });
+
+  test.each([
+    "sales/year=2030/region=eu/a.csv sales/year=2030/region=us/b.json.zst",
+    "sales/year=2030/region=eu sales/year=2030/region=us sales/_SUCCESS",
+    "sales/*/*/*",
+    "sales/**",
+  ])("%s keeps the columns in the path, which can be the key", async (words) => {
+    write("sales/year=2030/region=eu/a.csv", "id\na\n");
+    write("sales/year=2030/region=us/b.json.zst", Bun.zstdCompressSync('{"id":"b"}'));
+    write("sales/_SUCCESS", "");
+    expect(await importPaths(`${words} -k region`)).toMatchObject({
+      exitCode: 0,
+      records: ['eu {"id":"a","year":"2030","region":"eu"}', 'us {"id":"b","year":"2030","region":"us"}'],
+    });
+  });
+
+  test("a directory's compressed files are read, and one that cannot be read fails the command", async () => {
+    write("mixed/1.csv.gz", Bun.gzipSync("id\na\n"));
+    write("mixed/2.gz", Bun.gzipSync('{"id":"b"}'));
+    write("mixed/3.orc", "ORC");
+    expect(await importPaths("mixed")).toEqual({
+      exitCode: 1,
+      records: ['null {"id":"a"}', 'null {"id":"b"}'],
+      errors: expect.stringContaining("the rows of 1 skipped file, such as mixed/3.orc, are missing"),
     });
   });
 

@@ -77,6 +77,15 @@ test.each<[string, string, (name: string) => Promise<unknown>]>([
   expect(bodiesByKey(await recordsOf(name))).toEqual(EXPECTED);
 });
 
+test("an interrupted import of a file that has grown since is finished first", async () => {
+  await succeed("create /grown --partitions 3");
+  await killDuringImport("/grown");
+  const added = '{"id":"k0"}';
+  write("rows.jsonl", [...LINES, added].join("\n"));
+  expect((await succeed("import /grown rows.jsonl -k id")).errors).toEndWith("records=401 appended=101\n");
+  expect(bodiesByKey(await recordsOf("/grown"))).toEqual({ ...EXPECTED, k0: [...(EXPECTED.k0 ?? []), added] });
+});
+
 test("a batch that only one partition stored is completed", async () => {
   write("rows.jsonl", LINES.join("\n"));
   await succeed("create /partial --partitions 3");
@@ -127,7 +136,7 @@ test("different records, or a label, are never taken for an earlier import", asy
     ["1\n3\n", " --label second"],
   ] as const) {
     write("again.jsonl", content);
-    expect((await succeed(`import /again again.jsonl${flags}`)).errors).toBe("records=2 appended=2\n");
+    expect((await succeed(`import /again again.jsonl${flags}`)).errors).toEndWith("records=2 appended=2\n");
   }
 });
 

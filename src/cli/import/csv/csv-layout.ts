@@ -28,28 +28,31 @@ interface Candidate extends CsvLayout {
 }
 
 /** `sample` holds the first lines of the file. */
-export function detectLayout(sample: readonly Uint8Array[], options: ReadOptions): CsvLayout {
+export function detectLayout(sample: readonly Uint8Array[], options: ReadOptions, escapeCharacter: CsvDialect["escape"]): CsvLayout {
   const declared = DELIMITER_LINE.exec(utf8Decoder.decode(sample[0]))?.[1];
   const firstLine = options.headerLine ?? (declared === undefined ? 1 : 2);
   const given = options.delimiter ?? declared;
   const hasTitle = options.headerLine === null && options.columns === null;
-  const candidates = (given === undefined ? DELIMITERS : [given]).map((delimiter) => tryDelimiter(sample, firstLine, delimiter, hasTitle));
+  const candidates = (given === undefined ? DELIMITERS : [given]).map((delimiter) =>
+    tryDelimiter(sample, firstLine, { delimiter, escape: escapeCharacter, isPadded: false }, hasTitle),
+  );
   // Without any evidence, the file has a single column, and a later comma is an error.
   return candidates.reduce((best, next) => (next.score > best.score || best.score === 0 ? next : best));
 }
 
-function tryDelimiter(sample: readonly Uint8Array[], from: number, delimiter: string, hasTitle: boolean): Candidate {
-  const rows = sampleRows(sample, from, { delimiter, isPadded: false });
+function tryDelimiter(sample: readonly Uint8Array[], from: number, dialect: CsvDialect, hasTitle: boolean): Candidate {
+  const { delimiter } = dialect;
+  const rows = sampleRows(sample, from, dialect);
   const header = (hasTitle ? findHeader(rows) : undefined) ?? rows[0];
   const firstLine = header?.line ?? from;
   const names = header?.cells ?? [];
   const isPadded =
     delimiter !== "\t" && names.length > 1 && names.slice(1).every((name, at) => name.startsWith(" ") || names[at]?.endsWith(" "));
-  const table = sampleRows(sample, firstLine, { delimiter, isPadded });
+  const table = sampleRows(sample, firstLine, { ...dialect, isPadded });
   const width = commonWidth(table);
   const titleLines = rows.filter(({ line }) => line < firstLine).map(({ line }) => line);
   const score = names.length < 2 ? 0 : table.filter(({ cells }) => cells.length === width).length;
-  return { delimiter, isPadded, firstLine, width, titleLines, score };
+  return { ...dialect, isPadded, firstLine, width, titleLines, score };
 }
 
 /** Stops at a malformed row. The reader reports it, unless it is only the cut end of the sample. */

@@ -8,6 +8,7 @@ import type { FileRow, ReadContext } from "../input/reader.ts";
 import { textLines } from "../input/text-lines.ts";
 import { type CsvLayout, detectLayout } from "./csv-layout.ts";
 import { type CsvRow, csvRows } from "./csv-rows.ts";
+import { checkSparkHeader, hasBackslashEscapes } from "./spark-csv.ts";
 
 /** Detection reads this many lines after the given header line, or stops at this size. */
 const SAMPLE_LINES = 200;
@@ -23,16 +24,26 @@ export function* readCsv(file: InputFile, context: ReadContext): Generator<FileR
   if (headerLine !== null && headerLine > sample.length) {
     throw new InvalidFile(`--header-line ${headerLine} is past the end: the file has ${formatCount(sample.length, "line")}`);
   }
-  const layout = detectLayout(sample, context.options);
+  const withBackslashes = () => detectLayout(sample, context.options, "\\");
+  const isSpark = hasBackslashEscapes(file, context, () => withBackslashes().delimiter);
+  const layout = isSpark ? withBackslashes() : detectLayout(sample, context.options, '"');
   for (const line of layout.titleLines) {
     const text = quote(utf8Decoder.decode(sample[line - 1]));
     context.note(`skipped line ${line}, ${text}, as a title above the header on line ${layout.firstLine}; --header-line overrides this`);
   }
-  const rows = csvRows(textLines(file, context).drop(layout.firstLine - 1), layout.firstLine, layout);
+  const empty = { count: 0, firstLine: 0 };
+  const rows = csvRows(textLines(file, context).drop(layout.firstLine - 1), layout.firstLine, layout, (line, raw) => {
+    // A row of nulls is a line of delimiters, or a blank line if the table has one column.
+    if (layout.width > 1 && !raw.includes(layout.delimiter)) return;
+    empty.count += 1;
+    empty.firstLine ||= line;
+  });
   const header = columns === null ? rows.next().value : { line: layout.firstLine, cells: columns };
   if (header === undefined) return;
-  const names = readNames(header, columns === null && headerLine === null);
-  const keyIndex = keyColumn === null ? null : findColumn(names, keyColumn, header.line);
+  const isGuessed = columns === null && headerLine === null;
+  const names = readNames(header, isGuessed);
+  if (isGuessed) checkSparkHeader(listOf(names), context);
+  const keyIndex = keyColumn === null || isKeyInPath(names, keyColumn, context) ? null : findColumn(names, keyColumn, header.line);
   const prefixes = names.map((name, at) => `${JSON.stringify(name || unnamedColumn(at))}:`);
   const usedUnnamed = new Set<number>();
   let last: CsvRow | null = null;
@@ -54,8 +65,10 @@ export function* readCsv(file: InputFile, context: ReadContext): Generator<FileR
       members += `${members === "" ? "" : ","}${prefix}${JSON.stringify(cell)}`;
     }
     const body = utf8Encoder.encode(`{${members}}`);
-    yield { unit: "line", number: line, isKeyed: true, key: key === null ? null : utf8Encoder.encode(key), headers: [], body };
+    if (key === null) yield { unit: "line", number: line, key, headers: [], body };
+    else yield { unit: "line", number: line, isKeyed: true, key: utf8Encoder.encode(key), headers: [], body };
   }
+  if (empty.count > 0) context.note(`skipped ${formatCount(empty.count, "row")} without any value, starting on line ${empty.firstLine}`);
   for (const at of usedUnnamed) {
     context.note(
       `column ${at + 1} has no name on line ${header.line}, so it is called ${unnamedColumn(at)}; --header-line selects another header`,
@@ -63,6 +76,10 @@ export function* readCsv(file: InputFile, context: ReadContext): Generator<FileR
   }
   if (last !== null && TOTAL_CELL.test(last.cells.join("\n").trim()))
     context.note(`line ${last.line} looks like a total, but counts as a record`);
+}
+
+function isKeyInPath(names: readonly string[], keyColumn: string, { pathColumns }: ReadContext): boolean {
+  return pathColumns.includes(keyColumn) && !names.some((name) => name.toLowerCase() === keyColumn.toLowerCase());
 }
 
 /** Spreadsheets are careless about letter case, so an exact match is preferred but not required. */
@@ -90,7 +107,9 @@ function readSample(file: InputFile, context: ReadContext): Uint8Array[] {
 /** Returns the column names, with "" for a column that has none. */
 function readNames({ line, cells }: CsvRow, isGuessed: boolean): string[] {
   const names = cells.map((cell) => cell.trim());
-  const data = isGuessed ? names.find((name) => DATA_CELL.test(name)) : undefined;
+  // pandas numbers columns that have no names, after the one of the index.
+  const isNumbered = names.every((name, at) => name === (at === 0 ? "" : String(at - 1)));
+  const data = isGuessed && !isNumbered ? names.find((name) => DATA_CELL.test(name)) : undefined;
   if (data !== undefined) {
     const remedy = `name the columns with --columns if the file has no header, or confirm it with --header-line ${line}`;
     throw new InvalidFile(`line ${line} should be the header, but ${quote(data)} looks like data; ${remedy}`);

@@ -9,6 +9,8 @@ const LINE_END = Uint8Array.of(0x0a);
 
 export interface CsvDialect {
   readonly delimiter: string;
+  /** What precedes a quote inside a quoted cell. */
+  readonly escape: '"' | "\\";
   /** Whether cells have spaces around them that are not part of the value, as in `a, b`. */
   readonly isPadded: boolean;
 }
@@ -44,10 +46,16 @@ class RowCollector extends Parser {
   }
 }
 
-/** Yields the rows that are not blank. `lines` starts at `firstLine`. Throws `InvalidFile`. */
-export function* csvRows(lines: Iterable<Uint8Array>, firstLine: number, dialect: CsvDialect): Generator<CsvRow, void, undefined> {
+/** Yields the rows that are not blank, and passes the others to `onEmpty`. `lines` starts at `firstLine`. Throws `InvalidFile`. */
+export function* csvRows(
+  lines: Iterable<Uint8Array>,
+  firstLine: number,
+  dialect: CsvDialect,
+  onEmpty: (line: number, raw: string) => void = () => {},
+): Generator<CsvRow, void, undefined> {
   const parser = new RowCollector({
     delimiter: dialect.delimiter,
+    escape: dialect.escape,
     record_delimiter: ["\n", "\r"],
     trim: dialect.isPadded,
     max_record_size: CLI_LINE_BYTES_MAX,
@@ -61,8 +69,12 @@ export function* csvRows(lines: Iterable<Uint8Array>, firstLine: number, dialect
     const error = parser.parse(chunk);
     for (const { record: cells, raw } of parser.rows.splice(0)) {
       // The same option lets text follow a closing quote. A quote that was never closed looks like that, and would swallow rows.
-      if (cells.some((cell) => cell.startsWith('"') && !raw.includes(`"${cell.replaceAll('"', '""')}"`))) throw misplacedQuote(line);
+      if (cells.some((cell) => cell.startsWith('"') && !raw.includes(quoted(cell, dialect)))) throw misplacedQuote(line);
+      // The parser drops a backslash before any character.
+      if (dialect.escape === "\\" && cells.some((cell) => !raw.includes(cell) && !raw.includes(quoted(cell, dialect))))
+        throw misplacedQuote(line);
       if (cells.some((cell) => cell.trim() !== "")) yield { line, cells };
+      else onEmpty(line, raw);
       for (let at = raw.indexOf("\n"); at >= 0; at = raw.indexOf("\n", at + 1)) line += 1;
     }
     if (error?.code === "CSV_QUOTE_NOT_CLOSED")
@@ -74,6 +86,10 @@ export function* csvRows(lines: Iterable<Uint8Array>, firstLine: number, dialect
     }
     if (error !== null) throw misplacedQuote(line);
   }
+}
+
+function quoted(cell: string, dialect: CsvDialect): string {
+  return `"${cell.replace(dialect.escape === '"' ? /"/g : /["\\]/g, `${dialect.escape}$&`)}"`;
 }
 
 function misplacedQuote(line: number): InvalidFile {

@@ -1,13 +1,38 @@
 /** A local file that is being imported. Reads are synchronous, because a Parquet row needs a page of any column at any moment. */
 import fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { messageOf } from "../../../lib/errors.ts";
+import { InvalidFile } from "./invalid-file.ts";
 
 export class InputFile implements Disposable {
-  readonly sizeBytes: number;
   readonly #descriptor: number;
+  #sizeBytes: number;
 
-  constructor(path: string) {
-    this.#descriptor = fs.openSync(path, "r");
-    this.sizeBytes = fs.fstatSync(this.#descriptor).size;
+  private constructor(descriptor: number) {
+    this.#descriptor = descriptor;
+    this.#sizeBytes = fs.fstatSync(descriptor).size;
+  }
+
+  static open(path: string): InputFile {
+    return new InputFile(fs.openSync(path, "r"));
+  }
+
+  /** Returns an empty file for `append`. It has no name, so nothing is left of it even if the process is killed. Throws `InvalidFile`. */
+  static temporary(): InputFile {
+    return inTemporaryDirectory(() => {
+      const directory = fs.mkdtempSync(join(tmpdir(), "pico-import-"));
+      try {
+        return new InputFile(fs.openSync(join(directory, "content"), "w+"));
+      } finally {
+        fs.rmSync(directory, { recursive: true });
+      }
+    });
+  }
+
+  /** The size when the file was opened, and what `append` has added. */
+  get sizeBytes(): number {
+    return this.#sizeBytes;
   }
 
   /** Returns a new array, which is shorter than `length` only at the end of the file. */
@@ -21,7 +46,26 @@ export class InputFile implements Disposable {
     return bytes;
   }
 
+  *chunks(chunkBytes: number): Generator<Uint8Array, void, undefined> {
+    for (let position = 0; position < this.sizeBytes; position += chunkBytes) yield this.read(position, chunkBytes);
+  }
+
+  /** Throws `InvalidFile`. */
+  append(bytes: Uint8Array): void {
+    inTemporaryDirectory(() => fs.writeFileSync(this.#descriptor, bytes));
+    this.#sizeBytes += bytes.length;
+  }
+
   [Symbol.dispose](): void {
     fs.closeSync(this.#descriptor);
+  }
+}
+
+function inTemporaryDirectory<Result>(write: () => Result): Result {
+  try {
+    return write();
+  } catch (error) {
+    const remedy = "set TMPDIR to a directory with enough room";
+    throw new InvalidFile(`cannot write the decoded file to ${tmpdir()} (${messageOf(error)}); ${remedy}`, { cause: error });
   }
 }

@@ -1,25 +1,21 @@
-/** Reads JSON Lines, pretty-printed values, or one array of objects. A value becomes a body as it is written, unless the file is an export. */
+/** Reads JSON Lines, pretty-printed values, or one table. A value becomes a body as it is written, unless the file is an export. */
 
 import { utf8Decoder } from "../../../lib/bytes.ts";
+import { MIB } from "../../../lib/limits.ts";
 import { membersOf } from "../../../services/export/formats/json-text.ts";
+import { Utf16Converter } from "../../append/input-encoding.ts";
 import { JsonValues } from "../../append/json-values.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/limits.ts";
-import { splitJsonArray } from "../../output/json-elements.ts";
 import { exportedRow, isExport } from "./exported-row.ts";
-import type { InputFile } from "./input-file.ts";
+import { InputFile } from "./input-file.ts";
 import { InvalidFile } from "./invalid-file.ts";
-import type { FileRow, ReadContext, RowPosition } from "./reader.ts";
-import { textLines } from "./text-lines.ts";
-
-const OPENING_BRACE = 0x7b;
-
-interface JsonValue extends RowPosition {
-  readonly bytes: Uint8Array;
-}
+import { type JsonValue, readJsonTable } from "./json-table.ts";
+import type { FileRow, ReadContext } from "./reader.ts";
+import { textEncodingOf, textLines } from "./text-lines.ts";
 
 export function* readJsonLines(file: InputFile, context: ReadContext): Generator<FileRow, void, undefined> {
   let isExported: boolean | null = null;
-  for (const { bytes, unit, number } of unwrapArray(jsonValues(file, context))) {
+  for (const { bytes, unit, number } of tableRowsOrValues(file, context)) {
     const members: ReadonlyMap<string, string> | null = isExported === false ? null : membersOf(utf8Decoder.decode(bytes));
     if (members !== null && isExport([...members.keys()], `${unit} ${number}`)) {
       isExported = true;
@@ -45,19 +41,17 @@ function* jsonValues(file: InputFile, context: ReadContext): Generator<JsonValue
   values.end();
 }
 
-/** Many programs save a table as one array of objects. Any other array is a value like the rest. */
-function* unwrapArray(values: Generator<JsonValue, void, undefined>): Generator<JsonValue, void, undefined> {
-  const first = values.next().value;
-  if (first === undefined) return;
-  const second = values.next().value;
-  if (second !== undefined) {
-    yield* [first, second];
-    return yield* values;
+function* tableRowsOrValues(file: InputFile, context: ReadContext): Generator<JsonValue, void, undefined> {
+  const encoding = textEncodingOf(file, context);
+  if (encoding === "utf-16le" || encoding === "utf-16be") {
+    using converted = InputFile.temporary();
+    const converter = new Utf16Converter(encoding);
+    for (const chunk of file.chunks(MIB)) converted.append(converter.convert(chunk));
+    converted.append(converter.end());
+    const table = readJsonTable(converted, context);
+    if (table !== null) return yield* table;
   }
-  const elements = splitJsonArray(first.bytes).map(trimmed);
-  if (elements.length === 1 && elements[0]?.length === 0) return;
-  if (first.bytes[0] === OPENING_BRACE || elements.some((bytes) => bytes[0] !== OPENING_BRACE)) yield first;
-  else for (const [at, bytes] of elements.entries()) yield { bytes, unit: "element", number: at + 1 };
+  yield* readJsonTable(file, context) ?? jsonValues(file, context);
 }
 
 function trimmed(bytes: Uint8Array): Uint8Array {

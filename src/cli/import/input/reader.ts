@@ -20,6 +20,14 @@ export interface ReadOptions {
 
 export interface ReadContext {
   readonly options: ReadOptions;
+  /** The file's name, which can show the program that wrote it. */
+  readonly name: string;
+  /** The columns that are added to each row from the names of its directories. */
+  readonly pathColumns: readonly string[];
+  /** Whether to give the records that earlier versions gave, because the id of an import that they began is a hash of those. */
+  readonly isLegacy: boolean;
+  /** Shared by the files of a run: for each table that Spark wrote as CSV, the header of its first file. */
+  readonly sparkHeaders: Map<string, string>;
   /** Reports a decision that the user should check, such as a skipped title. */
   note(text: string): void;
   /** Reports the share of the file that has been read, from 0 to 1. */

@@ -1,0 +1,39 @@
+/** Spark's CSV differs from everyone else's: by default it has no header, and it escapes a quote with a backslash. */
+import { basename } from "node:path";
+import { MIB } from "../../../lib/limits.ts";
+import type { InputFile } from "../input/input-file.ts";
+import { InvalidFile } from "../input/invalid-file.ts";
+import type { ReadContext } from "../input/reader.ts";
+import { textLines } from "../input/text-lines.ts";
+import { type CsvDialect, csvRows } from "./csv-rows.ts";
+
+/** The UUID is the same for all files of one write. */
+const SPARK_NAME = /^part-\d+-(?:tid-\d+-)?([\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12})/;
+const BACKSLASH = 0x5c;
+
+function sparkJobOf({ name, isLegacy }: ReadContext): string | undefined {
+  return isLegacy ? undefined : SPARK_NAME.exec(basename(name))?.[1];
+}
+
+/** Whether Spark wrote the file with its default escape, which shows in that the whole file can be read with it. */
+export function hasBackslashEscapes(file: InputFile, context: ReadContext, delimiterOf: () => string): boolean {
+  if (sparkJobOf(context) === undefined || !file.chunks(MIB).some((chunk) => chunk.includes(BACKSLASH))) return false;
+  const dialect: CsvDialect = { delimiter: delimiterOf(), escape: "\\", isPadded: false };
+  try {
+    return csvRows(textLines(file, { ...context, advance: () => {} }), 1, dialect).every(() => true);
+  } catch (error) {
+    if (error instanceof InvalidFile) return false;
+    throw error;
+  }
+}
+
+/** Keeps a row of text from being taken for the header unnoticed. `names` describes the row. Throws `InvalidFile`. */
+export function checkSparkHeader(names: string, context: ReadContext): void {
+  const job = sparkJobOf(context);
+  if (job === undefined) return;
+  const remedy = "Spark writes no header by default; if there is none, name the columns with --columns";
+  const first = context.sparkHeaders.get(job);
+  if (first === undefined) context.note(`took ${names} as the header. ${remedy}`);
+  else if (first !== names) throw new InvalidFile(`the file starts with ${names}, but another part of its table with ${first}. ${remedy}`);
+  context.sparkHeaders.set(job, names);
+}

@@ -1,0 +1,28 @@
+import type { Source } from "./sources.ts";
+
+/** Consecutive records that one producer appends. Its batches are those of all records of `sources`, cut at `start` and `end`. */
+export interface Part {
+  readonly producerId: string;
+  readonly sources: readonly Source[];
+  /** The records before this are durable by the time that the part is appended. */
+  readonly start: number;
+  readonly end: number;
+  /** What `Batcher` gave for the first `end` records when they were checked. There may be more digests. */
+  readonly hash: string;
+  readonly digests: readonly string[];
+}
+
+/** A file all of whose records are valid. */
+export interface CheckedFile {
+  readonly source: Source;
+  readonly count: number;
+  /** The hash of the first record. */
+  readonly head: string;
+  /** The hashes of the first so many records: of all, and of as many as an earlier import had. */
+  readonly hashes: ReadonlyMap<number, string>;
+  readonly digests: readonly string[];
+}
+
+export function pathsOf({ sources }: Part): string[] {
+  return sources.map(({ path }) => path);
+}
