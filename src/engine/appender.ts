@@ -5,7 +5,7 @@
 import type { Clock } from "../lib/clock.ts";
 import { messageOf, PicoError } from "../lib/errors.ts";
 import { STORE_QUIET_PERIOD_MS } from "../lib/limits.ts";
-import { GarbagePacer } from "../lib/memory.ts";
+import type { TrafficMeter } from "../lib/memory-governor.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import type { Backlog } from "./log-cache/backlog.ts";
@@ -29,6 +29,7 @@ export interface AppenderDeps {
   readonly cache: LogCache;
   readonly backlog: Backlog;
   readonly uploads: UploadLoop;
+  readonly memory: TrafficMeter | undefined;
   /** Called if an invariant is broken, so that nothing more may be written. */
   readonly onFailed: (error: PicoError) => void;
 }
@@ -36,7 +37,6 @@ export interface AppenderDeps {
 export class Appender {
   readonly #deps: AppenderDeps;
   readonly #pending: PendingAppends;
-  readonly #garbage: GarbagePacer;
   #newest: CachedSegment | null = null;
   /** Logs WAL outages. */
   readonly #outage: OutageLog;
@@ -47,7 +47,6 @@ export class Appender {
     const { clock, log } = deps;
     this.#deps = deps;
     this.#pending = new PendingAppends(clock, log);
-    this.#garbage = new GarbagePacer(clock);
     this.#outage = new OutageLog({
       log,
       startMessage: "WAL writes are failing; rejecting appends and retrying the pending writes",
@@ -96,7 +95,7 @@ export class Appender {
     this.#logRecovery();
     this.#pending.settle(number);
     this.#deps.uploads.noteDurable(number);
-    this.#garbage.note(length);
+    this.#deps.memory?.noteTraffic(length);
   }
 
   /** Call when a segment write failed and will be retried. */

@@ -19,6 +19,7 @@ import type { Clock } from "../lib/clock.ts";
 import { type ClockReading, NEVER_SENT } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
+import type { TrafficMeter } from "../lib/memory-governor.ts";
 import type { Random } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
@@ -80,6 +81,7 @@ export interface EngineDeps {
   readonly readers: ObjectReader;
   readonly uploader: Uploader;
   readonly deleteGuard: DeleteGuard;
+  readonly memory?: TrafficMeter | undefined;
   /** Whether this node cleans up after other nodes' ended registrations. */
   readonly isCleaner: () => boolean;
   readonly settings: EngineSettings;
@@ -251,6 +253,7 @@ export class Engine {
       cache: this.cache,
       backlog: this.#backlog,
       uploads,
+      memory: this.#deps.memory,
       onFailed: (error) => this.#fail(error),
     });
     this.#uploads = uploads;

@@ -28,6 +28,7 @@ import { openTlsSources, type TlsSettings, type TlsSources } from "../io/tls/sou
 import { WorkQueue } from "../lib/async/work-queue.ts";
 import { sleep, systemClock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
+import { MemoryGovernor, systemHeap } from "../lib/memory-governor.ts";
 import { systemRandom } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
@@ -60,7 +61,6 @@ import { END_NOTICE_MS } from "./core/limits.ts";
 import { NodeCore } from "./core/node-core.ts";
 import type { NodeDeps } from "./core/options.ts";
 import { coreSettings } from "./core-settings.ts";
-import { HeapTrimmer, systemHeap } from "./heap-trimmer.ts";
 import { startKafka } from "./kafka.ts";
 import { logSlowStart } from "./slow-start-log.ts";
 
@@ -175,7 +175,8 @@ class Node implements RunningNode {
       this.#waitingFor = "the metadata to load from the database";
     });
     this.#assertNotStopping();
-    const runtime = { clock: systemClock, random: systemRandom, log: this.#log, openBuilder: this.#builders.open };
+    const memory = new MemoryGovernor(systemClock, systemHeap, () => this.#core?.streams.cachedBytes ?? 0);
+    const runtime = { clock: systemClock, random: systemRandom, log: this.#log, memory, openBuilder: this.#builders.open };
     const deps = { ...runtime, ...this.#backends, settings: coreSettings(settings), streamStats: this.#metrics.streams };
     const { metadata } = await retryWhileIdTaken(
       this.#log,
@@ -184,9 +185,8 @@ class Node implements RunningNode {
     );
     this.#assertNotStopping();
     this.#startGate.open();
-    const heapTrimmer = new HeapTrimmer(systemClock, systemHeap, () => this.#core?.streams.cachedBytes ?? 0);
-    heapTrimmer.start();
-    this.#stopping.signal.addEventListener("abort", () => heapTrimmer.stop(), { once: true });
+    memory.start();
+    this.#stopping.signal.addEventListener("abort", () => memory.stop(), { once: true });
     this.#log.info("node ready", { ...metadata.registration, streams: metadata.view.streamCount });
     if (this.#access !== null && metadata.view.tokenCount === 0) {
       this.#log.warn("auth is required, but no token exists; create the first one with pico auth init");

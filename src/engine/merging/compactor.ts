@@ -13,7 +13,7 @@ import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { GarbagePacer } from "../../lib/memory.ts";
+import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
@@ -34,6 +34,7 @@ export interface CompactorDeps {
   readonly metadata: Metadata;
   readonly store: ObjectStore;
   readonly settings: CompactionSettings;
+  readonly memory?: TrafficMeter | undefined;
   /** Returns false once another node is responsible for compaction. */
   readonly isAllowed: () => boolean;
   /** Called repeatedly while a plan is executed. */
@@ -80,7 +81,6 @@ export class CompactionTooSlow extends Error {}
 export class Compactor {
   readonly #deps: CompactorDeps;
   readonly #storer: ObjectStorer;
-  readonly #garbage: GarbagePacer;
   planCount = 0;
   bytesRead = 0;
   bytesDropped = 0;
@@ -88,7 +88,6 @@ export class Compactor {
   constructor(deps: CompactorDeps) {
     this.#deps = deps;
     this.#storer = new ObjectStorer(deps);
-    this.#garbage = new GarbagePacer(deps.clock);
   }
 
   get bytesWritten(): number {
@@ -133,7 +132,7 @@ export class Compactor {
       idle: (wait) => pace.idle(wait),
       onRead: (bytes) => {
         this.bytesRead += bytes;
-        this.#garbage.note(bytes);
+        this.#deps.memory?.noteTraffic(bytes);
       },
     };
   }

@@ -58,7 +58,7 @@ export function createComponents(
   const blockCache = new BlockCache(settings.blockCacheBytes);
   const readers = new ObjectReader(countedStore, blockCache, clusterId, clock);
   const isCleaner = () => metadata.isLeaseHeld;
-  const engine = new Engine({ ...common, wal, readers, uploader, deleteGuard, isCleaner, settings });
+  const engine = new Engine({ ...common, wal, readers, uploader, deleteGuard, isCleaner, settings, memory: deps.memory });
   const ids = new StreamIdAllocator(metadata);
   return { settings, metadata, mirror, deleteGuard, countedStore, uploader, blockCache, engine, ids, stopping, onFatal };
 }

@@ -4,6 +4,7 @@ import type { EngineSettings } from "../../engine/engine.ts";
 import type { CompactionSettings } from "../../engine/merging/settings.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
 import type { Clock } from "../../lib/clock.ts";
+import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { FileStore } from "../../services/export/file-service.ts";
@@ -59,6 +60,8 @@ export interface NodeDeps extends Backends {
   readonly settings: NodeCoreSettings;
   /** The metrics exist before the node does, so they supply the counters. */
   readonly streamStats?: StreamStats;
+  /** @default garbage is left to the runtime */
+  readonly memory?: TrafficMeter;
   /** Reaches the owners of topic segments. @default no other node can be reached */
   readonly peers?: PeerTransport;
   /** Where exported files go. @default into memory */

@@ -20,7 +20,7 @@ const GC_INTERVAL_MS = 10_000;
 
 type MaintenanceDeps = Pick<
   NodeContext,
-  "clock" | "random" | "log" | "store" | "wal" | "settings" | "metadata" | "deleteGuard" | "engine" | "stopping" | "onFatal"
+  "clock" | "random" | "log" | "store" | "wal" | "settings" | "metadata" | "deleteGuard" | "engine" | "memory" | "stopping" | "onFatal"
 >;
 
 export class StoreMaintenance {
@@ -45,7 +45,7 @@ export class StoreMaintenance {
     const walStore = wal.objects === undefined || wal.objects === store ? null : wal.objects;
     this.scrubber = new Scrubber({ ...common, walStore, referencesOf: (scopeId) => references.of(scopeId, null) });
     const scrubs = new ScrubSchedule({ scrubber: this.scrubber, intervalMs, isLeaseHeld: () => metadata.isLeaseHeld, clock });
-    this.compaction = new CompactionLoop({ ...common, settings: compaction, isAllowed, onFatal });
+    this.compaction = new CompactionLoop({ ...common, settings: compaction, memory: deps.memory, isAllowed, onFatal });
     this.loops = [
       new BackgroundLoop({
         name: "removal",

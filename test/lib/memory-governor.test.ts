@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { MIB } from "../../src/lib/limits.ts";
-import { HEAP_BYTES_MIN, HeapTrimmer, LIVE_BYTES_MAX, systemHeap } from "../../src/node/heap-trimmer.ts";
+import { HEAP_BYTES_MIN, LIVE_BYTES_MAX, MemoryGovernor, systemHeap } from "../../src/lib/memory-governor.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
 function started(liveBytes: number) {
@@ -17,15 +17,15 @@ function started(liveBytes: number) {
     schedule: clock.schedule.bind(clock),
     soon: clock.soon.bind(clock),
   };
-  const trimmer = new HeapTrimmer(pausing, { usedBytes: () => node.liveBytes + node.garbageBytes, collect }, () => node.cachedBytes);
-  trimmer.start();
+  const governor = new MemoryGovernor(pausing, { usedBytes: () => node.liveBytes + node.garbageBytes, collect }, () => node.cachedBytes);
+  governor.start();
   /** Returns the number of collections in that time. */
   const run = async (seconds: number) => {
     const before = node.collections;
     await clock.advance(seconds * 1000);
     return node.collections - before;
   };
-  return { node, trimmer, run };
+  return { node, governor, run };
 }
 
 test("leaves a small heap to the runtime", async () => {
@@ -35,13 +35,13 @@ test("leaves a small heap to the runtime", async () => {
 });
 
 test("collects a large heap once it has grown by a quarter, until it is stopped", async () => {
-  const { node, trimmer, run } = started(600 * MIB);
+  const { node, governor, run } = started(600 * MIB);
   expect(await run(10)).toBe(1);
   node.garbageBytes = 149 * MIB;
   expect(await run(10)).toBe(0);
   node.garbageBytes = 150 * MIB;
   expect(await run(10)).toBe(1);
-  trimmer.stop();
+  governor.stop();
   node.garbageBytes = 200 * MIB;
   expect(await run(10)).toBe(0);
 });
@@ -76,6 +76,32 @@ test("leaves a huge heap to the runtime once it knows the live size", async () =
 
 test("the system heap counts the buffers that survive a collection", () => {
   const buffer = new Uint8Array(64 * MIB);
-  systemHeap.collect();
+  systemHeap.collect(true);
   expect(systemHeap.usedBytes()).toBeGreaterThan(buffer.length);
+});
+
+test.each([
+  [1, [48, 96, 144, 192]],
+  [30, [48, 168]],
+  [1001, [48]],
+])("traffic starts collections that take %d ms after %j MiB", (pauseMs, expected) => {
+  const { node, governor } = started(50 * MIB);
+  node.pauseMs = pauseMs;
+  const collectedAt = [];
+  for (let mebibytes = 1; mebibytes <= 200; mebibytes++) {
+    governor.noteTraffic(MIB);
+    if (node.collections > collectedAt.length) collectedAt.push(mebibytes);
+  }
+  expect(collectedAt).toEqual(expected);
+});
+
+test("a collection counts for every reason, whatever started it", async () => {
+  const { node, governor, run } = started(600 * MIB);
+  governor.noteTraffic(48 * MIB);
+  expect(await run(10)).toBe(0);
+  governor.noteTraffic(47 * MIB);
+  node.garbageBytes = 200 * MIB;
+  expect(await run(10)).toBe(1);
+  governor.noteTraffic(47 * MIB);
+  expect(node.collections).toBe(2);
 });
