@@ -11,30 +11,27 @@ import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-
 import { closedAt, PicoError } from "../../../lib/errors.ts";
 import type { HashRange } from "../../../lib/key-hash.ts";
 import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../lib/limits.ts";
-import type { AppendRequest } from "../stream-service.ts";
-import { type AppendDecision, type AppendState, decideAppend, staleEpoch } from "./append-decision.ts";
+import { type ProducerRule, reject, staleEpoch } from "./producer-rule.ts";
 
-/** `hashes` has the hash of each record, or a single one that all of them share. */
-export function decideKeyedAppend(state: AppendState, request: AppendRequest, hashes: readonly number[]): AppendDecision {
-  const { producer, records } = request;
-  const known = producer === null ? undefined : state.producer(producer.producerId);
-  if (producer === null || known === undefined || compareMarks(markOf(producer), known) > 0) {
-    return decideAppend(state, producer === null ? request : { ...request, producer: null });
-  }
+export const keyedRule: ProducerRule = (state, { producer, records, routed }) => {
+  if (producer === null || routed === undefined) return null;
+  const known = state.producer(producer.producerId);
+  if (known === undefined || compareMarks(markOf(producer), known) > 0) return null;
+  const { hashes } = routed;
   const error = checkRetry(producer, known);
-  if (error !== null) return { kind: "reject", error };
+  if (error !== null) return reject(error);
   const { writtenRanges } = known;
   const isMissing = (hash: number) => writtenRanges?.every(({ lo, hi }) => hash < lo || hash >= hi) === true;
   if (!hashes.some(isMissing)) return { kind: "duplicate", lastSeq: known.lastSeq };
-  if (state.isClosed) return { kind: "reject", error: closedAt(state.nextOffset) };
+  if (state.isClosed) return reject(closedAt(state.nextOffset));
   if (hashes.length === 1 || records instanceof PackedRecords) return { kind: "write" };
   return { kind: "write", records: records.filter((_, at) => isMissing(hashes[at] ?? 0)) };
-}
+};
 
 /** Returns null if the request repeats the producer's last one. */
 function checkRetry(producer: ProducerStamp, known: ProducerState): PicoError | null {
   const { producerEpoch, seq } = producer;
-  if (producerEpoch < known.producerEpoch) return staleEpoch(producerEpoch, known);
+  if (producerEpoch < known.producerEpoch) return staleEpoch(producerEpoch, known.producerEpoch);
   if (seq < known.lastSeq) {
     const message = `producer sequence ${seq} is stale: ${known.lastSeq} was already accepted. On a topic, send one request at a time per producer id`;
     return new PicoError("stale_sequence", message, { expected: (known.lastSeq + 1n).toString(), received: seq.toString() });

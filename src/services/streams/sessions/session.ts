@@ -13,6 +13,7 @@ import type { Engine } from "../../../engine/engine.ts";
 import type { EntryCompletion } from "../../../engine/log-cache/pending-appends.ts";
 import type { StreamLog } from "../../../engine/log-cache/stream-log.ts";
 import type { PageBuilder } from "../../../engine/read/page-builder.ts";
+import type { KafkaProducer } from "../../../engine/records/kafka-producers.ts";
 import type { TailFold } from "../../../engine/records/tail-fold.ts";
 import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
@@ -22,12 +23,11 @@ import { mimeOf, OCTET_STREAM } from "../../../lib/mime.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import { isSincePosition } from "../read-position.ts";
-import type { AppendRequest, AppendResult, KafkaTerms, ReadPage, ReadRequest, StreamInfo, WaitOutcome } from "../stream-service.ts";
-import { type AppendState, decideAppend } from "./append-decision.ts";
+import type { AppendRequest, AppendResult, ReadPage, ReadRequest, StreamInfo, WaitOutcome } from "../stream-service.ts";
+import { decideAppend } from "./append-decision.ts";
 import { deadlineAfter } from "./expiry.ts";
-import { decideKafkaAppend } from "./kafka-append.ts";
-import { decideKeyedAppend } from "./keyed-append.ts";
 import { checkPayloads } from "./payload-rule.ts";
+import type { AppendState } from "./producer-rule.ts";
 import { resolvePosition } from "./read-position.ts";
 import { WaiterList } from "./waiter-list.ts";
 
@@ -144,6 +144,10 @@ export class StreamSession implements AppendState {
     return this.tail.producer(producerId);
   }
 
+  kafkaProducer(producerId: bigint): KafkaProducer | undefined {
+    return this.tail.kafkaProducers.get(producerId);
+  }
+
   assignedInfo(): StreamInfo {
     return { ...this.info(), nextOffset: this.nextOffset, isClosed: this.isClosed };
   }
@@ -202,14 +206,11 @@ export class StreamSession implements AppendState {
    * it wrote nothing. Throws at once if the WAL refuses the append.
    */
   append(request: AppendRequest, closedBelow = 0, onWritten?: () => void): Promise<AppendResult> {
-    const { routed, payloads, kafka } = request;
-    const unwritten = kafka === undefined ? null : this.#checkKafkaProducer(kafka);
-    if (unwritten !== null) return unwritten;
+    const { routed, payloads } = request;
     // Checked before the producer: the children, not this segment, know whether a retry is a duplicate.
     if (routed !== undefined && this.isSealed)
       throw unavailable(`${request.name} is sealed`, { details: { ownedElsewhere: request.name } });
-    const decision =
-      routed === undefined || routed.isGapless === true ? decideAppend(this, request) : decideKeyedAppend(this, request, routed.hashes);
+    const decision = decideAppend(this, request);
     switch (decision.kind) {
       case "write": {
         const timestampMs = this.engine.nextTimestampMs(this.tail);
@@ -219,27 +220,11 @@ export class StreamSession implements AppendState {
         return this.#write(decision.records === undefined ? request : { ...request, records: decision.records }, timestampMs, onWritten);
       }
       case "duplicate":
-        return this.#respondWithoutWrite("duplicate", decision.lastSeq);
+        return this.#respondWithoutWrite("duplicate", decision.lastSeq, decision.startOffset);
       case "closed_before":
         return this.#respondWithoutWrite("closed_before", request.producer?.seq ?? null);
       case "reject":
         return this.reject(decision.error);
-    }
-  }
-
-  /** Returns null if the batch is the producer's next. */
-  #checkKafkaProducer({ stamp, ifUnknown }: KafkaTerms): Promise<AppendResult> | null {
-    const decision = decideKafkaAppend(this.tail.kafkaProducers.get(stamp.producerId), stamp);
-    switch (decision.kind) {
-      case "write":
-        return null;
-      case "duplicate":
-        return this.#respondWithoutWrite("duplicate", null, decision.baseOffset);
-      case "reject":
-        return this.reject(decision.error);
-      case "unknown":
-        if (ifUnknown === "accept") return null;
-        throw unavailable(`producer ${stamp.producerId} is unknown here, and may have earlier batches to send`);
     }
   }
 

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import type { ProducerStamp, ProducerState } from "../../../../src/engine/records/tail-state.ts";
-import { type AppendState, decideAppend } from "../../../../src/services/streams/sessions/append-decision.ts";
+import { decideAppend } from "../../../../src/services/streams/sessions/append-decision.ts";
+import type { AppendState } from "../../../../src/services/streams/sessions/producer-rule.ts";
 import type { AppendRequest } from "../../../../src/services/streams/stream-service.ts";
 
 const RECORD = { key: null, headers: [], body: new Uint8Array([1]) };

@@ -1,8 +1,9 @@
 import { describe, expect, test } from "bun:test";
 import type { ProducerState } from "../../../../src/engine/records/tail-state.ts";
 import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../../src/lib/limits.ts";
-import { type AppendState, decideAppend } from "../../../../src/services/streams/sessions/append-decision.ts";
-import { decideKeyedAppend, inheritProducers } from "../../../../src/services/streams/sessions/keyed-append.ts";
+import { decideAppend } from "../../../../src/services/streams/sessions/append-decision.ts";
+import { inheritProducers } from "../../../../src/services/streams/sessions/keyed-append.ts";
+import type { AppendState } from "../../../../src/services/streams/sessions/producer-rule.ts";
 import { record } from "../../../support/test-node.ts";
 
 const mark = (seq: number, more: Partial<ProducerState> = {}): ProducerState => ({
@@ -33,7 +34,8 @@ function setUp(known: ProducerState | undefined, seq: number, stamp = {}) {
 
 /** The records have the hashes 5 and 15. */
 function decide(known: ProducerState | undefined, seq: number, stamp = {}) {
-  const decision = decideKeyedAppend(...setUp(known, seq, stamp), [5, 15]);
+  const [state, request] = setUp(known, seq, stamp);
+  const decision = decideAppend(state, { ...request, routed: { streamId: 1, hashes: [5, 15] } });
   return decision.kind === "reject" ? decision.error.code : decision.kind === "write" ? (decision.records ?? RECORDS) : decision.kind;
 }
 
