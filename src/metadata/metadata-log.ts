@@ -18,14 +18,15 @@ import type { Clock } from "../lib/clock.ts";
 import type { ClockReading } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import { fencedError } from "../lib/identity/fenced-error.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
+import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { type Random, randomHex } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { LoopStats } from "../lib/telemetry/loop-stats.ts";
 import type { CommandRow } from "./apply/apply.ts";
 import type { Command, Outcome } from "./commands/command.ts";
-import { commandVersionOf, type StoredType, storedTypeOf } from "./commands/command-format.ts";
+import { featureOf } from "./commands/command-format.ts";
+import { olderNodeError, olderNodeId } from "./commands/features.ts";
 import { type CommandOf, rejected } from "./commands/outcome.ts";
 import { LOG_POLL_MS } from "./limits.ts";
 import type { Metadata, Proposal } from "./log/metadata.ts";
@@ -74,19 +75,6 @@ const NO_PROPOSALS = new DurationHistogram();
 
 /** Attempts that `open` makes if the log keeps being truncated past the snapshot it just loaded. */
 const OPEN_TRIES_MAX = 5;
-
-/** What a user was trying to use when one of these commands is rejected because of an older node. */
-const FEATURES: Partial<Readonly<Record<StoredType, string>>> = {
-  create_stream_with_retention: "retention",
-  set_retention: "retention",
-  set_content_type: "a change of the content type",
-  create_topic: "topics",
-  grow_topic: "topics",
-  note_payloads: "payloads",
-  set_files: "files",
-  issue_token: "tokens",
-  enable_kafka: "Kafka producers",
-};
 
 export class MetadataLog implements Metadata {
   readonly #options: MetadataLogOptions;
@@ -284,19 +272,10 @@ export class MetadataLog implements Metadata {
 
   /** Returns an error if another live node's build does not support the command, since reading it would stop that node. */
   #checkPeerSupport(command: Command): PicoError | null {
-    const type = storedTypeOf(command);
-    const version = commandVersionOf(type);
-    if (version === 1) return null;
-    for (const { name, state, commandVersion } of this.#state.unendedRegistrations()) {
-      if (state !== "live" || commandVersion >= version || name.nodeId === this.#membership?.name.nodeId) continue;
-      const feature = FEATURES[type];
-      const problem =
-        feature === undefined
-          ? `${type} rejected: node ${formatRegistration(name)} runs an older version that cannot read this command`
-          : `${feature} cannot be used yet: node ${name.nodeId} runs an older version`;
-      return new PicoError("unavailable", `${problem}; upgrade it first`, { retryAfterSeconds: 60 });
-    }
-    return null;
+    const feature = featureOf(command);
+    if (feature === undefined) return null;
+    const nodeId = olderNodeId(this.#state, feature, this.#membership?.name.nodeId);
+    return nodeId === null ? null : olderNodeError(feature, nodeId);
   }
 
   catchUp(): Promise<void> {

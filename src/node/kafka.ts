@@ -77,7 +77,7 @@ function createContext({ createsTopics }: KafkaListenerSettings, deps: KafkaDeps
     streams: core.streams,
     topics: core.topics,
     groups: core.groups,
-    partitions: new Partitions({ metadata, router, gate }),
+    partitions: new Partitions({ clock: systemClock, metadata, router, gate }),
     brokers: new Brokers({ clock: systemClock, metadata, router, liveness, notices, addressOf: (node) => core.kafkaAddressOf(node) }),
     work,
     stopping,

@@ -1,7 +1,8 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { messageOf } from "../../src/lib/errors.ts";
 import type { Command } from "../../src/metadata/commands/command.ts";
-import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
+import { encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";
+import { COMMAND_VERSION } from "../../src/metadata/commands/features.ts";
 import { PROPOSAL_TRIES_MAX } from "../../src/metadata/log/proposer.ts";
 import { CATCH_UP_WAIT_MS } from "../../src/metadata/log/tailer.ts";
 import { DATABASE_CLOCK_STEADY_MS } from "../../src/metadata/membership/database-clock.ts";

@@ -4,7 +4,7 @@
  */
 import { ROOT_SCOPE } from "../../src/lib/auth/scope.ts";
 import type { Command, ObjectSummary, StreamSettings } from "../../src/metadata/commands/command.ts";
-import { COMMAND_VERSION } from "../../src/metadata/commands/command-format.ts";
+import { COMMAND_VERSION } from "../../src/metadata/commands/features.ts";
 import type { ObjectEntry, RegistrationEntry } from "../../src/metadata/state/entries.ts";
 import type { SeededRandom } from "../support/seeded-random.ts";
 import { registerCommand, StateFixture } from "./state-fixture.ts";

@@ -8,7 +8,7 @@ import { PicoError } from "../../src/lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
 import { apply } from "../../src/metadata/apply/apply.ts";
 import type { Addresses, Command, Outcome, WalLocation } from "../../src/metadata/commands/command.ts";
-import { COMMAND_VERSION } from "../../src/metadata/commands/command-format.ts";
+import { COMMAND_VERSION } from "../../src/metadata/commands/features.ts";
 import type { Metadata, Proposal } from "../../src/metadata/log/metadata.ts";
 import { MetadataState } from "../../src/metadata/tables/state.ts";
 

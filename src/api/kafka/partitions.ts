@@ -2,13 +2,17 @@
 
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Permission } from "../../lib/auth/scope.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { unavailable } from "../../lib/errors.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
+import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import type { Router } from "../../services/ownership/router.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
+import { settle } from "../../services/streams/sessions/session-table.ts";
 import { streamNameOf } from "./topic-names.ts";
 import { KafkaError } from "./wire/errors.ts";
 
@@ -28,7 +32,8 @@ export interface KafkaTopic {
 export type Permissions = Permission | readonly Permission[];
 
 export interface PartitionsDeps {
-  readonly metadata: Pick<Metadata, "view" | "registration" | "catchUp">;
+  readonly clock: Clock;
+  readonly metadata: Pick<Metadata, "view" | "registration" | "catchUp" | "propose">;
   readonly router: Pick<Router, "route">;
   readonly gate: OwnershipGate;
 }
@@ -55,6 +60,8 @@ export function unknownTopic(topic: string): KafkaError {
 
 /** Methods throw or reject with `KafkaError`. */
 export class Partitions {
+  #enabling: Promise<unknown> | null = null;
+
   constructor(private readonly deps: PartitionsDeps) {}
 
   /** Looks an absolute name up in this node's view, which may lag. Throws `INVALID_TOPIC_EXCEPTION` for an elastic topic. */
@@ -129,6 +136,23 @@ export class Partitions {
     const { view } = this.deps.metadata;
     const entry = view.streamByName(name);
     return entry !== null && entry.transfer === null && view.ownerOf(entry) === null;
+  }
+
+  /**
+   * Call it before storing anything in Kafka's formats in the stream `name`. From then on, a node that cannot read them cannot join the
+   * cluster. Returns null if that is already so, and rejects with a `PicoError` that clients retry.
+   */
+  enableFormats(name: string): Promise<unknown> | null {
+    const { clock, metadata } = this.deps;
+    if (supports(metadata.view, "kafka")) return null;
+    this.#enabling ??= settle(clock, metadata.propose({ type: "enable_kafka" }), name)
+      .then(({ applied }) => {
+        if (!applied) throw unavailable("this node cannot accept Kafka records now");
+      })
+      .finally(() => {
+        this.#enabling = null;
+      });
+    return this.#enabling;
   }
 
   /**

@@ -5,6 +5,7 @@
 import { STATUS_CODES } from "node:http";
 import type { Static, TSchema } from "@sinclair/typebox";
 import { TypeCompiler } from "@sinclair/typebox/compiler";
+import { Value } from "@sinclair/typebox/value";
 import { isStreamError, StreamError } from "../../client/core/stream-error.ts";
 import { normalizeName, pathOf } from "../../client/core/stream-path.ts";
 import { codeByStatus } from "../../client/http/error-response.ts";
@@ -24,7 +25,6 @@ import { accessRemedyOf, withoutHeaderAdvice } from "../framework/access-remedy.
 import type { CommandCall } from "../framework/command-definition.ts";
 import { describeError, isRefusedConnection } from "../framework/format-error.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
-import { fillAddedFields } from "./added-fields.ts";
 import { type AdminSettings, readAdminSettings } from "./flags.ts";
 
 /** ES2026 APIs that the type definitions do not have yet. */
@@ -212,7 +212,8 @@ function readReply<Schema extends TSchema>(schema: Schema, text: string): AdminR
       cause: error,
     });
   }
-  fillAddedFields(schema, body);
+  // A node of an earlier version omits the fields that were added since.
+  body = Value.Default(schema, body);
   const compiled = TypeCompiler.Compile(schema);
   if (!compiled.Check(body)) {
     const first = compiled.Errors(body).First();

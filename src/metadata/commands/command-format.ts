@@ -16,6 +16,7 @@ import { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { CHECKSUM_BYTES, checksum64 } from "../../lib/checksum.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { Command } from "./command.ts";
+import { COMMAND_VERSION, type Feature, versionOf } from "./features.ts";
 import {
   invert,
   memberOf,
@@ -52,45 +53,39 @@ import { readPayloadFields, writePayloadFields } from "./payload-commands.ts";
 import { readTokenFields, writeTokenFields } from "./token-commands.ts";
 import { readTopicFields, writeTopicFields } from "./topic-command-format.ts";
 
-/** The highest command version that this build reads and writes. */
-export const COMMAND_VERSION = 8;
-
-/** The version from which a node reads what the Kafka listener stores: in commands, records, tail states and groups. */
-export const KAFKA_COMMAND_VERSION = 7;
-
 /** A create with retention is stored as a type of its own, so that every node can still read a create without. */
 export type StoredType = Command["type"] | "create_stream_with_retention";
 
-/** The command version that introduced each type. Types not listed are version 1. */
-const VERSIONS: Partial<Readonly<Record<StoredType, number>>> = {
-  hold_removal: 2,
-  raise_ids: 2,
-  hand_over_stream: 3,
-  create_stream_with_retention: 3,
-  set_retention: 3,
-  trim_for_retention: 3,
-  create_topic: 4,
-  grow_topic: 4,
-  configure_topic: 4,
-  mark_topic: 4,
-  request_reshape: 4,
-  skip_reshape: 4,
-  reshape: 4,
-  close_segment: 4,
-  remove_segment: 4,
-  note_payloads: 5,
-  close_payloads: 5,
-  mark_payloads_swept: 5,
-  forget_payloads: 5,
-  set_files: 5,
-  flush_files: 5,
-  plan_file: 5,
-  finish_file: 5,
-  fail_file: 5,
-  issue_token: 6,
-  revoke_token: 6,
-  enable_kafka: KAFKA_COMMAND_VERSION,
-  set_content_type: 8,
+/** The feature that introduced each type. Types not listed are version 1. */
+const FEATURES: Partial<Readonly<Record<StoredType, Feature>>> = {
+  hold_removal: "gcHold",
+  raise_ids: "restore",
+  hand_over_stream: "handOver",
+  create_stream_with_retention: "retention",
+  set_retention: "retention",
+  trim_for_retention: "retention",
+  create_topic: "topics",
+  grow_topic: "topics",
+  configure_topic: "topics",
+  mark_topic: "topics",
+  request_reshape: "topics",
+  skip_reshape: "topics",
+  reshape: "topics",
+  close_segment: "topics",
+  remove_segment: "topics",
+  note_payloads: "payloads",
+  close_payloads: "payloads",
+  mark_payloads_swept: "payloads",
+  forget_payloads: "payloads",
+  set_files: "files",
+  flush_files: "files",
+  plan_file: "files",
+  finish_file: "files",
+  fail_file: "files",
+  issue_token: "tokens",
+  revoke_token: "tokens",
+  enable_kafka: "kafka",
+  set_content_type: "contentTypeChange",
 };
 
 const TYPE_NUMBERS: Readonly<Record<StoredType, number>> = {
@@ -156,9 +151,9 @@ export function storedTypeOf(command: Command): StoredType {
   return command.type === "create_stream" && command.settings.retention !== undefined ? "create_stream_with_retention" : command.type;
 }
 
-/** The version that every live node must support before a command of this type may be proposed. */
-export function commandVersionOf(type: StoredType): number {
-  return VERSIONS[type] ?? 1;
+/** The feature that every live node must support before the command may be proposed. Undefined if all versions know the command. */
+export function featureOf(command: Command): Feature | undefined {
+  return FEATURES[storedTypeOf(command)];
 }
 
 /** Encodes one command for `encodeBatch`. */
@@ -202,7 +197,8 @@ export function decodeBatch(payload: Uint8Array, what: string): CommandBatch {
 }
 
 function versionOfEncoded(command: Uint8Array): number {
-  return commandVersionOf(memberOf(TYPES, command[0] ?? 0, "a command that was just encoded"));
+  const feature = FEATURES[memberOf(TYPES, command[0] ?? 0, "a command that was just encoded")];
+  return feature === undefined ? 1 : versionOf(feature);
 }
 
 function writeFields(writer: ByteWriter, command: Command): void {

@@ -7,7 +7,7 @@
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Addresses, Outcome } from "../../metadata/commands/command.ts";
-import { COMMAND_VERSION } from "../../metadata/commands/command-format.ts";
+import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
 import { persistedSlots } from "../../metadata/membership/persisted-slots.ts";
 import { awaitHeartbeatStall, predecessorAliveError } from "../../metadata/membership/predecessor-monitor.ts";

@@ -17,9 +17,9 @@ import { Semaphore } from "../../lib/async/semaphore.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import { FILE_SIZE_UNKNOWN } from "../../metadata/apply/files.ts";
+import { hasFeature } from "../../metadata/commands/features.ts";
 import type { FileCommand, FileFormat, FilePlan } from "../../metadata/commands/file-commands.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { olderNodeId } from "../../metadata/log/upgraded-nodes.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
 import { sourceName } from "../topics/live-entry.ts";
@@ -34,8 +34,6 @@ const PAGE_RECORDS = 5000;
 /** Only one file at a time may grow beyond this size. */
 const SMALL_FILE_BYTES = 8 * MIB;
 const IDENTITY_DIGITS = 8;
-/** Nodes below this command version encode files differently. */
-const FILE_LAYOUT_COMMAND_VERSION = 8;
 
 export interface FileWriterDeps {
   readonly clusterId: string;
@@ -93,7 +91,7 @@ export class FileWriter {
   /** An older node that takes the plan over writes another size, and would then reject its own file unless the size is left open. */
   async #sizeToPlan(key: string, { sizeBytes }: EncodedFile): Promise<number> {
     const { metadata, store } = this.deps;
-    const mayDiffer = olderNodeId(metadata.view, FILE_LAYOUT_COMMAND_VERSION) !== null;
+    const mayDiffer = !hasFeature(metadata.view, "secondFileLayout");
     return mayDiffer && (await store.size(key)) === null ? FILE_SIZE_UNKNOWN : sizeBytes;
   }
 

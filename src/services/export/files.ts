@@ -5,10 +5,10 @@ import { PicoError, unavailable } from "../../lib/errors.ts";
 import { isDefaultType, OCTET_STREAM } from "../../lib/mime.ts";
 import { streamsOfScope } from "../../metadata/apply/files.ts";
 import type { Outcome } from "../../metadata/commands/command.ts";
+import { requireFeature } from "../../metadata/commands/features.ts";
 import type { FileCommand, FileFormat, FilesChange } from "../../metadata/commands/file-commands.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
-import { requireUpgradedNodes } from "../../metadata/log/upgraded-nodes.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { FileExport } from "../../metadata/state/file-export.ts";
 import type { ListenerKind } from "../ownership/router.ts";
@@ -39,7 +39,7 @@ export class Files implements FileService {
   }
 
   checkAvailable(): void {
-    requireUpgradedNodes(this.deps.metadata.view, "files", "set_files");
+    requireFeature(this.deps.metadata.view, "files");
   }
 
   async enable(name: string, format: FileFormat): Promise<void> {

@@ -1,7 +1,7 @@
 /** Implements `ClassicGroupService`: runs each request on its group's coordinator, and does the waiting. */
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import { requireKafkaVersion } from "../../metadata/log/upgraded-nodes.ts";
+import { requireFeature } from "../../metadata/commands/features.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import { unknownMember } from "./classic/admission.ts";
@@ -25,7 +25,7 @@ export class ClassicGroups implements ClassicGroupService {
 
   async join(group: string, request: ClassicJoin, signal: AbortSignal): Promise<JoinResult> {
     const { memberId, profile } = request;
-    if (memberId === null) requireKafkaVersion(this.deps.metadata.view, "Kafka groups");
+    if (memberId === null) requireFeature(this.deps.metadata.view, "kafkaGroups");
     const coordinator = await (memberId === null ? this.lookup.create(group) : this.lookup.ofMember(group, memberId));
     this.lookup.checkGuard(coordinator);
     const newId = newMemberId(this.deps.random, profile.instanceId ?? profile.clientId);

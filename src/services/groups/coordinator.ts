@@ -9,7 +9,7 @@ import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { GROUP_UNITS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { olderNodeId, requireKafkaVersion } from "../../metadata/log/upgraded-nodes.ts";
+import { hasFeature, requireFeature } from "../../metadata/commands/features.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { isSegment } from "../../metadata/tables/topic-table.ts";
 import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
@@ -27,14 +27,7 @@ import type {
 } from "./group-service.ts";
 import { heldBy, type Member, Membership } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
-import {
-  GROUP_RECORD_VERSION,
-  type GroupRecord,
-  groupRecordVersion,
-  type StoredMembership,
-  type StoredTotal,
-  TOPIC_TOTALS_COMMAND_VERSION,
-} from "./record-format.ts";
+import { GROUP_RECORD_VERSION, type GroupRecord, groupRecordVersion, type StoredMembership, type StoredTotal } from "./record-format.ts";
 import { findRewinds, type RestoreCheckDeps } from "./restore-check.ts";
 import { TrimmedSegments } from "./trimmed-segments.ts";
 import { unitName, unitsOf } from "./units.ts";
@@ -239,9 +232,9 @@ export class Coordinator {
   changeOffsets({ offsets, deletedOffsets }: OffsetChanges, isByMember = true): void {
     const { view } = this.deps;
     const deleted = deletedOffsets.filter((streamId) => this.offsets.byStreamId.has(streamId));
-    if (deleted.length > 0) requireKafkaVersion(view, "deleting offsets");
+    if (deleted.length > 0) requireFeature(view, "offsetDeletion");
     this.offsets.checkCapacity(offsets);
-    const canStoreTotals = this.trimmed.isInUse || olderNodeId(view, TOPIC_TOTALS_COMMAND_VERSION) === null;
+    const canStoreTotals = this.trimmed.isInUse || hasFeature(view, "groupTopicTotals");
     const totals = canStoreTotals ? this.trimmed.settle(offsets, isByMember) : [];
     this.offsets.apply(offsets);
     this.offsets.delete(deleted);

@@ -1,8 +1,8 @@
 /** Finds or creates the coordinator for a request, and applies the request's guard to its group. */
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
+import { requireFeature } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { requireUpgradedNodes } from "../../metadata/log/upgraded-nodes.ts";
 import { STATE_STREAM } from "../streams/state-log.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { unknownMember } from "./classic/admission.ts";
@@ -62,7 +62,7 @@ export class GroupLookup {
     const known = await this.find(group);
     if (known !== null) return known;
     // An older node could be given the group's stream, and would not coordinate it.
-    requireUpgradedNodes(metadata.view, "groups");
+    requireFeature(metadata.view, "groups");
     await streams.create({ ...STATE_STREAM, records: [], name: groupStreamName(group) });
     const created = await this.find(group);
     if (created === null) throw unavailable(`group ${JSON.stringify(group)} was deleted while it was being created`);

@@ -18,10 +18,8 @@
  */
 import type { ClassicGroup } from "./classic/protocol.ts";
 
-/** The highest version. */
+/** The highest version. Version 3 needs the feature `groupTopicTotals`. */
 export const GROUP_RECORD_VERSION = 3;
-/** Nodes read version 3 from this command version on. */
-export const TOPIC_TOTALS_COMMAND_VERSION = 8;
 
 export interface StoredMember {
   readonly memberId: string;

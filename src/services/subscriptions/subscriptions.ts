@@ -4,8 +4,8 @@ import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { SUBSCRIPTION_INITIAL_STREAMS_MAX, SUBSCRIPTIONS_PER_NODE_MAX } from "../../lib/limits.ts";
+import { requireFeature } from "../../metadata/commands/features.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
-import { requireUpgradedNodes } from "../../metadata/log/upgraded-nodes.ts";
 import type { Streams } from "../streams/service/streams.ts";
 import { encodeStateRecord, STATE_STREAM } from "../streams/state-log.ts";
 import { liveEntry } from "../topics/live-entry.ts";
@@ -116,7 +116,7 @@ export class Subscriptions implements SubscriptionService {
       const limit = SUBSCRIPTIONS_PER_NODE_MAX;
       throw new PicoError("capacity_exceeded", `this node has reached its limit of ${limit} subscriptions; delete some`, { limit });
     }
-    requireUpgradedNodes(metadata.view, "subscriptions");
+    requireFeature(metadata.view, "subscriptions");
     const selection = new Selection(config);
     for (const name of config.streams) selection.explicit.add(name);
     const cursors = await this.#cursorsAtTails([...(await selection.findStreamIds(metadata.view, clock))]);

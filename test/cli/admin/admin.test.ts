@@ -201,6 +201,7 @@ test("the responses of an earlier version, which lack the newer fields, are acce
   await using node = await MemoryNode.start();
   await fetch(`${node.pico}/a`, { method: "PUT" });
   const added = ["appendRecordsPerSec", "appendBytesPerSec", "busiestStreams", "retentionMs", "retentionBytes"];
+  added.push("kafkaAddress", "topic", "topicCount", "segmentCount");
   for (const [words, path, expected] of [
     [["nodes"], "nodes", " recordsPerSec=- bytesPerSec=- (this node)\n"],
     [["cluster"], "cluster", "streams=1 "],

@@ -2,7 +2,8 @@ import { expect, test } from "bun:test";
 import { CHECKSUM_BYTES, checksum64 } from "../../../src/lib/checksum.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
-import { COMMAND_VERSION, decodeBatch, encodeBatch, encodeCommand, storedTypeOf } from "../../../src/metadata/commands/command-format.ts";
+import { decodeBatch, encodeBatch, encodeCommand, storedTypeOf } from "../../../src/metadata/commands/command-format.ts";
+import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
 
 const node = { nodeId: -7, nodeEpoch: 1_760_000_000_000 };
 const summary = {

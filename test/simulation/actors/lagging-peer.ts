@@ -5,7 +5,8 @@
 
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
-import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
+import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
+import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
 import { nodeMarkerKey } from "../../../src/node/core/shared-store-check.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";
 import type { SimDatabase } from "../backends/sim-database.ts";

@@ -27,7 +27,7 @@ export function connectKafka(core: NodeCore, clock: Clock, world: World): Produc
     clock,
     metadata,
     streams,
-    partitions: new Partitions({ metadata, router, gate }),
+    partitions: new Partitions({ clock, metadata, router, gate }),
     work: new WorkQueue(clock),
     log: { error: (_message, fields) => (isRejection(fields?.error) ? undefined : world.record(fields?.error)) },
     onInvariantBroken: (error) => world.record(error),

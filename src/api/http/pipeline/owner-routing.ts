@@ -8,12 +8,16 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
+import { type Feature, olderNodeError } from "../../../metadata/commands/features.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../../services/ownership/router.ts";
+import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../../wire/header-names.ts";
+import { readShape } from "../../../wire/topic-headers.ts";
 import type { RequestAuthenticator } from "../access/request-authenticator.ts";
+import { isConfigPath } from "../paths/config-path.ts";
+import { isGroupsPath } from "../paths/groups-path.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
-import { type Exchange, targetOf } from "../server/exchange.ts";
+import { type Exchange, queryOf, targetOf } from "../server/exchange.ts";
 import { audienceOf } from "./authorize.ts";
-import { newerFeatureOf } from "./newer-features.ts";
 
 export interface OwnerRoutingDeps {
   readonly router: Router;
@@ -114,10 +118,20 @@ export class OwnerRouting {
 
   #rejectNewerFeatures(exchange: Exchange, { node }: RouteElsewhere): void {
     const feature = newerFeatureOf(exchange, this.deps.listener);
-    if (feature === null) return;
-    const message = `${feature} cannot be used yet: node ${node.nodeId} runs an older version; upgrade it first`;
-    throw new PicoError("unavailable", message, { retryAfterSeconds: 60 });
+    if (feature !== null) throw olderNodeError(feature, node.nodeId);
   }
+}
+
+/** Returns the feature for which version 0.1.0 would misread the request: it ignores unknown headers and parameters, and has no `/_streams`. */
+function newerFeatureOf(exchange: Exchange, listener: ListenerKind): Feature | null {
+  const { method, rawPath, headers } = exchange;
+  if (isConfigPath(rawPath)) return "streamConfig";
+  if (isGroupsPath(rawPath)) return "groups";
+  if (method === "GET") return ["since", "last"].some((name) => queryOf(exchange).get(name) !== undefined) ? "relativeReads" : null;
+  if (method !== "PUT") return null;
+  const names = listener === "pico" ? PICO_HEADERS : DURABLE_STREAMS_HEADERS;
+  if (readShape(headers, names) !== null) return "topics";
+  return headers[names.retentionMs] || headers[names.retentionBytes] ? "retention" : null;
 }
 
 /** Returns the stream's name if `error` says that another node owns it, and otherwise null. */

@@ -24,7 +24,6 @@ import {
 } from "../records/produce-batch.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
-import { FormatGate } from "./format-gate.ts";
 import { RejectedBatches, type SentBatch } from "./rejected-batches.ts";
 import { checkPartitionCount } from "./request-size.ts";
 
@@ -54,12 +53,10 @@ interface Submission {
 
 export class Producing {
   readonly #rejected: RejectedBatches;
-  readonly #formats: FormatGate;
   readonly #background = new BackgroundDecompressor();
 
   constructor(private readonly context: ProduceContext) {
     this.#rejected = new RejectedBatches(context.clock);
-    this.#formats = new FormatGate(context.clock, context.metadata);
   }
 
   async produce(request: ProduceRequest, call: ProduceCall): Promise<ResponseBody<"Produce"> | null> {
@@ -107,7 +104,7 @@ export class Producing {
       checkOptions(progress.request.body);
       const resolved = this.context.partitions.resolve(topic, partition, progress.call.grant, "append");
       const entry = resolved instanceof Promise ? await resolved : resolved;
-      const opening = this.#formats.whenOpen(entry.name);
+      const opening = this.context.partitions.enableFormats(entry.name);
       if (opening !== null) await opening;
       const decoded = this.#decode(progress, bytes);
       const batch = decoded instanceof Promise ? await decoded : decoded;

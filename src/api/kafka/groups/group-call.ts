@@ -10,7 +10,6 @@ import { requireConsume } from "../../http/access/stream-routes.ts";
 import { GroupAccess } from "../../http/groups/group-access.ts";
 import { isGroupName } from "../../http/groups/requests.ts";
 import type { Broker } from "../brokers.ts";
-import type { FormatGate } from "../data/format-gate.ts";
 import { type ErrorOverrides, toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { KafkaError } from "../wire/errors.ts";
@@ -48,7 +47,6 @@ export class GroupCall {
   constructor(
     readonly context: KafkaContext,
     readonly client: Call,
-    private readonly formats: FormatGate,
   ) {
     this.access = new GroupAccess(client.grant);
     this.groups = this.access.restrict(context.groups);
@@ -87,7 +85,7 @@ export class GroupCall {
 
   /** Call it before storing members or deleting offsets. From then on, a node that cannot read such records cannot join the cluster. */
   async enableKafkaFormats(group: string): Promise<void> {
-    await this.formats.whenOpen(groupStreamName(group));
+    await this.context.partitions.enableFormats(groupStreamName(group));
   }
 
   /** By this node's view. Null while the group's owner is being recovered. */

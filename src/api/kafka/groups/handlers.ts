@@ -1,5 +1,4 @@
 /** The APIs of consumer groups and their offsets. */
-import { FormatGate } from "../data/format-gate.ts";
 import type { Call, Handlers, KafkaContext } from "../handler.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import { deleteGroups, describeGroups, listGroups } from "./administration.ts";
@@ -9,8 +8,7 @@ import { heartbeat, joinGroup, leaveGroup, syncGroup } from "./members.ts";
 import { offsetCommit, offsetDelete, offsetFetch } from "./offsets.ts";
 
 export function groupHandlers(context: KafkaContext): Handlers {
-  const formats = new FormatGate(context.clock, context.metadata);
-  const groupCall = (call: Call) => new GroupCall(context, call, formats);
+  const groupCall = (call: Call) => new GroupCall(context, call);
   return {
     FindCoordinator: (request, call) => findCoordinator(request, groupCall(call)),
     JoinGroup: (request, call) => joinGroup(request, groupCall(call)),

@@ -1,7 +1,7 @@
 /** Response schemas for readiness, the cluster, nodes and streams. They type the node's results and describe them in OpenAPI. */
 import { type TSchema, type TUnsafe, Type as t } from "@sinclair/typebox";
 import { ADMIN_ITEMS_MAX, HISTORY_EVENTS_MAX } from "../../../lib/limits.ts";
-import { Count, NodeId, Nullable, OneOf, Timestamp, TruncatedList } from "./common.ts";
+import { Added, Count, NodeId, Nullable, OneOf, Timestamp, TruncatedList } from "./common.ts";
 import { HeldUntil } from "./gc.ts";
 import { ScrubOutcome } from "./scrub.ts";
 import { TopicOfStream } from "./topic.ts";
@@ -57,8 +57,8 @@ export const ClusterResponse = t.Object(
     registered: Registered,
     appliedIndex: Count("Last applied row of the command log"),
     streamCount: Count("Streams, including the segments of topics, and deleted streams that are retained for their forks"),
-    topicCount: Count("Partitioned and elastic topics"),
-    segmentCount: Count("Their partitions and segments, active or sealed. Each also counts as a stream"),
+    topicCount: Added(Count("Partitioned and elastic topics"), 0),
+    segmentCount: Added(Count("Their partitions and segments, active or sealed. Each also counts as a stream"), 0),
     objectCount: Count("Live data objects"),
     streamSetObjectCount: Count("Live data objects at level 0"),
     streamObjectCount: Count("Live compacted data objects"),
@@ -164,6 +164,7 @@ export const ClusterResponse = t.Object(
     ),
     busiestStreams: t.Array(BusyStreamResponse, {
       maxItems: BUSIEST_STREAMS_MAX,
+      default: [],
       description: `The ${BUSIEST_STREAMS_MAX} streams with the most appends on the nodes that report traffic, busiest first`,
     }),
   },
@@ -198,11 +199,14 @@ export const NodeResponse = t.Object(
     openStreams: Nullable(Count("Streams in use on the node"), NO_HEARTBEAT),
     backlogBytes: Nullable(Count("Bytes in its WAL that are not yet uploaded, which another node would have to recover"), NO_HEARTBEAT),
     recoveringNode: Nullable(NodeId("Id of the fenced node that it is recovering"), `if there is none, or ${NO_HEARTBEAT}`),
-    appendRecordsPerSec: Nullable(Rate("Records appended on the node"), NO_TRAFFIC_REPORT),
-    appendBytesPerSec: Nullable(Rate("Bytes appended on the node"), NO_TRAFFIC_REPORT),
-    kafkaAddress: Nullable(
-      t.String({ description: "The `host:port` at which Kafka clients reach the node" }),
-      `if it has no Kafka listener, or ${NO_HEARTBEAT}`,
+    appendRecordsPerSec: Added(Nullable(Rate("Records appended on the node"), NO_TRAFFIC_REPORT), null),
+    appendBytesPerSec: Added(Nullable(Rate("Bytes appended on the node"), NO_TRAFFIC_REPORT), null),
+    kafkaAddress: Added(
+      Nullable(
+        t.String({ description: "The `host:port` at which Kafka clients reach the node" }),
+        `if it has no Kafka listener, or ${NO_HEARTBEAT}`,
+      ),
+      null,
     ),
   },
   { $id: "Node" },
@@ -270,7 +274,7 @@ export const StreamResponse = t.Object(
   {
     name: UserText("Stream name as stored, not percent-encoded"),
     streamId: Count("Never reused; a stream that is recreated under the same name gets a new id"),
-    topic: TopicOfStream,
+    topic: Added(TopicOfStream, null),
     ownerNodeId: t.Integer({
       description: "The node that would serve a request now: the owner, the target of a transfer, or this node if the stream is unowned",
     }),
@@ -280,8 +284,11 @@ export const StreamResponse = t.Object(
     kafkaTopic: Nullable(t.String({ description: "The Kafka topic of which this is a partition" }), "if Kafka clients cannot name it"),
     ttlSeconds: Nullable(U64("Sliding TTL in seconds, from 0 to 2^64-1, as given at creation"), "if there is none"),
     expiresAtMs: Nullable(Timestamp("Absolute expiry time, as given at creation"), "if there is none"),
-    retentionMs: Nullable(Count("Records older than this many milliseconds are trimmed"), "if there is no such limit"),
-    retentionBytes: Nullable(Count("All but the newest records that hold this many bytes are trimmed"), "if there is no such limit"),
+    retentionMs: Added(Nullable(Count("Records older than this many milliseconds are trimmed"), "if there is no such limit"), null),
+    retentionBytes: Added(
+      Nullable(Count("All but the newest records that hold this many bytes are trimmed"), "if there is no such limit"),
+      null,
+    ),
     closed: t.Boolean({ description: "The stream is closed for appends. If another node serves it, this is as of its last upload" }),
     state: OneOf(["opened", "closed"], "`opened` if a node owns the stream"),
     epoch: Count("Starts at 1 and increases with each change of owner"),

@@ -1,5 +1,5 @@
 /** Building blocks of the admin API's schemas. They import TypeBox directly: Elysia's own `t.Integer` also accepts strings. */
-import { type TSchema, Type as t } from "@sinclair/typebox";
+import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
 import { ADMIN_ITEMS_MAX, NODE_ID_MAX, NODE_ID_MIN } from "../../../lib/limits.ts";
 
 export const Count = (description: string) => t.Integer({ minimum: 0, description });
@@ -12,6 +12,11 @@ export const Timestamp = (description: string) => t.Integer({ minimum: 0, descri
 export function Nullable<Schema extends TSchema>(schema: Schema, nullMeaning: string) {
   const { description, ...undescribed } = schema;
   return t.Union([undescribed as Schema, t.Null()], { description: `${description}; null ${nullMeaning}` });
+}
+
+/** Marks a field that earlier versions do not send. The CLI reads its absence as `value`. */
+export function Added<Schema extends TSchema>(schema: Schema, value: Static<Schema>): Schema {
+  return { ...schema, default: value };
 }
 
 /**

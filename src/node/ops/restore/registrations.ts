@@ -8,7 +8,8 @@ import { formatRegistration, type RegistrationName, sameRegistration } from "../
 import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../lib/limits.ts";
 import { randomHex } from "../../../lib/random.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
-import { COMMAND_VERSION, encodeBatch, encodeCommand } from "../../../metadata/commands/command-format.ts";
+import { encodeBatch, encodeCommand } from "../../../metadata/commands/command-format.ts";
+import { COMMAND_VERSION } from "../../../metadata/commands/features.ts";
 import type { CommandOf } from "../../../metadata/commands/outcome.ts";
 import { lastStartedSlots, persistedSlots } from "../../../metadata/membership/persisted-slots.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";

@@ -28,7 +28,7 @@ import { type RegistrationName, sameRegistration } from "../../../lib/identity/r
 import { TRANSFERS_PROPOSED_MAX } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
-import { commandVersionOf } from "../../../metadata/commands/command-format.ts";
+import { supports } from "../../../metadata/commands/features.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { deadlineAfter } from "../sessions/expiry.ts";
@@ -220,9 +220,7 @@ export class StreamReleaser {
   /** Null if the node cannot take a stream now, or if any node runs a version that cannot read a hand-over. */
   #handOverTarget(nodeId: number): RegistrationName | null {
     const { metadata, takesStreams } = this.#deps;
-    for (const { commandVersion } of metadata.view.unendedRegistrations()) {
-      if (commandVersion < commandVersionOf("hand_over_stream")) return null;
-    }
+    for (const node of metadata.view.unendedRegistrations()) if (!supports(node, "handOver")) return null;
     const target = metadata.view.currentRegistration(nodeId);
     return target?.state === "live" && takesStreams(target.name) ? target.name : null;
   }

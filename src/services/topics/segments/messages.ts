@@ -41,7 +41,7 @@ export interface SegmentRequests {
   /** Finds the durable tail without opening the stream. */
   readonly peek: { readonly parts: readonly SegmentPart[] };
   readonly scanPayloads: { readonly parts: readonly PayloadScanRequest[] };
-  /** For plain streams. Needs an owner with `KAFKA_COMMAND_VERSION`. */
+  /** For plain streams. Needs an owner with the feature `remoteStreamChange`. */
   readonly change: { readonly parts: readonly SegmentPart[]; readonly change: StreamChange };
 }
 

@@ -6,7 +6,7 @@ import { PicoError, unavailable } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { KAFKA_COMMAND_VERSION } from "../../../metadata/commands/command-format.ts";
+import { olderNodeError, supports } from "../../../metadata/commands/features.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { TrafficReport } from "../../../metadata/membership/heartbeat-traffic.ts";
@@ -148,10 +148,7 @@ export class Topics implements TopicService {
     const { metadata } = this.#deps;
     const entry = metadata.view.streamById(streamId);
     const owner = entry === null ? undefined : metadata.view.ownerOf(entry)?.owner;
-    if (owner !== undefined && owner.commandVersion < KAFKA_COMMAND_VERSION) {
-      const message = `the stream's owner, node ${owner.name.nodeId}, runs an older version; upgrade it first`;
-      throw new PicoError("unavailable", message, { retryAfterSeconds: 60 });
-    }
+    if (owner !== undefined && !supports(owner, "remoteStreamChange")) throw olderNodeError("remoteStreamChange", owner.name.nodeId);
     const [result] = await this.#dispatcher.send("change", { parts: [{ streamId }], change }, this.#ownerListener(streamId));
     if (result?.kind === "failed") throw result.error;
     if (result?.kind !== "done") throw unavailable("the stream was moved or changed by another request");

@@ -1,0 +1,84 @@
+/**
+ * The version gate. Old and new versions run together during a rolling upgrade, so anything that an old node would misread is a
+ * feature in the table below, and is not used until every live node supports it.
+ *
+ * A node states its command version when it registers. Once the log contains a command of some version, nodes with a lower one can no
+ * longer register. A feature that stores data outside the log therefore has a command too, as `kafka` has `enable_kafka`.
+ */
+import { PicoError } from "../../lib/errors.ts";
+import type { RegistrationName } from "../../lib/identity/registration.ts";
+
+/** `version` is the command version that introduced the feature, and is permanent. `label` names the feature in errors. */
+const FEATURES = {
+  gcHold: { version: 2, label: "a GC hold" },
+  restore: { version: 2, label: "a restore" },
+  handOver: { version: 3, label: "a hand-over" },
+  retention: { version: 3, label: "retention" },
+  topics: { version: 4, label: "topics" },
+  streamConfig: { version: 4, label: "partitions and retention" },
+  relativeReads: { version: 4, label: "the parameters since and last" },
+  groups: { version: 4, label: "groups" },
+  subscriptions: { version: 4, label: "subscriptions" },
+  payloads: { version: 5, label: "payloads" },
+  files: { version: 5, label: "files" },
+  tokens: { version: 6, label: "tokens" },
+  kafka: { version: 7, label: "Kafka producers" },
+  kafkaGroups: { version: 7, label: "Kafka groups" },
+  offsetDeletion: { version: 7, label: "deleting offsets" },
+  remoteStreamChange: { version: 7, label: "changing another node's stream" },
+  contentTypeChange: { version: 8, label: "a change of the content type" },
+  groupTopicTotals: { version: 8, label: "a group's totals of trimmed records" },
+  secondFileLayout: { version: 8, label: "the second layout of exported files" },
+} as const satisfies Record<string, { version: number; label: string }>;
+
+export type Feature = keyof typeof FEATURES;
+
+/** The highest command version that this build reads and writes. */
+export const COMMAND_VERSION: number = Math.max(...Object.values(FEATURES).map(({ version }) => version));
+
+/** An operator has to upgrade the node, so an earlier retry is unlikely to succeed. */
+const UPGRADE_WAIT_SECONDS = 60;
+
+interface Registration {
+  readonly name: RegistrationName;
+  readonly state: "live" | "fenced" | "ended";
+  readonly commandVersion: number;
+}
+
+/** The part of the view that the gate reads. */
+interface Cluster {
+  unendedRegistrations(): Iterable<Registration>;
+}
+
+export function versionOf(feature: Feature): number {
+  return FEATURES[feature].version;
+}
+
+/** Whether one registration supports the feature. Given the view, whether the log already keeps out the nodes that do not. */
+export function supports({ commandVersion }: { readonly commandVersion: number }, feature: Feature): boolean {
+  return commandVersion >= versionOf(feature);
+}
+
+/** Returns the id of a live node that lacks the feature, or null if there is none. */
+export function olderNodeId(view: Cluster, feature: Feature, ignoredNodeId: number | null = null): number | null {
+  for (const node of view.unendedRegistrations()) {
+    if (node.state === "live" && !supports(node, feature) && node.name.nodeId !== ignoredNodeId) return node.name.nodeId;
+  }
+  return null;
+}
+
+/** Whether every live node supports the feature. */
+export function hasFeature(view: Cluster, feature: Feature): boolean {
+  return olderNodeId(view, feature) === null;
+}
+
+/** Throws `unavailable` unless every live node supports the feature. */
+export function requireFeature(view: Cluster, feature: Feature): void {
+  const nodeId = olderNodeId(view, feature);
+  if (nodeId !== null) throw olderNodeError(feature, nodeId, 1);
+}
+
+export function olderNodeError(feature: Feature, nodeId: number, retryAfterSeconds: number = UPGRADE_WAIT_SECONDS): PicoError {
+  const message = `${FEATURES[feature].label} cannot be used yet: node ${nodeId} runs an older version; upgrade it first`;
+  return new PicoError("unavailable", message, { retryAfterSeconds });
+}
