@@ -4,10 +4,8 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import type { Response } from "playwright-core";
 import { Dashboard } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
-
-const TEST_MS_MAX = 90_000;
 
 describeInBrowser("actions", () => {
   let dashboard: Dashboard;

@@ -6,9 +6,8 @@ import type { ScopeInput } from "../../../src/lib/auth/scope.ts";
 import { appendPayload, ok, ROOT, statusOf } from "../../services/auth/secure-cluster.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { Dashboard, HOSTILE, until } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
-const TEST_MS_MAX = 90_000;
 const READER: ScopeInput = { streams: [{ prefix: "/chat/" }], groups: { stream: { read: true } }, audiences: ["admin", "pico"] };
 
 describeInBrowser("auth", () => {

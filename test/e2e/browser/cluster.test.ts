@@ -3,10 +3,8 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
 import { TestNode } from "../cluster/test-node.ts";
 import { Dashboard, HOSTILE, until } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
-
-const TEST_MS_MAX = 120_000;
 
 describeInBrowser("several nodes", () => {
   let other: TestNode;

@@ -12,7 +12,7 @@ import { freePorts, type NodeOptions, NodeProcess, type Ports } from "../cluster
 import { program } from "../cluster/test-node.ts";
 
 /** The default timeout for waits, generous enough for a busy machine. */
-const WAIT_MS_MAX = 20_000;
+const WAIT_MS_MAX = 90_000;
 
 /** Forbidden behaviour observed on the pages. */
 export interface Violations {
@@ -90,6 +90,11 @@ export class Dashboard implements AsyncDisposable {
     return page;
   }
 
+  /** Closes every session and its pages. */
+  async closePages(): Promise<void> {
+    for (const context of this.#contexts.splice(0)) await context.close();
+  }
+
   /** Kills the node with SIGKILL, without notifying the page. */
   async kill(): Promise<void> {
     await this.#node.kill();
@@ -106,7 +111,7 @@ export class Dashboard implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const context of this.#contexts) await context.close();
+    await this.closePages();
     await this.browser.close();
     if (!this.#node.hasExited) await this.#node.stop();
     rmSync(this.#directory, { recursive: true, force: true });

@@ -9,9 +9,8 @@ import { serveNode } from "../../support/command.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
-const TEST_MS_MAX = 90_000;
 const IMAGE = '<svg xmlns="http://www.w3.org/2000/svg" width="7" height="7"/>';
 const TYPE = "image/svg+xml";
 const FILE_NAME = "Café; 100% (1).svg";

@@ -6,9 +6,7 @@ import { join } from "node:path";
 import { PicoClient } from "../../../src/client/index.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { Dashboard } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
-
-const TEST_MS_MAX = 120_000;
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
 describeInBrowser("files", () => {
   test(

@@ -4,10 +4,9 @@ import { join } from "node:path";
 import type { Locator } from "playwright-core";
 import { TestNode } from "../cluster/test-node.ts";
 import { Dashboard, HOSTILE, until } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { appendMany, createStream } from "./streams.ts";
 
-const TEST_MS_MAX = 120_000;
 const GROUP = `billing/eu?#%${HOSTILE}`;
 const STREAM = `/logs${HOSTILE}`;
 

@@ -3,10 +3,9 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { encodeStreamPath } from "../../../src/wire/stream-name.ts";
 import { Dashboard, HOSTILE } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
 
-const TEST_MS_MAX = 90_000;
 const NAME = `/hostile/${HOSTILE}`;
 /** A variant of the payload that is valid in a header. */
 const CONTENT_TYPE = `text/html; x="><img src=x onerror=window.picoCanary=1>`;

@@ -3,10 +3,8 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page, Route } from "playwright-core";
 import { eventually } from "../cluster/eventually.ts";
 import { Dashboard, until } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, appendMany, createStream } from "./streams.ts";
-
-const TEST_MS_MAX = 90_000;
 
 describeInBrowser("pages", () => {
   let dashboard: Dashboard;

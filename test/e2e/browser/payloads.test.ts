@@ -7,9 +7,7 @@ import { PicoClient } from "../../../src/client/index.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { sampleBytes } from "../../support/payload-bytes.ts";
 import { Dashboard } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
-
-const TEST_MS_MAX = 90_000;
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
 describeInBrowser("payloads", () => {
   test(

@@ -3,10 +3,9 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Browser } from "playwright-core";
 import { launchChromium } from "../../support/chromium.ts";
 import { Dashboard } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
 
-const TEST_MS_MAX = 90_000;
 const HOST = "rebound.example";
 /** Chromium's own protection is disabled. The node must not rely on it, because other browsers lack it. */
 const FLAGS = [`--host-resolver-rules=MAP ${HOST} 127.0.0.1`, "--disable-features=LocalNetworkAccessChecks"];

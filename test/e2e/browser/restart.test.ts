@@ -1,10 +1,8 @@
 /** A node dies and restarts while a page is open. The page reports it, and its live tail neither misses nor repeats a record. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
 import { Dashboard, until } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
-
-const TEST_MS_MAX = 120_000;
 
 describeInBrowser("a node that dies and restarts", () => {
   let dashboard: Dashboard;

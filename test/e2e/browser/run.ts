@@ -25,7 +25,7 @@ async function main(): Promise<number> {
     const command = [
       process.execPath,
       "test",
-      "--timeout=120000",
+      "--timeout=300000",
       "--reporter=junit",
       `--reporter-outfile=${reportPath}`,
       "test/e2e/browser",

@@ -2,10 +2,9 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { FAKE_BUCKET, FakeS3 } from "../../support/fake-s3.ts";
 import { Dashboard } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
 
-const TEST_MS_MAX = 90_000;
 const SLOW_DOWN = { status: 503, body: "<Error><Code>SlowDown</Code><Message>away</Message></Error>" };
 
 describeInBrowser("a node whose WAL is stalled", () => {

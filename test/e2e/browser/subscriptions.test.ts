@@ -1,32 +1,37 @@
 /** How the overview shows subscriptions. */
 import { expect, test } from "bun:test";
 import { Dashboard, HOSTILE } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
 describeInBrowser("subscriptions", () => {
-  test("the overview names one that makes no progress, and has no link to its hidden stream", async () => {
-    await using dashboard = await Dashboard.start();
-    await using webhook = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response("ok") });
-    const send = (method: string, path: string, body?: object) =>
-      fetch(dashboard.durableStreamsUrl + path, { method, headers: { "content-type": "application/json" }, body: JSON.stringify(body) });
-    const path = `/__ds/subscriptions/${encodeURIComponent(HOSTILE)}`;
-    expect((await send("PUT", path, { type: "webhook", webhook: { url: webhook.url }, pattern: "*", lease_ttl_ms: 1000 })).status).toBe(
-      201,
-    );
-    await send("PUT", "/events", { n: 1 });
+  test(
+    "the overview names one that makes no progress, and has no link to its hidden stream",
+    async () => {
+      await using dashboard = await Dashboard.start();
+      await using webhook = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response("ok") });
+      const send = (method: string, path: string, body?: object) =>
+        fetch(dashboard.durableStreamsUrl + path, { method, headers: { "content-type": "application/json" }, body: JSON.stringify(body) });
+      // A stream is among the busiest for only ten seconds, so the page is loaded first.
+      const page = await dashboard.open("");
+      const path = `/__ds/subscriptions/${encodeURIComponent(HOSTILE)}`;
+      expect((await send("PUT", path, { type: "webhook", webhook: { url: webhook.url }, pattern: "*", lease_ttl_ms: 1000 })).status).toBe(
+        201,
+      );
+      await send("PUT", "/events", { n: 1 });
 
-    const page = await dashboard.open("");
-    const alert = page.getByRole("alert").filter({ hasText: `The subscription "${HOSTILE}" is failing` });
-    await alert.getByText("without an ack that moved a cursor").waitFor();
-    await page.getByText("1, 1 failing").waitFor();
-    expect(await (await send("GET", path)).json()).toMatchObject({ status: "failed", next_attempt_at: expect.any(String) });
-    const row = page.getByRole("region", { name: "Busiest streams" }).getByRole("row").filter({ hasText: "subscription /__ds/" });
-    await row.waitFor();
-    expect(await row.getByRole("link").count()).toBe(0);
-    expect(await dashboard.hasRun(page)).toBe(false);
+      const row = page.getByRole("region", { name: "Busiest streams" }).getByRole("row").filter({ hasText: "subscription /__ds/" });
+      await row.waitFor();
+      expect(await row.getByRole("link").count()).toBe(0);
+      const alert = page.getByRole("alert").filter({ hasText: `The subscription "${HOSTILE}" is failing` });
+      await alert.getByText("without an ack that moved a cursor").waitFor();
+      await page.getByText("1, 1 failing").waitFor();
+      expect(await (await send("GET", path)).json()).toMatchObject({ status: "failed", next_attempt_at: expect.any(String) });
+      expect(await dashboard.hasRun(page)).toBe(false);
 
-    await send("DELETE", path);
-    await alert.waitFor({ state: "hidden" });
-    expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
-  }, 120_000);
+      await send("DELETE", path);
+      await alert.waitFor({ state: "hidden" });
+      expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
+    },
+    TEST_MS_MAX,
+  );
 });

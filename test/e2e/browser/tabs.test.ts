@@ -1,12 +1,11 @@
 /** All tabs of a browser share six connections to the node. Every tab must load and stay live, and hidden tabs send no requests. */
-import { afterAll, beforeAll, expect, test } from "bun:test";
+import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { eventually } from "../cluster/eventually.ts";
 import { Dashboard, until } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
 
-const TEST_MS_MAX = 120_000;
 const TABS = 8;
 
 describeInBrowser("tabs", () => {
@@ -16,6 +15,9 @@ describeInBrowser("tabs", () => {
     dashboard = await Dashboard.start();
     await createStream(dashboard.picoUrl, "/shared", { "content-type": "text/plain" });
   }, TEST_MS_MAX);
+
+  // Tabs that a failed test left open would hold event streams, and fail the next test too.
+  afterEach(() => dashboard.closePages(), TEST_MS_MAX);
 
   afterAll(async () => {
     await dashboard[Symbol.asyncDispose]();
@@ -40,7 +42,8 @@ describeInBrowser("tabs", () => {
     "eight live tails all load and receive every record, with at most three event streams",
     async () => {
       const context = await dashboard.newContext();
-      const pages = await Promise.all(Array.from({ length: TABS }, () => dashboard.open("#/streams/shared?view=live", context)));
+      const pages: Page[] = [];
+      while (pages.length < TABS) pages.push(await dashboard.open("#/streams/shared?view=live", context));
       for (const page of pages) await page.getByText(/^Live/).first().waitFor();
       for (let index = 0; index < 30; index++) await append(dashboard.picoUrl, "/shared", `record ${index}`);
       for (const page of pages) {
@@ -63,7 +66,9 @@ describeInBrowser("tabs", () => {
   test(
     "a hidden tab holds no connection, sends no requests, and resumes when shown",
     async () => {
-      const page = await dashboard.open("#/streams/shared?view=live");
+      await createStream(dashboard.picoUrl, "/hidden", { "content-type": "text/plain" });
+      for (let index = 0; index < 30; index++) await append(dashboard.picoUrl, "/hidden", `record ${index}`);
+      const page = await dashboard.open("#/streams/hidden?view=live");
       await until(page, 'document.querySelectorAll(".record").length >= 20');
       const before = await page.locator(".record").count();
       await eventually("1 event streams", async () => (await eventStreams()) === 1);
@@ -72,7 +77,7 @@ describeInBrowser("tabs", () => {
       await eventually("0 event streams", async () => (await eventStreams()) === 0);
       const requested: string[] = [];
       page.on("request", (request) => requested.push(request.url()));
-      for (let index = 30; index < 60; index++) await append(dashboard.picoUrl, "/shared", `record ${index}`);
+      for (let index = 30; index < 60; index++) await append(dashboard.picoUrl, "/hidden", `record ${index}`);
       // Wait for two polls by another page. A visible page would have sent a request in that time.
       const other = await dashboard.open("");
       const polls: string[] = [];
@@ -83,8 +88,6 @@ describeInBrowser("tabs", () => {
       await until(page, `document.querySelectorAll(".record").length >= ${before + 30}`);
       const offsets = await page.locator(".record-offset").allTextContents();
       expect(offsets).toEqual(Array.from({ length: before + 30 }, (_, index) => String(59 - index)));
-      await page.close();
-      await other.close();
     },
     TEST_MS_MAX,
   );
@@ -120,7 +123,6 @@ describeInBrowser("tabs", () => {
       for (const body of ["and more", "no match"]) await append(dashboard.picoUrl, "/busy", body);
       await page.getByText("5,003 records since").waitFor();
       expect(await page.locator(".record-preview:visible").allTextContents()).toEqual(["and more", "one more"]);
-      await page.close();
     },
     TEST_MS_MAX,
   );

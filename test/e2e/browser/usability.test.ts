@@ -2,10 +2,9 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { Dashboard, until } from "./dashboard.ts";
-import { describeInBrowser } from "./describe-in-browser.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, appendMany, createStream, createStreams } from "./streams.ts";
 
-const TEST_MS_MAX = 120_000;
 const NAMES = 2000;
 /** The width of a phone. No page may need more. */
 const NARROW_PX = 360;
