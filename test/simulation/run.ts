@@ -1,8 +1,7 @@
 /**
  * Runs the simulator. `bun test/simulation/run.ts --seeds 200 --from 1` runs a range of seeds and `--seed 17` runs one.
- * `--verbose` prints every step, and `--cluster` simulates several nodes. Some seeds have topics, and some of those have
- * consumer groups and subscriptions. Others have payloads, and some of each kind export files. With `--topics`, `--groups`,
- * `--payloads` or `--files`, all do. `--kafka` adds Kafka producers to every seed without topics and payloads.
+ * `--verbose` prints every step, and `--cluster` simulates several nodes. Each feature has a fixed share of the seeds
+ * (`scenario/seed-options.ts`). With `--topics`, `--groups`, `--kafka`, `--payloads` or `--files`, every seed has that feature.
  * Seeds are spread over one process per core. The last line reports how many passed and failed.
  */
 import { Database } from "bun:sqlite";
@@ -57,7 +56,7 @@ interface Arguments {
   readonly hasPayloads: boolean;
   /** Let every seed export files. */
   readonly hasFiles: boolean;
-  /** Give Kafka producers to every seed that can have them. */
+  /** Give every seed Kafka producers. */
   readonly hasKafka: boolean;
   readonly jobs: number;
   readonly isVerbose: boolean;

@@ -1,4 +1,4 @@
-/** Decides which kind of run a seed is, and draws its options. The seed's number decides, so that every range has its share of each. */
+/** Decides which features a seed's run has, and draws its options. The seed's number decides, so that every range has its share of each. */
 
 import { drawClusterOptions } from "./cluster-options.ts";
 import { withFiles } from "./file-options.ts";
@@ -9,18 +9,32 @@ import { drawSteadyOptions } from "./steady-load.ts";
 import { withSubscriptions } from "./subscription-options.ts";
 import { withTopics } from "./topic-options.ts";
 
-/** A run with topics takes about three times as long as one without. */
-const TOPICS_EVERY_SEEDS = 9;
-/** These cluster runs with topics have a steady load instead of faults. */
-const STEADY_EVERY_SEEDS = 10;
-/** These runs have topics, groups and subscriptions, and take about five times as long as a plain one. */
-const GROUPS_EVERY_SEEDS = 37;
-/** These runs have payloads, unless they have topics. */
-const PAYLOADS_EVERY_SEEDS = 23;
-/** These runs also export files, whatever else they have. */
-const FILES_EVERY_SEEDS = 12;
-/** These runs have Kafka producers, unless they have topics or payloads. */
-const KAFKA_EVERY_SEEDS = 7;
+/** What a run has besides plain streams. `groups` brings topics and subscriptions. In a cluster, `steady` has a load instead of faults. */
+type Feature = "plain" | "topics" | "steady" | "groups" | "kafka" | "payloads";
+
+/** Consecutive seeds take these in turn. A run with topics takes about three times as long as a plain one, and with groups five times. */
+const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
+  ["plain"],
+  ["groups"],
+  ["kafka"],
+  ["topics"],
+  ["plain", "files"],
+  ["payloads"],
+  ["plain"],
+  ["groups", "files"],
+  ["kafka"],
+  ["steady"],
+  ["plain"],
+  ["topics", "files"],
+  ["plain"],
+  ["payloads", "files"],
+  ["groups"],
+  ["plain"],
+  ["kafka", "files"],
+  ["topics"],
+  ["plain", "files"],
+  ["plain"],
+];
 
 export interface RunKind {
   readonly isCluster: boolean;
@@ -33,21 +47,34 @@ export interface RunKind {
 }
 
 export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
-  const drawn = drawWithoutFiles(seed, kind, fixed);
-  const hasKafka = drawn.topics === null && drawn.payloads === null && (kind.hasKafka || Number(seed) % KAFKA_EVERY_SEEDS === 0);
-  const options = { ...drawn, hasKafka };
-  return kind.hasFiles || Number(seed) % FILES_EVERY_SEEDS === 0 ? withFiles(options) : options;
+  // A seed that is not a number has no share.
+  const [share, files] = SHARES[Number(seed) % SHARES.length] ?? ["plain"];
+  const options = drawWithFeature(seed, chooseFeature(share, kind), kind.isCluster, fixed);
+  return kind.hasFiles || files !== undefined ? withFiles(options) : options;
 }
 
-function drawWithoutFiles(
-  seed: string,
-  { isCluster, hasTopics, hasGroups, hasPayloads }: RunKind,
-  fixed: Partial<SimulationOptions>,
-): SimulationOptions {
+/** A feature that was asked for replaces the seed's own, unless that includes it. */
+function chooseFeature(share: Feature, { hasTopics, hasGroups, hasPayloads, hasKafka }: RunKind): Feature {
+  if (hasPayloads) return "payloads";
+  if (hasGroups) return "groups";
+  if (hasTopics) return share === "groups" || share === "steady" ? share : "topics";
+  return hasKafka ? "kafka" : share;
+}
+
+function drawWithFeature(seed: string, feature: Feature, isCluster: boolean, fixed: Partial<SimulationOptions>): SimulationOptions {
   const options = isCluster ? drawClusterOptions(seed, fixed) : drawOptions(seed, fixed);
-  if (hasPayloads) return withPayloads(options);
-  if (hasGroups || Number(seed) % GROUPS_EVERY_SEEDS === 0) return withSubscriptions(withGroups(withTopics(options)));
-  if (!hasTopics && Number(seed) % TOPICS_EVERY_SEEDS !== 0)
-    return Number(seed) % PAYLOADS_EVERY_SEEDS === 0 ? withPayloads(options) : options;
-  return isCluster && Number(seed) % STEADY_EVERY_SEEDS === 0 ? drawSteadyOptions(seed) : withTopics(options);
+  switch (feature) {
+    case "plain":
+      return options;
+    case "topics":
+      return withTopics(options);
+    case "steady":
+      return isCluster ? drawSteadyOptions(seed) : withTopics(options);
+    case "groups":
+      return withSubscriptions(withGroups(withTopics(options)));
+    case "kafka":
+      return { ...options, hasKafka: true };
+    case "payloads":
+      return withPayloads(options);
+  }
 }
