@@ -28,7 +28,6 @@ import type { Command, Outcome } from "./commands/command.ts";
 import { featureOf } from "./commands/command-format.ts";
 import { olderNodeError, olderNodeId } from "./commands/features.ts";
 import { type CommandOf, rejected } from "./commands/outcome.ts";
-import { LOG_POLL_MS } from "./limits.ts";
 import type { Metadata, Proposal } from "./log/metadata.ts";
 import type { FenceMark, Proposer } from "./log/proposer.ts";
 import { loadState } from "./log/snapshot-loader.ts";
@@ -41,6 +40,9 @@ import { Membership, type MembershipSources } from "./membership/membership.ts";
 import type { HashedRows } from "./state/state-hash.ts";
 import type { View } from "./state/view.ts";
 import type { MetadataState } from "./tables/state.ts";
+
+/** Interval at which the log is polled if no notification arrives. */
+export const LOG_POLL_MS = 250;
 
 export interface MetadataLogOptions {
   readonly store: SqlStore;

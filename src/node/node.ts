@@ -56,8 +56,8 @@ import {
 } from "./config/settings.ts";
 import { advertisedUrlWarnings } from "./config/tls-warnings.ts";
 import { retryWhileIdTaken } from "./core/automatic-id.ts";
+import { END_NOTICE_MS } from "./core/end-registration.ts";
 import { assertLimitsAgree } from "./core/limit-checks.ts";
-import { END_NOTICE_MS } from "./core/limits.ts";
 import { NodeCore } from "./core/node-core.ts";
 import type { NodeDeps } from "./core/options.ts";
 import { coreSettings } from "./core-settings.ts";

@@ -7,6 +7,7 @@ import { Engine, type EngineSettings } from "../../src/engine/engine.ts";
 import { DeleteGuard } from "../../src/engine/gc/delete-guard.ts";
 import { BlockCache } from "../../src/engine/read/block-cache.ts";
 import { ObjectReader } from "../../src/engine/read/object-reader.ts";
+import { RECOVERY_BATCH_BYTES } from "../../src/engine/recovery/batch-replay.ts";
 import { SelfRecovery } from "../../src/engine/recovery/self-recovery.ts";
 import { Uploader } from "../../src/engine/upload/uploader.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
@@ -18,7 +19,6 @@ import { formatRegistration, type RegistrationName } from "../../src/lib/identit
 import { BACKLOG_BYTES_DEFAULT, MIB, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
-import { RECOVERY_BATCH_BYTES } from "../../src/node/core/limits.ts";
 import { OPEN_GATE, type OwnershipGate } from "../../src/services/streams/ownership-gate.ts";
 import { StreamIdAllocator } from "../../src/services/streams/service/id-allocator.ts";
 import { Streams } from "../../src/services/streams/service/streams.ts";

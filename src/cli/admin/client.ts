@@ -27,6 +27,9 @@ import { describeError, isRefusedConnection } from "../framework/format-error.ts
 import { shellQuote } from "../framework/shell-quote.ts";
 import { type AdminSettings, readAdminSettings } from "./flags.ts";
 
+/** How often the CLI polls a scrub or transfer that it is waiting for. */
+export const ADMIN_POLL_MS = 250;
+
 /** ES2026 APIs that the type definitions do not have yet. */
 const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
 const parseWithSource = JSON.parse as (

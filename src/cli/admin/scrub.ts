@@ -9,8 +9,7 @@ import type { CommandCall, CommandDefinition } from "../framework/command-defini
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
-import { AdminClient, AdminError } from "./client.ts";
-import { ADMIN_POLL_MS } from "./limits.ts";
+import { ADMIN_POLL_MS, AdminClient, AdminError } from "./client.ts";
 import { printReply } from "./output.ts";
 
 const BAR_WIDTH = 24;

@@ -6,8 +6,7 @@ import type { TransferResponse } from "../../node/admin/schemas/transfer.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { requireNumber } from "../framework/flag-values.ts";
-import { AdminClient } from "./client.ts";
-import { ADMIN_POLL_MS } from "./limits.ts";
+import { ADMIN_POLL_MS, AdminClient } from "./client.ts";
 import { printReply } from "./output.ts";
 import { readSegment, SEGMENT_FLAG } from "./segment-flag.ts";
 

@@ -2,6 +2,7 @@
 import { isUtf8 } from "node:buffer";
 import { concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { REQUEST_BYTES_DEFAULT } from "../../lib/limits.ts";
 import { compressionOf } from "./compression.ts";
 import {
   couldBeWindows1252,
@@ -12,9 +13,10 @@ import {
   Utf16Converter,
 } from "./input-encoding.ts";
 import { InvalidInput } from "./invalid-input.ts";
-import { CLI_LINE_BYTES_MAX } from "./limits.ts";
 import { LineSplitter, LineTooLong } from "./line-splitter.ts";
 
+/** The longest accepted line: the largest record that a server with default settings accepts. */
+export const CLI_LINE_BYTES_MAX = REQUEST_BYTES_DEFAULT;
 const LINE_FEED = 0x0a;
 /** Bytes shown on each side of the first one that is not ASCII. */
 const EXCERPT_BYTES = 20;

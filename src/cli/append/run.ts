@@ -11,10 +11,9 @@ import { describeError, remedyOf } from "../framework/format-error.ts";
 import type { DataInput } from "../framework/program-process.ts";
 import type { AppendAcks } from "./acks.ts";
 import type { AppendHints } from "./hints.ts";
-import { InputLines, type InputOptions } from "./input-lines.ts";
+import { CLI_LINE_BYTES_MAX, InputLines, type InputOptions } from "./input-lines.ts";
 import { type InputRemedy, InvalidInput } from "./invalid-input.ts";
 import { JsonValues } from "./json-values.ts";
-import { CLI_LINE_BYTES_MAX } from "./limits.ts";
 import { type KeySource, keyOfValue } from "./record-key.ts";
 
 /** Size of one chunk of input. */

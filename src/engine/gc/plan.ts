@@ -7,7 +7,11 @@
  * starts after `LATE_WRITE_MS` is final.
  */
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
-import { GC_DELAY_MS, LATE_WRITE_MS } from "./limits.ts";
+
+/** A create is assumed never to take effect this long after it was sent. An object deleted after that cannot reappear. */
+export const LATE_WRITE_MS = 8 * 60_000;
+/** How long a destroyed object stays in the store, for readers that have an older view. */
+export const GC_DELAY_MS = 60_000;
 
 /** What this process knows about an object that it has tried to delete. */
 export interface DeleteAttempt {

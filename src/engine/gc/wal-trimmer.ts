@@ -19,7 +19,7 @@ import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { ALL_NUMBERS, DELETE_ON_HOLD, type WalStore } from "../wal/wal-store.ts";
 import type { DeleteGuard } from "./delete-guard.ts";
-import { LATE_WRITE_MS } from "./limits.ts";
+import { LATE_WRITE_MS } from "./plan.ts";
 
 /** The interval between checks for leftover segments. A requested trim starts immediately. */
 export const WAL_TRIM_INTERVAL_MS = 60_000;

@@ -1,9 +1,16 @@
 /** Thresholds and resource limits of compaction. Simulations and tests use smaller values. */
 import { MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
 import { BLOCK_BYTES_TARGET, INDEX_LEAF_BYTES } from "../objects/limits.ts";
-import { COMPACTION_DEPTH_MAX, COMPACTION_INPUT_BYTES_MAX, COMPACTION_INPUTS_MAX } from "./limits.ts";
 import type { CompactionLimits } from "./plan.ts";
 
+/**
+ * A merge starts when level 0 has this many objects, or this many objects of a deeper level cover one position. That bounds
+ * how many objects per level a read must search.
+ */
+export const COMPACTION_DEPTH_MAX = 8;
+/** Limits on the number and total size of the inputs of one merge. */
+export const COMPACTION_INPUTS_MAX = 64;
+export const COMPACTION_INPUT_BYTES_MAX = 1024 * MIB;
 /** How often the lease holder checks for work. The check sends no requests to the store. */
 const COMPACTION_INTERVAL_MS = 1000;
 /** Each level takes eight times as many objects to fill as the previous one, so merging alone never reaches this level. */

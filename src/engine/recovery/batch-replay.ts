@@ -12,18 +12,22 @@ import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
+import { MIB } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { WalInterval } from "../log-cache/interval.ts";
 import { LogCache } from "../log-cache/log-cache.ts";
 import { stopping } from "../objects/put.ts";
 import { TailFold } from "../records/tail-fold.ts";
 import type { TailState } from "../records/tail-state.ts";
-import { CLOSES_PER_COMMIT_MAX } from "../upload/limits.ts";
+import { CLOSES_PER_COMMIT_MAX } from "../upload/loop.ts";
 import type { Uploader } from "../upload/uploader.ts";
 import { decodeWalEntry, type WalEntry } from "../wal/entry.ts";
 import { WalSegment } from "../wal/segment.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";
 import type { ReplayedSegment, TakenWal } from "./wal-takeover.ts";
+
+/** Bytes of a failed node's WAL that are uploaded together, on top of the recovering node's own backlog. */
+export const RECOVERY_BATCH_BYTES = 32 * MIB;
 
 export interface BatchReplayDeps {
   readonly clock: Clock;

@@ -20,7 +20,7 @@ import type { CachedSegment } from "../log-cache/cached-segment.ts";
 import { WalInterval } from "../log-cache/interval.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
 import { TailFold } from "../records/tail-fold.ts";
-import { CLOSES_PER_COMMIT_MAX } from "../upload/limits.ts";
+import { CLOSES_PER_COMMIT_MAX } from "../upload/loop.ts";
 import { decodeWalEntry, type WalEntry } from "../wal/entry.ts";
 import { WalSegment } from "../wal/segment.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";

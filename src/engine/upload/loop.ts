@@ -20,8 +20,10 @@ import type { CachedSegment } from "../log-cache/cached-segment.ts";
 import { WalInterval } from "../log-cache/interval.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
 import type { WalWriter } from "../wal/writer.ts";
-import { CLOSES_PER_COMMIT_MAX } from "./limits.ts";
 import { UPLOAD_POLL_MS, type Uploader } from "./uploader.ts";
+
+/** Maximum streams closed per commit, since every node applies them in one event loop turn. A replayed WAL may exceed it by one segment. */
+export const CLOSES_PER_COMMIT_MAX = 5000;
 
 export interface UploadLoopOptions {
   readonly clock: Clock;

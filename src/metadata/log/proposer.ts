@@ -20,15 +20,18 @@ import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
 import { fencedError } from "../../lib/identity/fenced-error.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { COMMANDS_PER_BATCH_MAX, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../../lib/limits.ts";
+import { COMMANDS_PER_BATCH_MAX, MIB, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import { BATCH_OVERHEAD_BYTES, encodeBatch, encodeCommand } from "../commands/command-format.ts";
 import { rejected } from "../commands/outcome.ts";
-import { COMMAND_BATCH_BYTES_MAX, PROPOSALS_WAITING_MAX } from "./limits.ts";
 import type { Proposal } from "./metadata.ts";
 
+/** Maximum payload size of one command batch. */
+export const COMMAND_BATCH_BYTES_MAX = 1 * MIB;
+/** Maximum number of queued commands. Further proposals fail with `unavailable`. */
+export const PROPOSALS_WAITING_MAX = 20_000;
 /** A batch with no outcome after this long is overdue: the database is slow or down. */
 const PROPOSAL_OVERDUE_MS = 1000;
 /** Number of definite insert failures after which a batch's proposals fail with `unavailable`. */

@@ -15,9 +15,10 @@ import { assert } from "../../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { decodeLogChunk, encodeLogChunk, type LogChunk } from "./chunk-format.ts";
-import { MIRROR_CHUNKS_MAX } from "./limits.ts";
 import { logKey, logPrefix, type MirroredCluster, parseLogKey } from "./object-format.ts";
 
+/** A snapshot is also due once this many chunks have followed the last one. */
+export const MIRROR_CHUNKS_MAX = 10_000;
 /** Maximum rows per chunk. Its size in bytes is limited to one log page (`LOG_PAGE_BYTES`). */
 const MIRROR_CHUNK_ROWS_MAX = 4096;
 /** How many times a chunk that reads back corrupt is rewritten under a new key. */

@@ -17,8 +17,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import { type GcHoldSource, isGcHeld } from "../log/gc-hold.ts";
 import type { View } from "../state/view.ts";
-import { MIRROR_CHUNKS_MAX } from "./limits.ts";
-import { LogMirror } from "./log-mirror.ts";
+import { LogMirror, MIRROR_CHUNKS_MAX } from "./log-mirror.ts";
 import { SnapshotMirror } from "./snapshot-mirror.ts";
 
 /** Interval between copies. The mirror lags by at most this much, plus the store's latency. */

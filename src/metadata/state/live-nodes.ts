@@ -8,8 +8,10 @@
 import type { Heartbeat } from "../../io/sql/sql-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { formatRegistration } from "../../lib/identity/registration.ts";
-import { HEARTBEAT_LIVE_MS } from "./limits.ts";
 import type { View } from "./view.ts";
+
+/** A node whose heartbeat has stalled for this long no longer holds back truncation. */
+export const HEARTBEAT_LIVE_MS = 60_000;
 
 interface Seen {
   /** -1 before the first heartbeat. */

@@ -7,6 +7,9 @@ import type { Outcome } from "../../metadata/commands/command.ts";
 import type { Streams } from "../../services/streams/service/streams.ts";
 import type { NodeContext } from "./components.ts";
 
+/** How long a stopping cluster node responds with `503` after its registration ends. Peers redirect here until they read the end. */
+export const END_NOTICE_MS = 1000;
+
 /** `lastNumber` is the WAL's last segment. Rejects with the reason of `signal` if it aborts first. */
 export async function endRegistration(context: NodeContext, streams: Streams, lastNumber: number, signal: AbortSignal): Promise<void> {
   await storeDeadlines(context, streams);

@@ -1,8 +1,8 @@
 /** Relations that must hold between the limits of different components. */
 
-import { FORWARD_SILENCE_MS } from "../../api/http/proxy/limits.ts";
-import { GC_DELAY_MS, LATE_WRITE_MS } from "../../engine/gc/limits.ts";
-import { COMPACTION_DEPTH_MAX, COMPACTION_INPUT_BYTES_MAX, COMPACTION_INPUTS_MAX } from "../../engine/merging/limits.ts";
+import { FORWARD_SILENCE_MS } from "../../api/http/proxy/forwarder.ts";
+import { GC_DELAY_MS, LATE_WRITE_MS } from "../../engine/gc/plan.ts";
+import { COMPACTION_DEPTH_MAX, COMPACTION_INPUT_BYTES_MAX, COMPACTION_INPUTS_MAX } from "../../engine/merging/settings.ts";
 import { BLOCK_BYTES_TARGET, PREPARED_OBJECT_TTL_MS } from "../../engine/objects/limits.ts";
 import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX, READ_AHEAD_BYTES_MAX, READ_AHEAD_WINDOW_BYTES } from "../../engine/read/limits.ts";
 import { WAL_STALL_MS } from "../../engine/wal/limits.ts";
@@ -14,7 +14,7 @@ import {
   POSTGRES_TRANSACTION_TIMEOUT_MS,
 } from "../../io/sql/postgres/limits.ts";
 import { LOG_PAGE_BYTES, SQL_CALL_TIMEOUT_MS, SQLITE_BUSY_MS } from "../../io/sql/sqlite/limits.ts";
-import { FILE_CALL_TIMEOUT_MS, TEMPORARY_FILE_KEEP_MS } from "../../io/storage/file/limits.ts";
+import { FILE_CALL_TIMEOUT_MS, TEMPORARY_FILE_KEEP_MS } from "../../io/storage/file/file-object-store.ts";
 import {
   S3_ATTEMPT_TIMEOUT_MS,
   S3_CALL_TIMEOUT_MS,
@@ -56,8 +56,7 @@ import {
   TRANSFER_TIMEOUT_MS,
   TRANSFERS_PROPOSED_MAX,
 } from "../../lib/limits.ts";
-import { LOG_POLL_MS } from "../../metadata/limits.ts";
-import { COMMAND_BATCH_BYTES_MAX, PROPOSALS_WAITING_MAX } from "../../metadata/log/limits.ts";
+import { COMMAND_BATCH_BYTES_MAX, PROPOSALS_WAITING_MAX } from "../../metadata/log/proposer.ts";
 import {
   HEARTBEAT_INTERVAL_MS,
   MAINTENANCE_COMMANDS_PER_ROUND,
@@ -65,11 +64,15 @@ import {
   PREDECESSOR_WATCH_MS_MAX,
   PREPARED_OBJECT_GRACE_MS,
 } from "../../metadata/membership/limits.ts";
-import { HEARTBEAT_LIVE_MS } from "../../metadata/state/limits.ts";
-import { DRAIN_MOVES_MAX, RECOVERY_ATTEMPT_MS, TRANSFER_NOTICE_MS, TRANSFERS_PER_CUT_MAX } from "../../services/ownership/limits.ts";
-import { TRANSFER_CUT_MS, TRANSFER_HOLD_OFF_MS } from "../../services/streams/service/limits.ts";
+import { LOG_POLL_MS } from "../../metadata/metadata-log.ts";
+import { HEARTBEAT_LIVE_MS } from "../../metadata/state/live-nodes.ts";
+import { DRAIN_MOVES_MAX } from "../../services/ownership/balance/balancer.ts";
+import { RECOVERY_ATTEMPT_MS } from "../../services/ownership/recovery-attempt.ts";
+import { TRANSFER_NOTICE_MS } from "../../services/ownership/transfer-wait.ts";
+import { TRANSFERS_PER_CUT_MAX } from "../../services/ownership/transfers.ts";
+import { TRANSFER_CUT_MS, TRANSFER_HOLD_OFF_MS } from "../../services/streams/service/release.ts";
 import { FAILOVER_TIMEOUT_MS_MIN, UPLOAD_BYTES_DEFAULT } from "../config/limits.ts";
-import { END_NOTICE_MS } from "./limits.ts";
+import { END_NOTICE_MS } from "./end-registration.ts";
 
 /** Asserts the relations. Called at startup and by a test. */
 export function assertLimitsAgree(): void {

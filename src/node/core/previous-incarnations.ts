@@ -5,6 +5,8 @@
  * Known limit: with the WAL in a bucket or in Postgres, every start that fails after registering adds 1.5 s to the next successful
  * start.
  */
+
+import { RECOVERY_BATCH_BYTES } from "../../engine/recovery/batch-replay.ts";
 import { type RecoveryProgress, SelfRecovery } from "../../engine/recovery/self-recovery.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
@@ -12,7 +14,6 @@ import { formatRegistration, type RegistrationName, sameRegistration } from "../
 import { HEARTBEAT_POLL_MS, RECOVERY_END_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../lib/limits.ts";
 import type { NodeContext } from "./components.ts";
 import { createFenceNotifier } from "./fence-notice.ts";
-import { RECOVERY_BATCH_BYTES } from "./limits.ts";
 import { lastReportedSegment } from "./takeover.ts";
 
 type PreviousIncarnationsDeps = Pick<

@@ -5,6 +5,8 @@
  * Known limit: a registration that names another bucket, as after a restore from a renamed copy, is skipped without a log line; its
  * streams return 503 until that node starts.
  */
+
+import { RECOVERY_BATCH_BYTES } from "../../engine/recovery/batch-replay.ts";
 import { warmCache } from "../../engine/recovery/cache-warming.ts";
 import { type RecoveredWal, type RecoveryAttempt, recoverPeer } from "../../engine/recovery/peer-recovery.ts";
 import { WalPrefetcher } from "../../engine/recovery/wal-prefetch.ts";
@@ -23,7 +25,6 @@ import { OPEN_GATE, type OwnershipGate } from "../../services/streams/ownership-
 import type { Streams } from "../../services/streams/service/streams.ts";
 import type { NodeContext } from "./components.ts";
 import { createFenceNotifier } from "./fence-notice.ts";
-import { RECOVERY_BATCH_BYTES } from "./limits.ts";
 import { canBeTakenOver, type NodeDeps } from "./options.ts";
 
 type TakeoverDeps = Pick<

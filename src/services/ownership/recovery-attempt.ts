@@ -6,7 +6,9 @@
  */
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { RECOVERY_ATTEMPT_MS } from "./limits.ts";
+
+/** A recovery attempt that makes no progress for this long is aborted. */
+export const RECOVERY_ATTEMPT_MS = 7 * 60_000;
 
 /**
  * Runs `work` with a signal that aborts if `attempt` or `stopping` aborts, or if the work reports no progress for too long. The

@@ -7,6 +7,9 @@ import type { Command } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { streamIdsOf } from "../../metadata/state/changed-streams.ts";
 
+/** Time that a transfer's target gets to learn of it before clients are sent there. Any sooner, it might send them back. */
+export const TRANSFER_NOTICE_MS = 400;
+
 /** Commands that can end a registration, and with it any transfer to or from that node. */
 const MEMBERSHIP_COMMANDS: ReadonlySet<Command["type"]> = new Set(["register", "fence", "end", "remove_node"]);
 

@@ -18,9 +18,10 @@ import { isTransferPending } from "../../metadata/apply/ownership.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import { TRANSFERS_PER_CUT_MAX } from "./limits.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
 
+/** Maximum number of streams released with one cut of the WAL. */
+export const TRANSFERS_PER_CUT_MAX = 4096;
 /** Interval of the fallback poll for transfers. */
 const TRANSFER_POLL_MS = 1000;
 

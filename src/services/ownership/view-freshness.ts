@@ -7,7 +7,7 @@
  */
 import { type Clock, sleep } from "../../lib/clock.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { TRANSFER_NOTICE_MS } from "./limits.ts";
+import { TRANSFER_NOTICE_MS } from "./transfer-wait.ts";
 
 /** How long a redirect waits for a lagging view. After a failed refresh, redirects skip the wait for the same duration. */
 export const ROUTE_CATCH_UP_MS = 1000;

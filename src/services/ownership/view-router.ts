@@ -20,10 +20,9 @@ import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { RegistrationEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import { servesClientsOf } from "./failover-plan.ts";
-import { TRANSFER_NOTICE_MS } from "./limits.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
 import type { ListenerKind, Route, Router, RoutingMode } from "./router.ts";
-import { TransferWait } from "./transfer-wait.ts";
+import { TRANSFER_NOTICE_MS, TransferWait } from "./transfer-wait.ts";
 import { ViewFreshness } from "./view-freshness.ts";
 
 /** How long the target of a transfer holds requests for the stream. */

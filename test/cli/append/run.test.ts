@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { AppendAcks } from "../../../src/cli/append/acks.ts";
 import { AppendHints } from "../../../src/cli/append/hints.ts";
-import { CLI_LINE_BYTES_MAX } from "../../../src/cli/append/limits.ts";
+import { CLI_LINE_BYTES_MAX } from "../../../src/cli/append/input-lines.ts";
 import { AppendRun, AppendStopped } from "../../../src/cli/append/run.ts";
 import type { LineProducer, LineTarget } from "../../../src/cli/connection/stream-client.ts";
 import { FlagValues } from "../../../src/cli/framework/flag-values.ts";

@@ -3,7 +3,7 @@ import { describe, expect, setDefaultTimeout, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parquetWriteBuffer } from "hyparquet-writer";
-import { CLI_LINE_BYTES_MAX } from "../../../src/cli/append/limits.ts";
+import { CLI_LINE_BYTES_MAX } from "../../../src/cli/append/input-lines.ts";
 import { textOf, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(60_000);

@@ -1,6 +1,5 @@
 import { expect, test } from "bun:test";
-import { GC_DELAY_MS, LATE_WRITE_MS } from "../../../src/engine/gc/limits.ts";
-import { type DeleteAttempt, type GcPlanInput, planGc } from "../../../src/engine/gc/plan.ts";
+import { type DeleteAttempt, GC_DELAY_MS, type GcPlanInput, LATE_WRITE_MS, planGc } from "../../../src/engine/gc/plan.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 
 const NOW_MS = 1_800_000_000_000;

@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from "bun:test";
 import { DeleteGuard } from "../../../src/engine/gc/delete-guard.ts";
-import { LATE_WRITE_MS } from "../../../src/engine/gc/limits.ts";
+import { LATE_WRITE_MS } from "../../../src/engine/gc/plan.ts";
 import { WAL_TRIM_INTERVAL_MS, WalTrimmer } from "../../../src/engine/gc/wal-trimmer.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "bun:test";
+import { RECOVERY_BATCH_BYTES } from "../../../src/engine/recovery/batch-replay.ts";
 import { type PeerRecoveryDeps, recoverPeer } from "../../../src/engine/recovery/peer-recovery.ts";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { RECOVERY_END_MS } from "../../../src/lib/limits.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
-import { RECOVERY_BATCH_BYTES } from "../../../src/node/core/limits.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { noted } from "../../support/noted-log.ts";
 import { TestNode } from "../../support/test-node.ts";

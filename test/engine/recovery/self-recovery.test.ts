@@ -1,7 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
-import { CLOSES_PER_COMMIT_MAX } from "../../../src/engine/upload/limits.ts";
+import { CLOSES_PER_COMMIT_MAX } from "../../../src/engine/upload/loop.ts";
 import { encodeWalEntry } from "../../../src/engine/wal/entry.ts";
 import { encodeSegmentHeader, reserveSegmentHeader } from "../../../src/engine/wal/segment-format.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { CLOSES_PER_COMMIT_MAX } from "../../../src/engine/upload/limits.ts";
+import { CLOSES_PER_COMMIT_MAX } from "../../../src/engine/upload/loop.ts";
 import { WAL_RETRY_MS_MAX } from "../../../src/engine/wal/limits.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { assert } from "../../../src/lib/assert.ts";

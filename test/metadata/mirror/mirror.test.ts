@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { GC_RETRY_MS_MAX } from "../../../src/lib/limits.ts";
 import { encodeLogChunk } from "../../../src/metadata/mirror/chunk-format.ts";
-import { MIRROR_CHUNKS_MAX } from "../../../src/metadata/mirror/limits.ts";
+import { MIRROR_CHUNKS_MAX } from "../../../src/metadata/mirror/log-mirror.ts";
 import { MIRROR_SNAPSHOT_INTERVAL_MS } from "../../../src/metadata/mirror/mirror.ts";
 import { logKey, manifestKey } from "../../../src/metadata/mirror/object-format.ts";
 import { quiet } from "../../support/manual-clock.ts";

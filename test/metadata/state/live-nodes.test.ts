@@ -1,8 +1,7 @@
 import { expect, test } from "bun:test";
 import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { HEARTBEAT_LIVE_MS } from "../../../src/metadata/state/limits.ts";
-import { LiveNodes } from "../../../src/metadata/state/live-nodes.ts";
+import { HEARTBEAT_LIVE_MS, LiveNodes } from "../../../src/metadata/state/live-nodes.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { nodeName, registerCommand, StateFixture } from "../state-fixture.ts";
 

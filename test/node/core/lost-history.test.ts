@@ -6,7 +6,7 @@ import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { LOG_POLL_MS } from "../../../src/metadata/limits.ts";
+import { LOG_POLL_MS } from "../../../src/metadata/metadata-log.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { LOST_HISTORY_MARK_MS, NodeCore } from "../../../src/node/core/node-core.ts";
 import { MemoryDirectory } from "../../engine/wal/stores/memory-directory.ts";

@@ -7,7 +7,7 @@ import type { RecoveryReport } from "../../../src/metadata/membership/heartbeat-
 import { decodeLoad } from "../../../src/metadata/membership/heartbeat-payload.ts";
 import { Failover } from "../../../src/services/ownership/failover.ts";
 import { RECOVERY_STUCK_MS } from "../../../src/services/ownership/failover-plan.ts";
-import { RECOVERY_ATTEMPT_MS } from "../../../src/services/ownership/limits.ts";
+import { RECOVERY_ATTEMPT_MS } from "../../../src/services/ownership/recovery-attempt.ts";
 import { nodeName, registerCommand, StateFixture } from "../../metadata/state-fixture.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { noted as noteLog } from "../../support/noted-log.ts";

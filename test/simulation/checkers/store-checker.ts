@@ -3,8 +3,8 @@
  * command. Each marker must match the log. Once the store has settled, every key must be accounted for.
  */
 
-import { LATE_WRITE_MS } from "../../../src/engine/gc/limits.ts";
 import { decodeMarker, parseMarkerKey, type StoreMarker } from "../../../src/engine/gc/markers.ts";
+import { LATE_WRITE_MS } from "../../../src/engine/gc/plan.ts";
 import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";

@@ -1,5 +1,6 @@
 /** Builds a simulated node from `NodeCore`, as the server does, on the simulated backends of its host. */
 
+import { RECOVERY_BATCH_BYTES } from "../../../src/engine/recovery/batch-replay.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
@@ -7,7 +8,6 @@ import { type ErrorCode, isPicoError } from "../../../src/lib/errors.ts";
 import { sameRegistration } from "../../../src/lib/identity/registration.ts";
 import { removeNode, requestTransfer, setNodeSlots } from "../../../src/node/admin/service/operations.ts";
 import { EXCLUSIVE_INCARNATION_LOCK, NO_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
-import { RECOVERY_BATCH_BYTES } from "../../../src/node/core/limits.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { NodeCoreSettings, NodeDeps } from "../../../src/node/core/options.ts";
 import { ServiceLink } from "../backends/service-link.ts";

@@ -24,10 +24,11 @@ import { bodyOf, bodyOfUnknownLength } from "../server/response.ts";
 import { budgetOf, reserveUntilSent } from "../server/response-budget.ts";
 import { ConnectionPool } from "./connection-pool.ts";
 import { requestHeaders, responseHeaders } from "./headers.ts";
-import { FORWARD_SILENCE_MS } from "./limits.ts";
 import { ConnectionLost, OwnerRequest } from "./owner-request.ts";
 import { RelayedBody } from "./relayed-body.ts";
 
+/** An owner that sends nothing for this long, in addition to a long poll's duration, is taken for dead. Event streams send comments meanwhile. */
+export const FORWARD_SILENCE_MS = 45_000;
 /** Forwarded requests in flight on one node, live reads included. Each has its own connection. */
 const FORWARDED_REQUESTS_MAX = 10_000;
 

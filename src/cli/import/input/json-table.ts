@@ -8,7 +8,7 @@ import { messageOf } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
 import { isJson } from "../../../services/export/formats/json-text.ts";
 import { decodeWindows1252 } from "../../append/input-encoding.ts";
-import { CLI_LINE_BYTES_MAX } from "../../append/limits.ts";
+import { CLI_LINE_BYTES_MAX } from "../../append/input-lines.ts";
 import type { InputFile } from "./input-file.ts";
 import { InvalidFile } from "./invalid-file.ts";
 import { findToken, type JsonItem, JsonItems, OPENING_BRACE, OPENING_BRACKET } from "./json-items.ts";

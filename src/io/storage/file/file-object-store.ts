@@ -33,9 +33,12 @@ import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange, type Ke
 import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../object-store.ts";
 import { DurableDirectories, directoryOf, durableMkdir, removeIfEmpty } from "./durable-mkdir.ts";
 import { errnoOf, fileError, isPathMissing, unknownFileOutcome } from "./errors.ts";
-import { FILE_CALL_TIMEOUT_MS, TEMPORARY_FILE_KEEP_MS } from "./limits.ts";
 import { listFiles } from "./list.ts";
 
+/** Timeout of a file store call. It must be long enough for the largest object. */
+export const FILE_CALL_TIMEOUT_MS = 60_000;
+/** Temporary files older than this are considered abandoned. */
+export const TEMPORARY_FILE_KEEP_MS = 60 * 60_000;
 const TEMPORARY_DIRECTORY = "~temporary";
 
 /** Limit on empty directories queued for removal. A later list finds the rest. */

@@ -4,12 +4,14 @@ import { TypeCompiler, type ValueError } from "@sinclair/typebox/compiler";
 import { RequestBodies } from "../../../api/http/server/request-body.ts";
 import { utf8Decoder } from "../../../lib/bytes.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import { KIB } from "../../../lib/limits.ts";
 import { mimeOf } from "../../../lib/mime.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { annotate } from "../schemas/response-schema.ts";
 import { exchangeOf } from "./api-request.ts";
-import { ADMIN_BODY_BYTES_MAX } from "./limits.ts";
 
+/** Request body: a small JSON value. */
+export const ADMIN_BODY_BYTES_MAX = 64 * KIB;
 const JSON_TYPE = "application/json";
 
 export interface JsonBodyOptions<Schema extends TSchema> {

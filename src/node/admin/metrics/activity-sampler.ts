@@ -10,8 +10,9 @@ import type { RequestStats } from "../../../api/http/server/request-stats.ts";
 import { type Clock, POLL_TICK_MS, type Timer } from "../../../lib/clock.ts";
 import { DurationHistogram, DurationWindow } from "../../../lib/telemetry/duration-histogram.ts";
 import type { StreamStats } from "../../../services/streams/stats/stream-stats.ts";
-import { ACTIVITY_SAMPLE_MS } from "./limits.ts";
 
+/** Time between two activity samples. */
+export const ACTIVITY_SAMPLE_MS = 2000;
 /** The number of samples retained: ten minutes' worth. */
 export const ACTIVITY_SAMPLES_MAX = 300;
 /** How often the event loop delay is measured while there are appends or reads. Without any, it shares the wake-ups of the polls. */

@@ -1,7 +1,7 @@
 /** Formats a node's statistics as the response of `GET /admin/activity`. */
 import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
 import type { Activity } from "../schemas/activity.ts";
-import { ACTIVITY_SAMPLE_MS } from "./limits.ts";
+import { ACTIVITY_SAMPLE_MS } from "./activity-sampler.ts";
 import type { CacheStats, NodeStats } from "./node-stats.ts";
 
 /** Reported until the caches exist. */

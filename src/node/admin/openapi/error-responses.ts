@@ -1,7 +1,7 @@
 /** Error responses that several admin routes declare. */
 import { withHeaders } from "@elysiajs/openapi/openapi";
 import { Type as t } from "@sinclair/typebox";
-import { ADMIN_BODY_BYTES_MAX } from "../http/limits.ts";
+import { ADMIN_BODY_BYTES_MAX } from "../http/json-body.ts";
 import { AdminError } from "../schemas/common.ts";
 import { response } from "../schemas/response-schema.ts";
 

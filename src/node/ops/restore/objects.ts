@@ -5,9 +5,11 @@ import { PicoError } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
 import { mirrorPrefix } from "../../../metadata/mirror/object-format.ts";
 import { objectKey, objectPrefix, parseObjectKey } from "../../../metadata/state/entries.ts";
-import { RESTORE_ITEMS_MAX } from "./limits.ts";
 import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
+
+/** The most streams or objects that a report or an error lists. */
+export const RESTORE_ITEMS_MAX = 100;
 
 export interface ObjectFindings {
   /** The number of live objects that exist with the expected size. */

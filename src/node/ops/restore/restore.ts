@@ -18,9 +18,8 @@
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration } from "../../../lib/identity/registration.ts";
 import { Mirror } from "../../../metadata/mirror/mirror.ts";
-import { RESTORE_ITEMS_MAX } from "./limits.ts";
 import { RestoredLog } from "./log.ts";
-import { assertMarkerReached, compareObjects } from "./objects.ts";
+import { assertMarkerReached, compareObjects, RESTORE_ITEMS_MAX } from "./objects.ts";
 import type { RestoreOptions } from "./options.ts";
 import { recreateRegistrations, registerRestore } from "./registrations.ts";
 import { endMovedWals, type LostStream, scanWals } from "./wal.ts";

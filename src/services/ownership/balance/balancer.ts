@@ -18,7 +18,6 @@ import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { TrafficReport } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { RegistrationEntry, StreamEntry } from "../../../metadata/state/entries.ts";
-import { DRAIN_MOVES_MAX } from "../limits.ts";
 import type { OwnerLiveness } from "../owner-liveness.ts";
 import { LISTENER_KINDS } from "../router.ts";
 import type { BalanceNode } from "./balance-node.ts";
@@ -28,6 +27,8 @@ import { creditSuccessors, reshapingSegments } from "./segment-traffic.ts";
 import { TrafficHistory } from "./traffic-history.ts";
 import { countLimitsOf, planTrafficMoves, type StreamMove, TRAFFIC_MOVES_MAX } from "./traffic-plan.ts";
 
+/** Maximum number of concurrent transfers off draining nodes. */
+export const DRAIN_MOVES_MAX = 2048;
 /** Time between two rounds of the balancer. */
 const BALANCE_INTERVAL_MS = 1000;
 /** Maximum number of concurrent transfers for balancing. */

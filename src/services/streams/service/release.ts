@@ -34,8 +34,11 @@ import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { deadlineAfter } from "../sessions/expiry.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import { type SessionTable, settle } from "../sessions/session-table.ts";
-import { TRANSFER_CUT_MS, TRANSFER_HOLD_OFF_MS } from "./limits.ts";
 
+/** How long the owner waits for the WAL upload before a release. After that it checks the transfer deadlines again. */
+export const TRANSFER_CUT_MS = 10_000;
+/** How long requests to a continuously written stream may be paused so that an upload can catch up with it. */
+export const TRANSFER_HOLD_OFF_MS = 3000;
 /** The most time that a graceful stop spends on storing deadlines. The node's other streams are unavailable meanwhile. */
 const STORE_DEADLINES_MS_MAX = 5000;
 

@@ -1,7 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { RequestStats } from "../../../../src/api/http/server/request-stats.ts";
-import { ACTIVITY_SAMPLES_MAX, ActivitySampler } from "../../../../src/node/admin/metrics/activity-sampler.ts";
-import { ACTIVITY_SAMPLE_MS } from "../../../../src/node/admin/metrics/limits.ts";
+import { ACTIVITY_SAMPLE_MS, ACTIVITY_SAMPLES_MAX, ActivitySampler } from "../../../../src/node/admin/metrics/activity-sampler.ts";
 import { StreamStats } from "../../../../src/services/streams/stats/stream-stats.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Static } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
 import { PicoError } from "../../../../src/lib/errors.ts";
-import { ADMIN_BODY_BYTES_MAX } from "../../../../src/node/admin/http/limits.ts";
+import { ADMIN_BODY_BYTES_MAX } from "../../../../src/node/admin/http/json-body.ts";
 import { ScrubResponse, type StartScrubRequest } from "../../../../src/node/admin/schemas/scrub.ts";
 import { openAdmin, type TestAdmin } from "../../../support/admin-listener.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
