@@ -43,6 +43,7 @@ const FOLDER_ORDER: readonly string[] = [
   "engine",
   "engine/recovery",
   "wire",
+  "wire/schemas",
   "services/auth",
   "services/streams",
   "services/streams/sessions",
@@ -136,6 +137,7 @@ const INDEPENDENT_FOLDERS: readonly (readonly [string, string])[] = [
   ["io/storage/", "io/sql/"],
   ["engine/", "metadata/mirror/"],
   ["client/", "node/"],
+  ["api/http/", "api/kafka/"],
   ["api/http/pico/", "api/http/durable-streams/"],
   ["client/pico/", "client/durable-streams/"],
 ];

@@ -147,6 +147,8 @@ export const SCRUB_AGE_SECONDS_MIN = 30 * 60;
 export const SCRUB_AGE_SECONDS_MAX = 3650 * 24 * 3600;
 
 // Metadata.
+/** Append rates are averages over this period. Every node uses the same one, so the rates of a stream that moved add up across reports. */
+export const TRAFFIC_WINDOW_MS = 10_000;
 /** Commands in one batch of the command log. */
 export const COMMANDS_PER_BATCH_MAX = 256;
 /** Rows per read of the command log. */

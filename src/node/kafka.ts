@@ -2,7 +2,6 @@
 
 import type { StartGate } from "../api/http/pipeline/start-gate.ts";
 import { bindError } from "../api/http/server/listener.ts";
-import type { ListenerTls } from "../api/http/server/renewing-server.ts";
 import { Brokers } from "../api/kafka/brokers.ts";
 import type { KafkaContext } from "../api/kafka/handler.ts";
 import { Notices } from "../api/kafka/notices.ts";
@@ -10,6 +9,7 @@ import { Partitions } from "../api/kafka/partitions.ts";
 import { createHandlers } from "../api/kafka/server/dispatch-table.ts";
 import { KafkaListener, type KafkaListenerDeps } from "../api/kafka/server/listener.ts";
 import { bindSystemPort } from "../api/kafka/server/socket.ts";
+import type { ListenerTls } from "../io/tls/sources.ts";
 import { systemClock } from "../lib/clock.ts";
 import { systemRandom } from "../lib/random.ts";
 import { formatListenAddress, type KafkaListenerSettings, type Settings } from "./config/settings.ts";

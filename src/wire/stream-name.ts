@@ -12,6 +12,9 @@ const RESERVED_SEGMENTS = ["_sys", "_schemas", "_streams", "_groups"] as const;
 
 export type ReservedSegment = (typeof RESERVED_SEGMENTS)[number];
 
+/** The paths of Durable Streams subscriptions. The protocol puts them under `{root}/__ds`, and any prefix may be the root. */
+export const SUBSCRIPTIONS_PATH = /^(.*?)\/__ds\/(?:(jwks\.json)|subscriptions(?:\/([^/]*)(?:\/([^/]*)(?:\/(.*))?)?)?)$/s;
+
 const SLASH = 0x2f;
 const DOT = 0x2e;
 

@@ -9,6 +9,12 @@ import { type Renewable, WatchedFiles } from "./watched-files.ts";
 
 export type CertificateSource = Renewable<CertificatePair>;
 
+export interface ListenerTls {
+  readonly certificates: CertificateSource;
+  /** Called if the port cannot be bound again for a renewal. The listener no longer accepts connections then. */
+  readonly onLost: (error: unknown) => void;
+}
+
 /** How other nodes are verified. Without a context, the default roots apply. */
 export interface Trust {
   readonly secureContext?: SecureContext;

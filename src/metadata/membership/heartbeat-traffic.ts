@@ -3,8 +3,6 @@
  * `{"total": [records, bytes], "streams": [[stream id, records, bytes], ...]}`, all per second.
  */
 
-/** Rates are averages over this period. Every node uses the same one, so the rates of a stream that moved add up across reports. */
-export const TRAFFIC_WINDOW_MS = 10_000;
 /** Maximum number of streams in a report. */
 export const TRAFFIC_STREAMS_MAX = 100;
 /** Maximum size of the encoded streams. A heartbeat's whole payload must fit in 4 KiB. */

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import { connect } from "node:http2";
 import { BUDGET_RETRY_MS } from "../../../src/api/http/live/live-reads.ts";
-import { LARGE_RESPONSES_BYTES_MAX, PAGES_BYTES_MAX } from "../../../src/api/http/server/response-budget.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { MIB, PAGE_BYTES_MAX, WORK_SLICE_BYTES } from "../../../src/lib/limits.ts";
+import { LARGE_RESPONSES_BYTES_MAX, PAGES_BYTES_MAX } from "../../../src/lib/response-budget.ts";
 import type { ReadRequest, StreamService } from "../../../src/services/streams/stream-service.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { openSocket } from "../../e2e/cluster/open-sockets.ts";

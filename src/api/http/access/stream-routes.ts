@@ -5,6 +5,7 @@
 
 import { OPERATION_GROUPS, type Permission } from "../../../lib/auth/scope.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
+import { requireConsume } from "../../../services/groups/group-access.ts";
 import type { ListenerKind } from "../../../services/ownership/router.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../../wire/header-names.ts";
@@ -57,13 +58,6 @@ const createOrFork: Check = (grant, target, exchange) => {
   const source = exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom];
   if (source !== undefined) grant.require("read", grant.resolve(parseStreamReference(source)));
 };
-
-/** A reader that consumes moves a shared position. A token meant for web pages may do that only if it may also create streams. */
-export function requireConsume(grant: Grant): void {
-  grant.require("read");
-  if (grant.kind !== "stored" && !grant.allows("create"))
-    throw grant.refusal("may use groups and subscriptions only if it also allows create");
-}
 
 const consume: Check = requireConsume;
 

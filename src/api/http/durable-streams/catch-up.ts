@@ -9,15 +9,17 @@
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { unavailable } from "../../../lib/errors.ts";
+import type { ResponseBudget } from "../../../lib/response-budget.ts";
 import { isRelativePosition } from "../../../services/streams/read-position.ts";
 import type { ReadPage } from "../../../services/streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
 import { partsOf } from "../codec/page-encoding.ts";
+import { resumeBytes } from "../codec/text-carry.ts";
 import { durableStreamsEtag } from "../server/etag.ts";
 import { type Exchange, needsContentLength, type ResponseHeaders } from "../server/exchange.ts";
 import { isNotModified } from "../server/preconditions.ts";
 import { bodyOf, CACHEABLE } from "../server/response.ts";
-import { budgetOf, type ResponseBudget } from "../server/response-budget.ts";
+import { budgetOf } from "../server/response-budget.ts";
 import { type EncodePart, type PageSources, readNextPage, streamedPageBytes, streamPages } from "../server/streamed-pages.ts";
 import {
   carryOf,
@@ -30,7 +32,6 @@ import {
   resumedPageHeaders,
 } from "./page.ts";
 import { durableStreamsResponse } from "./responses.ts";
-import { resumeBytes } from "./text-carry.ts";
 
 export interface CatchUpDeps extends PageSources {
   /** A response ends with the record that reaches this size. Null: a response is a single page. */

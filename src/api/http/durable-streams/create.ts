@@ -9,12 +9,12 @@ import { parseTimestamp } from "../../../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../../../wire/schema-check.ts";
 import { encodeStreamPath, parseStreamReference } from "../../../wire/stream-name.ts";
 import { readRetentionHeaders } from "../pipeline/retention-headers.ts";
+import { parseIssuedOffset } from "../server/durable-streams-offset.ts";
 import { absoluteName, type Exchange, type HeaderRecord, reachedAt, requestedName } from "../server/exchange.ts";
 import { readU64 } from "../server/header-values.ts";
 import { createConditionally } from "../server/preconditions.ts";
 import { recordsOf } from "./append.ts";
 import type { DurableStreamsContext } from "./context.ts";
-import { parseIssuedOffset } from "./offset.ts";
 import { durableStreamsResponse, streamHeaders } from "./responses.ts";
 import { durableStreamsCreateHeaders } from "./schemas.ts";
 

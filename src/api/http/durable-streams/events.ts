@@ -7,10 +7,10 @@ import type { ReadPage } from "../../../services/streams/stream-service.ts";
 import { base64Chunks, type Chunks, joinParts } from "../codec/chunks.ts";
 import { PageCache } from "../codec/page-encoding.ts";
 import { sseEventChunksIdLast } from "../codec/sse-encoder.ts";
+import { type CarriedText, resumeText, startsInsideCharacter } from "../codec/text-carry.ts";
 import type { PageEvents } from "../live/live-pages.ts";
-import { formatOffset } from "./offset.ts";
+import { formatOffset } from "../server/durable-streams-offset.ts";
 import { dataParts, isText, prepareDataParts } from "./page.ts";
-import { type CarriedText, resumeText, startsInsideCharacter } from "./text-carry.ts";
 
 /** The last encoding of a page. Readers at the tail nearly always need the same one. */
 interface SharedEvents {

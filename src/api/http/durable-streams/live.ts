@@ -4,6 +4,7 @@ import { isRelativePosition } from "../../../services/streams/read-position.ts";
 import type { ReadPage, ReadRequest } from "../../../services/streams/stream-service.ts";
 import { cursorFor, DURABLE_STREAMS_CURSOR } from "../../../wire/cursor.ts";
 import { isOversized } from "../codec/page-encoding.ts";
+import { hasUnsentBytes } from "../codec/text-carry.ts";
 import { makePageSource } from "../live/live-pages.ts";
 import { durableStreamsEtag } from "../server/etag.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
@@ -14,7 +15,6 @@ import type { DurableStreamsContext } from "./context.ts";
 import { DurableStreamsEvents } from "./events.ts";
 import { carryOf, type DurableStreamsRead, pageHeaders, pageResponse, resumedPageHeaders } from "./page.ts";
 import { durableStreamsResponse } from "./responses.ts";
-import { hasUnsentBytes } from "./text-carry.ts";
 
 export async function longPollDurableStream(
   context: DurableStreamsContext,

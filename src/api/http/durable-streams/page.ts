@@ -7,12 +7,12 @@ import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
 import type { ReadPage, ReadRequest } from "../../../services/streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
 import { isOversized, PageCache, partsOf, runEncoder, SteppedPageCache } from "../codec/page-encoding.ts";
+import { resumeBytes } from "../codec/text-carry.ts";
+import { formatOffset } from "../server/durable-streams-offset.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { type Body, NO_STORE, sharedBody } from "../server/response.ts";
 import { respondWhenEncoded } from "../server/response-budget.ts";
-import { formatOffset } from "./offset.ts";
 import { durableStreamsResponse } from "./responses.ts";
-import { resumeBytes } from "./text-carry.ts";
 
 export interface DurableStreamsRead {
   readonly request: ReadRequest;

@@ -9,13 +9,13 @@ import { checkFields } from "../../../wire/schema-check.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
 import { parseRelativePosition } from "../pipeline/relative-position.ts";
 import { rejectLiveRead } from "../server/committed-read.ts";
+import { type Position, parseLastEventId, parseReadOffset } from "../server/durable-streams-offset.ts";
 import { type Exchange, queryOf } from "../server/exchange.ts";
 import { budgetOf } from "../server/response-budget.ts";
 import { streamedPageBytes } from "../server/streamed-pages.ts";
 import { catchUp } from "./catch-up.ts";
 import type { DurableStreamsContext } from "./context.ts";
 import { followDurableStream, longPollDurableStream } from "./live.ts";
-import { type Position, parseLastEventId, parseReadOffset } from "./offset.ts";
 import type { DurableStreamsRead } from "./page.ts";
 import { DURABLE_STREAMS_READ_PARAMETERS, durableStreamsReadQuery } from "./schemas.ts";
 

@@ -14,7 +14,7 @@ import {
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../../wire/header-names.ts";
 import { compileFields } from "../../../wire/schema-check.ts";
 import { RELATIVE_POSITION_FIELDS } from "../pipeline/relative-position.ts";
-import { ISSUED_OFFSET_PATTERN, READ_OFFSET_PATTERN } from "./offset.ts";
+import { ISSUED_OFFSET_PATTERN, READ_OFFSET_PATTERN } from "../server/durable-streams-offset.ts";
 
 export const durableStreamsCreateHeaders = compileFields(
   "header",

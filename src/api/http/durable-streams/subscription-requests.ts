@@ -1,4 +1,5 @@
 /** Turns the paths and bodies of requests about subscriptions into checked values. Unknown members of a body are ignored. */
+
 import { PicoError } from "../../../lib/errors.ts";
 import {
   STREAM_NAME_BYTES_MAX,
@@ -15,10 +16,10 @@ import {
   type SubscriptionName,
   type WakeClaim,
 } from "../../../services/subscriptions/subscription-service.ts";
+import { invalidMember, isText, isWholeNumber } from "../../../wire/json-object.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { parseStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts";
-import { invalidMember, isWholeNumber } from "../topics/json-object.ts";
-import { ISSUED_OFFSET, parseIssuedOffset } from "./offset.ts";
+import { ISSUED_OFFSET, parseIssuedOffset } from "../server/durable-streams-offset.ts";
 
 const TEXT_BYTES_MAX = 4096;
 const SEGMENT_QUERY = /\?(partition|segment)=\d+$/;
@@ -40,10 +41,6 @@ export function parseId(raw: string): string {
   if (!isText(id, SUBSCRIPTION_ID_BYTES_MAX)) throw reject(`must have 1 to ${SUBSCRIPTION_ID_BYTES_MAX} bytes and no control characters`);
   if (id === "." || id === "..") throw reject("would be removed from a URL by most clients; choose another id");
   return id;
-}
-
-function isText(value: unknown, bytesMax: number): value is string {
-  return typeof value === "string" && value !== "" && Buffer.byteLength(value) <= bytesMax && !/[\p{Cc}\p{Cs}]/u.test(value);
 }
 
 /** Returns the name of the stream at a path relative to `root`. Leading slashes are ignored. */

@@ -9,13 +9,13 @@ import {
   type SubscriptionName,
   subscriptionStreamName,
 } from "../../../services/subscriptions/subscription-service.ts";
+import { parseObject } from "../../../wire/json-object.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { listDocument, readListPage } from "../pipeline/name-list.ts";
 import type { OwnerRouting } from "../pipeline/owner-routing.ts";
 import type { SubscriptionsPath } from "../pipeline/subscriptions-path.ts";
 import { type Exchange, methodNotAllowed, queryOf, reachedAt } from "../server/exchange.ts";
 import { NO_STORE } from "../server/response.ts";
-import { parseObject } from "../topics/json-object.ts";
 import { durableStreamsResponse } from "./responses.ts";
 import {
   type Fields,

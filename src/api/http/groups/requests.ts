@@ -2,11 +2,12 @@
 
 import { PicoError } from "../../../lib/errors.ts";
 import { GROUP_NAME_BYTES_MAX, GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN, OFFSET_METADATA_BYTES_MAX } from "../../../lib/limits.ts";
+import { isGroupName, isIdentifier } from "../../../services/groups/group-access.ts";
 import type { HeldUnits, JoinRequest, MemberClaim, UnitCommit } from "../../../services/groups/group-service.ts";
+import { invalidMember, isWholeNumber } from "../../../wire/json-object.ts";
 import type { QueryParameters } from "../../../wire/query.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
-import { invalidMember, isWholeNumber } from "../topics/json-object.ts";
 
 const SESSION_MS_DEFAULT = 30_000;
 
@@ -24,14 +25,6 @@ export function parsePathSegment(what: "group name" | "member id", raw: string):
   if (what === "group name" && !isIdentifier(text)) throw reject(`must have 1 to ${GROUP_NAME_BYTES_MAX} bytes and no control characters`);
   if (what === "group name" && !isGroupName(text)) throw reject("would be removed from a URL by most clients; choose another name");
   return text;
-}
-
-export function isGroupName(text: string): boolean {
-  return isIdentifier(text) && !/^\.\.?$/.test(text);
-}
-
-export function isIdentifier(value: unknown): value is string {
-  return typeof value === "string" && value !== "" && Buffer.byteLength(value) <= GROUP_NAME_BYTES_MAX && !/[\p{Cc}\p{Cs}]/u.test(value);
 }
 
 /** `readName` checks the name of a stream or topic, and returns its absolute form. */

@@ -3,15 +3,15 @@
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
+import { GroupAccess } from "../../../services/groups/group-access.ts";
 import { type GroupService, groupStreamName } from "../../../services/groups/group-service.ts";
+import { parseObject } from "../../../wire/json-object.ts";
 import { splitGroupsPath } from "../paths/groups-path.ts";
 import { listDocument, readListPage } from "../pipeline/name-list.ts";
 import { type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
 import { suspendIdleTimer } from "../server/listener.ts";
 import { NO_STORE } from "../server/response.ts";
-import { parseObject } from "../topics/json-object.ts";
 import type { TopicProtocol } from "../topics/topic-protocol.ts";
-import { GroupAccess } from "./group-access.ts";
 import { parsePathSegment, readCommit, readHeartbeat, readJoin, readQueryClaim } from "./requests.ts";
 import { assignmentDocument, groupDocument, joinDocument } from "./responses.ts";
 

@@ -11,11 +11,12 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { SSE_HEARTBEAT_MS } from "../../../lib/limits.ts";
+import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { NextPiece } from "../codec/chunks.ts";
 import { SSE_COMMENT } from "../codec/sse-encoder.ts";
 import type { LiveReadObserver } from "../server/request-stats.ts";
-import { pacedBody, type Release, type ResponseBudget } from "../server/response-budget.ts";
+import { pacedBody } from "../server/response-budget.ts";
 import { READS_PER_TURN_MIN, TurnQueue } from "./turn-queue.ts";
 
 /** How long an event stream waits before it retries a page that did not fit the budget. */

@@ -7,6 +7,7 @@ import { hasMediaTypeSyntax } from "../../../lib/mime.ts";
 import type { ReserveRequest, StoredPayload } from "../../../services/payloads/payload-service.ts";
 import { parseByteRange } from "../../../wire/byte-range.ts";
 import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../../wire/header-names.ts";
+import { invalidMember, isWholeNumber, parseObject } from "../../../wire/json-object.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { formatTimestamp } from "../../../wire/rfc3339.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
@@ -15,7 +16,6 @@ import { requirePayload } from "../access/payload-access.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { absoluteName, type Exchange, methodNotAllowed, queryOf, type ResponseHeaders, reachedAt } from "../server/exchange.ts";
 import { NO_STORE } from "../server/response.ts";
-import { invalidMember, isWholeNumber, parseObject } from "../topics/json-object.ts";
 import { picoRedirect, picoResponse } from "./responses.ts";
 
 const RESERVE_EXAMPLE = '{"stream": "/videos", "size": 1048576, "sha256": "<64 hex digits>", "contentType": "video/mp4"}';

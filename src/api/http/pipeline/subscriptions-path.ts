@@ -2,9 +2,8 @@
  * The paths of Durable Streams subscriptions. The protocol puts them under `{root}/__ds`, and lets a deployment choose the root, so any
  * prefix is one.
  */
+import { SUBSCRIPTIONS_PATH } from "../../../wire/stream-name.ts";
 import type { ProtocolContext } from "./context.ts";
-
-const CONTROL_PATH = /^(.*?)\/__ds\/(?:(jwks\.json)|subscriptions(?:\/([^/]*)(?:\/([^/]*)(?:\/(.*))?)?)?)$/s;
 
 /** The methods of each route, by its path after `/__ds`, with `*` for an id or a stream's path. */
 const METHODS: ReadonlyMap<string, string> = new Map([
@@ -24,7 +23,7 @@ export interface SubscriptionsPath {
 
 /** Returns null for any other path. */
 export function splitSubscriptionsPath(rawPath: string): SubscriptionsPath | null {
-  const match = rawPath.includes("/__ds/") ? CONTROL_PATH.exec(rawPath) : null;
+  const match = rawPath.includes("/__ds/") ? SUBSCRIPTIONS_PATH.exec(rawPath) : null;
   if (match === null) return null;
   const [, root = "", keys, id, action, streamPath] = match;
   const parts = [keys ?? "subscriptions", id === undefined ? [] : "*", action ?? [], streamPath === undefined ? [] : "*"];

@@ -3,7 +3,8 @@
  * The buffered bytes count against the listener's response budget, and the body is aborted if they do not fit.
  */
 import type { IncomingMessage } from "node:http";
-import { pacedBody, type Release, type ResponseBudget } from "../server/response-budget.ts";
+import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
+import { pacedBody } from "../server/response-budget.ts";
 import { EventBoundary } from "./event-boundary.ts";
 
 const NO_BYTES = Buffer.alloc(0);

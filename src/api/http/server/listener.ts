@@ -7,10 +7,11 @@
 import type { Server } from "bun";
 import { Elysia } from "elysia";
 import type { CertificatePair } from "../../../io/tls/certificate-pair.ts";
+import type { ListenerTls } from "../../../io/tls/sources.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { type Exchange, type ExchangeHandler, openExchange } from "./exchange.ts";
-import { type ListenerTls, RenewingServer } from "./renewing-server.ts";
+import { RenewingServer } from "./renewing-server.ts";
 
 /**
  * The idle timeout of a connection, which also ends a stalled upload. Live reads are exempt (`suspendIdleTimer`): they

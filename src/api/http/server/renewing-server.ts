@@ -6,20 +6,15 @@
  * sends requests back to back would lose one. New requests are therefore held for a moment before the switch, which makes the
  * connections of such clients busy, and the responses of a retired server say `Connection: close`.
  */
+
 import type { Server } from "bun";
 import type { CertificatePair } from "../../../io/tls/certificate-pair.ts";
-import type { CertificateSource } from "../../../io/tls/sources.ts";
+import type { ListenerTls } from "../../../io/tls/sources.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import type { Exchange, ExchangeHandler } from "./exchange.ts";
 
 /** Longer than the round trip to most clients. */
 export const RENEWAL_HOLD_MS = 200;
-
-export interface ListenerTls {
-  readonly certificates: CertificateSource;
-  /** Called if the port cannot be bound again for a renewal. The listener no longer accepts connections then. */
-  readonly onLost: (error: unknown) => void;
-}
 
 export interface RenewingServerOptions extends ListenerTls {
   readonly clock: Clock;

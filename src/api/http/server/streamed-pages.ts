@@ -9,11 +9,12 @@ import { assert } from "../../../lib/assert.ts";
 import type { Steps, WorkQueue } from "../../../lib/async/work-queue.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/limits.ts";
+import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
 import type { ReadPage, ReadRequest, StreamService } from "../../../services/streams/stream-service.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { type Chunks, joinParts, type NextPiece, piecesOf } from "../codec/chunks.ts";
 import { isOversized, runEncoder } from "../codec/page-encoding.ts";
-import { pacedBody, type Release, type ResponseBudget } from "./response-budget.ts";
+import { pacedBody } from "./response-budget.ts";
 
 export type PageService = Pick<StreamService, "read">;
 

@@ -13,6 +13,7 @@ import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { DEFAULT_POLICY } from "../../../services/topics/service/lifecycle.ts";
 import type { TopicChange } from "../../../services/topics/topic-service.ts";
 import { RETENTION_LIMIT_DESCRIPTION } from "../../../wire/field-schemas.ts";
+import { invalidMember, isWholeNumber, parseObject } from "../../../wire/json-object.ts";
 import { kafkaNameOf } from "../../../wire/kafka-name.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { parseStreamName } from "../../../wire/stream-name.ts";
@@ -20,7 +21,6 @@ import { CONFIG_PATH, isConfigPath } from "../paths/config-path.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { NO_STORE } from "../server/response.ts";
 import { filesMembers, readFilesMember } from "./files.ts";
-import { invalidMember, isWholeNumber, parseObject } from "./json-object.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
 const PATCH_EXAMPLE = '{"retentionMs": 3600000}';

@@ -6,9 +6,9 @@ import { FILES_INTERVAL_MS_MAX, FILES_INTERVAL_MS_MIN } from "../../../lib/limit
 import { FILE_FORMATS, type FileFormat, type FilesChange } from "../../../metadata/commands/file-commands.ts";
 import { FILES_INTERVAL_MS_DEFAULT } from "../../../metadata/state/file-export.ts";
 import type { FilesStatus } from "../../../services/export/file-service.ts";
+import { invalidMember, isWholeNumber } from "../../../wire/json-object.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import type { Exchange } from "../server/exchange.ts";
-import { invalidMember, isWholeNumber } from "./json-object.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
 function findFormat(value: unknown): FileFormat | undefined {

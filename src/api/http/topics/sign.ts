@@ -6,12 +6,12 @@ import { PicoError } from "../../../lib/errors.ts";
 import { SIGNED_TOKEN_BYTES_MAX, SIGNED_TOKEN_SECONDS_DEFAULT, SIGNED_TOKEN_SECONDS_MAX } from "../../../lib/limits.ts";
 import { parsePayloadPath, payloadPath } from "../../../metadata/state/payload-key.ts";
 import type { SignResult } from "../../../services/auth/signer.ts";
+import { invalidMember, isWholeNumber, parseObject } from "../../../wire/json-object.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { requirePayload } from "../access/payload-access.ts";
 import { audienceOf } from "../pipeline/authorize.ts";
 import { type Exchange, methodNotAllowed } from "../server/exchange.ts";
 import { NO_STORE } from "../server/response.ts";
-import { invalidMember, isWholeNumber, parseObject } from "./json-object.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
 const EXAMPLE = '{"streams": ["/chat/42"], "ops": ["read"], "ttlSeconds": 600}';

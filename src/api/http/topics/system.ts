@@ -2,6 +2,7 @@
 import { PicoError } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/limits.ts";
 import { isSubscriptionMessage } from "../../../services/subscriptions/peer-format.ts";
+import { invalidMember, isWholeNumber, parseObject } from "../../../wire/json-object.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import { parseStreamName } from "../../../wire/stream-name.ts";
 import { isLayoutPath, LAYOUT_PATH } from "../paths/layout-path.ts";
@@ -9,7 +10,6 @@ import { SIGN_PATH } from "../paths/sign-path.ts";
 import { PEER_PATH } from "../proxy/peer-client.ts";
 import { absoluteName, type Exchange, queryOf } from "../server/exchange.ts";
 import { bodyOf, NO_STORE } from "../server/response.ts";
-import { invalidMember, isWholeNumber, parseObject } from "./json-object.ts";
 import { serveSign } from "./sign.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 

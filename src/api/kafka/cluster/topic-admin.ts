@@ -1,8 +1,9 @@
 /** Creates, changes and deletes topics, on any node. Names are absolute and already authorized. Methods reject with `KafkaError`. */
+
 import { isPicoError } from "../../../lib/errors.ts";
 import type { Retention, RetentionChange } from "../../../metadata/commands/retention.ts";
 import { DEFAULT_CONTENT_TYPE } from "../../../wire/header-names.ts";
-import { splitSubscriptionsPath } from "../../http/pipeline/subscriptions-path.ts";
+import { SUBSCRIPTIONS_PATH } from "../../../wire/stream-name.ts";
 import { type ErrorOverrides, toKafkaError } from "../error-mapping.ts";
 import type { KafkaContext } from "../handler.ts";
 import type { KafkaTopic } from "../partitions.ts";
@@ -23,7 +24,7 @@ export class TopicAdmin {
       throw new KafkaError("TOPIC_ALREADY_EXISTS", "a deleted topic keeps this name until its forks are deleted too");
     }
     if (this.#exists(name)) throw alreadyExists();
-    if (splitSubscriptionsPath(name) !== null) {
+    if (SUBSCRIPTIONS_PATH.test(name)) {
       throw new KafkaError("INVALID_TOPIC_EXCEPTION", "names under __ds.subscriptions are reserved for the server");
     }
   }

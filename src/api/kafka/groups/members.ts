@@ -11,7 +11,7 @@ import {
 } from "../../../lib/limits.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { ClassicClaim, ClassicJoin, MemberShare } from "../../../services/groups/classic/protocol.ts";
-import { isIdentifier } from "../../http/groups/requests.ts";
+import { isIdentifier } from "../../../services/groups/group-access.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
 import { assignedStreamIds, CONSUMER_PROTOCOL_TYPE, fromOpaque, subscribedNames, toOpaque } from "./consumer-bytes.ts";

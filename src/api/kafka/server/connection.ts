@@ -7,7 +7,7 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import type { Release, ResponseBudget } from "../../http/server/response-budget.ts";
+import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, Handler, Handlers, KafkaContext } from "../handler.ts";
 import { AUTHENTICATION_MS_MAX, IDLE_MS_MAX, PIPELINE_DEPTH_MAX, STALL_MS_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX } from "../limits.ts";

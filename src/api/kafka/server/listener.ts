@@ -1,13 +1,14 @@
 /** The Kafka listener: binds the port, follows the certificate, and admits, times out and stops connections. */
+
+import type { ListenerTls } from "../../../io/tls/sources.ts";
 import { settlesWithin, type Timer } from "../../../lib/clock.ts";
-import type { ListenerTls } from "../../http/server/renewing-server.ts";
-import type { RequestBodies } from "../../http/server/request-body.ts";
-import { ResponseBudget } from "../../http/server/response-budget.ts";
+import { ResponseBudget } from "../../../lib/response-budget.ts";
 import type { Handlers, KafkaContext } from "../handler.ts";
 import { CONNECTIONS_MAX } from "../limits.ts";
 import { API_NAMES, announcedVersions } from "../wire/apis.ts";
 import type { Credentials } from "./authentication.ts";
 import { Connection, type ConnectionDeps } from "./connection.ts";
+import type { BodyBudget } from "./read-budget.ts";
 import { ReadBudget } from "./read-budget.ts";
 import type { Bind, BoundPort, ClientSocket } from "./socket.ts";
 import type { KafkaStats } from "./stats.ts";
@@ -18,7 +19,7 @@ export interface KafkaListenerDeps {
   readonly context: ConnectionDeps["context"];
   readonly createHandlers: (responses: KafkaContext["responses"]) => Handlers;
   readonly credentials: Credentials;
-  readonly bodies: Pick<RequestBodies, "charge" | "isFull">;
+  readonly bodies: BodyBudget;
   readonly stats: KafkaStats;
   readonly bind: Bind;
   /** Connections are closed until this is true, which makes clients try again or elsewhere. */

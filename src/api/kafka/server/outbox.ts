@@ -1,7 +1,7 @@
 /** The responses of a connection that its socket has not accepted yet. */
 import { concatBytes } from "../../../lib/bytes.ts";
 import { KIB } from "../../../lib/limits.ts";
-import type { Release, ResponseBudget } from "../../http/server/response-budget.ts";
+import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
 import type { ClientSocket } from "./socket.ts";
 
 /** Neighbouring chunks are joined up to this size, because copying them costs less than separate writes. */

@@ -6,8 +6,14 @@
  * A connection whose request waits for as long as its client likes is charged to a separate budget, so that it cannot stop writes.
  */
 import type { Clock, Timer } from "../../../lib/clock.ts";
-import type { RequestBodies } from "../../http/server/request-body.ts";
 import { WAITING_BYTES_MAX } from "../limits.ts";
+
+/** The node's budget for request bodies, which the HTTP listeners use too. */
+export interface BodyBudget {
+  readonly isFull: boolean;
+  /** Counts bytes that have been received, even beyond the budget. A negative count releases them. */
+  charge(count: number): void;
+}
 
 /** HTTP requests release their share without notice. */
 const POLL_MS = 10;
@@ -24,7 +30,7 @@ export class ReadBudget {
   #waitingRequestBytes = 0;
 
   constructor(
-    private readonly bodies: Pick<RequestBodies, "charge" | "isFull">,
+    private readonly bodies: BodyBudget,
     private readonly clock: Pick<Clock, "schedule">,
   ) {}
 

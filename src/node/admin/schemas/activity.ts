@@ -1,6 +1,6 @@
 /** The response schema of `GET /admin/activity`. */
 import { Type as t } from "@sinclair/typebox";
-import { Count, Nullable, OneOf, Timestamp } from "./common.ts";
+import { Count, Nullable, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 
 const Duration = (description: string) => Nullable(t.Number({ minimum: 0, description: `${description}, in ms` }), "if there was none");
 const LastTime = (description: string) => Nullable(Timestamp(description), "if it has not happened yet");

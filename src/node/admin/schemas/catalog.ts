@@ -1,8 +1,8 @@
 /** The response of `GET /admin/catalog`. */
 import { Type as t } from "@sinclair/typebox";
 import { FOLDER_COUNT_MAX } from "../../../services/streams/listing/catalog.ts";
+import { Count, Nullable, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 import { U64 } from "./cluster.ts";
-import { Count, Nullable, OneOf, Timestamp } from "./common.ts";
 
 export const CATALOG_ITEMS_MAX = 100;
 

@@ -1,11 +1,12 @@
 /** Response schemas for readiness, the cluster, nodes and streams. They type the node's results and describe them in OpenAPI. */
 import { type TSchema, type TUnsafe, Type as t } from "@sinclair/typebox";
 import { ADMIN_ITEMS_MAX, HISTORY_EVENTS_MAX } from "../../../lib/limits.ts";
-import { Added, Count, NodeId, Nullable, OneOf, Timestamp, TruncatedList } from "./common.ts";
+import { Count, NodeId, Nullable, OneOf, Rate, Timestamp } from "../../../wire/schemas/parts.ts";
+import { Added, TruncatedList } from "./common.ts";
 import { HeldUntil } from "./gc.ts";
 import { ScrubOutcome } from "./scrub.ts";
 import { TopicOfStream } from "./topic.ts";
-import { BUSIEST_STREAMS_MAX, BusyStreamResponse, Rate } from "./traffic.ts";
+import { BUSIEST_STREAMS_MAX, BusyStreamResponse } from "./traffic.ts";
 
 /** A name or id that a user chose. A page that shows it must treat it as text, never as markup. */
 const UserText = (description: string) => t.String({ description });

@@ -1,7 +1,7 @@
 /** Request and response schemas of `/admin/gc`. */
 import { Type as t } from "@sinclair/typebox";
 import { GC_HOLD_SECONDS_MAX } from "../../../lib/limits.ts";
-import { Nullable, Timestamp } from "./common.ts";
+import { Nullable, Timestamp } from "../../../wire/schemas/parts.ts";
 
 export const GcRequest = t.Union(
   [

@@ -1,7 +1,8 @@
 /** Request and response schemas of `/admin/scrub`. */
 import { Type as t } from "@sinclair/typebox";
 import { SCRUB_AGE_SECONDS_DEFAULT, SCRUB_AGE_SECONDS_MAX, SCRUB_AGE_SECONDS_MIN } from "../../../lib/limits.ts";
-import { Count, Nullable, OneOf, Timestamp, TruncatedList } from "./common.ts";
+import { Count, Nullable, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
+import { TruncatedList } from "./common.ts";
 
 /** The node applies the defaults. They are not `default` keywords, because Elysia would then apply them too. */
 export const StartScrubRequest = t.Object(

@@ -2,7 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { AUDIENCES, PERMISSIONS } from "../../../lib/auth/scope.ts";
 import { TOKEN_ID_BYTES_MAX } from "../../../lib/auth/token-format.ts";
-import { Count, Nullable, OneOf, Timestamp } from "./common.ts";
+import { Count, Nullable, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 
 /** The last millisecond that a `Date` can hold. */
 const TIME_MS_MAX = 8.64e15;

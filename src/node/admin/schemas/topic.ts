@@ -1,6 +1,6 @@
 /** Schemas for naming one segment of a topic in a request or a response. */
 import { Type as t } from "@sinclair/typebox";
-import { Count, Nullable } from "./common.ts";
+import { Count, Nullable } from "../../../wire/schemas/parts.ts";
 
 export const SEGMENT_ID_MAX = 2 ** 32 - 1;
 

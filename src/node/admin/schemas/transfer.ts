@@ -1,7 +1,7 @@
 /** Request and response schemas for moving a stream, setting a node's slots, and removing a node. */
 import { Type as t } from "@sinclair/typebox";
 import { SLOTS_MAX } from "../../../lib/limits.ts";
-import { Count, NodeId } from "./common.ts";
+import { Count, NodeId } from "../../../wire/schemas/parts.ts";
 import { SegmentId } from "./topic.ts";
 
 /** Unknown fields are ignored. */

@@ -4,10 +4,11 @@
  * Memory is bounded however many streams are active: when too many are counted, the less busy half is dropped. The totals stay
  * exact. A stream's rate is never too high, and is too low only for a stream that is small among thousands.
  */
+
+import { TRAFFIC_WINDOW_MS } from "../../../lib/limits.ts";
 import {
   type AppendRates,
   TRAFFIC_STREAMS_MAX,
-  TRAFFIC_WINDOW_MS,
   type TrafficReport,
   trafficWeight,
 } from "../../../metadata/membership/heartbeat-traffic.ts";

@@ -2,13 +2,9 @@
  * Turns the nodes' traffic reports into bounds on a segment's load. Pure. A split needs the lower bound to be high, and a merge needs
  * the upper bound to be low, so whatever the reports leave open causes neither.
  */
-import {
-  type AppendRates,
-  BYTES_PER_RECORD,
-  TRAFFIC_WINDOW_MS,
-  type TrafficReport,
-  weightOf,
-} from "../../../metadata/membership/heartbeat-traffic.ts";
+
+import { TRAFFIC_WINDOW_MS } from "../../../lib/limits.ts";
+import { type AppendRates, BYTES_PER_RECORD, type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
 
 /** How far a report normally trails the appends: the meter's open interval, a heartbeat interval and a poll. */
 export const REPORT_LAG_MS = 2000;

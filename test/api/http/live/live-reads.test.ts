@@ -9,11 +9,11 @@ import {
   type ReserveBytes,
 } from "../../../../src/api/http/live/live-reads.ts";
 import { READS_PER_TURN_MIN } from "../../../../src/api/http/live/turn-queue.ts";
-import { ResponseBudget } from "../../../../src/api/http/server/response-budget.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
 import type { Clock } from "../../../../src/lib/clock.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
 import { MIB, PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../../src/lib/limits.ts";
+import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
 import type { ReadRequest } from "../../../../src/services/streams/stream-service.ts";
 import { codeOf } from "../../../support/code-of.ts";
 import { ManualClock, quiet } from "../../../support/manual-clock.ts";

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import { lastOffsetOf, picoPartEncoder } from "../../../../src/api/http/pico/unbounded-read.ts";
-import { ResponseBudget } from "../../../../src/api/http/server/response-budget.ts";
 import { streamPages } from "../../../../src/api/http/server/streamed-pages.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
+import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { FakeStream } from "../fake-streams.ts";
 

@@ -2,8 +2,8 @@ import { expect, test } from "bun:test";
 import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { RelayedBody } from "../../../../src/api/http/proxy/relayed-body.ts";
-import { ResponseBudget } from "../../../../src/api/http/server/response-budget.ts";
 import { KIB, MIB } from "../../../../src/lib/limits.ts";
+import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 
 const SIZE = 200 * KIB;

@@ -1,9 +1,9 @@
 /** Fetch behind a listener on the manual clock, with a stream that is only pretended. */
 import { expect, test } from "bun:test";
-import { ResponseBudget } from "../../../../src/api/http/server/response-budget.ts";
 import { dataHandlers } from "../../../../src/api/kafka/data/handlers.ts";
 import type { KafkaContext } from "../../../../src/api/kafka/handler.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
+import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
 import { quiet } from "../../../support/manual-clock.ts";
 import { fakeListener, frameOf } from "../server/fake-listener.ts";
 

@@ -1,7 +1,7 @@
 /** The bodies of the routes under `/_groups`, for the OpenAPI document. */
 import { type TSchema, Type as t } from "@sinclair/typebox";
 import { GROUP_NAME_BYTES_MAX, GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN, OFFSET_METADATA_BYTES_MAX } from "../../../../lib/limits.ts";
-import { Count, Nullable, OneOf } from "../../schemas/common.ts";
+import { Count, Nullable, OneOf } from "../../../../wire/schemas/parts.ts";
 
 const Text = (description: string) => t.String({ description });
 const Texts = (description: string) => t.Array(t.String(), { description });

@@ -2,7 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { OPERATION_GROUPS } from "../../../../lib/auth/scope.ts";
 import { SIGNED_TOKEN_SECONDS_DEFAULT, SIGNED_TOKEN_SECONDS_MAX } from "../../../../lib/limits.ts";
-import { OneOf, Timestamp } from "../../schemas/common.ts";
+import { OneOf, Timestamp } from "../../../../wire/schemas/parts.ts";
 import type { SharedRoute, StreamOperation } from "./shared.ts";
 
 const CLOSED = { additionalProperties: false } as const;

@@ -1,7 +1,7 @@
 /** The bodies of the routes under `/__ds`, for the OpenAPI document. */
 import { Type as t } from "@sinclair/typebox";
 import { SUBSCRIPTION_LEASE_MS_DEFAULT, SUBSCRIPTION_LEASE_MS_MAX, SUBSCRIPTION_LEASE_MS_MIN } from "../../../../lib/limits.ts";
-import { Count, Nullable } from "../../schemas/common.ts";
+import { Count, Nullable } from "../../../../wire/schemas/parts.ts";
 
 const Text = (description: string) => t.String({ description });
 const Type = t.Union([t.Literal("webhook"), t.Literal("pull-wake")]);

@@ -1,8 +1,7 @@
 /** The OpenAPI description of `/_sys/topics/{name}`, which both stream protocols serve. */
 import { Type as t } from "@sinclair/typebox";
 import type { TopicLayout } from "../../../../services/topics/topic-service.ts";
-import { Count, NodeId, Nullable, OneOf, Timestamp } from "../../schemas/common.ts";
-import { Rate } from "../../schemas/traffic.ts";
+import { Count, NodeId, Nullable, OneOf, Rate, Timestamp } from "../../../../wire/schemas/parts.ts";
 import type { ParameterSpec } from "./operation-spec.ts";
 import { NAME_PARAMETER, type SharedRoute, type StreamOperation } from "./shared.ts";
 

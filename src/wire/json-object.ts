@@ -1,8 +1,8 @@
-/** Reads the JSON objects in requests about a stream's configuration, a topic's layout or a group. */
-import { decodeUtf8 } from "../../../lib/bytes.ts";
-import { PicoError } from "../../../lib/errors.ts";
-import { KIB } from "../../../lib/limits.ts";
-import { quoteInput } from "../../../wire/quote-input.ts";
+/** Reads the JSON objects in the bodies of requests. */
+import { decodeUtf8 } from "../lib/bytes.ts";
+import { PicoError } from "../lib/errors.ts";
+import { KIB } from "../lib/limits.ts";
+import { quoteInput } from "./quote-input.ts";
 
 const BODY_BYTES_MAX = 16 * KIB;
 
@@ -31,6 +31,11 @@ function parseJson(text: string): unknown {
 
 export function isWholeNumber(value: unknown, min = 0, max = Number.MAX_SAFE_INTEGER): value is number {
   return typeof value === "number" && Number.isSafeInteger(value) && value >= min && value <= max;
+}
+
+/** True for a string of 1 to `bytesMax` bytes without control characters. */
+export function isText(value: unknown, bytesMax: number): value is string {
+  return typeof value === "string" && value !== "" && Buffer.byteLength(value) <= bytesMax && !/[\p{Cc}\p{Cs}]/u.test(value);
 }
 
 export function invalidMember(member: string, expected: string, value: unknown): PicoError {

@@ -10,8 +10,8 @@ import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { OFFSET_MAX } from "../../../lib/limits.ts";
 import type { ReadRequest } from "../../../services/streams/stream-service.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
-import { padOffset } from "../server/etag.ts";
-import { isValidCarry } from "./text-carry.ts";
+import { isValidCarry } from "../codec/text-carry.ts";
+import { padOffset } from "./etag.ts";
 
 const ZERO_TOKEN = "0000000000000000_0000000000000000";
 const ISSUED = "[0-9]{1,20}|0{16}_0{16}|[0-9]{20}_([0-9a-f]{2}){1,3}";

@@ -2,11 +2,28 @@
  * Applies a token to a request about a group. The token must cover every stream that the request names, and every stream that the group
  * already has. A group whose name begins with a slash also belongs to that part of the namespace, as a stream does.
  */
-import type { Grant } from "../../../services/auth/grant.ts";
-import type { GroupService } from "../../../services/groups/group-service.ts";
-import { checkStreamName } from "../../../wire/stream-name.ts";
+import { GROUP_NAME_BYTES_MAX } from "../../lib/limits.ts";
+import { isText } from "../../wire/json-object.ts";
+import { checkStreamName } from "../../wire/stream-name.ts";
+import type { Grant } from "../auth/grant.ts";
+import type { GroupService } from "./group-service.ts";
 
 const SEGMENT_QUERY = /\?(?:partition|segment)=\d+$/;
+
+export function isGroupName(text: string): boolean {
+  return isIdentifier(text) && !/^\.\.?$/.test(text);
+}
+
+export function isIdentifier(value: unknown): value is string {
+  return isText(value, GROUP_NAME_BYTES_MAX);
+}
+
+/** A reader that consumes moves a shared position. A token meant for web pages may do that only if it may also create streams. */
+export function requireConsume(grant: Grant): void {
+  grant.require("read");
+  if (grant.kind !== "stored" && !grant.allows("create"))
+    throw grant.refusal("may use groups and subscriptions only if it also allows create");
+}
 
 export class GroupAccess {
   /** `grant` is null if auth is off. */

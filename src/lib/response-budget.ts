@@ -1,0 +1,88 @@
+/**
+ * Limits the memory that a listener's responses hold while slow clients download them.
+ *
+ * Each request in flight has a share, which limits its page size. A response can exceed its share, because a page has at least
+ * one record of any size and a list is as long as requested. Such a response reserves from a common budget until it has been
+ * sent, and is rejected if that budget is exhausted. The idle timeout closes the connection of a stalled client, which releases
+ * its reservation.
+ *
+ * Known limit: data that was read for a request that is then rejected stays in memory until it is garbage collected: 48 concurrent
+ * requests for 30 MiB records take 1.4 GB for a second.
+ */
+import type { Server } from "bun";
+import { PicoError } from "./errors.ts";
+import { MIB, PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX } from "./limits.ts";
+
+/** The approximate total of all shares. A share shrinks as requests are added, but never below the default page size. */
+export const PAGES_BYTES_MAX = 256 * MIB;
+/** The total for a listener's responses that exceed their share, such as large records and long lists. One always fits. */
+export const LARGE_RESPONSES_BYTES_MAX = 256 * MIB;
+
+/** Releases a reservation; idempotent. Null if nothing was reserved because the response fits its share. */
+export type Release = (() => void) | null;
+
+export class ResponseBudget {
+  readonly #server: Pick<Server<unknown>, "pendingRequests">;
+  readonly #bytesMax: number;
+  #reservedBytes = 0;
+  /** Reservations that have no completion event and must be polled. */
+  readonly #polled = new Set<{ readonly release: () => void; readonly isSent: () => boolean }>();
+
+  constructor(server: Pick<Server<unknown>, "pendingRequests">, bytesMax = LARGE_RESPONSES_BYTES_MAX) {
+    this.#server = server;
+    this.#bytesMax = bytesMax;
+  }
+
+  /** The bytes that one request may hold without a reservation. Shrinks as more requests are in flight. */
+  get shareBytes(): number {
+    const share = Math.floor(PAGES_BYTES_MAX / Math.max(this.#server.pendingRequests, 1));
+    return Math.min(Math.max(share, PAGE_BYTES_DEFAULT), PAGE_BYTES_MAX);
+  }
+
+  /** Throws `unavailable` if `reserve` would. Call it before spending time on encoding. */
+  check(bytes: number): void {
+    if (this.#fitsShare(bytes)) return;
+    this.#releaseSent();
+    if (this.#reservedBytes === 0 || this.#reservedBytes + bytes <= this.#bytesMax) return;
+    throw new PicoError(
+      "unavailable",
+      `${this.#reservedBytes} bytes of large responses are waiting for slow clients, and ${bytes} more would exceed the limit of ${this.#bytesMax}; try again`,
+      { retryAfterSeconds: 1 },
+    );
+  }
+
+  /** Reserves `bytes`, or throws `unavailable`. Any size fits if nothing else is reserved. */
+  reserve(bytes: number): Release {
+    this.check(bytes);
+    return this.reserveRegardless(bytes);
+  }
+
+  /** Like `reserve`, but never rejects. For a page that fit its share when it was read, in a response that has already begun. */
+  reserveRegardless(bytes: number): Release {
+    if (this.#fitsShare(bytes)) return null;
+    this.#reservedBytes += bytes;
+    let isReserved = true;
+    return () => {
+      if (isReserved) this.#reservedBytes -= bytes;
+      isReserved = false;
+    };
+  }
+
+  /** Like `reserve`, for a response without a completion event. `isSent` is polled when budget is needed. */
+  reserveUntil(bytes: number, isSent: () => boolean): void {
+    const release = this.reserve(bytes);
+    if (release !== null) this.#polled.add({ release, isSent });
+  }
+
+  #releaseSent(): void {
+    for (const reservation of this.#polled) {
+      if (!reservation.isSent()) continue;
+      reservation.release();
+      this.#polled.delete(reservation);
+    }
+  }
+
+  #fitsShare(bytes: number): boolean {
+    return bytes <= PAGE_BYTES_DEFAULT || bytes <= this.shareBytes;
+  }
+}
