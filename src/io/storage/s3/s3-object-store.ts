@@ -1,7 +1,7 @@
 /**
  * An object store in an S3-compatible bucket: AWS, MinIO and others.
  *
- * Two transports share the same credentials (see `docs/reference/benchmarks.md`). Objects are created and read with requests that we
+ * Two transports share the same credentials (see `docs/internals/dependencies.md`). Objects are created and read with requests that we
  * sign and send with `fetch`. Lists and batch deletes use the AWS SDK.
  *
  * Invariants:

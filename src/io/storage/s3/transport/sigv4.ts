@@ -4,7 +4,7 @@
  * no escaping.
  *
  * The SDK's general signer would add about 0.15 ms to each append to a bucket, a tenth of the append's overhead on top of its
- * PUT (`docs/reference/benchmarks.md`). Tests check that both signers produce the same signatures.
+ * PUT (`docs/internals/dependencies.md`). Tests check that both signers produce the same signatures.
  */
 import type { Credentials } from "./credentials.ts";
 
