@@ -10,6 +10,7 @@ import type { AdminContext } from "../../src/node/admin/http/context.ts";
 import { PicoMount } from "../../src/node/admin/http/pico-mount.ts";
 import { createAdminListener } from "../../src/node/admin/listener.ts";
 import type { AdminService } from "../../src/node/admin/service/admin-service.ts";
+import { fakeService } from "./fake-service.ts";
 import { silentLog } from "./silent-log.ts";
 
 export interface TestAdminOptions {
@@ -42,27 +43,7 @@ export function testAdminContext({
   observer,
 }: TestAdminOptions = {}): AdminContext {
   const policy = makeOriginPolicy({ originFlag: "--admin-cors-origin", corsOrigins, allowedHosts: [], advertisedUrls: [] });
-  const missing: AdminService = {
-    ready: notProvided,
-    cluster: notProvided,
-    nodes: notProvided,
-    stream: notProvided,
-    catalog: notProvided,
-    activity: notProvided,
-    scrub: notProvided,
-    startScrub: notProvided,
-    setGcHold: notProvided,
-    transfer: notProvided,
-    setSlots: notProvided,
-    removeNode: notProvided,
-    gcHold: notProvided,
-    metrics: notProvided,
-    durableStreamsUrl: () => null,
-  };
+  const service = fakeService<AdminService>("service", { durableStreamsUrl: () => null, ...source });
   const pico = new PicoMount({ policy, log, clock: systemClock, observer });
-  return { service: { ...missing, ...source }, policy, log, clock: systemClock, files, pico };
-}
-
-function notProvided(): never {
-  throw new Error("the test did not provide this method of the admin source");
+  return { service, policy, log, clock: systemClock, files, pico };
 }

@@ -15,6 +15,7 @@ import { systemRandom } from "../../src/lib/random.ts";
 import type { OwnershipGate } from "../../src/services/streams/ownership-gate.ts";
 import { notFound } from "../../src/services/streams/sessions/session-table.ts";
 import type { StreamService } from "../../src/services/streams/stream-service.ts";
+import { fakeService } from "./fake-service.ts";
 import { silentLog } from "./silent-log.ts";
 
 export interface TestListeners {
@@ -43,9 +44,7 @@ const NOTHING_COMMITTED: ProtocolContext["committed"] = {
   read: ({ name }) => Promise.reject(notFound(name)),
 };
 
-/** For tests of plain streams. */
-export const NO_TOPICS = { find: () => null, lookUp: () => null } as unknown as ProtocolContext["topics"];
-
+/** A context for plain streams. A test that needs another service replaces it in the result. */
 export function testContext(
   service: StreamService,
   stopping: AbortSignal,
@@ -53,9 +52,11 @@ export function testContext(
 ): ProtocolContext {
   return {
     service,
-    topics: NO_TOPICS,
-    files: { status: async () => null } as unknown as ProtocolContext["files"],
-    subscriptions: { isNameTaken: () => false } as unknown as ProtocolContext["subscriptions"],
+    topics: fakeService("topics", { find: () => null, lookUp: () => null }),
+    files: fakeService("files", { status: async () => null }),
+    subscriptions: fakeService("subscriptions", { isNameTaken: () => false }),
+    payloads: fakeService("payloads"),
+    groups: fakeService("groups"),
     router: { route: () => ({ kind: "here" }), isLost: () => false },
     committed: NOTHING_COMMITTED,
     clock,

@@ -134,6 +134,9 @@ export class FakeStream implements StreamService {
 
   create: StreamService["create"] = () => notModelled();
   append: StreamService["append"] = () => notModelled();
+  submit: StreamService["submit"] = () => notModelled();
+  findByCreateTime: StreamService["findByCreateTime"] = () => notModelled();
+  scanPayloads: StreamService["scanPayloads"] = () => notModelled();
   trim: StreamService["trim"] = () => notModelled();
   setRetention: StreamService["setRetention"] = () => notModelled();
   delete: StreamService["delete"] = () => notModelled();

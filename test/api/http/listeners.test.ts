@@ -5,12 +5,9 @@ import type { ProtocolContext } from "../../../src/api/http/pipeline/context.ts"
 import type { HttpListener } from "../../../src/api/http/server/listener.ts";
 import { RequestBodies } from "../../../src/api/http/server/request-body.ts";
 import { InvariantError } from "../../../src/lib/assert.ts";
-import { WorkQueue } from "../../../src/lib/async/work-queue.ts";
-import { systemClock } from "../../../src/lib/clock.ts";
-import { systemRandom } from "../../../src/lib/random.ts";
 import { silentLogger } from "../../../src/lib/telemetry/log.ts";
 import type { Route } from "../../../src/services/ownership/router.ts";
-import { NO_TOPICS } from "../../support/test-listener.ts";
+import { testContext } from "../../support/test-listener.ts";
 import { FakeStream } from "./fake-streams.ts";
 
 const open: HttpListener[] = [];
@@ -34,27 +31,16 @@ function unread(): Promise<never> {
 }
 
 function start(create: (context: ProtocolContext) => HttpListener, setup: Setup = {}) {
-  const listener = create({
-    service: setup.stream ?? new FakeStream("/s"),
-    topics: NO_TOPICS,
+  const context = testContext(setup.stream ?? new FakeStream("/s"), (setup.stopping ?? new AbortController()).signal, {
+    settings: { longPollSeconds: 60, sseSeconds: 60, pageBytes: 64 * 1024 },
+    bodies: new RequestBodies(1024),
     committed: NOTHING_COMMITTED,
     router: { route: setup.route ?? (() => ({ kind: "here" })), isLost: () => false },
-    clock: systemClock,
-    random: systemRandom,
+  });
+  const listener = create({
+    ...context,
     log: setup.log ?? silentLogger,
-    settings: {
-      longPollSeconds: 60,
-      sseSeconds: 60,
-      pageBytes: 64 * 1024,
-      catchUpBytes: null,
-      corsOrigins: [],
-      allowedHosts: [],
-      advertisedUrls: { pico: null, durableStreams: null, admin: null },
-    },
-    bodies: new RequestBodies(1024),
-    work: new WorkQueue(systemClock),
-    onInvariantBroken: setup.onInvariantBroken ?? (() => undefined),
-    stopping: (setup.stopping ?? new AbortController()).signal,
+    onInvariantBroken: setup.onInvariantBroken ?? context.onInvariantBroken,
   });
   open.push(listener);
   const { address } = listener.listen({ hostname: "127.0.0.1", port: 0 });

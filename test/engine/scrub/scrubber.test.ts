@@ -51,11 +51,11 @@ beforeEach(() => {
     log: silentLog,
     metadata,
     guard: gate,
+    referencesOf: async function* () {},
   };
-  const referencesOf = async function* () {};
-  scrubber = new Scrubber({ ...deps, store, walStore: null, referencesOf });
+  scrubber = new Scrubber({ ...deps, store, walStore: null });
   walStore = new FaultyStore(clock);
-  scrubberOfTwo = new Scrubber({ ...deps, store, walStore, referencesOf });
+  scrubberOfTwo = new Scrubber({ ...deps, store, walStore });
 });
 
 async function apply(command: Command): Promise<void> {

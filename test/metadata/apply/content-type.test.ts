@@ -56,7 +56,9 @@ test("of two concurrent changes, the second is a conflict", async () => {
 test("the owner of a partition accepts the new type at once, and later partitions have it", async () => {
   using group = new NodeGroup();
   const owner = await group.start(1);
-  const { topic } = await settled(owner.topics.create({ name: "/t", contentType: UNTYPED.contentType, shape: { partitions: 2 } }));
+  const { topic } = await settled(
+    owner.topics.create({ name: "/t", contentType: UNTYPED.contentType, retention: undefined, shape: { partitions: 2 } }),
+  );
   const other = await group.start(2);
   await settled(owner.metadata.catchUp());
   const segments = () => [...other.metadata.view.topics.segmentsOf(topic.topicId)];

@@ -29,6 +29,13 @@ const REJECTIONS: Readonly<Record<RejectionCode, string>> = {
   fork_source: "16",
   stale_version: "17",
   batch_order: "18",
+  topic_state: "19",
+  layout: "1a",
+  segment_limit: "1b",
+  reshape_pending: "1c",
+  gc_held: "1d",
+  unknown_token: "1e",
+  token_limit: "1f",
 };
 const WAL_KINDS: Readonly<Record<WalLocation["kind"], string>> = { local: "01", object: "02", postgres: "03" };
 

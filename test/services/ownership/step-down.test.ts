@@ -11,7 +11,7 @@ import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { NodeCoreSettings } from "../../../src/node/core/options.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { NO_ADDRESSES } from "../../support/core-settings.ts";
-import { settled } from "../../support/manual-clock.ts";
+import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { noted } from "../../support/noted-log.ts";
 import { record } from "../../support/test-node.ts";
 import { append, bodies, create, NodeGroup, nameOf, ownerOf } from "./node-group.ts";
@@ -98,7 +98,7 @@ function walInStore(link: Link): WalStore {
 
 /** A WAL that does not depend on the object store. */
 function walElsewhere(kind: WalStore["kind"]): () => WalStore {
-  const segments = new MemoryObjectStore({ nowMs: () => 0 });
+  const segments = new MemoryObjectStore(new ManualClock());
   return () => {
     const wal = new ObjectWal(segments, "c");
     return new Proxy({} as WalStore, {

@@ -66,6 +66,7 @@ class TableFixture {
       OPEN_GATE,
       {
         opening: () => null,
+        appended: () => {},
         opened: (session) => void this.opened.push(session),
         waitEnded: (session) => void this.waitsEnded.push(session),
         dropped: (session) => void this.dropped.push(session),
