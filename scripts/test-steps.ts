@@ -3,7 +3,7 @@
  * concurrently and are listed longest first, so that no long step is left running alone at the end.
  *
  * - `first` (`npm test`): at most 10 minutes.
- * - `second` (`.ci/run`, after the first): at most 20 minutes more.
+ * - `second` (`.ci/run`, after the first): about 15 minutes more.
  * - `long` (`npm run test:long`): hours.
  */
 
@@ -19,7 +19,7 @@ export interface BunTestStep extends StepBase {
   readonly kind: "bun-test";
   /** Directories or files under the project's root. */
   readonly paths: readonly string[];
-  /** Directories to skip. */
+  /** Directories or files to skip. */
   readonly ignore: readonly string[];
   /** The step fails if fewer tests pass, so that a suite cannot shrink unnoticed. At least 1. */
   readonly passedMin: number;
@@ -95,38 +95,37 @@ const units: Step = {
 };
 
 const TOPIC_PROCESSES = "test/e2e/cluster/topics";
+/** These wait for failovers and other timeouts. In one step with the other real processes, they would outlast the rest of the stage. */
+const FAILOVER_PROCESSES = ["automatic-id", "failover", "postgres", "removal", "restore", "transfers", "twin", "upgrade"].map(
+  (name) => `test/e2e/cluster/${name}.test.ts`,
+);
 
 /** The second tier runs three of these at a time on two cores, so each simulator step uses a single process. */
 const processes: Stage = [
-  { ...bunTests("real processes", ["test/e2e/cluster"], 95, 21), ignore: [TOPIC_PROCESSES] },
-  program("simulation, 150 seeds", "test/simulation/run.ts", ["--seeds", "150", "--jobs", "1"], 150, 10),
-  program("simulation of clusters, 200 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "200", "--jobs", "1"], 200, 12),
+  bunTests("failovers of real processes", FAILOVER_PROCESSES, 28, 12),
+  { ...bunTests("other real processes", ["test/e2e/cluster"], 110, 12), ignore: [TOPIC_PROCESSES, ...FAILOVER_PROCESSES] },
+  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 61, 12),
+  // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
+  program("simulation of clusters, 160 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "160", "--jobs", "1"], 160, 12),
+  program("simulation, 140 seeds", "test/simulation/run.ts", ["--seeds", "140", "--jobs", "1"], 140, 10),
+  program("broken variants", "test/simulation/variants.ts", [], 37, 12),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
   bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 29, 8),
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
-  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 37, 8),
   // One per fault, and one for the check after a kill.
   program("store faults, 10 s each", "test/e2e/store-faults/run.ts", ["--seconds", "10"], 8, 8),
-  // One per seed, and two checks of the list of differences.
-  program("differences from the reference server, 1,000 seeds", "test/e2e/interop/differential/run.ts", [], 1002, 8),
   bunTests("npm package", ["test/e2e/package"], 22, 12),
   bunTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
-  program("1 GiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "1"], 6, 8),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30"], 6, 5),
   // One each for the faults, the operator's requests and the logs, and two per topic.
   program("chaos: topics, each fault once", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "1"], 7, 5),
   bunTests("topics on real processes", [TOPIC_PROCESSES], 13, 5),
-  program("broken variants", "test/simulation/variants.ts", [], 37, 12),
-  program("Durable Streams conformance on MinIO", "test/e2e/conformance/run.ts", ["--minio"], 337, 5),
-  program("Durable Streams conformance on Postgres", "test/e2e/conformance/run.ts", ["--postgres"], 337, 5),
-  // One per round, and one for the final check of the directory.
-  program("20 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20", "--minio"], 21, 5),
-  program("20 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20", "--postgres"], 21, 5),
+  bunTests("files in DuckDB and pyarrow", ["test/e2e/interop/files"], 16, 8),
+  // One per round, and one for the final check of the directory. Chaos and store faults kill nodes on Postgres and MinIO.
   program("5 kill rounds with the WAL in Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "5", "--postgres-wal"], 6, 6),
   program("20 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20"], 21, 4),
   // Two cases do not apply on a node that does not own the stream.
-  program("Pico protocol through redirects", "test/e2e/pico/run.ts", ["--through", "redirect"], 133, 5),
   program("Pico protocol through a proxying node, secure", "test/e2e/pico/run.ts", ["--through", "proxy", "--secure"], 133, 5),
   program(
     "Durable Streams conformance through redirects, secure",
@@ -135,11 +134,11 @@ const processes: Stage = [
     337,
     5,
   ),
-  program("Durable Streams conformance through a proxying node", "test/e2e/conformance/run.ts", ["--through", "proxy"], 337, 5),
   program("client in Chromium", "test/client/run-browser.ts", [], 74, 5),
-  program("Pico protocol on MinIO", "test/e2e/pico/run.ts", ["--minio"], 135, 4),
-  program("Pico protocol on Postgres", "test/e2e/pico/run.ts", ["--postgres"], 135, 4),
-  bunTests("files in DuckDB and pyarrow", ["test/e2e/interop/files"], 16, 8),
+  typeCheck,
+  // One per seed, and one check of the list of differences.
+  program("differences from the reference server, 200 seeds", "test/e2e/interop/differential/run.ts", ["--seeds", "200"], 201, 4),
+  program("128 MiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "0.125"], 6, 4),
   program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 7, 3),
   bunTests("executable", ["test/e2e/binary"], 1, 3),
 ];
@@ -161,7 +160,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
       program("client under Node", "test/client/run-node.ts", [], 81, 4),
     ],
   ],
-  second: [[typeCheck, lint, build], processes, quickstart],
+  second: [[lint, build], processes, quickstart],
   long: [
     [build],
     [program("simulation, 20,000 seeds", "test/simulation/run.ts", ["--seeds", "20000", "--from", "1000000"], 20_000, 360)],
@@ -184,6 +183,12 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         5,
       ),
     ]),
+    Object.entries({ MinIO: "--minio", Postgres: "--postgres" }).flatMap(([backend, flag]) => [
+      program(`Pico protocol on ${backend}`, "test/e2e/pico/run.ts", [flag], 135, 4),
+      program(`Durable Streams conformance on ${backend}`, "test/e2e/conformance/run.ts", [flag], 337, 5),
+    ]),
+    // One per seed, and two checks of the list of differences.
+    [program("differences from the reference server, 1,000 seeds", "test/e2e/interop/differential/run.ts", [], 1002, 8)],
     [program("300 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300"], 315, 60)],
     [program("300 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300", "--minio"], 315, 60)],
     [program("100 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "100", "--postgres"], 105, 60)],

@@ -124,7 +124,7 @@ function commandOf(step: Step, reportPath: string): string[] {
     case "program":
       return [process.execPath, "--no-orphans", "run", step.file, ...step.arguments];
     case "bun-test": {
-      const ignored = step.ignore.map((path) => `--path-ignore-patterns=${path}/**`);
+      const ignored = step.ignore.map((path) => `--path-ignore-patterns=${path.endsWith(".ts") ? path : `${path}/**`}`);
       const reporter = ["--reporter=junit", `--reporter-outfile=${reportPath}`];
       return [process.execPath, "test", "--no-orphans", "--only-failures", "--timeout=60000", ...reporter, ...ignored, ...step.paths];
     }
