@@ -4,7 +4,7 @@
  *   bun run bench:batches [--rounds 3] [--seconds 5] [--records 150] [--connections 16] [--only pico-binary,pico-json,ds-json]
  *                         [--baseline CHECKOUT] [--minimal] [--source] [--flags "..."] [--json FILE]
  *
- * Each connection appends to a stream of its own. Every round starts a new server, so that one server's uploads and compactions
+ * Each connection appends to a stream of its own. Every round starts a new server, so that one server's uploads and merges
  * never run during another's round. A ratio is the median of the per-round ratios.
  *
  * `--minimal` adds a server that only writes and syncs each body, which shows the limit of the runtime and the disk. It takes

@@ -3,7 +3,7 @@
  *
  *   bun bench/scattered-floor.ts
  *
- * There is no network, disk, encoding or compaction. An append looks its name up in one `Map` and notes a position in the
+ * There is no network, disk, encoding or merging. An append looks its name up in one `Map` and notes a position in the
  * stream's pending state. Every 200,000 appends, an upload visits the pending streams in id order and drops their state.
  */
 

@@ -11,12 +11,12 @@
  *   steady    the same on an in-memory store that delays each PUT by `--put-ms`
  *   cost      store requests and bytes per million appends, by linger and number of connections
  *   catch-up  a node with cold caches reads a stream of `--mib` from its start, compared with bare 1 MiB GETs of the same objects
- *   spread    `--streams` streams written in turn: the requests needed to read one in full, before and after compaction
+ *   spread    `--streams` streams written in turn: the requests needed to read one in full, before and after merging
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { buildMinio, type MinioServer, startMinio } from "../scripts/minio.ts";
-import { COMPACTION_DEPTH_MAX } from "../src/engine/merging/settings.ts";
+import { MERGE_DEPTH_MAX } from "../src/engine/merging/settings.ts";
 import { SEGMENT_BYTES_DEFAULT } from "../src/lib/limits.ts";
 import { BareServer } from "./lib/bare-server.ts";
 import { BareStore } from "./lib/bare-store.ts";
@@ -38,11 +38,11 @@ const WARM_UP_SECONDS = 2;
 const LOAD_CONNECTIONS = 64;
 /** Long enough for the JIT compiler to optimize the hot paths. */
 const LOAD_WARM_UP_SECONDS = 6;
-/** The longest wait for uploads and compactions to finish. */
+/** The longest wait for uploads and merges to finish. */
 const SETTLE_MS_MAX = 180_000;
 /** Upload every few seconds, so that the counts include the cost of uploads. */
 const COST_FLAGS = ["--wal-upload-interval-ms", "5000"];
-/** Longer than the interval between compaction rounds. */
+/** Longer than the interval between merge rounds. */
 const MERGE_QUIET_MS = 3000;
 /** How many streams are read to count the requests. */
 const SPREAD_READS = 5;
@@ -344,14 +344,14 @@ async function measureSpread(minio: MinioServer): Promise<void> {
       (at) => `PUT /spread/${at} HTTP/1.1\r\nhost: x\r\ncontent-type: ${BINARY}\r\ncontent-length: 0\r\n\r\n`,
     );
     // Stop when one more level 0 object would trigger a merge.
-    for (let objects = 0; objects < SPREAD_OBJECTS_MAX && (await liveObjects(node)) < COMPACTION_DEPTH_MAX - 1; objects++) await writeAll();
+    for (let objects = 0; objects < SPREAD_OBJECTS_MAX && (await liveObjects(node)) < MERGE_DEPTH_MAX - 1; objects++) await writeAll();
     const before = await readCosts(node, streams);
     await writeAll();
     await untilMerged(node);
     const after = await readCosts(node, streams);
     report(`spread: ${streams} streams written in turn`, [
       ["when", "live objects", "store reads for one stream, cold caches", "bytes read / bytes of the stream"],
-      ["before compaction", before.objects, before.reads, before.bytes],
+      ["before merging", before.objects, before.reads, before.bytes],
       ["after", after.objects, after.reads, after.bytes],
     ]);
   } finally {
@@ -427,7 +427,7 @@ function untilUploaded(node: StoreNode): Promise<void> {
 async function untilMerged(node: StoreNode): Promise<void> {
   let last = -1;
   let sinceMs = performance.now();
-  await until("compaction has finished", async () => {
+  await until("merging has finished", async () => {
     const metrics = await node.metrics();
     const now = metrics.value("pico_compaction_read_bytes_total") + metrics.value("pico_compactions_total");
     if (now !== last) sinceMs = performance.now();

@@ -1,5 +1,5 @@
 /**
- * The latency of appends under a load that lasts through uploads and compactions: 100 B over 64 connections, each with its own stream.
+ * The latency of appends under a load that lasts through uploads and merges: 100 B over 64 connections, each with its own stream.
  *
  *   bun bench/sustained.ts [--seconds 120] [--baseline CHECKOUT] [--source] [--json FILE]
  *
@@ -27,7 +27,7 @@ export interface SustainedResult extends WrkResult {
   readonly peakMib: number;
   /** Null for a server other than PicoMQ. */
   readonly uploads: number | null;
-  readonly compactions: number | null;
+  readonly merges: number | null;
 }
 
 const { values } = parseArgs({
@@ -48,12 +48,12 @@ for (const { id, description } of subjects) console.log(`${id}: ${description}`)
 
 const results: SustainedResult[] = [];
 for (const subject of subjects) results.push(await measure(subject));
-const columns = ["server", "appends /s", "p50 ms", "p99 ms", "worst ms", "cpu µs/op", "peak MiB", "uploads", "compactions"];
+const columns = ["server", "appends /s", "p50 ms", "p99 ms", "worst ms", "cpu µs/op", "peak MiB", "uploads", "merges"];
 const rows = results.map((result) => [
   result.subject,
   (result.requests / result.seconds).toFixed(0),
   ...[result.p50Ms, result.p99Ms, result.maxMs, result.cpuMicroseconds].map((value) => value.toFixed(1)),
-  ...[result.peakMib, result.uploads, result.compactions].map((value) => value?.toFixed(0) ?? "-"),
+  ...[result.peakMib, result.uploads, result.merges].map((value) => value?.toFixed(0) ?? "-"),
 ]);
 console.log(`\n${renderTable([columns, ...rows])}`);
 if (values.json !== undefined) await Bun.write(values.json, `${JSON.stringify(results, null, 2)}\n`);
@@ -79,6 +79,6 @@ async function measure(subject: Subject): Promise<SustainedResult> {
     cpuMicroseconds,
     peakMib: memoryBytesOf(server.pid, "VmHWM") / MIB,
     uploads: metrics?.value("pico_upload_duration_seconds_count") ?? null,
-    compactions: metrics?.value("pico_compactions_total") ?? null,
+    merges: metrics?.value("pico_compactions_total") ?? null,
   };
 }

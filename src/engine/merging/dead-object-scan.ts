@@ -2,7 +2,7 @@
  * Finds live objects with many dead bytes, because their streams were deleted, expired or trimmed after they were written. An
  * object is checked:
  *
- * - once, if it was live when this node became responsible for compaction;
+ * - once, if it was live when this node became responsible for merging;
  * - when enough of its streams have died since its last check to make a rewrite worthwhile;
  * - after a longer delay, if any of its streams has died.
  *

@@ -1,5 +1,5 @@
 /**
- * Runs compaction in the background on the lease holder. Each round executes one plan or checks a few objects for dead bytes.
+ * Runs merging in the background on the lease holder. Each round executes one plan or checks a few objects for dead bytes.
  * Rounds never overlap, and a round that did some work is followed immediately by another.
  *
  * Every few rounds the check for dead bytes comes first. Uploads may keep a merge permanently due, and a full store may make
@@ -7,7 +7,7 @@
  *
  * Invariants:
  * - An error ends only its own round. Inputs that cannot be read are logged and skipped, so that the others are still
- *   compacted.
+ *   merged.
  * - If nothing has changed since the last round, a round plans nothing and sends no requests to the store.
  */
 
@@ -20,26 +20,26 @@ import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { MissingObject } from "../objects/scan-source.ts";
-import { type CompactionStats, CompactionTooSlow, Compactor, type CompactorDeps, toUnusable, UnusableInputs } from "./compactor.ts";
 import { type DeadFinding, DeadObjectScan } from "./dead-object-scan.ts";
-import { type CompactionPlan, planCompaction } from "./plan.ts";
+import { Merger, type MergerDeps, type MergeStats, MergeTooSlow, toUnusable, UnusableInputs } from "./merger.ts";
+import { type MergePlan, planMerge } from "./plan.ts";
 
 /** One in this many rounds checks for dead bytes before it merges. */
-const COMPACTION_ROUNDS_PER_DEAD_SCAN = 4;
+const MERGE_ROUNDS_PER_DEAD_SCAN = 4;
 /** The maximum backoff after failed rounds. */
-const COMPACTION_RETRY_MS_MAX = 60_000;
+const MERGE_RETRY_MS_MAX = 60_000;
 /** After this many failed reads, an object is skipped for `recheckAfterMs`. */
-const COMPACTION_READ_FAILURES_MAX = 3;
+const MERGE_READ_FAILURES_MAX = 3;
 /** How long a corrupt or missing input is skipped. */
-export const COMPACTION_CORRUPTION_RETRY_MS = 60 * 60_000;
+export const MERGE_CORRUPTION_RETRY_MS = 60 * 60_000;
 
-export interface CompactionLoopDeps extends CompactorDeps {
+export interface MergeLoopDeps extends MergerDeps {
   readonly onFatal: (error: unknown) => void;
 }
 
-export class CompactionLoop {
-  readonly #deps: CompactionLoopDeps;
-  readonly #compactor: Compactor;
+export class MergeLoop {
+  readonly #deps: MergeLoopDeps;
+  readonly #merger: Merger;
   readonly #scan: DeadObjectScan;
   readonly #loop: BackgroundLoop;
   readonly #stopping = new AbortController();
@@ -57,17 +57,17 @@ export class CompactionLoop {
   #inputBytesMax: number;
   /** Whether the live objects have changed since planning last found nothing to do. */
   #isPlanDue = true;
-  /** Whether this node was responsible for compaction in the last round. */
+  /** Whether this node was responsible for merging in the last round. */
   #wasAllowed = false;
   #deadObjectCount = 0;
   /** The monotonic time at which a merge last made progress. */
   #progressMs: number | null = null;
 
-  constructor(deps: CompactionLoopDeps) {
+  constructor(deps: MergeLoopDeps) {
     const { clock, metadata, settings, log, onFatal } = deps;
     this.#deps = deps;
     this.#inputBytesMax = settings.inputBytesMax;
-    this.#compactor = new Compactor({
+    this.#merger = new Merger({
       ...deps,
       onProgress: () => {
         this.#progressMs = clock.monotonicMs();
@@ -76,7 +76,7 @@ export class CompactionLoop {
     this.#scan = new DeadObjectScan({
       clock,
       metadata,
-      scanDeps: (pace) => this.#compactor.scanDeps(pace),
+      scanDeps: (pace) => this.#merger.scanDeps(pace),
       windowBytes: settings.windowBytesMax,
       deadShareMin: settings.deadShareMin,
       recheckAfterMs: settings.recheckAfterMs,
@@ -87,8 +87,9 @@ export class CompactionLoop {
     const round = () => this.#round();
     const { intervalMs } = settings;
     this.#loop = new BackgroundLoop({
+      // The name is a label of released metrics.
       name: "compaction",
-      task: "compacting data objects",
+      task: "merging data objects",
       intervalMs,
       clock,
       logger: log,
@@ -105,8 +106,8 @@ export class CompactionLoop {
     return { name, intervalMs, lastSuccessMs: hasSucceeded ? progressMs : null, lastFailureMs, lastError, failures };
   }
 
-  get stats(): CompactionStats {
-    const { planCount, bytesRead, bytesWritten, bytesDropped } = this.#compactor;
+  get stats(): MergeStats {
+    const { planCount, bytesRead, bytesWritten, bytesDropped } = this.#merger;
     return {
       planCount,
       failureCount: this.#loop.loopStats.failures,
@@ -139,7 +140,7 @@ export class CompactionLoop {
     const { clock, random, settings } = this.#deps;
     // Back off, so that a full or unreachable store does not make this node reread the same inputs every second.
     if (this.#failedRounds > 0) {
-      await sleep(clock, backoffMs(random, this.#failedRounds, settings.intervalMs, COMPACTION_RETRY_MS_MAX), this.#stopping.signal);
+      await sleep(clock, backoffMs(random, this.#failedRounds, settings.intervalMs, MERGE_RETRY_MS_MAX), this.#stopping.signal);
     }
     if (this.#stopping.signal.aborted || !this.#deps.isAllowed()) {
       this.#wasAllowed = false;
@@ -152,7 +153,7 @@ export class CompactionLoop {
     }
     this.#endQuarantines();
     this.#roundCount += 1;
-    const isScanFirst = this.#roundCount % COMPACTION_ROUNDS_PER_DEAD_SCAN === 0;
+    const isScanFirst = this.#roundCount % MERGE_ROUNDS_PER_DEAD_SCAN === 0;
     try {
       const didWork = (isScanFirst && (await this.#scanForDead())) || (await this.#mergeOne()) || (await this.#scanForDead());
       this.#failedRounds = 0;
@@ -169,7 +170,7 @@ export class CompactionLoop {
     }
   }
 
-  /** A node that was paused may get the lease before it has applied the previous holder's compactions. */
+  /** A node that was paused may get the lease before it has applied the previous holder's merges. */
   async #isReplaced({ objectId }: MissingObject): Promise<boolean> {
     const { metadata } = this.#deps;
     await metadata.catchUp();
@@ -184,7 +185,7 @@ export class CompactionLoop {
     this.#isPlanDue = false;
     this.#forgetGone();
     const limits = { ...settings, inputBytesMax: this.#inputBytesMax };
-    const plan = planCompaction(metadata.view.objects(), limits, {
+    const plan = planMerge(metadata.view.objects(), limits, {
       isUnusable: (entry) => !this.#isUsable(entry),
       isDense: ({ objectId }) => this.#dense.has(objectId),
     });
@@ -216,16 +217,16 @@ export class CompactionLoop {
   }
 
   /** Returns false if the plan would gain nothing, in which case the inputs stay. */
-  async #run(plan: CompactionPlan): Promise<boolean> {
+  async #run(plan: MergePlan): Promise<boolean> {
     const { settings } = this.#deps;
     this.#scan.noteMerge(plan.inputs.map(({ objectId }) => objectId));
     try {
-      const result = await this.#compactor.run(plan, this.#stopping.signal);
+      const result = await this.#merger.run(plan, this.#stopping.signal);
       if (result === "done") this.#inputBytesMax = Math.min(settings.inputBytesMax, this.#inputBytesMax * 2);
       return result !== "dense";
     } catch (error) {
       // Shrink the next plan, so that one eventually finishes in time.
-      if (error instanceof CompactionTooSlow) this.#inputBytesMax = Math.max(settings.objectBytesTarget, this.#inputBytesMax / 2);
+      if (error instanceof MergeTooSlow) this.#inputBytesMax = Math.max(settings.objectBytesTarget, this.#inputBytesMax / 2);
       throw error;
     }
   }
@@ -241,23 +242,23 @@ export class CompactionLoop {
 
   #quarantine({ objectIds, message }: UnusableInputs): void {
     const { clock, log } = this.#deps;
-    for (const objectId of objectIds) this.#unusable.set(objectId, clock.monotonicMs() + COMPACTION_CORRUPTION_RETRY_MS);
+    for (const objectId of objectIds) this.#unusable.set(objectId, clock.monotonicMs() + MERGE_CORRUPTION_RETRY_MS);
     this.#isPlanDue = true;
-    log.error("failed to compact data objects; skipping them", { objects: objectIds.join(", "), reason: message });
+    log.error("failed to merge data objects; skipping them", { objects: objectIds.join(", "), reason: message });
   }
 
-  /** Quarantines an object whose reads keep failing, so that it does not block the compaction of the others. */
+  /** Quarantines an object whose reads keep failing, so that it does not block the merging of the others. */
   #countReadFailure(error: unknown): void {
     const { clock, log, settings } = this.#deps;
     const objectId = isPicoError(error, "storage_failed") ? error.details.objectId : null;
     if (typeof objectId !== "number") return;
     const readFailures = (this.#failedReads.get(objectId) ?? 0) + 1;
     this.#failedReads.set(objectId, readFailures);
-    if (readFailures < COMPACTION_READ_FAILURES_MAX) return;
+    if (readFailures < MERGE_READ_FAILURES_MAX) return;
     this.#failedReads.delete(objectId);
     this.#unusable.set(objectId, clock.monotonicMs() + settings.recheckAfterMs);
     this.#isPlanDue = true;
-    log.warn("failed to read a data object for compaction; skipping it for a while", { object: objectId, error });
+    log.warn("failed to read a data object for merging; skipping it for a while", { object: objectId, error });
   }
 
   /** Makes objects eligible again once their quarantine has ended. */

@@ -17,7 +17,7 @@ import type { ObjectSummary, RecordPosition } from "../../metadata/commands/comm
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { comparePositions } from "../../metadata/tables/object-index.ts";
 
-export interface CompactionLimits {
+export interface MergeLimits {
   /** The number of objects in level 0, or covering one position of a deeper level, that triggers a merge. At least 2. */
   readonly depthMax: number;
   readonly inputsMax: number;
@@ -29,7 +29,7 @@ export interface CompactionLimits {
   readonly levelMax: number;
 }
 
-export interface CompactionPlan {
+export interface MergePlan {
   /** Oldest first. */
   readonly inputs: readonly ObjectEntry[];
   readonly outputLevel: number;
@@ -52,11 +52,7 @@ export interface PlanHints {
 
 const NOTHING_KNOWN: PlanHints = { isUnusable: () => false, isDense: () => false };
 
-export function planCompaction(
-  objects: Iterable<ObjectEntry>,
-  limits: CompactionLimits,
-  known: PlanHints = NOTHING_KNOWN,
-): CompactionPlan | null {
+export function planMerge(objects: Iterable<ObjectEntry>, limits: MergeLimits, known: PlanHints = NOTHING_KNOWN): MergePlan | null {
   assert(limits.depthMax >= 2, "a merge has two inputs");
   const levels = new Map<number, Candidate[]>();
   for (const entry of objects) {
@@ -74,12 +70,12 @@ export function planCompaction(
   return null;
 }
 
-function planUploaded(candidates: readonly Candidate[], limits: CompactionLimits): CompactionPlan {
+function planUploaded(candidates: readonly Candidate[], limits: MergeLimits): MergePlan {
   return { inputs: oldest(candidates, limits), outputLevel: 1, reason: "level_0" };
 }
 
 /** `candidates` must be sorted by first position. */
-function planLevel(level: number, candidates: readonly Candidate[], limits: CompactionLimits, known: PlanHints): CompactionPlan | null {
+function planLevel(level: number, candidates: readonly Candidate[], limits: MergeLimits, known: PlanHints): MergePlan | null {
   /** The objects that cover the first position of the current candidate. */
   let covering: Candidate[] = [];
   for (const candidate of candidates) {
@@ -97,7 +93,7 @@ function planLevel(level: number, candidates: readonly Candidate[], limits: Comp
   return null;
 }
 
-function oldest(candidates: readonly Candidate[], limits: CompactionLimits): ObjectEntry[] {
+function oldest(candidates: readonly Candidate[], limits: MergeLimits): ObjectEntry[] {
   const inputs: ObjectEntry[] = [];
   let bytes = 0;
   for (const { entry, summary } of [...candidates].sort(byAge)) {

@@ -1,30 +1,30 @@
-/** Thresholds and resource limits of compaction. Simulations and tests use smaller values. */
+/** Thresholds and resource limits of merging. Simulations and tests use smaller values. */
 import { MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
 import { BLOCK_BYTES_TARGET, INDEX_LEAF_BYTES } from "../objects/limits.ts";
-import type { CompactionLimits } from "./plan.ts";
+import type { MergeLimits } from "./plan.ts";
 
 /**
  * A merge starts when level 0 has this many objects, or this many objects of a deeper level cover one position. That bounds
  * how many objects per level a read must search.
  */
-export const COMPACTION_DEPTH_MAX = 8;
+export const MERGE_DEPTH_MAX = 8;
 /** Limits on the number and total size of the inputs of one merge. */
-export const COMPACTION_INPUTS_MAX = 64;
-export const COMPACTION_INPUT_BYTES_MAX = 1024 * MIB;
+export const MERGE_INPUTS_MAX = 64;
+export const MERGE_INPUT_BYTES_MAX = 1024 * MIB;
 /** How often the lease holder checks for work. The check sends no requests to the store. */
-const COMPACTION_INTERVAL_MS = 1000;
+const MERGE_INTERVAL_MS = 1000;
 /** Each level takes eight times as many objects to fill as the previous one, so merging alone never reaches this level. */
-const COMPACTION_LEVEL_MAX = 20;
+const MERGE_LEVEL_MAX = 20;
 /** How much input a merge buffers, in total and per object. The object being written takes additional memory. */
-const COMPACTION_READ_BYTES = 16 * MIB;
-const COMPACTION_WINDOW_BYTES_MAX = 4 * MIB;
+const MERGE_READ_BYTES = 16 * MIB;
+const MERGE_WINDOW_BYTES_MAX = 4 * MIB;
 /** Objects with this share of dead bytes are rewritten, so live objects take at most 1.25 times the live bytes. */
-const COMPACTION_DEAD_SHARE_MIN = 0.2;
-const COMPACTION_CHECKS_PER_ROUND = 4;
-const COMPACTION_RECHECK_AFTER_MS = 10 * 60_000;
-const COMPACTION_CHECK_INTERVAL_MS_MIN = 30_000;
+const MERGE_DEAD_SHARE_MIN = 0.2;
+const MERGE_CHECKS_PER_ROUND = 4;
+const MERGE_RECHECK_AFTER_MS = 10 * 60_000;
+const MERGE_CHECK_INTERVAL_MS_MIN = 30_000;
 
-export interface CompactionSettings extends CompactionLimits {
+export interface MergeSettings extends MergeLimits {
   /** The interval between checks for work. */
   readonly intervalMs: number;
   /** Sizes for the output objects, passed to `DataObjectWriter`. */
@@ -44,20 +44,20 @@ export interface CompactionSettings extends CompactionLimits {
   readonly checkIntervalMsMin: number;
 }
 
-export const COMPACTION_SETTINGS: CompactionSettings = {
-  depthMax: COMPACTION_DEPTH_MAX,
-  inputsMax: COMPACTION_INPUTS_MAX,
-  inputBytesMax: COMPACTION_INPUT_BYTES_MAX,
-  smallBytes: OBJECT_BYTES_TARGET / COMPACTION_DEPTH_MAX,
-  levelMax: COMPACTION_LEVEL_MAX,
-  intervalMs: COMPACTION_INTERVAL_MS,
+export const MERGE_SETTINGS: MergeSettings = {
+  depthMax: MERGE_DEPTH_MAX,
+  inputsMax: MERGE_INPUTS_MAX,
+  inputBytesMax: MERGE_INPUT_BYTES_MAX,
+  smallBytes: OBJECT_BYTES_TARGET / MERGE_DEPTH_MAX,
+  levelMax: MERGE_LEVEL_MAX,
+  intervalMs: MERGE_INTERVAL_MS,
   objectBytesTarget: OBJECT_BYTES_TARGET,
   blockBytesTarget: BLOCK_BYTES_TARGET,
   leafBytes: INDEX_LEAF_BYTES,
-  readBytes: COMPACTION_READ_BYTES,
-  windowBytesMax: COMPACTION_WINDOW_BYTES_MAX,
-  deadShareMin: COMPACTION_DEAD_SHARE_MIN,
-  checksPerRound: COMPACTION_CHECKS_PER_ROUND,
-  recheckAfterMs: COMPACTION_RECHECK_AFTER_MS,
-  checkIntervalMsMin: COMPACTION_CHECK_INTERVAL_MS_MIN,
+  readBytes: MERGE_READ_BYTES,
+  windowBytesMax: MERGE_WINDOW_BYTES_MAX,
+  deadShareMin: MERGE_DEAD_SHARE_MIN,
+  checksPerRound: MERGE_CHECKS_PER_ROUND,
+  recheckAfterMs: MERGE_RECHECK_AFTER_MS,
+  checkIntervalMsMin: MERGE_CHECK_INTERVAL_MS_MIN,
 };

@@ -1,5 +1,5 @@
 /**
- * Scans a whole data object in order, for compaction. It reads the index first, then record and state blocks on demand.
+ * Scans a whole data object in order, for merging. It reads the index first, then record and state blocks on demand.
  * See `scan-source.ts` for the errors.
  */
 import { concatBytes } from "../../lib/bytes.ts";

@@ -25,7 +25,7 @@ import { objectKey } from "../../metadata/state/entries.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "./limits.ts";
 import type { DataObjectDraft } from "./writer.ts";
 
-/** Attempts to create one object before the whole upload or compaction starts over. */
+/** Attempts to create one object before the whole upload or merge starts over. */
 const OBJECT_CREATE_ATTEMPTS_MAX = 5;
 /** How long a failed attempt waits for the commands that destroy its objects. */
 export const OBJECT_ABANDON_TIMEOUT_MS = 10_000;

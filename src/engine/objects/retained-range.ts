@@ -1,6 +1,6 @@
 /**
  * Computes which of a stream's records must be retained: those from its own trim point or export watermark on, and those that its direct and
- * indirect forks still read. Uploads and compaction drop the rest.
+ * indirect forks still read. Uploads and merging drop the rest.
  *
  * Invariant: a record that is not needed now never will be. Trim points never decrease, a new fork inherits its source's
  * trim point, and a deleted stream cannot be forked. A stale result therefore only retains too much.

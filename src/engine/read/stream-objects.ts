@@ -67,7 +67,7 @@ export async function findStreamObjects(
       return await searchOnce(metadata.view, readers, streamId, objectsMax);
     } catch (error) {
       if (!(error instanceof MissingObject)) throw error;
-      // The object may have been compacted since the view was read. If so, search again to include its replacement.
+      // The object may have been merged since the view was read. If so, search again to include its replacement.
       await metadata.catchUp();
       if (metadata.view.object(error.object.objectId)?.state !== "live") continue;
       const what = readers.describe(error.object);

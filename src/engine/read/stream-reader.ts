@@ -3,7 +3,7 @@
  * below a fork's offset are read from its source.
  *
  * A record that cannot be found is reported as corruption. It never makes a stream look shorter. A missing object may have
- * been compacted since the view was read, so the reader catches up with the command log and searches again before it reports
+ * been merged since the view was read, so the reader catches up with the command log and searches again before it reports
  * corruption.
  *
  * For a sequential reader, the next page is prefetched while the current one is encoded and sent. No read waits for a prefetch

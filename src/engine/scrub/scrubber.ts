@@ -276,7 +276,7 @@ export class Scrubber {
         if (!(error instanceof MissingObject || isPicoError(error, "corrupt") || isPicoError(error, "incompatible"))) throw error;
         if (attempt === 1) continue;
         await metadata.catchUp();
-        // Ignore an object that was compacted and deleted in the meantime.
+        // Ignore an object that was merged and deleted in the meantime.
         if (this.#liveObject(entry.objectId) === null) return;
         if (error instanceof MissingObject) report.missing.add({ key, sizeBytes });
         else report.damaged.add({ key, what: boundedText(messageOf(error), PROBLEM_CHARACTERS_MAX) });

@@ -7,7 +7,7 @@
  * was read, minus a margin. So the count is normally up to 3 % too low, which keeps more. It is too high only if those records
  * have much more framing than their neighbours (two bytes per header), and never exceeds what they take in the store.
  *
- * Sizes do not change when records are uploaded or compacted, so the search remembers what it measured. The next search of the
+ * Sizes do not change when records are uploaded or merged, so the search remembers what it measured. The next search of the
  * stream measures only the new records and those around its result.
  */
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";

@@ -82,7 +82,7 @@ export interface ObjectEntry {
   readonly objectId: number;
   /** 16 hex digits. */
   readonly random: string;
-  /** A `destroyed` object was replaced by a compaction or abandoned, and may be garbage collected. */
+  /** A `destroyed` object was replaced by a merge or abandoned, and may be garbage collected. */
   readonly state: "prepared" | "live" | "destroyed";
   readonly preparedBy: RegistrationName;
   readonly preparedUntilMs: number;

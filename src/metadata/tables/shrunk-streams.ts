@@ -1,6 +1,6 @@
 /**
  * Collects the streams that need fewer records after a log row: those that the row deletes, expires, trims or exports, and ancestors
- * whose records only they still needed. Compaction learns about dead bytes from here, because a removed fork no longer
+ * whose records only they still needed. Merging learns about dead bytes from here, because a removed fork no longer
  * identifies its source.
  *
  * The set is derived from the row, is never stored and is not part of the state hash. Each change walks up the chain of sources

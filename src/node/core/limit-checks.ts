@@ -2,7 +2,7 @@
 
 import { FORWARD_SILENCE_MS } from "../../api/http/proxy/forwarder.ts";
 import { GC_DELAY_MS, LATE_WRITE_MS } from "../../engine/gc/plan.ts";
-import { COMPACTION_DEPTH_MAX, COMPACTION_INPUT_BYTES_MAX, COMPACTION_INPUTS_MAX } from "../../engine/merging/settings.ts";
+import { MERGE_DEPTH_MAX, MERGE_INPUT_BYTES_MAX, MERGE_INPUTS_MAX } from "../../engine/merging/settings.ts";
 import { BLOCK_BYTES_TARGET, PREPARED_OBJECT_TTL_MS } from "../../engine/objects/limits.ts";
 import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX, READ_AHEAD_BYTES_MAX, READ_AHEAD_WINDOW_BYTES } from "../../engine/read/limits.ts";
 import { WAL_STALL_MS } from "../../engine/wal/limits.ts";
@@ -129,11 +129,8 @@ export function assertLimitsAgree(): void {
   // Three calls: the create, the check of which writer won, and a read-back if the store does not keep object metadata.
   const s3CreateMs = 3 * S3_CALL_TIMEOUT_MS + 2 * (OBJECT_BYTES_TARGET / KIB);
   assert(s3CreateMs <= OBJECT_CREATE_MS_MAX, "a bucket create that starts in time finishes before the prepared object expires");
-  assert(COMPACTION_DEPTH_MAX <= COMPACTION_INPUTS_MAX, "one compaction can take all overlapping objects, by count");
-  assert(
-    COMPACTION_DEPTH_MAX * OBJECT_BYTES_TARGET <= COMPACTION_INPUT_BYTES_MAX,
-    "one compaction can take all overlapping objects, by size",
-  );
+  assert(MERGE_DEPTH_MAX <= MERGE_INPUTS_MAX, "one merge can take all overlapping objects, by count");
+  assert(MERGE_DEPTH_MAX * OBJECT_BYTES_TARGET <= MERGE_INPUT_BYTES_MAX, "one merge can take all overlapping objects, by size");
   assert(FILE_CALL_TIMEOUT_MS * 2 <= TEMPORARY_FILE_KEEP_MS, "a temporary file outlives the call that writes it");
   assert(MAINTENANCE_COMMANDS_PER_ROUND < PROPOSALS_WAITING_MAX, "a round of maintenance does not fill the queue of proposals");
   assert(HEARTBEAT_POLL_MS * 2 <= FAILOVER_TIMEOUT_MS_MIN / 2, "a heartbeat poll of normal duration does not reset the failure detector");

@@ -23,7 +23,7 @@ import type { NodeContext } from "./components.ts";
 
 /**
  * Returns the commands to apply together with the registration so that no id is reused; the ids that the registration itself
- * reserves may already have been used. Also logs missing data objects, which were compacted into objects that this database does
+ * reserves may already have been used. Also logs missing data objects, which were merged into objects that this database does
  * not know.
  */
 export async function skipPossiblyUsedIds({

@@ -1,7 +1,7 @@
 /** What a node is given: its settings, and its interfaces to the outside world. */
 
 import type { EngineSettings } from "../../engine/engine.ts";
-import type { CompactionSettings } from "../../engine/merging/settings.ts";
+import type { MergeSettings } from "../../engine/merging/settings.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
@@ -43,8 +43,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly mirrorSnapshotLogBytes?: number;
   /** Interval between scheduled scrubs; 0 disables them. */
   readonly scrubIntervalMs: number;
-  /** @default COMPACTION_SETTINGS */
-  readonly compaction?: CompactionSettings;
+  /** @default MERGE_SETTINGS */
+  readonly merging?: MergeSettings;
   /** Bytes uploaded at a time when recovering a peer's WAL, or a previous incarnation's long WAL. @default RECOVERY_BATCH_BYTES */
   readonly recoveryBatchBytes?: number;
   /** The size at which an exported file ends. @default FILE_BYTES_TARGET */

@@ -1,11 +1,11 @@
 /**
- * Background maintenance of the cluster's object store: compaction, garbage collection, sweeps of payloads and scrubs. Every
+ * Background maintenance of the cluster's object store: merging, garbage collection, sweeps of payloads and scrubs. Every
  * serving node runs these loops, but only the lease holder does the work.
  */
 
 import { GarbageCollector } from "../../engine/gc/collector.ts";
-import { CompactionLoop } from "../../engine/merging/loop.ts";
-import { COMPACTION_SETTINGS } from "../../engine/merging/settings.ts";
+import { MergeLoop } from "../../engine/merging/loop.ts";
+import { MERGE_SETTINGS } from "../../engine/merging/settings.ts";
 import { ScrubSchedule } from "../../engine/scrub/schedule.ts";
 import { Scrubber } from "../../engine/scrub/scrubber.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
@@ -24,7 +24,7 @@ type MaintenanceDeps = Pick<
 >;
 
 export class StoreMaintenance {
-  readonly compaction: CompactionLoop;
+  readonly merging: MergeLoop;
   readonly gc: GarbageCollector;
   readonly sweeper: PayloadSweeper;
   readonly scrubber: Scrubber;
@@ -33,7 +33,7 @@ export class StoreMaintenance {
   /** `isAllowed` returns true while this node is serving and holds the lease. */
   constructor(deps: MaintenanceDeps, isAllowed: () => boolean, scan: ReferencesDeps["scan"]) {
     const { clock, random, log, store, wal, metadata, deleteGuard: guard, settings, onFatal } = deps;
-    const { clusterId, scrubIntervalMs: intervalMs, compaction = COMPACTION_SETTINGS } = settings;
+    const { clusterId, scrubIntervalMs: intervalMs, merging = MERGE_SETTINGS } = settings;
     const common = { clusterId, clock, random, log, metadata, store, guard };
     this.gc = new GarbageCollector({
       ...common,
@@ -45,7 +45,7 @@ export class StoreMaintenance {
     const walStore = wal.objects === undefined || wal.objects === store ? null : wal.objects;
     this.scrubber = new Scrubber({ ...common, walStore, referencesOf: (scopeId) => references.of(scopeId, null) });
     const scrubs = new ScrubSchedule({ scrubber: this.scrubber, intervalMs, isLeaseHeld: () => metadata.isLeaseHeld, clock });
-    this.compaction = new CompactionLoop({ ...common, settings: compaction, memory: deps.memory, isAllowed, onFatal });
+    this.merging = new MergeLoop({ ...common, settings: merging, memory: deps.memory, isAllowed, onFatal });
     this.loops = [
       new BackgroundLoop({
         name: "removal",
@@ -74,7 +74,7 @@ export class StoreMaintenance {
         round: () => this.sweeper.round(),
         onFatal,
       }),
-      this.compaction,
+      this.merging,
     ];
   }
 }

@@ -27,13 +27,13 @@ function objectsOf(node: TestNode): string[] {
 }
 
 test(
-  "GC deletes compacted objects, reports and retries a failed delete, and makes an older database unusable",
+  "GC deletes merged objects, reports and retries a failed delete, and makes an older database unusable",
   async () => {
     await using node = await TestNode.create();
     await node.start(...FLAGS);
     await node.create("/a");
     const whole: string[] = [];
-    // Upload until compaction merges the first objects.
+    // Upload until merging merges the first objects.
     await eventually("objects are destroyed", async () => {
       const body = `${whole.length};`;
       expect((await node.append("/a", body)).status).toBe(200);

@@ -4,7 +4,7 @@
  *
  *   bun test/e2e/store-faults/store-size.ts [--mib 2048] [--streams 10000]
  *
- * Compaction runs on its own, and counts as finished once the bucket has been unchanged for a while. The bucket must then hold
+ * Merging runs on its own, and counts as finished once the bucket has been unchanged for a while. The bucket must then hold
  * at most `SHARE_MAX` times the live bytes, and every stream must read back correctly.
  */
 import { mkdtempSync, rmSync } from "node:fs";

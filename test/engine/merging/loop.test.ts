@@ -1,18 +1,18 @@
 import { describe, expect, test } from "bun:test";
-import { COMPACTION_CORRUPTION_RETRY_MS, type CompactionLoop } from "../../../src/engine/merging/loop.ts";
+import { MERGE_CORRUPTION_RETRY_MS, type MergeLoop } from "../../../src/engine/merging/loop.ts";
 import { PREPARED_OBJECT_TTL_MS } from "../../../src/engine/objects/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { quiet } from "../../support/manual-clock.ts";
 import { namedStream } from "../objects/data-object-fixtures.ts";
-import { CompactionBench, named, SMALL } from "./compaction-fixture.ts";
+import { MergeBench, named, SMALL } from "./merge-fixture.ts";
 
 const INTERVAL_MS = 1000;
 
 /** Settings under which nothing is merged and only dead objects are rewritten. */
 const NO_MERGES = { ...SMALL, depthMax: 1000, objectBytesTarget: 100_000 };
 
-async function rounds(bench: CompactionBench, count = 3): Promise<void> {
+async function rounds(bench: MergeBench, count = 3): Promise<void> {
   for (let round = 0; round < count; round++) {
     await bench.clock.advance(INTERVAL_MS);
     await untilIdle(bench);
@@ -20,7 +20,7 @@ async function rounds(bench: CompactionBench, count = 3): Promise<void> {
 }
 
 /** Waits until the loop is idle. It yields often, so that takes many event loop turns. */
-async function untilIdle(bench: CompactionBench): Promise<void> {
+async function untilIdle(bench: MergeBench): Promise<void> {
   let seen = -1;
   for (let turns = 0; turns < 30; turns++) {
     const calls = bench.store.reads.length + bench.proposed.length;
@@ -30,16 +30,16 @@ async function untilIdle(bench: CompactionBench): Promise<void> {
   }
 }
 
-async function started(bench: CompactionBench): Promise<CompactionLoop> {
+async function started(bench: MergeBench): Promise<MergeLoop> {
   const loop = bench.loop();
   loop.start();
   await rounds(bench);
   return loop;
 }
 
-describe("the compaction loop", () => {
+describe("the merge loop", () => {
   test("merges until nothing is left to merge, stays idle, and resumes after the next upload", async () => {
-    const bench = new CompactionBench();
+    const bench = new MergeBench();
     const streamId = await bench.create();
     for (let upload = 0; upload < 20; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
     const loop = await started(bench);
@@ -61,7 +61,7 @@ describe("the compaction loop", () => {
   });
 
   test("does nothing while another node holds the lease, and catches up once this node does", async () => {
-    const bench = new CompactionBench();
+    const bench = new MergeBench();
     const streamId = await bench.create();
     bench.isAllowed = false;
     for (let upload = 0; upload < 4; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
@@ -75,7 +75,7 @@ describe("the compaction loop", () => {
 
   test("recovers from an error in any call, and no object is lost or left prepared", async () => {
     for (let at = 0; ; at++) {
-      const bench = new CompactionBench();
+      const bench = new MergeBench();
       const streamId = await bench.create();
       for (let upload = 0; upload < 4; upload++) await bench.upload([namedStream(streamId, upload * 40, 40)]);
       let calls = 0;
@@ -96,7 +96,7 @@ describe("the compaction loop", () => {
   });
 
   test("reports and skips a corrupt input, merges the others, and retries it much later", async () => {
-    const bench = new CompactionBench();
+    const bench = new MergeBench();
     const streamId = await bench.create();
     const [corrupted] = await bench.upload([namedStream(streamId, 0, 5)]);
     if (corrupted === undefined) throw new Error("no object");
@@ -115,7 +115,7 @@ describe("the compaction loop", () => {
     expect(bench.store.reads).toEqual([]);
     // The fault was in the store and is now gone.
     bench.store.overrides.clear();
-    await bench.clock.advance(COMPACTION_CORRUPTION_RETRY_MS);
+    await bench.clock.advance(MERGE_CORRUPTION_RETRY_MS);
     for (let upload = 6; upload < 10; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
     await rounds(bench, 5);
     expect(bench.object(corrupted.objectId).state).toBe("destroyed");
@@ -124,7 +124,7 @@ describe("the compaction loop", () => {
   });
 
   test("reports no failure for inputs that disappear after it loses the lease", async () => {
-    const bench = new CompactionBench();
+    const bench = new MergeBench();
     const streamId = await bench.create();
     for (let upload = 0; upload < 6; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
     bench.store.before = (call, key) => {
@@ -142,7 +142,7 @@ describe("the compaction loop", () => {
     ["is not a failure if the log shows that it was replaced", true],
     ["is a failure if it is still live", false],
   ])("an object that is missing during the check for dead bytes %s", async (_, isReplaced) => {
-    const bench = new CompactionBench(NO_MERGES);
+    const bench = new MergeBench(NO_MERGES);
     const [kept = 0, deleted = 0] = await bench.createMany(2);
     const [entry] = await bench.upload([namedStream(kept, 0, 5), namedStream(deleted, 0, 5)]);
     if (entry === undefined) throw new Error("no object");
@@ -157,7 +157,7 @@ describe("the compaction loop", () => {
 
   test("tries only once to merge small objects whose number a merge would not reduce", async () => {
     // Each stream gets its own object, because a block is larger than the target object size.
-    const bench = new CompactionBench({ ...SMALL, objectBytesTarget: 1000, blockBytesTarget: 2000, smallBytes: 900 });
+    const bench = new MergeBench({ ...SMALL, objectBytesTarget: 1000, blockBytesTarget: 2000, smallBytes: 900 });
     const ids = await bench.createMany(3);
     for (const id of ids) await bench.upload([namedStream(id, 0, 2)], 1);
     const before = bench.live();
@@ -172,7 +172,7 @@ describe("the compaction loop", () => {
   });
 
   test("makes a smaller plan after one was too slow", async () => {
-    const bench = new CompactionBench({ ...SMALL, depthMax: 8, inputBytesMax: 20_000, objectBytesTarget: 1000 });
+    const bench = new MergeBench({ ...SMALL, depthMax: 8, inputBytesMax: 20_000, objectBytesTarget: 1000 });
     const streamId = await bench.create();
     for (let upload = 0; upload < 16; upload++) await bench.upload([namedStream(streamId, upload * 40, 40)]);
     let creates = 0;
@@ -200,7 +200,7 @@ describe("the compaction loop", () => {
 
 describe("with a failing store", () => {
   test("an object that is permanently unreadable is skipped and the others are merged", async () => {
-    const bench = new CompactionBench();
+    const bench = new MergeBench();
     const streamId = await bench.create();
     const [unreadable] = await bench.upload([namedStream(streamId, 0, 5)]);
     for (let upload = 1; upload < 20; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
@@ -219,7 +219,7 @@ describe("with a failing store", () => {
   });
 
   test("an unreadable object does not block the check of others", async () => {
-    const bench = new CompactionBench(NO_MERGES);
+    const bench = new MergeBench(NO_MERGES);
     const [kept = 0, deleted = 0] = await bench.createMany(2);
     const [unreadable] = await bench.upload([namedStream(kept, 0, 5)]);
     const [dead] = await bench.upload([namedStream(deleted, 0, 5)]);
@@ -232,7 +232,7 @@ describe("with a failing store", () => {
   });
 
   test("failed writes back off instead of rereading the inputs every second", async () => {
-    const bench = new CompactionBench();
+    const bench = new MergeBench();
     const streamId = await bench.create();
     for (let upload = 0; upload < 5; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
     bench.store.before = (call) => {
@@ -250,7 +250,7 @@ describe("with a failing store", () => {
   });
 
   test("unexpected bytes under an output's key fail the round but do not stop the node", async () => {
-    const bench = new CompactionBench();
+    const bench = new MergeBench();
     const streamId = await bench.create();
     for (let upload = 0; upload < 5; upload++) await bench.upload([namedStream(streamId, upload * 5, 5)]);
     const { create } = bench.store;
@@ -269,7 +269,7 @@ describe("with a failing store", () => {
   });
 
   test("the rewrite of a mostly dead object is retried", async () => {
-    const bench = new CompactionBench(NO_MERGES);
+    const bench = new MergeBench(NO_MERGES);
     const ids = await bench.createMany(4);
     const [object] = await bench.upload(ids.map((id) => namedStream(id, 0, 50)));
     const loop = await started(bench);
@@ -288,7 +288,7 @@ describe("with a failing store", () => {
   });
 });
 
-function failReads(bench: CompactionBench, object: ObjectEntry | undefined): void {
+function failReads(bench: MergeBench, object: ObjectEntry | undefined): void {
   const unreadableKey = object === undefined ? "" : bench.keyOf(object);
   bench.store.before = (call, key) => {
     if (call === "read" && key === unreadableKey) throw new PicoError("storage_failed", "input/output error");
@@ -297,7 +297,7 @@ function failReads(bench: CompactionBench, object: ObjectEntry | undefined): voi
 
 describe("dead objects", () => {
   test("are found even if a stream that spans many objects is trimmed constantly", async () => {
-    const bench = new CompactionBench({ ...NO_MERGES, checkIntervalMsMin: 30_000 });
+    const bench = new MergeBench({ ...NO_MERGES, checkIntervalMsMin: 30_000 });
     const [busy = 0, other = 0] = await bench.createMany(2);
     for (let upload = 0; upload < 12; upload++) await bench.upload([namedStream(busy, upload * 50, 50)]);
     const [dead] = await bench.upload([namedStream(other, 0, 50)]);
@@ -316,7 +316,7 @@ describe("dead objects", () => {
   });
 
   test("are destroyed even if uploads keep a merge permanently due", async () => {
-    const bench = new CompactionBench();
+    const bench = new MergeBench();
     const [kept = 0, deleted = 0] = await bench.createMany(2);
     const [dead] = await bench.upload([namedStream(deleted, 0, 5)], 1);
     await bench.delete(deleted);
@@ -341,7 +341,7 @@ describe("dead objects", () => {
   });
 
   test("are destroyed even if the store is full and every merge fails", async () => {
-    const bench = new CompactionBench();
+    const bench = new MergeBench();
     const [kept = 0, deleted = 0] = await bench.createMany(2);
     const [dead] = await bench.upload([namedStream(deleted, 0, 5)], 1);
     for (let upload = 0; upload < 5; upload++) await bench.upload([namedStream(kept, upload * 5, 5)]);
@@ -357,7 +357,7 @@ describe("dead objects", () => {
   });
 
   test("are destroyed even if the store is full and the rewrite of another object fails", async () => {
-    const bench = new CompactionBench(NO_MERGES);
+    const bench = new MergeBench(NO_MERGES);
     const [kept = 0, gone = 0, deleted = 0] = await bench.createMany(3);
     await bench.upload([namedStream(kept, 0, 50), namedStream(gone, 0, 50)]);
     const [dead] = await bench.upload([namedStream(deleted, 0, 50)]);
@@ -375,7 +375,7 @@ describe("dead objects", () => {
   });
 
   test("are rewritten in their level if partly dead, and destroyed without reading their records if wholly dead", async () => {
-    const bench = new CompactionBench(NO_MERGES);
+    const bench = new MergeBench(NO_MERGES);
     const ids = await bench.createMany(20);
     const first = await bench.upload(ids.slice(0, 10).map((id) => namedStream(id, 0, 50)));
     const second = await bench.upload(
@@ -399,7 +399,7 @@ describe("dead objects", () => {
   });
 
   test("are found if their streams were deleted during a merge", async () => {
-    const bench = new CompactionBench(SMALL);
+    const bench = new MergeBench(SMALL);
     const ids = await bench.createMany(10);
     const loop = await started(bench);
     for (let round = 0; round < 4; round++) await bench.upload(ids.map((id) => namedStream(id, round * 20, 20)));
@@ -415,7 +415,7 @@ describe("dead objects", () => {
   });
 
   test("are found after a delay if their streams were deleted during the upload", async () => {
-    const bench = new CompactionBench(NO_MERGES);
+    const bench = new MergeBench(NO_MERGES);
     const ids = await bench.createMany(10);
     const loop = await started(bench);
     bench.store.before = async (call) => {
@@ -438,7 +438,7 @@ describe("dead objects", () => {
   });
 
   test("are also rewritten after trims, and keep their tail states", async () => {
-    const bench = new CompactionBench(NO_MERGES);
+    const bench = new MergeBench(NO_MERGES);
     const ids = await bench.createMany(4);
     await bench.upload(ids.map((id) => namedStream(id, 0, 50)));
     const loop = await started(bench);
@@ -450,7 +450,7 @@ describe("dead objects", () => {
   });
 
   test("are not looked for above a stream's trim point", async () => {
-    const bench = new CompactionBench(NO_MERGES);
+    const bench = new MergeBench(NO_MERGES);
     const streamId = await bench.create();
     for (let upload = 0; upload < 6; upload++) await bench.upload([namedStream(streamId, upload * 50, 50)]);
     const loop = await started(bench);
@@ -463,7 +463,7 @@ describe("dead objects", () => {
   });
 
   test("of one block are not rewritten for a small trim, and are emptied by a later one", async () => {
-    const bench = new CompactionBench({ ...NO_MERGES, blockBytesTarget: 40_000 });
+    const bench = new MergeBench({ ...NO_MERGES, blockBytesTarget: 40_000 });
     const streamId = await bench.create();
     await bench.upload([namedStream(streamId, 0, 100)]);
     const loop = await started(bench);
@@ -477,7 +477,7 @@ describe("dead objects", () => {
   });
 
   test("with few dead bytes are checked once after a delay and kept, and an idle node sends no requests", async () => {
-    const bench = new CompactionBench({ ...NO_MERGES, recheckAfterMs: 100_000 });
+    const bench = new MergeBench({ ...NO_MERGES, recheckAfterMs: 100_000 });
     const ids = await bench.createMany(20);
     const objects = await bench.upload(ids.map((id) => namedStream(id, 0, 50)));
     const loop = await started(bench);
@@ -495,7 +495,7 @@ describe("dead objects", () => {
   });
 
   test("that only seem dead by a wrong estimate are read once and not rewritten", async () => {
-    const bench = new CompactionBench({ ...NO_MERGES, blockBytesTarget: 4000 });
+    const bench = new MergeBench({ ...NO_MERGES, blockBytesTarget: 4000 });
     const [many = 0, few = 0, other = 0] = await bench.createMany(3);
     // All three streams share one block, and the trimmed records of the last two are already gone from the object.
     for (const id of [few, other]) await bench.trim(id, 48);
@@ -517,7 +517,7 @@ describe("dead objects", () => {
 
   test("are found after an earlier rewrite gained nothing, if a large stream is then deleted", async () => {
     const recheckAfterMs = 100_000;
-    const bench = new CompactionBench({ ...NO_MERGES, blockBytesTarget: 4000, recheckAfterMs });
+    const bench = new MergeBench({ ...NO_MERGES, blockBytesTarget: 4000, recheckAfterMs });
     const [large = 0, ...others] = await bench.createMany(121);
     // Five tiny streams share a block with each larger one, so most streams account for few of the bytes.
     const isTiny = (_: number, at: number) => at % 6 > 0;
@@ -540,7 +540,7 @@ describe("dead objects", () => {
   });
 
   test("of a deleted source shrink as its forks are deleted and disappear with the last one", async () => {
-    const bench = new CompactionBench(NO_MERGES);
+    const bench = new MergeBench(NO_MERGES);
     const source = await bench.create();
     for (let upload = 0; upload < 4; upload++) await bench.upload([namedStream(source, upload * 50, 50)]);
     const low = await bench.create(source, 50);
@@ -563,8 +563,8 @@ describe("dead objects", () => {
     await loop.stop();
   });
 
-  test("that died before this node got the lease are found when it starts compacting", async () => {
-    const bench = new CompactionBench(NO_MERGES);
+  test("that died before this node got the lease are found when it starts merging", async () => {
+    const bench = new MergeBench(NO_MERGES);
     const ids = await bench.createMany(10);
     await bench.upload(ids.map((id) => namedStream(id, 0, 50)));
     for (const id of ids) await bench.delete(id);
@@ -575,7 +575,7 @@ describe("dead objects", () => {
 
   test("are never inferred from errors: every object stays if the store fails or an index is corrupt", async () => {
     for (const fault of ["store", "index"]) {
-      const bench = new CompactionBench(NO_MERGES);
+      const bench = new MergeBench(NO_MERGES);
       const ids = await bench.createMany(10);
       const [object] = await bench.upload(ids.map((id) => namedStream(id, 0, 50)));
       if (object === undefined) throw new Error("no object");
@@ -599,7 +599,7 @@ describe("dead objects", () => {
 });
 
 test("live objects take at most 1.3 times the live bytes within a bounded number of rounds after most streams are deleted", async () => {
-  const bench = new CompactionBench({ objectBytesTarget: 400_000, blockBytesTarget: 8000, smallBytes: 50_000 });
+  const bench = new MergeBench({ objectBytesTarget: 400_000, blockBytesTarget: 8000, smallBytes: 50_000 });
   const streamCount = 500;
   const [uploads, perUpload, bodyBytes] = [12, 4, 200];
   const ids = await bench.createMany(streamCount);

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "bun:test";
-import { type CompactionLimits, type CompactionPlan, depthOf, planCompaction } from "../../../src/engine/merging/plan.ts";
+import { depthOf, type MergeLimits, type MergePlan, planMerge } from "../../../src/engine/merging/plan.ts";
 import { OFFSET_MAX } from "../../../src/lib/limits.ts";
 import type { ObjectSummary, RecordPosition } from "../../../src/metadata/commands/command.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { comparePositions } from "../../../src/metadata/tables/object-index.ts";
 import { RandomRecords } from "../records/record-fixtures.ts";
 
-const LIMITS: CompactionLimits = { depthMax: 8, inputsMax: 64, inputBytesMax: 1000, smallBytes: 0, levelMax: 20 };
+const LIMITS: MergeLimits = { depthMax: 8, inputsMax: 64, inputBytesMax: 1000, smallBytes: 0, levelMax: 20 };
 
 function entryOf(objectId: number, summary: Partial<ObjectSummary>, liveIndex = objectId): ObjectEntry {
   return {
@@ -30,19 +30,19 @@ function many(count: number, summary: (at: number) => Partial<ObjectSummary>): O
   return Array.from({ length: count }, (_, i) => entryOf(i + 1, summary(i)));
 }
 
-function idsOf(plan: CompactionPlan | null): number[] {
+function idsOf(plan: MergePlan | null): number[] {
   return plan === null ? [] : plan.inputs.map(({ objectId }) => objectId);
 }
 
 describe("planning level 0", () => {
   test("seven objects are left alone, eight are merged into level 1", () => {
     expect(
-      planCompaction(
+      planMerge(
         many(7, () => ({})),
         LIMITS,
       ),
     ).toBeNull();
-    const plan = planCompaction(
+    const plan = planMerge(
       many(8, () => ({})),
       LIMITS,
     );
@@ -52,9 +52,9 @@ describe("planning level 0", () => {
 
   test("takes the oldest commits first, whatever their ids, up to the count and byte limits but at least two", () => {
     const objects = Array.from({ length: 100 }, (_, i) => entryOf(i + 1, {}, 1000 - i));
-    expect(idsOf(planCompaction(objects, LIMITS))).toEqual(Array.from({ length: 64 }, (_, i) => 100 - i));
-    expect(idsOf(planCompaction(objects, { ...LIMITS, inputBytesMax: 35 }))).toEqual([100, 99, 98]);
-    expect(idsOf(planCompaction(objects, { ...LIMITS, inputBytesMax: 1 }))).toEqual([100, 99]);
+    expect(idsOf(planMerge(objects, LIMITS))).toEqual(Array.from({ length: 64 }, (_, i) => 100 - i));
+    expect(idsOf(planMerge(objects, { ...LIMITS, inputBytesMax: 35 }))).toEqual([100, 99, 98]);
+    expect(idsOf(planMerge(objects, { ...LIMITS, inputBytesMax: 1 }))).toEqual([100, 99]);
   });
 
   test("ignores objects that are prepared, destroyed or unusable", () => {
@@ -62,34 +62,34 @@ describe("planning level 0", () => {
       if (i === 0) return { ...entry, state: "prepared", summary: null };
       return i === 1 ? { ...entry, state: "destroyed" } : entry;
     });
-    expect(idsOf(planCompaction(objects, LIMITS))).toEqual([3, 4, 5, 6, 7, 8, 9, 10]);
+    expect(idsOf(planMerge(objects, LIMITS))).toEqual([3, 4, 5, 6, 7, 8, 9, 10]);
     const known = { isUnusable: ({ objectId }: ObjectEntry) => objectId === 5, isDense: () => false };
-    expect(planCompaction(objects, LIMITS, known)).toBeNull();
+    expect(planMerge(objects, LIMITS, known)).toBeNull();
   });
 });
 
 describe("planning deeper levels", () => {
   test("leaves any number of disjoint objects alone, and merges eight that cover one position into the next level", () => {
     const run = many(100, (i) => ({ level: 1, first: at(i, 0), last: at(i, 9) }));
-    expect(planCompaction(run, LIMITS)).toBeNull();
+    expect(planMerge(run, LIMITS)).toBeNull();
     const over = Array.from({ length: 7 }, (_, i) => entryOf(200 + i, { level: 1, first: at(40, 5), last: at(60, 0) }));
-    const plan = planCompaction([...run, ...over], LIMITS);
+    const plan = planMerge([...run, ...over], LIMITS);
     expect(plan).toMatchObject({ outputLevel: 2, reason: "depth" });
     expect(idsOf(plan)).toEqual([41, 200, 201, 202, 203, 204, 205, 206]);
-    expect(planCompaction([...run, ...over.slice(1)], LIMITS)).toBeNull();
+    expect(planMerge([...run, ...over.slice(1)], LIMITS)).toBeNull();
   });
 
   test("adjacent offsets do not overlap, but equal offsets do", () => {
     const limits = { ...LIMITS, depthMax: 2 };
     const low = entryOf(1, { level: 1, first: at(5, 0), last: at(5, 9) });
     const high = (offset: number) => entryOf(2, { level: 1, first: at(5, offset), last: at(OFFSET_MAX, OFFSET_MAX) });
-    expect(planCompaction([low, high(10)], limits)).toBeNull();
-    expect(idsOf(planCompaction([low, high(9)], limits))).toEqual([1, 2]);
+    expect(planMerge([low, high(10)], limits)).toBeNull();
+    expect(idsOf(planMerge([low, high(9)], limits))).toEqual([1, 2]);
   });
 
   test("objects of other levels do not count towards the depth", () => {
     expect(
-      planCompaction(
+      planMerge(
         many(14, (i) => ({ level: 1 + (i % 2) })),
         LIMITS,
       ),
@@ -98,7 +98,7 @@ describe("planning deeper levels", () => {
 
   test("objects of the last level are merged within it", () => {
     expect(
-      planCompaction(
+      planMerge(
         many(8, () => ({ level: 20 })),
         LIMITS,
       ),
@@ -108,11 +108,11 @@ describe("planning deeper levels", () => {
   test("merges adjacent small objects within their level, but not across a large one", () => {
     const limits = { ...LIMITS, smallBytes: 50 };
     const small = (i: number) => ({ level: 3, first: at(i), last: at(i, 9) });
-    const plan = planCompaction(many(9, small), limits);
+    const plan = planMerge(many(9, small), limits);
     expect(plan).toMatchObject({ outputLevel: 3, reason: "small" });
     expect(idsOf(plan)).toEqual([1, 2, 3, 4, 5, 6, 7, 8]);
     expect(
-      planCompaction(
+      planMerge(
         many(14, (i) => ({ ...small(i), sizeBytes: i === 7 ? 50 : 10 })),
         limits,
       ),
@@ -129,7 +129,7 @@ class PlanModel {
 
   constructor(
     private readonly chance: RandomRecords,
-    private readonly limits: CompactionLimits,
+    private readonly limits: MergeLimits,
     private readonly objectBytes: number,
   ) {}
 
@@ -141,7 +141,7 @@ class PlanModel {
 
   /** Executes the next plan and returns whether there was one. */
   step(): boolean {
-    const plan = planCompaction(this.objects, this.limits);
+    const plan = planMerge(this.objects, this.limits);
     if (plan === null) return false;
     const { inputs, outputLevel } = plan;
     expect(inputs.length).toBeGreaterThanOrEqual(2);

@@ -7,32 +7,32 @@ import { KIB, MIB } from "../../../src/lib/limits.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { bodiesOf } from "../../support/test-node.ts";
 import { CLUSTER_ID, namedStream } from "../objects/data-object-fixtures.ts";
-import { CompactionBench, named } from "./compaction-fixture.ts";
+import { MergeBench, named } from "./merge-fixture.ts";
 
-describe("a reader whose objects are compacted and deleted concurrently", () => {
-  /** Uploads one stream six times. The objects are compacted and deleted during store read number `at`. */
+describe("a reader whose objects are merged and deleted concurrently", () => {
+  /** Uploads one stream six times. The objects are merged and deleted during store read number `at`. */
   async function prepare(at: number) {
-    const bench = new CompactionBench();
+    const bench = new MergeBench();
     const streamId = await bench.create();
     for (let upload = 0; upload < 6; upload++) await bench.upload([namedStream(streamId, upload * 20, 20)]);
     const inputs = bench.live();
     let reads = 0;
-    let isCompacted = false;
+    let isMerged = false;
     bench.store.before = async (call) => {
       if (call !== "read" || reads++ !== at) return;
       bench.store.before = () => {};
-      await bench.compact(inputs);
+      await bench.merge(inputs);
       for (const input of inputs) bench.store.overrides.set(bench.keyOf(input), null);
-      isCompacted = true;
+      isMerged = true;
     };
-    return { bench, streamId, isCompacted: () => isCompacted };
+    return { bench, streamId, isMerged: () => isMerged };
   }
 
   test("gets every record of its page, whichever of its requests is affected", async () => {
     for (let at = 0; ; at++) {
-      const { bench, streamId, isCompacted } = await prepare(at);
+      const { bench, streamId, isMerged } = await prepare(at);
       expect(await settled(bench.read(streamId, 0, 120))).toEqual(named(streamId, 0, 120));
-      if (!isCompacted()) break;
+      if (!isMerged()) break;
       expect(at).toBeLessThan(100);
     }
   });
@@ -54,15 +54,15 @@ describe("a reader whose objects are compacted and deleted concurrently", () => 
 
   test("gets the tail state, even from an older view", async () => {
     for (let at = 0; ; at++) {
-      const { bench, streamId, isCompacted } = await prepare(at);
+      const { bench, streamId, isMerged } = await prepare(at);
       expect((await settled(bench.tail(streamId)))?.nextOffset).toBe(120);
-      if (!isCompacted()) break;
+      if (!isMerged()) break;
     }
   });
 });
 
-test("after compaction, one of 10,000 interleaved streams is read in full, with its tail state, in at most four requests", async () => {
-  const bench = new CompactionBench({});
+test("after merging, one of 10,000 interleaved streams is read in full, with its tail state, in at most four requests", async () => {
+  const bench = new MergeBench({});
   const ids = await bench.createMany(10_000);
   for (let upload = 0; upload < 8; upload++) {
     await bench.upload(ids.map((id) => namedStream(id, upload * 2, 2, 200)));
@@ -86,7 +86,7 @@ test("after compaction, one of 10,000 interleaved streams is read in full, with 
     return bench.store.reads.length;
   };
   const before = await requests(5000);
-  await settled(bench.compact(bench.live()));
+  await settled(bench.merge(bench.live()));
   const after: number[] = [];
   for (const at of [0, 1, 17, 4999, 5000, 9998, 9999]) after.push(await requests(at));
   expect(Math.max(...after)).toBeLessThanOrEqual(4);

@@ -1,12 +1,12 @@
 import { expect, test } from "bun:test";
 import { retainedRangeOf } from "../../../src/engine/objects/retained-range.ts";
 import { OFFSET_MAX } from "../../../src/lib/limits.ts";
-import { CompactionBench } from "../merging/compaction-fixture.ts";
+import { MergeBench } from "../merging/merge-fixture.ts";
 
 const ALL_FROM = (start: number) => ({ start, end: OFFSET_MAX });
 
 test("a stream retains the records from its trim point, and an unknown stream has no range", async () => {
-  const bench = new CompactionBench();
+  const bench = new MergeBench();
   const streamId = await bench.create();
   const retained = () => retainedRangeOf(bench.metadata.view, streamId);
   expect(retained()).toEqual(ALL_FROM(0));
@@ -17,7 +17,7 @@ test("a stream retains the records from its trim point, and an unknown stream ha
 });
 
 test("a source retains the records that its forks read, even if it is trimmed further", async () => {
-  const bench = new CompactionBench();
+  const bench = new MergeBench();
   const source = await bench.create();
   await bench.trim(source, 3);
   const fork = await bench.create(source, 10);
@@ -31,7 +31,7 @@ test("a source retains the records that its forks read, even if it is trimmed fu
 });
 
 test("a deleted source retains nothing from the highest fork offset on, and only its tail state if no fork reads it", async () => {
-  const bench = new CompactionBench();
+  const bench = new MergeBench();
   const source = await bench.create();
   const [low, high] = [await bench.create(source, 4), await bench.create(source, 9)];
   await bench.delete(source);
@@ -47,7 +47,7 @@ test("a deleted source retains nothing from the highest fork offset on, and only
 });
 
 test("forks of forks retain source records up to the lowest fork offset on their path, even through deleted forks", async () => {
-  const bench = new CompactionBench();
+  const bench = new MergeBench();
   const source = await bench.create();
   const middle = await bench.create(source, 10);
   const [short, long] = [await bench.create(middle, 6), await bench.create(middle, 30)];
@@ -67,7 +67,7 @@ test("forks of forks retain source records up to the lowest fork offset on their
 });
 
 test("a chain of thousands of forks does not overflow the stack", async () => {
-  const bench = new CompactionBench();
+  const bench = new MergeBench();
   const source = await bench.create();
   let last = source;
   for (let i = 0; i < 4000; i++) last = await bench.create(last, 4001 - i);

@@ -64,7 +64,7 @@ class ReaderFixture {
     return entry;
   }
 
-  /** Stores one object and commits it like an upload or, given `inputs`, like a compaction. Returns its key. */
+  /** Stores one object and commits it like an upload or, given `inputs`, like a merge. Returns its key. */
   async upload(streams: readonly StreamInput[], level = 0, inputs: readonly number[] = []): Promise<string> {
     const random = "0123456789abcdef";
     const { firstObjectId = 0 } = await this.run({ type: "prepare_objects", randoms: [random], expiresAtMs: 2 ** 48 });

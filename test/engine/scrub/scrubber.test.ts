@@ -161,7 +161,7 @@ test("an object that exists but is omitted from the listing is not missing", asy
   expect([report.missing.count, report.hasCorruption]).toEqual([0, false]);
 });
 
-test("an object that is compacted between the listing and the lookup is not missing", async () => {
+test("an object that is merged between the listing and the lookup is not missing", async () => {
   const [objectId = 0] = await makeLive(1);
   const inner = store.inner.size.bind(store.inner);
   await store.inner.delete([keyOf(objectId)]);
@@ -210,12 +210,12 @@ describe("checksums", () => {
     expect([report.damaged.count, report.verifiedCount]).toEqual([0, 1]);
   });
 
-  test("an object that is compacted and deleted before its turn is skipped, but one that disappears is missing", async () => {
-    const [compacted = 0, lost = 0] = await makeLive(2);
+  test("an object that is merged and deleted before its turn is skipped, but one that disappears is missing", async () => {
+    const [merged = 0, lost = 0] = await makeLive(2);
     store.onRead = async (key) => {
       await store.inner.delete([key]);
-      if (key === keyOf(compacted) && metadata.view.object(compacted)?.state === "live") {
-        await apply({ type: "compact", inputs: [compacted], outputs: [] });
+      if (key === keyOf(merged) && metadata.view.object(merged)?.state === "live") {
+        await apply({ type: "compact", inputs: [merged], outputs: [] });
       }
     };
     const { report } = await scrub(VERIFY);

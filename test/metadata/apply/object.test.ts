@@ -103,7 +103,7 @@ test("the node that prepared an object can abandon it at any time", () => {
   expect(resultOf(f.run(A, { type: "destroy_objects", objectIds: [objectId] }))).toBe("applied");
 });
 
-test("a compaction replaces live inputs with prepared outputs exactly once", () => {
+test("a merge replaces live inputs with prepared outputs exactly once", () => {
   const f = pair();
   const inputs = f.prepare(A, 2);
   f.run(A, commitOf(A, 0, 1, inputs));
@@ -119,7 +119,7 @@ test("a compaction replaces live inputs with prepared outputs exactly once", () 
   checkInvariants(f.state);
 });
 
-describe("a compaction is rejected if it has", () => {
+describe("a merge is rejected if it has", () => {
   const position = (streamId: number, offset: number) => ({ streamId, offset });
   const cases: Record<string, readonly Partial<ObjectSummary>[]> = {
     "an output stream below the inputs' range": [{ first: position(9, 0) }],

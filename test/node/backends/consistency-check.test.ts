@@ -145,7 +145,7 @@ test("startup waits if the bucket lacks one of the newest objects, unless the lo
   await store.delete([keys.at(-NEWEST_OBJECTS_CHECKED) ?? ""]);
   expect(await check()).toBe("unavailable");
   expect(await codeOf(assertDatabaseFitsStores({ ...stores, acceptsMissing: true }))).toBe("none");
-  // The object is compacted away between reading the view and checking the store.
+  // The object is merged away between reading the view and checking the store.
   const [, , missing] = [...metadata.view.objects()];
   const catchUp = metadata.catchUp.bind(metadata);
   const size = store.size.bind(store);

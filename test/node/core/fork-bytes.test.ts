@@ -35,7 +35,7 @@ async function startNode() {
   return { core, bytesStored, pass };
 }
 
-test("a deleted stream's data is deleted after its last fork is, without a compaction or a lease change", async () => {
+test("a deleted stream's data is deleted after its last fork is, without a merge or a lease change", async () => {
   const { core, bytesStored, pass } = await startNode();
   const create = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null, isClosed: false, fork: null };
   const records = Array.from({ length: RECORDS }, () => record("x".repeat(RECORD_BYTES)));
@@ -47,7 +47,7 @@ test("a deleted stream's data is deleted after its last fork is, without a compa
   await settled(core.streams.delete("/source"));
   // Let the initial scans of all objects finish.
   await pass(60);
-  expect(core.maintenance.compaction.stats.failureCount).toBe(0);
+  expect(core.maintenance.merging.stats.failureCount).toBe(0);
   await settled(core.streams.delete("/one"));
   await pass(180);
   expect(await bytesStored()).toBeGreaterThan(RECORDS * RECORD_BYTES);

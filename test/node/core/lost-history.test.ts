@@ -226,14 +226,14 @@ test("records uploaded and trimmed after the dump leave a gap, and the stream co
   }
 });
 
-test("a start with --accept-missing logs data objects that were compacted and deleted after the dump", async () => {
+test("a start with --accept-missing logs data objects that were merged and deleted after the dump", async () => {
   const host = new Host();
   const core = await host.start();
   await settled(core.streams.create({ ...create, name: "/known", records: [record("1")] }));
   await settled(core.engine.uploadNow());
   const inputs = await host.store.keys("c/data/");
   const dump = dumpOf(host.database);
-  // Simulate a compaction: the store has an object that the dump does not know, and lacks the ones that it references.
+  // Simulate a merge: the store has an object that the dump does not know, and lacks the ones that it references.
   await append(core, "/known", "2");
   await settled(core.engine.uploadNow());
   await host.store.delete(inputs);

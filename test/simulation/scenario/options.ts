@@ -3,7 +3,7 @@
  * printed with the seed, so that a failure report shows its conditions.
  */
 
-import type { CompactionSettings } from "../../../src/engine/merging/settings.ts";
+import type { MergeSettings } from "../../../src/engine/merging/settings.ts";
 import { type DiskFaultProfile, drawDiskFaultProfile } from "../backends/disk-fault-profile.ts";
 import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
 import { Prng } from "../world/prng.ts";
@@ -93,7 +93,7 @@ export interface SimulationOptions {
   /** The command log is mirrored into the bucket, and the database is lost at the end. */
   readonly isMirrored: boolean;
   readonly mirrorSnapshotLogBytes: number;
-  readonly compaction: CompactionSettings;
+  readonly merging: MergeSettings;
 }
 
 export const OPERATIONS_MIN = 300;
@@ -150,7 +150,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     walFileBytes: size(16, 256) * 4096,
     isMirrored: prng.chance(0.5),
     mirrorSnapshotLogBytes: size(500, 50_000),
-    compaction: drawCompaction(prng),
+    merging: drawMerging(prng),
     scrubEveryMs: sometimes(0.6, 2000, 60_000),
     hasLaggingPeer: prng.chance(0.5),
     settling: prng.pick(["early", "late", "never", "never", "never"]),
@@ -167,7 +167,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
  * the defaults, an object must fit two small objects plus a block. Otherwise small objects would be merged forever without
  * becoming fewer.
  */
-function drawCompaction(prng: Prng): CompactionSettings {
+function drawMerging(prng: Prng): MergeSettings {
   const size = (low: number, high: number): number => Math.round(prng.magnitude(low, high));
   const objectBytesTarget = size(4000, 100_000);
   return {

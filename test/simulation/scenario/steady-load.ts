@@ -3,7 +3,7 @@
  * threshold. Only the nodes change the layout, and they must settle: the numbers of reshapes and moves have bounds that do not
  * depend on how long the load lasts.
  */
-import { COMPACTION_SETTINGS } from "../../../src/engine/merging/settings.ts";
+import { MERGE_SETTINGS } from "../../../src/engine/merging/settings.ts";
 import { NO_FAULTS } from "../backends/fault-profile.ts";
 import type { SimNode } from "../cluster/sim-node.ts";
 import type { TopicIncarnation } from "../model/topics/segment-model.ts";
@@ -52,7 +52,7 @@ export function drawSteadyOptions(seed: string): SimulationOptions {
     uploadBytes: 200_000,
     backlogBytesMax: 5_000_000,
   } as const;
-  return drawClusterOptions(seed, { ...fixed, compaction: COMPACTION_SETTINGS }, { startCount: 3 });
+  return drawClusterOptions(seed, { ...fixed, merging: MERGE_SETTINGS }, { startCount: 3 });
 }
 
 /** Call it when the load ends. */

@@ -3,7 +3,7 @@
  * patches a method while it is installed. The server has no code for variants.
  */
 
-import { COMPACTION_SETTINGS } from "../../../src/engine/merging/settings.ts";
+import { MERGE_SETTINGS } from "../../../src/engine/merging/settings.ts";
 import { NO_FAULTS } from "../backends/fault-profile.ts";
 import type { NodeFactory } from "../cluster/cluster.ts";
 import { composeNodeFactory } from "../cluster/compose-node.ts";
@@ -18,7 +18,6 @@ import { AcknowledgeBeforeDurable } from "./acknowledge-before-durable.ts";
 import { AcknowledgeOutOfOrder } from "./acknowledge-out-of-order.ts";
 import { acquireBeforeEnd } from "./acquire-before-end.ts";
 import { commitAnywhere } from "./commit-anywhere.ts";
-import { dropTailStates, dropUnexported, dropWhatForksNeed, noteCompacting } from "./compaction-drops.ts";
 import { deleteBeforeMarker } from "./delete-before-marker.ts";
 import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
@@ -27,6 +26,7 @@ import { forgetSessionsBeforeUpload } from "./forget-sessions-before-upload.ts";
 import { acknowledgeCommitEarly, assignAfterOneParent, forgetAssignment } from "./group-faults.ts";
 import { acceptAnyFirstSequence } from "./kafka-faults.ts";
 import { serveParentDuringReshape, treatTimeoutAsRejection } from "./late-is-refused.ts";
+import { dropTailStates, dropUnexported, dropWhatForksNeed, noteMerging } from "./merge-drops.ts";
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
 import { appendAfterClose, sweepWithoutForks } from "./payload-faults.ts";
@@ -90,7 +90,7 @@ const INTERRUPTED_RECOVERIES: ClusterConditions = {
     uploadSegments: 1000,
     store: { ...NO_FAULTS, delayMs: 20 },
     database: NO_FAULTS,
-    compaction: { ...COMPACTION_SETTINGS, depthMax: 2, intervalMs: 200 },
+    merging: { ...MERGE_SETTINGS, depthMax: 2, intervalMs: 200 },
   },
   cluster: { ...PEER_RECOVERIES, recoveryBatchBytes: [300, 4000, 300, 4000, 300], strikeRecoveryChance: 1, neverRestartChance: 0 },
 };
@@ -254,15 +254,15 @@ export const VARIANTS: readonly Variant[] = [
     install: uploadNoPrefix,
   },
   {
-    name: "compaction-drops-tail-states",
-    fault: "compaction keeps the records of streams but drops their tail states",
+    name: "merge-drops-tail-states",
+    fault: "merging keeps the records of streams but drops their tail states",
     factory: composeNodeFactory(),
     install: dropTailStates,
   },
   {
-    name: "compaction-drops-what-forks-need",
-    fault: "compaction drops trimmed records that forks still read",
-    factory: composeNodeFactory({ core: noteCompacting }),
+    name: "merge-drops-what-forks-need",
+    fault: "merging drops trimmed records that forks still read",
+    factory: composeNodeFactory({ core: noteMerging }),
     install: dropWhatForksNeed,
   },
   {
@@ -512,8 +512,8 @@ export const VARIANTS: readonly Variant[] = [
   },
   {
     name: "retention-drops-unexported",
-    fault: "uploads and compaction drop trimmed records that are not in a file yet",
-    factory: composeNodeFactory({ core: noteCompacting }),
+    fault: "uploads and merging drop trimmed records that are not in a file yet",
+    factory: composeNodeFactory({ core: noteMerging }),
     files: { offChance: 0, store: { ...NO_FAULTS, rejectChance: 0.9 } },
     install: dropUnexported,
   },

@@ -106,7 +106,7 @@ export class MetricsCollector {
 
 function coreStats(core: NodeCore): CoreStats {
   const { metadata, engine, streams, blockCache } = core;
-  const { gc, sweeper, scrubber, compaction } = core.maintenance;
+  const { gc, sweeper, scrubber, merging } = core.maintenance;
   return {
     streamCount: metadata.view.streamCount,
     openCount: streams.sessionCount,
@@ -128,7 +128,7 @@ function coreStats(core: NodeCore): CoreStats {
     gc: gc.stats,
     lastScrub: scrubber.lastRun,
     scrubSucceededAtMs: scrubber.lastSuccessAtMs,
-    compaction: compaction.stats,
+    merging: merging.stats,
     loops: core.loops,
   };
 }

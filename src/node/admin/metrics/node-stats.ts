@@ -4,7 +4,7 @@ import type { RequestStats } from "../../../api/http/server/request-stats.ts";
 import type { KafkaStats } from "../../../api/kafka/server/stats.ts";
 import type { EngineStats } from "../../../engine/engine.ts";
 import type { GcStats } from "../../../engine/gc/collector.ts";
-import type { CompactionStats } from "../../../engine/merging/compactor.ts";
+import type { MergeStats } from "../../../engine/merging/merger.ts";
 import type { ScrubRun } from "../../../engine/scrub/report.ts";
 import type { StoreStats } from "../../../io/storage/metered-object-store.ts";
 import type { DurationHistogram } from "../../../lib/telemetry/duration-histogram.ts";
@@ -62,7 +62,7 @@ export interface CoreStats {
   readonly metadata: MetadataStats;
   readonly objects: ObjectStats;
   readonly gc: GcStats;
-  readonly compaction: CompactionStats;
+  readonly merging: MergeStats;
   readonly caches: Readonly<Record<"log" | "block", CacheStats>>;
   /** The last scrub that ended, or null if none has since startup. */
   readonly lastScrub: ScrubRun | null;

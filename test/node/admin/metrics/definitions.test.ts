@@ -108,7 +108,7 @@ const STATS: NodeStats = {
       destroyed: 138,
       oldestDestroyedIndex: null,
     },
-    compaction: {
+    merging: {
       planCount: 161,
       failureCount: 162,
       bytesRead: 163,

@@ -1,10 +1,10 @@
-/** Compaction over live data objects in a memory store. The objects are built as uploads build them. */
+/** Merging over live data objects in a memory store. The objects are built as uploads build them. */
 
 import { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
-import { Compactor, type CompactorDeps, type PlanResult } from "../../../src/engine/merging/compactor.ts";
-import { CompactionLoop } from "../../../src/engine/merging/loop.ts";
-import type { CompactionPlan } from "../../../src/engine/merging/plan.ts";
-import { COMPACTION_SETTINGS, type CompactionSettings } from "../../../src/engine/merging/settings.ts";
+import { MergeLoop } from "../../../src/engine/merging/loop.ts";
+import { Merger, type MergerDeps, type PlanResult } from "../../../src/engine/merging/merger.ts";
+import type { MergePlan } from "../../../src/engine/merging/plan.ts";
+import { MERGE_SETTINGS, type MergeSettings } from "../../../src/engine/merging/settings.ts";
 import { BlockCache } from "../../../src/engine/read/block-cache.ts";
 import { ObjectReader } from "../../../src/engine/read/object-reader.ts";
 import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
@@ -22,7 +22,7 @@ import { bodyName, buildObjects, CLUSTER_ID, type StreamInput } from "../objects
 export const SELF = { nodeId: 1, nodeEpoch: 1 };
 
 /** Small objects and blocks, so that streams span both. */
-export const SMALL: Partial<CompactionSettings> = {
+export const SMALL: Partial<MergeSettings> = {
   depthMax: 3,
   objectBytesTarget: 2000,
   blockBytesTarget: 200,
@@ -32,11 +32,11 @@ export const SMALL: Partial<CompactionSettings> = {
   intervalMs: 1000,
 };
 
-export class CompactionBench {
+export class MergeBench {
   readonly clock = new ManualClock();
   readonly metadata = new DirectMetadata(this.clock);
   readonly store = new TamperableStore(this.clock);
-  readonly settings: CompactionSettings;
+  readonly settings: MergeSettings;
   readonly proposed: Command[] = [];
   readonly aborted = new AbortController();
   readonly fatal: unknown[] = [];
@@ -44,8 +44,8 @@ export class CompactionBench {
   #nextStreamId = this.metadata.register(SELF);
   #committed = 0;
 
-  constructor(settings: Partial<CompactionSettings> = SMALL) {
-    this.settings = { ...COMPACTION_SETTINGS, checkIntervalMsMin: 0, ...settings };
+  constructor(settings: Partial<MergeSettings> = SMALL) {
+    this.settings = { ...MERGE_SETTINGS, checkIntervalMsMin: 0, ...settings };
     const { propose } = this.metadata;
     this.metadata.propose = (command) => {
       this.proposed.push(command);
@@ -53,7 +53,7 @@ export class CompactionBench {
     };
   }
 
-  get deps(): CompactorDeps {
+  get deps(): MergerDeps {
     const { clock, metadata, store, settings } = this;
     return {
       clusterId: CLUSTER_ID,
@@ -67,18 +67,18 @@ export class CompactionBench {
     };
   }
 
-  compactor(): Compactor {
-    return new Compactor(this.deps);
+  merger(): Merger {
+    return new Merger(this.deps);
   }
 
-  loop(): CompactionLoop {
-    return new CompactionLoop({ ...this.deps, onFatal: (error) => this.fatal.push(error) });
+  loop(): MergeLoop {
+    return new MergeLoop({ ...this.deps, onFatal: (error) => this.fatal.push(error) });
   }
 
   /** Merges the objects into `outputLevel`. */
-  compact(inputs: readonly ObjectEntry[], outputLevel = 1): Promise<PlanResult> {
-    const plan: CompactionPlan = { inputs, outputLevel, reason: "depth" };
-    return this.compactor().run(plan, this.aborted.signal);
+  merge(inputs: readonly ObjectEntry[], outputLevel = 1): Promise<PlanResult> {
+    const plan: MergePlan = { inputs, outputLevel, reason: "depth" };
+    return this.merger().run(plan, this.aborted.signal);
   }
 
   async run(command: Command): Promise<Readonly<Record<string, number>>> {

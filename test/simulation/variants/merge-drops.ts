@@ -1,4 +1,4 @@
-/** Variants in which compaction drops data that it must keep. */
+/** Variants in which merging drops data that it must keep. */
 
 import { DataObjectWriter } from "../../../src/engine/objects/writer.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
@@ -15,17 +15,17 @@ export function dropTailStates(): () => void {
 }
 
 /** The current node, used by the variants below. One variable suffices because runs are sequential. */
-let compacting: NodeCore | null = null;
+let merging: NodeCore | null = null;
 
-export function noteCompacting(core: NodeCore): void {
-  compacting = core;
+export function noteMerging(core: NodeCore): void {
+  merging = core;
 }
 
 /** Drops the records below a stream's trim point even if forks still read them. */
 export function dropWhatForksNeed(): () => void {
   const { startPart } = DataObjectWriter.prototype;
   DataObjectWriter.prototype.startPart = function (this: DataObjectWriter, streamId, tail, kept): void {
-    const stream = compacting?.metadata.view.streamById(streamId) ?? null;
+    const stream = merging?.metadata.view.streamById(streamId) ?? null;
     const start = stream === null ? 0 : stream.isDeleted ? kept.end : stream.startOffset;
     startPart.call(this, streamId, tail, { start: Math.max(start, kept.start), end: kept.end });
   };
@@ -38,7 +38,7 @@ export function dropWhatForksNeed(): () => void {
 export function dropUnexported(): () => void {
   const { startPart } = DataObjectWriter.prototype;
   DataObjectWriter.prototype.startPart = function (this: DataObjectWriter, streamId, tail, kept): void {
-    const stream = compacting?.metadata.view.streamById(streamId) ?? null;
+    const stream = merging?.metadata.view.streamById(streamId) ?? null;
     const start = stream?.files === undefined || stream.isDeleted || stream.forkCount > 0 ? 0 : stream.startOffset;
     startPart.call(this, streamId, tail, { start: Math.max(start, kept.start), end: kept.end });
   };

@@ -1,12 +1,12 @@
 /**
- * Executes one compaction plan. Reads the inputs in bounded memory, merges them into a run and stores its objects. One command
+ * Executes one merge plan. Reads the inputs in bounded memory, merges them into a run and stores its objects. One command
  * then replaces the inputs, and `apply` rejects it unless every input is still live.
  *
  * Invariants:
  * - The inputs are untouched until the store has confirmed all outputs.
  * - If a plan does not end in that command, for whatever reason, its outputs are abandoned. That includes a plan that takes
  *   longer than its outputs may stay prepared.
- * - Compaction uses the event loop for at most half of the time.
+ * - Merging uses the event loop for at most half of the time.
  */
 
 import type { ObjectStore } from "../../io/storage/object-store.ts";
@@ -23,26 +23,26 @@ import { type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
 import { MissingObject, type ScanDeps } from "../objects/scan-source.ts";
 import { DataObjectWriter } from "../objects/writer.ts";
 import { InconsistentInputs, mergeObjects } from "./merge.ts";
-import type { CompactionPlan } from "./plan.ts";
-import type { CompactionSettings } from "./settings.ts";
+import type { MergePlan } from "./plan.ts";
+import type { MergeSettings } from "./settings.ts";
 
-export interface CompactorDeps {
+export interface MergerDeps {
   readonly clusterId: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly store: ObjectStore;
-  readonly settings: CompactionSettings;
+  readonly settings: MergeSettings;
   readonly memory?: TrafficMeter | undefined;
-  /** Returns false once another node is responsible for compaction. */
+  /** Returns false once another node is responsible for merging. */
   readonly isAllowed: () => boolean;
   /** Called repeatedly while a plan is executed. */
   readonly onProgress?: () => void;
 }
 
-/** Compaction statistics, for operators. */
-export interface CompactionStats {
+/** Statistics of merging, for operators. */
+export interface MergeStats {
   /** The number of plans completed. `failureCount` is the number of rounds that ended in an error. */
   readonly planCount: number;
   readonly failureCount: number;
@@ -76,16 +76,16 @@ export type PlanResult = "done" | "void" | "dense";
 class NoGain extends Error {}
 
 /** Thrown if the prepared outputs expire before the merge ends. */
-export class CompactionTooSlow extends Error {}
+export class MergeTooSlow extends Error {}
 
-export class Compactor {
-  readonly #deps: CompactorDeps;
+export class Merger {
+  readonly #deps: MergerDeps;
   readonly #storer: ObjectStorer;
   planCount = 0;
   bytesRead = 0;
   bytesDropped = 0;
 
-  constructor(deps: CompactorDeps) {
+  constructor(deps: MergerDeps) {
     this.#deps = deps;
     this.#storer = new ObjectStorer(deps);
   }
@@ -96,9 +96,9 @@ export class Compactor {
 
   /**
    * Resolves once the inputs are replaced, or are left for a reason that is not a failure. Throws `UnusableInputs`,
-   * `CompactionTooSlow`, `unavailable` if it had to stop, or the store's error.
+   * `MergeTooSlow`, `unavailable` if it had to stop, or the store's error.
    */
-  async run(plan: CompactionPlan, signal: AbortSignal): Promise<PlanResult> {
+  async run(plan: MergePlan, signal: AbortSignal): Promise<PlanResult> {
     const { metadata } = this.#deps;
     const objects = this.#storer.begin(signal);
     try {
@@ -137,13 +137,13 @@ export class Compactor {
     };
   }
 
-  async #merge(plan: CompactionPlan, objects: ObjectBatch, signal: AbortSignal): Promise<void> {
+  async #merge(plan: MergePlan, objects: ObjectBatch, signal: AbortSignal): Promise<void> {
     const { clusterId, clock, metadata, settings } = this.#deps;
     const { objectBytesTarget, blockBytesTarget, leafBytes } = settings;
     const pace = new TimeSlicer(clock, { signal });
     const check = () => {
       this.#assertMayContinue(objects, signal);
-      if (this.#isObsolete(plan)) throw new PicoError("unavailable", "an input of the compaction is no longer live");
+      if (this.#isObsolete(plan)) throw new PicoError("unavailable", "an input of the merge is no longer live");
     };
     const windowBytes = Math.min(settings.windowBytesMax, Math.floor(settings.readBytes / plan.inputs.length));
     const scans: ObjectScan[] = [];
@@ -177,22 +177,21 @@ export class Compactor {
     const { metadata, isAllowed, onProgress } = this.#deps;
     onProgress?.();
     if (signal.aborted) throw stopping();
-    if (!isAllowed()) throw new PicoError("unavailable", "another node has taken over compaction");
-    if (metadata.databaseNowMs() > objects.expiresAtMs)
-      throw new CompactionTooSlow("compaction took too long: its prepared objects expired");
+    if (!isAllowed()) throw new PicoError("unavailable", "another node has taken over merging");
+    if (metadata.databaseNowMs() > objects.expiresAtMs) throw new MergeTooSlow("merge took too long: its prepared objects expired");
   }
 
-  #isObsolete(plan: CompactionPlan): boolean {
+  #isObsolete(plan: MergePlan): boolean {
     const { view } = this.#deps.metadata;
     return plan.inputs.some(({ objectId }) => view.object(objectId)?.state !== "live");
   }
 
-  #noteDone(plan: CompactionPlan, objects: ObjectBatch): void {
+  #noteDone(plan: MergePlan, objects: ObjectBatch): void {
     const before = bytesOf(plan.inputs);
     const after = objects.summaries.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
     this.planCount += 1;
     this.bytesDropped += Math.max(0, before - after);
-    this.#deps.log.info("compaction completed", {
+    this.#deps.log.info("merge completed", {
       reason: plan.reason,
       inputs: plan.inputs.length,
       inputBytes: before,
