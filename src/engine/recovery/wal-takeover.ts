@@ -1,6 +1,6 @@
 /**
  * Takes over the WAL of a fenced registration: finds its segments, checks that none is missing, and writes a tombstone
- * that its writer cannot pass. See "When a node dies" in docs/internals/architecture.md.
+ * that its writer cannot pass. See docs/internals/engine.md#starting-and-recovering.
  *
  * 1. *Scan.* List and read everything above the position *p* of the fence.
  * 2. *Check.* If a readable segment or the writer's last heartbeat reports a number as durable, and that segment is
