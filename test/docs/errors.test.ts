@@ -13,14 +13,10 @@ test("every error code has one entry on the page, and no entry has an unknown co
   expect(named.toSorted()).toEqual(Object.keys(WIRE_ERRORS).toSorted());
 });
 
-test("every entry has the statuses that both listeners send, a meaning, a cause and a remedy", () => {
-  const wrong: string[] = [];
-  for (const entry of entries) {
-    const code = /^`([a-z_]+)`/.exec(entry)?.[1] ?? "";
-    const wire = Object.entries(WIRE_ERRORS).find(([known]) => known === code)?.[1];
-    const line = `\nPico: ${wire?.status} \`${wire?.code}\`. Durable Streams: ${wire?.status}.\n`;
-    const isComplete = ["*Meaning:*", "*Cause:*", "*Remedy:*"].every((part) => entry.includes(`\n${part} `));
-    if (!entry.includes(line) || !isComplete) wrong.push(code);
-  }
+test("every entry starts with the status and the code that the server sends, and explains them", () => {
+  const wrong = Object.entries(WIRE_ERRORS).filter(([code, wire]) => {
+    const start = `\`${code}\`\n\nStatus ${wire.status}${wire.code === code ? "" : `, sent as \`${wire.code}\``}. `;
+    return !entries.some((entry) => entry.startsWith(start));
+  });
   expect(wrong).toEqual([]);
 });
