@@ -1,4 +1,4 @@
-/** Runs the examples in the client's doc comments and in docs/guides/client.md, unchanged, against a node. */
+/** Runs the examples in the client's doc comments and in the guides, unchanged, against a node. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -17,8 +17,11 @@ interface Example {
 const files = readdirSync(sources, { recursive: true, encoding: "utf8" })
   .filter((file) => file.endsWith(".ts"))
   .sort();
-const page = readFileSync(join(root, "docs/guides/client.md"), "utf8");
-const examples = [...files.flatMap((file) => label(file, examplesOf(file))), ...label("docs/guides/client.md", blocksOf(page))];
+const guides = [...new Bun.Glob("docs/guides/*.md").scanSync(root)].sort();
+const examples = [
+  ...files.flatMap((file) => label(file, examplesOf(file))),
+  ...guides.flatMap((guide) => label(guide, blocksOf(readFileSync(join(root, guide), "utf8")))),
+];
 
 function examplesOf(file: string): string[] {
   const comments = readFileSync(join(sources, file), "utf8").match(/\/\*\*[\s\S]*?\*\//g) ?? [];
@@ -46,7 +49,7 @@ afterAll(async () => {
   await folder[Symbol.asyncDispose]();
 });
 
-test("finds the examples in the doc comments and in docs/guides/client.md", () => {
+test("finds the examples in the doc comments and in the guides", () => {
   expect(examples.length).toBeGreaterThanOrEqual(12);
 });
 
