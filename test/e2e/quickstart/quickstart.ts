@@ -2,15 +2,18 @@
  * Follows `docs/start/quickstart.md` word for word, as a person at three terminals would. `run.ts` starts it in
  * namespaces where the page's ports are free and no other process is visible.
  *
- * Each code block names its terminal. Long-running commands (`pico serve`, `pico tail -f`) may print log lines between the expected
- * ones. All other output must match exactly, except that of `pico doctor` and the build, which depends on the machine.
+ * Each code block names its terminal, or the file to save it as. Long-running commands (`pico serve`, the worker) may print other lines
+ * between the expected ones. All other output must match exactly, except that of `pico doctor` and npm, which depends on the machine.
  */
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Terminal } from "./terminal.ts";
 
 interface Block {
-  readonly kind: "sh" | "text";
-  readonly terminal: string;
+  /** `sh` is typed, `text` is expected output, and `js` is saved. */
+  readonly kind: string;
+  /** A terminal's name or, for `js`, a file's. */
+  readonly target: string;
   readonly text: string;
   /** The block's line number in the page. */
   readonly line: number;
@@ -39,27 +42,28 @@ async function followPage(): Promise<number> {
 
 function blocksOf(text: string): Block[] {
   const blocks: Block[] = [];
-  for (const match of text.matchAll(/^```(sh|text) (terminal-\d)\n([\s\S]*?)^```$/gm)) {
-    const [, kind, terminal = "", body = ""] = match;
-    blocks.push({ kind: kind === "sh" ? "sh" : "text", terminal, text: body, line: text.slice(0, match.index).split("\n").length });
+  for (const match of text.matchAll(/^```(sh|text|js) (terminal-\d|\w+\.mjs)\n([\s\S]*?)^```$/gm)) {
+    const [, kind = "", target = "", body = ""] = match;
+    blocks.push({ kind, target, text: body, line: text.slice(0, match.index).split("\n").length });
   }
-  if (blocks.length !== text.match(/^```\w/gm)?.length) throw new Error("a block of the page names no terminal");
+  if (blocks.length !== text.match(/^```\w/gm)?.length) throw new Error("a block of the page names no terminal or file");
   return blocks;
 }
 
 async function follow(block: Block): Promise<void> {
-  const terminal = terminalOf(block.terminal);
+  if (block.kind === "js") return writeFile(join(home, "pico-quickstart", block.target), block.text);
+  if (block.text.includes("kcat") && Bun.which("kcat") === null && process.env.CI === undefined) {
+    return console.log(`line ${block.line} of the page: skipped, because kcat is not installed`);
+  }
+  const terminal = terminalOf(block.target);
   const lines = block.text.trimEnd().split("\n");
   if (block.kind === "text") return terminal.waitForLines(lines);
   const expected = lines.filter((line) => OUTPUT_MARK.test(line)).map((line) => line.replace(OUTPUT_MARK, ""));
   const commands = lines.filter((line) => !OUTPUT_MARK.test(line)).join("\n");
-  if (/^pico serve/m.test(commands)) {
+  if (/^(pico serve|node )/m.test(commands)) {
     terminal.type(commands);
     await terminal.waitForLines(expected);
-  } else if (/^pico tail -f/m.test(commands)) {
-    terminal.type(commands);
-    await untilFollowed();
-  } else if (/^(pico doctor|\.\/compile\.sh)/m.test(commands)) {
+  } else if (/^(pico doctor|npm )/m.test(commands)) {
     // Their output depends on the machine, so only the exit codes are checked.
     for (const command of commands.split("\n")) {
       const printed = await terminal.run(`${command}\necho "$?"`);
@@ -70,30 +74,16 @@ async function follow(block: Block): Promise<void> {
   }
 }
 
-/** Waits until the node reports a live reader. A person types slowly enough not to need this. */
-async function untilFollowed(): Promise<void> {
-  for (let tries = 0; tries < 3000; tries++) {
-    const response = await fetch("http://127.0.0.1:9090/admin/activity");
-    if (!response.ok) throw new Error(`/admin/activity returned ${response.status}: ${await response.text()}`);
-    const { readers } = (await response.json()) as { readers: { longPoll: number; sse: number } };
-    if (readers.longPoll + readers.sse > 0) return;
-    await Bun.sleep(20);
-  }
-  throw new Error("timed out waiting for a live reader");
-}
-
 function terminalOf(name: string): Terminal {
   let terminal = terminals.get(name);
   if (terminal === undefined) {
-    const path = `${join(root, "dist")}:${process.env.PATH ?? ""}`;
-    terminal = new Terminal({ HOME: home, PATH: path, LANG: "C.UTF-8" }, root);
+    terminal = new Terminal({ HOME: home, PATH: process.env.PATH ?? "", LANG: "C.UTF-8" }, root);
     terminals.set(name, terminal);
   }
   return terminal;
 }
 
 function expectOutput(block: Block, actual: readonly string[], expected: readonly string[]): void {
-  const comparable = (lines: readonly string[]) => lines.map((line) => line.replaceAll(/"timestamp":\d{13}/g, '"timestamp":0')).join("\n");
-  if (comparable(actual) === comparable(expected)) return;
-  throw new Error(`line ${block.line} of the page says\n${expected.join("\n")}\nbut ${block.terminal} printed\n${actual.join("\n")}`);
+  if (actual.join("\n") === expected.join("\n")) return;
+  throw new Error(`line ${block.line} of the page says\n${expected.join("\n")}\nbut ${block.target} printed\n${actual.join("\n")}`);
 }
