@@ -72,6 +72,8 @@ export const KAFKA_SESSION_MS_MAX = 1_800_000;
 /** Groups per node that have members, or had a request in the last minute. */
 export const GROUPS_IN_MEMORY_MAX = 100_000;
 
+/** Part of the command version, because `apply` uses it. */
+export const FILES_INTERVAL_MS_DEFAULT = 300_000;
 export const FILES_INTERVAL_MS_MIN = 1000;
 /** A file ends at midnight anyway. */
 export const FILES_INTERVAL_MS_MAX = 86_400_000;

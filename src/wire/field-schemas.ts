@@ -2,7 +2,7 @@
 import { Type } from "@sinclair/typebox";
 import { CONTENT_TYPE_BYTES_MAX, PRODUCER_ID_BYTES_MAX, STREAM_SEQ_BYTES_MAX } from "../lib/limits.ts";
 
-const U64_OR_EMPTY = "^(0|[1-9][0-9]{0,19})?$";
+export const U64_OR_EMPTY = "^(0|[1-9][0-9]{0,19})?$";
 
 /** A u64. An empty value counts as absent. */
 export const U64Field = (title: string) =>
@@ -13,15 +13,6 @@ export const RequiredU64Field = (title: string) =>
   Type.Optional(
     Type.String({ pattern: "^(0|[1-9][0-9]{0,19})$", description: `a whole number from 0 to 2^64-1 in plain digits`, title: title }),
   );
-
-export const RETENTION_LIMIT_DESCRIPTION = "a whole number from 0 to 2^53-1";
-
-/** An empty value counts as absent. */
-const RetentionField = (title: string) =>
-  Type.Optional(Type.String({ pattern: U64_OR_EMPTY, description: `${RETENTION_LIMIT_DESCRIPTION} in plain digits`, title }));
-
-export const RetentionMsField = RetentionField("Trims records that are older than this many milliseconds.");
-export const RetentionBytesField = RetentionField("Trims all but the newest records that hold this many bytes.");
 
 /** Rejects control characters, as RFC 9110 does, because the value is echoed in responses. */
 export const ContentTypeField = Type.Optional(

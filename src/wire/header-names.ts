@@ -5,6 +5,7 @@
 import { OCTET_STREAM } from "../lib/mime.ts";
 
 export const PICO_HEADERS = {
+  prefix: "pico-",
   startSeq: "pico-start-seq",
   nextSeq: "pico-next-seq",
   timestamp: "pico-timestamp",
@@ -13,8 +14,6 @@ export const PICO_HEADERS = {
   closed: "pico-closed",
   ttl: "pico-ttl",
   expiresAt: "pico-expires-at",
-  retentionMs: "pico-retention-ms",
-  retentionBytes: "pico-retention-bytes",
   files: "pico-files",
   partitions: "pico-partitions",
   segments: "pico-segments",
@@ -36,14 +35,13 @@ export const PICO_HEADERS = {
 } as const;
 
 export const DURABLE_STREAMS_HEADERS = {
+  prefix: "stream-",
   nextOffset: "stream-next-offset",
   cursor: "stream-cursor",
   upToDate: "stream-up-to-date",
   closed: "stream-closed",
   ttl: "stream-ttl",
   expiresAt: "stream-expires-at",
-  retentionMs: "stream-retention-ms",
-  retentionBytes: "stream-retention-bytes",
   files: "stream-files",
   partitions: "stream-partitions",
   segments: "stream-segments",
@@ -62,6 +60,13 @@ export const DURABLE_STREAMS_HEADERS = {
   expectedSeq: "producer-expected-seq",
   receivedSeq: "producer-received-seq",
 } as const;
+
+export type ProtocolHeaders = typeof PICO_HEADERS | typeof DURABLE_STREAMS_HEADERS;
+
+/** Returns the name of a header that `stream-settings.ts` declares. */
+export function settingHeader({ prefix }: ProtocolHeaders, { header }: { readonly header: { readonly name: string } }): string {
+  return prefix + header.name.toLowerCase();
+}
 
 /** In both protocols, requests a read from data objects, whichever node owns the stream. */
 export const COMMITTED_READ_HEADER = "pico-read";

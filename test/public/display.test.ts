@@ -7,6 +7,7 @@ const { indentJson, formatBody, previewOf, sizeOf } = await import(join(app, "re
 const { formatAge, formatBytes, formatCompact, formatTtl, formatPercent, formatDuration } = await import(join(app, "format.js"));
 const { scrubSummary } = await import(join(app, "scrub-summary.js"));
 const { historyOf, stateOf } = await import(join(app, "overview/cluster-tables.js"));
+const { settingRows } = await import(join(app, "pages/settings-panel.js"));
 const { objectCount } = await import(join(app, "pages/stream.js"));
 const { encodeName, parseOffset, parseRoute, streamHref } = await import(join(app, "routes.js"));
 const { nodeState } = await import(join(app, "status-bar.js"));
@@ -174,4 +175,17 @@ describe("the state of the node", () => {
       expect(nodeState({ link: "live", ready, lastDataAtMs: 0 })).toEqual({ state: "warn", short, long });
     });
   }
+});
+
+test("the Settings panel lists the settings that have a value and no panel of their own", () => {
+  const known = { kafkaTopic: "a", contentType: "a/b", partitions: 1, retentionMs: 1, minSegments: 1, splitAfterMs: 1, filesStatus: {} };
+  expect(settingRows(known)).toEqual([]);
+  expect(
+    settingRows({ ...known, cleanupPolicy: "compact", compactionLagMs: 60_000, quotaBytes: 2048, attemptsMax: 5, unset: null }),
+  ).toEqual([
+    ["Cleanup policy", "compact"],
+    ["Compaction lag", formatDuration(60_000)],
+    ["Quota", formatBytes(2048)],
+    ["Attempts max", "5"],
+  ]);
 });

@@ -6,17 +6,20 @@ import { readConfig } from "../topic/api.js";
 import { makeCommandBox } from "./command-box.js";
 import { definitionList, panel } from "./details-view.js";
 import { duckDbQuery } from "./duckdb-query.js";
+import { makeSettingsPanel } from "./settings-panel.js";
 
 const FORMAT_NAMES = { parquet: "Parquet", jsonl: "JSON Lines" };
 
-/** The panel is first in `container` while files are on, and absent otherwise. */
+/** The panel is first in `container` while files are on, and absent otherwise. Also feeds the Settings panel. */
 export function showFilesPanel(container, { name, stream, signal }) {
   const facts = element("div");
   const problem = element("p", { class: "form-problem", role: "alert" });
   const warning = element("p", { class: "hint" });
   const query = element("div");
   const root = panel("Files", [facts, problem, warning, query], "files-panel");
+  const showSettings = makeSettingsPanel(container);
   const show = (config) => {
+    showSettings(config);
     const { files, filesStatus } = config;
     if (filesStatus === undefined) return root.remove();
     renderWhenChanged(facts, config, () => [definitionList(properties(config))]);

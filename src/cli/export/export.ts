@@ -19,7 +19,7 @@ import { unsupported } from "../framework/format-error.ts";
 import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
-import { warnAboutDefaultType } from "../streams/files-flags.ts";
+import { warnAboutDefaultType } from "../streams/default-type-warning.ts";
 import { checkOutsideFilesRoot } from "./files-root.ts";
 import { RANGE_FLAGS, readRange, streamPages, topicPages } from "./record-range.ts";
 import { SegmentFiles } from "./segment-files.ts";

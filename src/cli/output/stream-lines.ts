@@ -3,8 +3,9 @@ import type { Retention } from "../../client/core/stream-handle.ts";
 import type { TopicShape } from "../../client/topic/settings.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatTimestamp } from "../../wire/rfc3339.ts";
+import { byName } from "../../wire/setting.ts";
+import { HEADER_SETTINGS } from "../../wire/stream-settings.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
-import { formatDuration, formatSize } from "../framework/quantities.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";
 
 /** A position is null if the responding node does not know it. */
@@ -27,19 +28,13 @@ export function printLines(self: ProgramProcess, lines: readonly string[]): Prom
 
 /** The line of `head --json` and `ls --json`. */
 export function encodeStreamJson(stream: StreamSummary): string {
-  const { name, start, next, isClosed, contentType, ttlSeconds, expiresAtMs, retentionMs, retentionBytes } = stream;
+  const { name, start, next, isClosed, contentType, ttlSeconds, expiresAtMs } = stream;
   const expiresAt = expiresAtMs === null ? null : formatTimestamp(expiresAtMs);
-  const fields = { name, start, next, closed: isClosed, contentType, ttlSeconds, expiresAt, retentionMs, retentionBytes };
-  return JSON.stringify({ ...fields, ...stream.topic });
+  const fields = { name, start, next, closed: isClosed, contentType, ttlSeconds, expiresAt };
+  return JSON.stringify({ ...fields, ...byName(HEADER_SETTINGS, (setting) => Reflect.get(stream, setting.name)), ...stream.topic });
 }
 
 /** `partitions=8` or `segments=1..64`, like the flags of `pico create`. */
 export function describeShape({ partitions, minSegments, maxSegments }: TopicShape): string {
   return partitions === null ? `segments=${minSegments}..${maxSegments}` : `partitions=${partitions}`;
-}
-
-/** Uses the names and values of the flags that set the limits. */
-export function describeRetention({ retentionMs, retentionBytes }: Retention): string {
-  const age = retentionMs === null ? "none" : formatDuration(retentionMs);
-  return `retention=${age} retention-bytes=${retentionBytes === null ? "none" : formatSize(retentionBytes)}`;
 }

@@ -1,17 +1,20 @@
 /** `pico create`: creates a stream if it does not exist. */
 import { PicoError } from "../../lib/errors.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
+import { byName, type Setting } from "../../wire/setting.ts";
+import { COMMON_SETTINGS, FILES_SETTINGS } from "../../wire/stream-settings.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
 import { openStream, openTopic } from "../connection/open-stream.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { invalidFlagValue } from "../framework/flag-values.ts";
 import { readSeconds } from "../framework/quantities.ts";
-import { filesFlags, readFilesFlags, warnAboutDefaultType } from "./files-flags.ts";
-import { readRetentionFlags, retentionFlags } from "./retention-flags.ts";
+import { readSettingFlags, settingFlags } from "../framework/setting-flags.ts";
+import { warnAboutDefaultType } from "./default-type-warning.ts";
 import { readShapeFlags, shapeFlags } from "./shape-flags.ts";
 
 const CONTENT_TYPE_DEFAULT = "application/octet-stream";
+const CREATE_SETTINGS = [...COMMON_SETTINGS, ...FILES_SETTINGS];
 
 export const CREATE_COMMAND: CommandDefinition = {
   name: "create",
@@ -30,8 +33,7 @@ export const CREATE_COMMAND: CommandDefinition = {
     ...shapeFlags("create a topic with this many partitions", "create a topic that splits and merges within these bounds"),
     defineCallFlag("--content-type", "TYPE", "content type of the stream's data", CONTENT_TYPE_DEFAULT),
     defineCallFlag("--ttl", "DURATION", "delete the stream after this long without a read or append: seconds, or as in 1h", "never"),
-    ...retentionFlags("none"),
-    ...filesFlags("off", "5m"),
+    ...settingFlags(CREATE_SETTINGS),
   ],
   isClient: true,
   examples: [
@@ -45,19 +47,18 @@ export const CREATE_COMMAND: CommandDefinition = {
   async run({ operands: [name = ""], values, self }) {
     const contentType = values.text("--content-type")?.text ?? CONTENT_TYPE_DEFAULT;
     const ttlSeconds = readSeconds(values, "--ttl", OFFSET_MAX);
-    const { retentionMs = null, retentionBytes = null } = readRetentionFlags(values);
-    const { files = null, filesIntervalMs } = readFilesFlags(values);
-    const interval = values.text("--files-interval");
-    if (interval !== null && files === null)
-      throw invalidFlagValue(interval, "applies only to files; add --files parquet or --files jsonl");
+    const given = readSettingFlags(CREATE_SETTINGS, values);
+    const hasFiles = (given.files ?? null) !== null;
+    for (const { name: field, flag } of FILES_SETTINGS) {
+      const stray = hasFiles || field === "files" || flag === undefined ? null : values.text(flag.name);
+      if (stray !== null) throw invalidFlagValue(stray, "applies only to files; add --files parquet or --files jsonl");
+    }
     const settings = await readClientSettings(values, self);
     const shape = readShapeFlags(values);
-    const common = {
-      contentType,
-      ...(retentionMs === null ? {} : { retentionMs }),
-      ...(retentionBytes === null ? {} : { retentionBytes }),
-      ...(files === null ? {} : { files }),
-    };
+    // A create takes only the settings that have a header. The others are changed afterwards.
+    const isInCreate = (setting: Setting) => setting.header !== undefined || setting.name === "files";
+    const common = { contentType, ...byName(CREATE_SETTINGS.filter(isInCreate), (setting) => given[setting.name] ?? undefined) };
+    const later = byName(CREATE_SETTINGS, (setting) => (isInCreate(setting) ? undefined : given[setting.name]));
     const isTopic = shape !== null && !("partitions" in shape && shape.partitions === 1);
     if (isTopic && ttlSeconds !== null) {
       throw new PicoError("settings", "--ttl does not apply to topics; use --retention to limit the age of records", { flag: "--ttl" });
@@ -65,8 +66,8 @@ export const CREATE_COMMAND: CommandDefinition = {
     const isNew = isTopic
       ? (await openTopic(settings, name).create({ ...common, ...shape })).isNew
       : await openStream(settings, name, null).create({ ...common, ...(ttlSeconds === null ? {} : { ttlSeconds }) });
-    if (filesIntervalMs !== undefined) await openTopic(settings, name).updateSettings({ filesIntervalMs });
-    if (files !== null && values.text("--content-type") === null) warnAboutDefaultType(self, name);
+    if (Object.keys(later).length > 0) await openTopic(settings, name).updateSettings(later);
+    if (hasFiles && values.text("--content-type") === null) warnAboutDefaultType(self, name);
     self.errors.write(`created=${isNew}\n`);
     return 0;
   },

@@ -2,13 +2,15 @@
 import { isStreamError } from "../../client/core/stream-error.ts";
 import { normalizeName, type PartSelector } from "../../client/core/stream-path.ts";
 import type { TopicHandle } from "../../client/topic/handle.ts";
+import { HEADER_SETTINGS } from "../../wire/stream-settings.ts";
 import { type ClientSettings, readClientSettings } from "../connection/client-flags.ts";
 import { openStream, openTopic } from "../connection/open-stream.ts";
 import { isTopicError } from "../connection/topic-detection.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { describeSettings, sectionsInUse } from "../framework/setting-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
-import { describeRetention, describeShape, encodeStreamJson, printLines, type StreamSummary } from "../output/stream-lines.ts";
+import { describeShape, encodeStreamJson, printLines, type StreamSummary } from "../output/stream-lines.ts";
 import { PART_FLAGS, readPart } from "./part-flags.ts";
 
 export const HEAD_COMMAND: CommandDefinition = {
@@ -66,7 +68,6 @@ async function summarize(settings: ClientSettings, name: string, part: PartSelec
 function describe(info: StreamSummary): string {
   const { start, next, isClosed, contentType, topic } = info;
   const extent = topic === undefined ? `start=${start} next=${next}` : describeShape(topic);
-  const hasRetention = info.retentionMs !== null || info.retentionBytes !== null;
   const line = `${extent} closed=${isClosed} type=${contentType === "" ? "-" : contentType}`;
-  return hasRetention ? `${line} ${describeRetention(info)}` : line;
+  return [line, ...describeSettings(sectionsInUse(HEADER_SETTINGS, info), info)].join(" ");
 }

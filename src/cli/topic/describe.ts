@@ -8,7 +8,7 @@ import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-def
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { decisionTable, layoutJson, type SegmentExtent, segmentTable } from "./layout-lines.ts";
-import { settingsJson, settingsLines } from "./settings-lines.ts";
+import { describeCommon, settingsJson, settingsLines } from "./settings-lines.ts";
 
 const EXTENT_REQUESTS_MAX = 8;
 /** The command must stay useful while an owner does not respond. */
@@ -18,8 +18,8 @@ export const TOPIC_DESCRIBE_COMMAND: CommandDefinition = {
   name: "describe",
   summary: "print the settings, and each segment with its key range, owner and load",
   description: [
-    'Prints the settings, for example "name=/orders partitions=8 retention=7d retention-bytes=none". While files are on, their format, ' +
-      "number, lag in records, location and any error follow. For a plain stream, that is all.",
+    `Prints the settings, for example "name=/orders partitions=8 ${describeCommon({ retentionMs: 7 * 86_400_000 })}". While files are on, ` +
+      "their format, number, lag in records, location and any error follow. For a plain stream, that is all.",
     "For a topic, a table follows with each partition or active segment: its share of the keys, the node that owns it, its recent " +
       'appends per second, and its first and next sequence numbers. A "-" is unknown. The latest splits and merges come last, with ' +
       "their reasons, including those that were skipped.",

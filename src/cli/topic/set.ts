@@ -1,33 +1,19 @@
 /** `pico topic set`: changes a topic's settings. */
-import type { TopicPolicy, TopicSettingsChanges } from "../../client/topic/settings.ts";
+import type { TopicSettingsChanges } from "../../client/topic/settings.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { isDefaultType } from "../../lib/mime.ts";
+import { COMMON_SETTINGS, FILES_SETTINGS, SCALING_SETTINGS, SETTINGS } from "../../wire/stream-settings.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
 import { openTopic } from "../connection/open-stream.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
-import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
-import { parseDuration, parseSize } from "../framework/quantities.ts";
+import type { FlagValues } from "../framework/flag-values.ts";
+import { readSettingFlags, settingFlags } from "../framework/setting-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { printLines } from "../output/stream-lines.ts";
-import { filesFlags, readFilesFlags, warnAboutDefaultType } from "../streams/files-flags.ts";
-import { readRetentionFlags, retentionFlags } from "../streams/retention-flags.ts";
+import { warnAboutDefaultType } from "../streams/default-type-warning.ts";
 import { readShapeFlags, shapeFlags } from "../streams/shape-flags.ts";
 import { settingsJson, settingsLines } from "./settings-lines.ts";
-
-/** How each kind of value is parsed, and what to write instead of an invalid one. */
-const QUANTITIES = {
-  NUMBER: { parse: parseCount, remedy: "is not a rate; use a whole number above 0, such as 5000" },
-  SIZE: { parse: parseSize, remedy: "is not a size; use bytes or a number with a unit, such as 500KB or 10MiB" },
-  DURATION: { parse: parseDuration, remedy: "is not a duration; use a number with ms, s, m, h, d or w, such as 30s" },
-} as const;
-
-const POLICY_FLAGS: readonly (readonly [flag: string, member: keyof TopicPolicy, value: keyof typeof QUANTITIES, help: string])[] = [
-  ["--split-records", "splitRecordsPerSec", "NUMBER", "split a segment that takes more records per second than this"],
-  ["--split-bytes", "splitBytesPerSec", "SIZE", "split a segment that takes more than this per second, such as 10MiB"],
-  ["--split-after", "splitAfterMs", "DURATION", "how long the load must stay high before a split, such as 10s"],
-  ["--merge-after", "mergeAfterMs", "DURATION", "how long the load must stay low before a merge, such as 5m"],
-];
 
 export const TOPIC_SET_COMMAND: CommandDefinition = {
   name: "set",
@@ -44,11 +30,11 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
   ],
   operands: [STREAM_OPERAND],
   flags: [
-    ...retentionFlags("unchanged"),
+    ...settingFlags(COMMON_SETTINGS, "unchanged"),
     defineCallFlag("--content-type", "TYPE", "replace the default content type, such as with application/json", "unchanged"),
-    ...filesFlags("unchanged", "unchanged"),
+    ...settingFlags(FILES_SETTINGS, "unchanged"),
     ...shapeFlags("grow to this many partitions", "split and merge within these bounds"),
-    ...POLICY_FLAGS.map(([flag, , value, help]) => defineCallFlag(flag, value, help, null)),
+    ...settingFlags(SCALING_SETTINGS, null),
     defineCallFlag("--json", null, "print the settings as a JSON object", null),
   ],
   isClient: true,
@@ -62,12 +48,10 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
   ],
   async run({ operands: [name = ""], values, self }) {
     const contentType = values.text("--content-type")?.text;
-    const changes = {
+    const changes: TopicSettingsChanges = {
       ...(contentType === undefined ? {} : { contentType }),
-      ...readRetentionFlags(values),
-      ...readFilesFlags(values),
+      ...readSettingFlags(SETTINGS, values),
       ...readShapeChanges(values),
-      ...readPolicyFlags(values),
     };
     if (Object.keys(changes).length === 0) {
       const remedy = "pass --retention or --retention-bytes, or another flag from pico topic set --help";
@@ -87,21 +71,4 @@ function readShapeChanges(values: FlagValues): TopicSettingsChanges {
   const shape = readShapeFlags(values);
   if (shape === null) return {};
   return "segments" in shape ? { minSegments: shape.segments.min, maxSegments: shape.segments.max } : shape;
-}
-
-function readPolicyFlags(values: FlagValues): Partial<TopicPolicy> {
-  const changes: Partial<Record<keyof TopicPolicy, number | null>> = {};
-  for (const [flag, member, quantity] of POLICY_FLAGS) {
-    const given = values.text(flag);
-    if (given === null) continue;
-    const { parse, remedy } = QUANTITIES[quantity];
-    const value = parse(given.text);
-    if (value === null && given.text !== "default") throw invalidFlagValue(given, `${remedy}, or default`);
-    changes[member] = value;
-  }
-  return changes;
-}
-
-function parseCount(text: string): number | null {
-  return /^[1-9]\d{0,14}$/.test(text) ? Number(text) : null;
 }

@@ -1,30 +1,32 @@
 /** A topic's settings as `pico topic describe` and `pico topic set` print them. */
 import type { FilesSettings } from "../../client/core/files.ts";
 import type { TopicSettings } from "../../client/topic/settings.ts";
-import { formatDuration, formatSize } from "../framework/quantities.ts";
+import { byName } from "../../wire/setting.ts";
+import { COMMON_SETTINGS, type CommonValues, FILES_SETTINGS, SCALING_SETTINGS, SETTINGS } from "../../wire/stream-settings.ts";
+import { describeSettings, sectionsInUse } from "../framework/setting-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
-import { describeRetention, describeShape } from "../output/stream-lines.ts";
+import { describeShape } from "../output/stream-lines.ts";
 
 /** Uses the names and values of the flags that change the settings. */
 export function settingsLines(name: string, settings: TopicSettings): readonly string[] {
-  const first = `name=${name} ${describeShape(settings)} ${describeRetention(settings)}`;
-  if (settings.kind !== "elastic") return [first, ...filesLines(settings)];
-  const show = (value: number | null, format: (value: number) => string) => (value === null ? "default" : format(value));
-  const policy = [
-    `split-records=${show(settings.splitRecordsPerSec, String)}`,
-    `split-bytes=${show(settings.splitBytesPerSec, formatSize)}`,
-    `split-after=${show(settings.splitAfterMs, formatDuration)}`,
-    `merge-after=${show(settings.mergeAfterMs, formatDuration)}`,
-  ];
-  return [first, policy.join(" "), ...filesLines(settings)];
+  const policy = settings.kind === "elastic" ? [describeSettings(SCALING_SETTINGS, settings).join(" ")] : [];
+  return [`name=${name} ${describeShape(settings)} ${describeCommon(settings)}`, ...policy, ...filesLines(settings)];
+}
+
+/** Always shows retention, and the other sections if they are in use. */
+export function describeCommon(values: Partial<CommonValues>): string {
+  const inUse = sectionsInUse(COMMON_SETTINGS, values);
+  const shown = COMMON_SETTINGS.filter((setting) => setting.section === "retention" || inUse.includes(setting));
+  return describeSettings(shown, values).join(" ");
 }
 
 /** The location and the error have their own lines, because they may contain spaces. */
-function filesLines({ files, filesIntervalMs = 0, filesStatus }: FilesSettings): readonly string[] {
+function filesLines(settings: FilesSettings): readonly string[] {
+  const { filesStatus } = settings;
   if (filesStatus === undefined) return [];
   const { location, fileCount, lagRecords, error } = filesStatus;
   return [
-    `files=${files} files-interval=${formatDuration(filesIntervalMs)} files-written=${fileCount} files-lag=${lagRecords ?? "-"}`,
+    `${describeSettings(FILES_SETTINGS, settings).join(" ")} files-written=${fileCount} files-lag=${lagRecords ?? "-"}`,
     `files-location=${toPlainLine(location)}`,
     ...(error === null ? [] : [`files-error=${toPlainLine(error)}`]),
   ];
@@ -32,14 +34,6 @@ function filesLines({ files, filesIntervalMs = 0, filesStatus }: FilesSettings):
 
 /** Has the bounds and the policy only for an elastic topic. */
 export function settingsJson(name: string, settings: TopicSettings): Readonly<Record<string, unknown>> {
-  const { kind, contentType, partitions, retentionMs, retentionBytes, files, filesIntervalMs, filesStatus, ...elastic } = settings;
-  return {
-    name,
-    contentType,
-    partitions,
-    retentionMs,
-    retentionBytes,
-    ...(kind === "elastic" ? elastic : {}),
-    ...(files === undefined ? {} : { files, filesIntervalMs, filesStatus }),
-  };
+  const shown = SETTINGS.filter((setting) => settings.kind === "elastic" || !SCALING_SETTINGS.includes(setting));
+  return { name, ...byName(shown, (setting) => Reflect.get(settings, setting.name)), filesStatus: settings.filesStatus };
 }

@@ -24,15 +24,14 @@ import type {
 import { StreamIdentity } from "../core/stream-identity.ts";
 import { assertWholeStream, normalizeName, type PartSelector, partPathOf, pathOf } from "../core/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
-import { checkFileFormat } from "../http/files-members.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
 import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireText } from "../http/headers.ts";
 import {
-  checkRetentionApplied,
+  checkSettingsApplied,
   getSettings,
   patchSettings,
-  readRetention,
-  retentionHeaders,
+  readSettingHeaders,
+  settingHeaders,
   toStreamSettings,
 } from "../http/stream-settings.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
@@ -137,8 +136,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
         "content-type": contentType,
         [NAMES.ttl]: options.ttlSeconds?.toString(),
         [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatTimestamp(options.expiresAt.getTime()),
-        ...retentionHeaders(NAMES, options),
-        [NAMES.files]: checkFileFormat(options.files),
+        ...settingHeaders(NAMES, options),
         [NAMES.closed]: options.close === true ? "true" : undefined,
         [NAMES.forkedFrom]: fork === undefined ? undefined : this.#transport.prefix + pathOf(normalizeName(fork.from)),
         [NAMES.forkOffset]: fork?.offset,
@@ -150,7 +148,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
     });
     const state = readOutcome(() => readState(response));
     this.#contentType = state.contentType;
-    checkRetentionApplied(this.name, options, state);
+    checkSettingsApplied(this.name, options, state);
     await checkFilesApplied(this.#transport, { name: this.name, path: this.#path }, options);
     return { isNew: response.status === 201, ...state };
   }
@@ -393,7 +391,7 @@ function readState({ headers }: HttpResponse): StreamState<string> {
     isClosed: readFlag(headers, NAMES.closed),
     ttlSeconds: readSeconds(headers, NAMES.ttl),
     expiresAtMs: readInstant(headers, NAMES.expiresAt),
-    ...readRetention(NAMES, headers),
+    ...readSettingHeaders(NAMES, headers),
   };
 }
 

@@ -3,7 +3,7 @@ import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
 import { isObject, parseJson } from "../core/values.ts";
-import { checkFileFormat, readFilesSettings } from "./files-members.ts";
+import { readFilesSettings } from "./setting-fields.ts";
 import { getSettings, requestSettings } from "./stream-settings.ts";
 import type { Transport } from "./transport.ts";
 
@@ -13,7 +13,7 @@ export async function checkFilesApplied(
   { name, path }: { readonly name: string; readonly path: string },
   { files, signal }: FilesCreateOptions & CallOptions,
 ): Promise<void> {
-  if (checkFileFormat(files) === undefined) return;
+  if (!files) return;
   try {
     if ((await getSettings(transport, path, signal)).files !== undefined) return;
   } catch (error) {

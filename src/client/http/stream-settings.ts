@@ -1,33 +1,42 @@
-/** Retention and `/_streams/{name}`, the same in both protocols except for the header names. */
+/** The headers of settings, and `/_streams/{name}`. Both are the same in both protocols, except for the header names. */
 import { utf8Encoder } from "../../lib/bytes.ts";
+import { type ProtocolHeaders, settingHeader } from "../../wire/header-names.ts";
+import { byName, isNumberType } from "../../wire/setting.ts";
+import { COMMON_SETTINGS, type CommonValues, HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
+import type { FilesCreateOptions } from "../core/files.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
-import type { ContentTypeSetting, CreateOptions, Retention, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
+import type { ContentTypeSetting, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
 import { assertWholeStream } from "../core/stream-path.ts";
 import { isObject, parseJson } from "../core/values.ts";
-import { checkFileFormat, readFilesSettings } from "./files-members.ts";
 import { readNumber, topicError } from "./headers.ts";
+import { checkSetting, readFilesSettings, readSetting, type SettingsDocument } from "./setting-fields.ts";
 import type { HttpRequest, HttpResponse, Transport } from "./transport.ts";
 
-const RETENTION_LIMITS = ["retentionMs", "retentionBytes"] as const;
+type CreateSettings = Partial<HeaderValues> & FilesCreateOptions;
 
-type RetentionHeaderNames = Readonly<Record<keyof Retention, string>>;
-
-export function retentionHeaders(names: RetentionHeaderNames, options: CreateOptions): Record<string, string | undefined> {
-  checkLimits({ retentionMs: options.retentionMs ?? null, retentionBytes: options.retentionBytes ?? null });
-  return { [names.retentionMs]: options.retentionMs?.toString(), [names.retentionBytes]: options.retentionBytes?.toString() };
+/** Returns the headers of a create. Throws `bad_request` for an invalid value. */
+export function settingHeaders(names: ProtocolHeaders, options: CreateSettings): Record<string, string | undefined> {
+  const entries = HEADER_SETTINGS.map((setting) => [
+    settingHeader(names, setting),
+    checkSetting(setting.name, Reflect.get(options, setting.name)),
+  ]);
+  return { ...Object.fromEntries(entries), [names.files]: checkSetting("files", options.files) };
 }
 
-export function readRetention(names: RetentionHeaderNames, headers: Headers): Retention {
-  return { retentionMs: readNumber(headers, names.retentionMs), retentionBytes: readNumber(headers, names.retentionBytes) };
+export function readSettingHeaders(names: ProtocolHeaders, headers: Headers): HeaderValues {
+  return byName(HEADER_SETTINGS, (setting) => {
+    const name = settingHeader(names, setting);
+    return (isNumberType(setting.type) ? readNumber(headers, name) : headers.get(name)) ?? setting.default;
+  }) as HeaderValues;
 }
 
-/** Throws `unsupported` if the response to a create shows that the server ignored the retention headers. */
-export function checkRetentionApplied(name: string, requested: CreateOptions, reported: Retention): void {
-  if (RETENTION_LIMITS.every((limit) => requested[limit] === undefined || reported[limit] !== null)) return;
-  throw new StreamError("unsupported", `the server does not support retention, so stream ${name} exists without it; upgrade the server`);
+/** Throws `unsupported` if the response to a create shows that the server ignored the header of a setting. */
+export function checkSettingsApplied(name: string, requested: CreateSettings, reported: HeaderValues): void {
+  for (const { name: field, section, default: fallback } of HEADER_SETTINGS) {
+    if ((Reflect.get(requested, field) ?? fallback) === fallback || Reflect.get(reported, field) !== fallback) continue;
+    throw new StreamError("unsupported", `the server does not support ${section}, so stream ${name} exists without it; upgrade the server`);
+  }
 }
-
-export type SettingsDocument = Readonly<Record<string, unknown>>;
 
 export async function getSettings(transport: Transport, path: string, signal: AbortSignal | undefined): Promise<SettingsDocument> {
   return readDocument(await requestSettings(transport, { method: "GET", path, isRepeatable: true, signal }));
@@ -40,9 +49,8 @@ export async function patchSettings(
   signal: AbortSignal | undefined,
 ): Promise<SettingsDocument> {
   // Settings that were read can be sent back, with their status.
-  const { contentType: _type, files, filesStatus: _status, ...limits }: SettingsDocument = { ...changes };
-  checkFileFormat(files);
-  checkLimits(limits);
+  const { contentType: _type, filesStatus: _status, ...checked }: SettingsDocument = { ...changes };
+  for (const [name, value] of Object.entries(checked)) checkSetting(name, value);
   const headers = { "content-type": "application/json" };
   const body = utf8Encoder.encode(JSON.stringify(changes));
   const response = await requestSettings(transport, { method: "PATCH", path, headers, body, isRepeatable: true, signal });
@@ -62,16 +70,6 @@ export async function requestSettings(transport: Transport, request: HttpRequest
   }
 }
 
-/** JSON turns NaN and Infinity into null, which would remove the limit. */
-function checkLimits(limits: SettingsDocument): void {
-  for (const [name, value] of Object.entries(limits)) {
-    if (value === null || value === undefined) continue;
-    if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) {
-      throw new StreamError("bad_request", `invalid ${name} ${value}: expected an integer from 0 to 2^53 - 1`);
-    }
-  }
-}
-
 function readDocument({ body }: HttpResponse): SettingsDocument {
   const document = parseJson(new TextDecoder().decode(body));
   if (isObject(document) && (typeof document.partitions === "number" || document.partitions === null)) return document;
@@ -80,21 +78,12 @@ function readDocument({ body }: HttpResponse): SettingsDocument {
 
 export function toStreamSettings(document: SettingsDocument): StreamSettings {
   if (typeof document.partitions !== "number") throw topicError();
-  return {
-    partitions: document.partitions,
-    ...readContentTypeSetting(document),
-    retentionMs: readLimit(document, "retentionMs"),
-    retentionBytes: readLimit(document, "retentionBytes"),
-    ...readFilesSettings(document),
-  };
+  return { partitions: document.partitions, ...readCommonSettings(document), ...readFilesSettings(document) };
 }
 
-export function readContentTypeSetting({ contentType }: SettingsDocument): ContentTypeSetting {
-  return typeof contentType === "string" ? { contentType } : {};
-}
-
-export function readLimit(document: SettingsDocument, name: string): number | null {
-  const value = document[name] ?? null;
-  if (value === null || typeof value === "number") return value;
-  throw malformed(`${name} of the stream's settings is not a number`);
+/** An older server does not report the content type, nor the settings that it lacks. Those have their defaults. */
+export function readCommonSettings(document: SettingsDocument): ContentTypeSetting & CommonValues {
+  const { contentType } = document;
+  const values = byName(COMMON_SETTINGS, (setting) => readSetting(document, setting) ?? setting.default) as CommonValues;
+  return typeof contentType === "string" ? { contentType, ...values } : values;
 }

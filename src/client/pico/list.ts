@@ -1,5 +1,7 @@
 /** Parses the Pico protocol's list of streams. */
 import { parseTimestamp } from "../../wire/rfc3339.ts";
+import { byName, isNumberType, listField } from "../../wire/setting.ts";
+import { HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { Retention } from "../core/stream-handle.ts";
 import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
@@ -43,12 +45,19 @@ function readItem(item: unknown): PicoListItem {
     // A TTL may be any u64. Rounding one above 2^53 seconds is harmless.
     ttlSeconds: typeof item.ttl === "number" ? item.ttl : null,
     expiresAtMs: typeof item.expires_at === "string" ? parseTimestamp(item.expires_at) : null,
-    retentionMs: item.retention_ms === undefined ? null : readInteger(item, "retention_ms"),
-    retentionBytes: item.retention_bytes === undefined ? null : readInteger(item, "retention_bytes"),
+    ...readSettings(item),
     start: item.start_seq === undefined ? null : readInteger(item, "start_seq"),
     tail: item.next_seq === undefined ? null : readInteger(item, "next_seq"),
     ...readTopic(item),
   };
+}
+
+function readSettings(item: Readonly<Record<string, unknown>>): HeaderValues {
+  return byName(HEADER_SETTINGS, (setting) => {
+    const field = listField(setting);
+    if (item[field] === undefined) return setting.default;
+    return isNumberType(setting.type) ? readInteger(item, field) : String(item[field]);
+  }) as HeaderValues;
 }
 
 function readTopic(item: Readonly<Record<string, unknown>>): Pick<PicoListItem, "topic"> {

@@ -24,15 +24,14 @@ import type {
 import { StreamIdentity } from "../core/stream-identity.ts";
 import { assertWholeStream, type PartSelector, partPathOf } from "../core/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
-import { checkFileFormat } from "../http/files-members.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
 import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireNumber } from "../http/headers.ts";
 import {
-  checkRetentionApplied,
+  checkSettingsApplied,
   getSettings,
   patchSettings,
-  readRetention,
-  retentionHeaders,
+  readSettingHeaders,
+  settingHeaders,
   toStreamSettings,
 } from "../http/stream-settings.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
@@ -140,8 +139,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
         "content-type": options.contentType ?? "application/octet-stream",
         [NAMES.ttl]: options.ttlSeconds?.toString(),
         [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatTimestamp(options.expiresAt.getTime()),
-        ...retentionHeaders(NAMES, options),
-        [NAMES.files]: checkFileFormat(options.files),
+        ...settingHeaders(NAMES, options),
         [NAMES.closed]: options.close === true ? "true" : undefined,
       },
       body: initialBody(options),
@@ -149,7 +147,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
       signal: options.signal,
     });
     const state = readOutcome(() => readState(response));
-    checkRetentionApplied(this.name, options, state);
+    checkSettingsApplied(this.name, options, state);
     await checkFilesApplied(this.#transport, { name: this.name, path: this.#path }, options);
     return { isNew: response.status === 201, ...state };
   }
@@ -397,7 +395,7 @@ function readState({ headers }: HttpResponse): PicoStreamState {
     isClosed: readFlag(headers, NAMES.closed),
     ttlSeconds: readSeconds(headers, NAMES.ttl),
     expiresAtMs: readInstant(headers, NAMES.expiresAt),
-    ...readRetention(NAMES, headers),
+    ...readSettingHeaders(NAMES, headers),
   };
 }
 

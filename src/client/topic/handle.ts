@@ -1,6 +1,6 @@
 /** The operations on a whole topic that both listeners serve: everything except appends and reads. */
 import { utf8Encoder } from "../../lib/bytes.ts";
-import type { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../wire/header-names.ts";
+import type { ProtocolHeaders } from "../../wire/header-names.ts";
 import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
 import { rejectDataInOptions } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
@@ -8,15 +8,12 @@ import { isStreamError, malformed, readOutcome, StreamError } from "../core/stre
 import type { Retention } from "../core/stream-handle.ts";
 import { pathOf, withQuery } from "../core/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
-import { checkFileFormat } from "../http/files-members.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
 import { readFlag, readNumber, requireText } from "../http/headers.ts";
-import { checkRetentionApplied, getSettings, patchSettings, readRetention, retentionHeaders } from "../http/stream-settings.ts";
+import { checkSettingsApplied, getSettings, patchSettings, readSettingHeaders, settingHeaders } from "../http/stream-settings.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
 import { readLayout, type TopicLayout } from "./layout.ts";
 import { shapeOf, type TopicSettings, type TopicSettingsChanges, type TopicShape, toTopicSettings } from "./settings.ts";
-
-type HeaderNames = typeof PICO_HEADERS | typeof DURABLE_STREAMS_HEADERS;
 
 /** Give either `partitions` or `segments`. */
 export interface TopicCreateOptions extends CallOptions, FilesCreateOptions {
@@ -51,12 +48,12 @@ export interface TopicDescribeOptions extends CallOptions {
 
 export class TopicHandle {
   readonly #transport: Transport;
-  readonly #names: HeaderNames;
+  readonly #names: ProtocolHeaders;
   readonly #path: string;
 
   constructor(
     transport: Transport,
-    names: HeaderNames,
+    names: ProtocolHeaders,
     /** The topic's name, with a leading slash and without percent-encoding. */
     readonly name: string,
   ) {
@@ -80,15 +77,14 @@ export class TopicHandle {
       "content-type": options.contentType ?? "application/octet-stream",
       [this.#names.partitions]: partitions?.toString(),
       [this.#names.segments]: typeof segments === "object" ? `${segments.min}..${segments.max}` : segments?.toString(),
-      ...retentionHeaders(this.#names, options),
-      [this.#names.files]: checkFileFormat(options.files),
+      ...settingHeaders(this.#names, options),
     };
     const response = await this.#transport.request({ method: "PUT", path: this.#path, headers, isRepeatable: true, signal });
     const state = readOutcome(() => readState(this.#names, response.headers));
     if (state.kind === "stream" && partitions !== 1) {
       throw new StreamError("unsupported", `the server does not support topics, so ${this.name} exists as a stream; upgrade the server`);
     }
-    checkRetentionApplied(this.name, options, state);
+    checkSettingsApplied(this.name, options, state);
     await checkFilesApplied(this.#transport, { name: this.name, path: this.#path }, options);
     return { isNew: response.status === 201, ...state };
   }
@@ -194,7 +190,7 @@ export function layoutPath(topicPath: string, activeOnly: boolean): string {
   return withQuery(`/_sys/topics${topicPath}`, { state: activeOnly ? "active" : undefined });
 }
 
-function readState(names: HeaderNames, headers: Headers): TopicState {
+function readState(names: ProtocolHeaders, headers: Headers): TopicState {
   const version = readNumber(headers, names.topicVersion);
   // Throws if the listener speaks another protocol.
   if (version === null) requireText(headers, "nextSeq" in names ? names.nextSeq : names.nextOffset);
@@ -203,11 +199,11 @@ function readState(names: HeaderNames, headers: Headers): TopicState {
     contentType: headers.get("content-type") ?? "application/octet-stream",
     isClosed: readFlag(headers, names.closed),
     version,
-    ...readRetention(names, headers),
+    ...readSettingHeaders(names, headers),
   };
 }
 
-function readShape(names: HeaderNames, headers: Headers): TopicShape {
+function readShape(names: ProtocolHeaders, headers: Headers): TopicShape {
   const partitions = readNumber(headers, names.partitions);
   if (partitions !== null) return shapeOf(partitions, null, null);
   const [, min, max = min] = /^(\d+)(?:\.\.(\d+))?$/.exec(headers.get(names.segments) ?? "") ?? [];

@@ -1,8 +1,10 @@
 /** A topic's kind, size, retention and policy. */
+import { byName } from "../../wire/setting.ts";
+import { SCALING_SETTINGS, type SectionValues } from "../../wire/stream-settings.ts";
 import type { FilesChanges, FilesSettings } from "../core/files.ts";
 import type { ContentTypeSetting, Retention } from "../core/stream-handle.ts";
-import { readFilesSettings } from "../http/files-members.ts";
-import { readContentTypeSetting, readLimit, type SettingsDocument } from "../http/stream-settings.ts";
+import { readFilesSettings, readSetting, type SettingsDocument } from "../http/setting-fields.ts";
+import { readCommonSettings } from "../http/stream-settings.ts";
 
 /** A plain stream counts as a topic with one partition. */
 export type TopicKind = "elastic" | "partitioned" | "stream";
@@ -44,16 +46,12 @@ export function shapeOf(partitions: number | null, minSegments: number | null, m
 }
 
 export function toTopicSettings(document: SettingsDocument): TopicSettings {
-  const member = (name: keyof TopicSettings) => readLimit(document, name);
+  const scaling = byName(SCALING_SETTINGS, (setting) => readSetting(document, setting)) as SectionValues<"scaling">;
+  const partitions = typeof document.partitions === "number" ? document.partitions : null;
   return {
-    ...shapeOf(member("partitions"), member("minSegments"), member("maxSegments")),
-    ...readContentTypeSetting(document),
-    retentionMs: member("retentionMs"),
-    retentionBytes: member("retentionBytes"),
-    splitRecordsPerSec: member("splitRecordsPerSec"),
-    splitBytesPerSec: member("splitBytesPerSec"),
-    splitAfterMs: member("splitAfterMs"),
-    mergeAfterMs: member("mergeAfterMs"),
+    ...shapeOf(partitions, scaling.minSegments, scaling.maxSegments),
+    ...readCommonSettings(document),
+    ...scaling,
     ...readFilesSettings(document),
   };
 }

@@ -6,11 +6,12 @@
  *   they were trimmed while the export was off. So no record is in two files.
  * - Turning the export on never makes a record needed again that was not (`firstNeededOffset`).
  */
+import { FILES_INTERVAL_MS_DEFAULT } from "../../lib/limits.ts";
 import type { Outcome } from "../commands/command.ts";
 import type { FilesChange } from "../commands/file-commands.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { StreamEntry } from "../state/entries.ts";
-import { FILES_INTERVAL_MS_DEFAULT, type FileExport, newFileExport } from "../state/file-export.ts";
+import { type FileExport, newFileExport } from "../state/file-export.ts";
 import type { View } from "../state/view.ts";
 import type { ApplyContext } from "./context.ts";
 import { isRejection, ownedStream } from "./stream.ts";

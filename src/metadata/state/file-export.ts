@@ -4,9 +4,6 @@ import { readOptional, readText, writeOptional, writeText } from "../commands/fi
 import { readFileFormat, readFilePlan, writeFileFormat, writeFilePlan } from "../commands/file-command-format.ts";
 import type { FileFormat, FilePlan } from "../commands/file-commands.ts";
 
-/** Part of the command version, because `apply` uses it. */
-export const FILES_INTERVAL_MS_DEFAULT = 300_000;
-
 export interface FileExport {
   /** Null while the export is off. The rest is kept, so that turning it on again repeats no record. */
   readonly format: FileFormat | null;

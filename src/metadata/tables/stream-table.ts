@@ -8,7 +8,6 @@ import { assert } from "../../lib/assert.ts";
 import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { StreamSettings } from "../commands/command.ts";
-import { sameRetention } from "../commands/retention.ts";
 import type { StreamEntry } from "../state/entries.ts";
 import { NameIndex } from "./name-index.ts";
 import { StreamCounts } from "./stream-counts.ts";
@@ -109,9 +108,9 @@ export class StreamTable {
 
   /** Interns settings, because most streams use one of a few combinations. */
   #internSettings(settings: StreamSettings): StreamSettings {
-    if (this.#lastSettings !== null && sameSettings(this.#lastSettings, settings)) return this.#lastSettings;
-    const { ttlSeconds, expiresAtMs, retention, contentType } = settings;
-    const key = `${ttlSeconds} ${expiresAtMs} ${retention?.ms} ${retention?.bytes} ${contentType}`;
+    if (this.#lastSettings !== null && Bun.deepEquals(this.#lastSettings, settings)) return this.#lastSettings;
+    // The key covers every field, so that a new setting cannot be lost here. JSON cannot hold the TTL, which is a bigint.
+    const key = `${settings.ttlSeconds} ${JSON.stringify({ ...settings, ttlSeconds: null })}`;
     const shared = this.#sharedSettings.get(key);
     if (shared === undefined && this.#sharedSettings.size < SHARED_SETTINGS_MAX) this.#sharedSettings.set(key, settings);
     this.#lastSettings = shared ?? settings;
@@ -142,9 +141,4 @@ function expand(streamId: number, stored: StreamEntry | PlainStream): StreamEntr
     isDeleted: false,
     transfer: null,
   };
-}
-
-function sameSettings(left: StreamSettings, right: StreamSettings): boolean {
-  const isSameLifetime = left.ttlSeconds === right.ttlSeconds && left.expiresAtMs === right.expiresAtMs;
-  return isSameLifetime && left.contentType === right.contentType && sameRetention(left.retention, right.retention);
 }

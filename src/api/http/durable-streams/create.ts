@@ -8,7 +8,7 @@ import { toCount } from "../../../wire/integers.ts";
 import { parseTimestamp } from "../../../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../../../wire/schema-check.ts";
 import { encodeStreamPath, parseStreamReference } from "../../../wire/stream-name.ts";
-import { readRetentionHeaders } from "../pipeline/retention-headers.ts";
+import { readSettingHeaders } from "../pipeline/setting-headers.ts";
 import { parseIssuedOffset } from "../server/durable-streams-offset.ts";
 import { absoluteName, type Exchange, type HeaderRecord, reachedAt, requestedName } from "../server/exchange.ts";
 import { readU64 } from "../server/header-values.ts";
@@ -26,8 +26,8 @@ export async function createDurableStream(context: DurableStreamsContext, exchan
   let contentType = readContentType(headers, fork !== null);
   // Pass the type to the create too, so that a concurrent change cannot put the body into a stream of another type.
   if (contentType === null && fork !== null && body.length > 0) contentType = await forkType(context, name, fork.sourceName);
-  const retention = readRetentionHeaders(headers, NAMES);
-  const request = { name, contentType, ...readLifetime(headers), retention, isClosed: isFlagSet(headers[NAMES.closed]), fork };
+  const settings = readSettingHeaders(headers, NAMES);
+  const request = { name, contentType, ...readLifetime(headers), ...settings, isClosed: isFlagSet(headers[NAMES.closed]), fork };
   // The records get no variable here, which would keep them in memory while the create waits for the WAL.
   const { isNew, info } = await Promise.resolve(contentType === null ? [] : recordsOf(context, body, mimeOf(contentType))).then((records) =>
     createConditionally(context.service, headers, { ...request, records }),

@@ -3,18 +3,16 @@ import { closedAt } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { type Rejection, toRejection } from "../../../wire/error-table.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
-import { formatTimestamp } from "../../../wire/rfc3339.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { allowedMethods, preflightHeaders } from "../pipeline/preflight.ts";
-import { addRetentionHeaders } from "../pipeline/retention-headers.ts";
+import { addSettingHeaders, settingHeaderList } from "../pipeline/setting-headers.ts";
 import { padOffset } from "../server/etag.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { addCorsHeaders, type Body, buildAck, buildResponse, NO_STORE } from "../server/response.ts";
 
-const ALLOWED_HEADERS =
-  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Files, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Retention-Ms, Stream-Retention-Bytes, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read, Stream-Partitions, Stream-Segments";
-const EXPOSED_HEADERS =
-  "Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, Stream-Retention-Ms, Stream-Retention-Bytes, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, Stream-Partitions, Stream-Segments, Stream-Partition, Stream-Segment, Stream-Next-Segments, Stream-Topic-Version, etag, content-type, location, retry-after";
+const SETTING_HEADERS = settingHeaderList(DURABLE_STREAMS_HEADERS);
+const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Files, Stream-Seq, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read, Stream-Partitions, Stream-Segments`;
+const EXPOSED_HEADERS = `Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, Stream-Partitions, Stream-Segments, Stream-Partition, Stream-Segment, Stream-Next-Segments, Stream-Topic-Version, etag, content-type, location, retry-after`;
 
 export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
   return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
@@ -63,9 +61,7 @@ export function streamHeaders(info: StreamInfo): ResponseHeaders {
     "cache-control": NO_STORE,
     "Stream-Next-Offset": padOffset(info.nextOffset),
   };
-  if (info.settings.ttlSeconds !== null) head["Stream-TTL"] = String(info.settings.ttlSeconds);
-  if (info.settings.expiresAtMs !== null) head["Stream-Expires-At"] = formatTimestamp(info.settings.expiresAtMs);
-  addRetentionHeaders(head, info.settings.retention, DURABLE_STREAMS_HEADERS);
+  addSettingHeaders(head, info.settings, DURABLE_STREAMS_HEADERS);
   if (info.isClosed) head["Stream-Closed"] = "true";
   return head;
 }

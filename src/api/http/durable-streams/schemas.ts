@@ -5,8 +5,6 @@ import {
   FlagField,
   ProducerIdField,
   RequiredU64Field,
-  RetentionBytesField,
-  RetentionMsField,
   StreamSeqField,
   TextField,
   U64Field,
@@ -14,6 +12,7 @@ import {
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../../wire/header-names.ts";
 import { compileFields } from "../../../wire/schema-check.ts";
 import { RELATIVE_POSITION_FIELDS } from "../pipeline/relative-position.ts";
+import { settingFields } from "../pipeline/setting-headers.ts";
 import { ISSUED_OFFSET_PATTERN, READ_OFFSET_PATTERN } from "../server/durable-streams-offset.ts";
 
 export const durableStreamsCreateHeaders = compileFields(
@@ -22,8 +21,7 @@ export const durableStreamsCreateHeaders = compileFields(
     "content-type": ContentTypeField,
     [NAMES.ttl]: U64Field("Sliding lifetime of the stream in seconds."),
     [NAMES.expiresAt]: TextField("When the stream expires, as an RFC 3339 timestamp."),
-    [NAMES.retentionMs]: RetentionMsField,
-    [NAMES.retentionBytes]: RetentionBytesField,
+    ...settingFields(NAMES),
     [NAMES.closed]: FlagField("Creates the stream closed."),
     [NAMES.forkedFrom]: TextField("Path of the stream to fork."),
     [NAMES.forkOffset]: Type.Optional(

@@ -7,7 +7,7 @@ import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../../wire/header-names.t
 import { parsePicoTimestamp } from "../../../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../../../wire/schema-check.ts";
 import { encodeStreamPath } from "../../../wire/stream-name.ts";
-import { readRetentionHeaders } from "../pipeline/retention-headers.ts";
+import { readSettingHeaders } from "../pipeline/setting-headers.ts";
 import { type Exchange, type HeaderRecord, requestedName } from "../server/exchange.ts";
 import { readU64 } from "../server/header-values.ts";
 import { createConditionally } from "../server/preconditions.ts";
@@ -49,7 +49,7 @@ function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequ
     contentType: contentType === undefined || contentType === "" ? DEFAULT_CONTENT_TYPE : contentType,
     ttlSeconds,
     expiresAtMs,
-    retention: readRetentionHeaders(headers, PICO_HEADERS),
+    ...readSettingHeaders(headers, PICO_HEADERS),
     isClosed: isFlagSet(headers[PICO_HEADERS.closed]),
     fork: null,
     mayBeFork: true,

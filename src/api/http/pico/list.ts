@@ -10,7 +10,9 @@ import type { ListItem, ListRequest, ListResult, StreamService } from "../../../
 import { toCount } from "../../../wire/integers.ts";
 import { formatTimestamp } from "../../../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../../../wire/schema-check.ts";
+import { listField, storedValue } from "../../../wire/setting.ts";
 import { reservedSegmentOf } from "../../../wire/stream-name.ts";
+import { HEADER_SETTINGS } from "../../../wire/stream-settings.ts";
 import { type Exchange, queryOf } from "../server/exchange.ts";
 import { readU64 } from "../server/header-values.ts";
 import { bodyOf, NO_STORE } from "../server/response.ts";
@@ -108,14 +110,16 @@ function listedName(grant: Grant | null, name: string): string {
 
 /** Builds the JSON by hand, because a TTL can be any u64, which a JavaScript number cannot represent. */
 function encodeItem(name: string, item: ListItem): string {
-  const { contentType, ttlSeconds, expiresAtMs, retention } = item.settings;
+  const { contentType, ttlSeconds, expiresAtMs } = item.settings;
   let text = `{"name":${JSON.stringify(name)},"content_type":${JSON.stringify(contentType)},"partitions":${item.topic?.active.length ?? 1},"closed":${item.isClosed}`;
   const scaling = item.topic?.scaling ?? null;
   if (scaling !== null) text += `,"min_segments":${scaling.minSegments},"max_segments":${scaling.maxSegments}`;
   if (ttlSeconds !== null) text += `,"ttl":${ttlSeconds}`;
   if (expiresAtMs !== null) text += `,"expires_at":"${formatTimestamp(expiresAtMs)}"`;
-  if (retention !== undefined && retention.ms !== null) text += `,"retention_ms":${retention.ms}`;
-  if (retention !== undefined && retention.bytes !== null) text += `,"retention_bytes":${retention.bytes}`;
+  for (const setting of HEADER_SETTINGS) {
+    const value = storedValue(setting, item.settings);
+    if (value !== setting.default) text += `,"${listField(setting)}":${JSON.stringify(value)}`;
+  }
   if (item.startOffset !== null) text += `,"start_seq":${item.startOffset}`;
   if (item.nextOffset !== null) text += `,"next_seq":${item.nextOffset}`;
   return `${text}}`;

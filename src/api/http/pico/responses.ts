@@ -3,18 +3,16 @@ import { PicoError } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { type Rejection, toRejection } from "../../../wire/error-table.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
-import { formatTimestamp } from "../../../wire/rfc3339.ts";
 import { isGroupsPath } from "../paths/groups-path.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { allowedMethods, preflightHeaders } from "../pipeline/preflight.ts";
-import { addRetentionHeaders } from "../pipeline/retention-headers.ts";
+import { addSettingHeaders, settingHeaderList } from "../pipeline/setting-headers.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { addCorsHeaders, type Body, buildAck, buildResponse, NO_STORE } from "../server/response.ts";
 
-const ALLOWED_HEADERS =
-  "content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Files, Pico-Key, Pico-Payload, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, Pico-Retention-Ms, Pico-Retention-Bytes, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read, Pico-Partitions, Pico-Segments";
-const EXPOSED_HEADERS =
-  "Pico-Start-Seq, Pico-Next-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, Pico-Retention-Ms, Pico-Retention-Bytes, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Read, Pico-Partitions, Pico-Segments, Pico-Partition, Pico-Segment, Pico-Next-Segments, Pico-Topic-Version, Pico-Position, Pico-Partial, etag, content-type, location, retry-after";
+const SETTING_HEADERS = settingHeaderList(PICO_HEADERS);
+const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Files, Pico-Key, Pico-Payload, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read, Pico-Partitions, Pico-Segments`;
+const EXPOSED_HEADERS = `Pico-Start-Seq, Pico-Next-Seq, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Read, Pico-Partitions, Pico-Segments, Pico-Partition, Pico-Segment, Pico-Next-Segments, Pico-Topic-Version, Pico-Position, Pico-Partial, etag, content-type, location, retry-after`;
 
 export function picoResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
   return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
@@ -63,9 +61,7 @@ export function stateHeaders(info: StreamInfo): ResponseHeaders {
     "Pico-Start-Seq": String(info.startOffset),
     "Pico-Next-Seq": String(info.nextOffset),
   };
-  if (info.settings.ttlSeconds !== null) head["Pico-TTL"] = String(info.settings.ttlSeconds);
-  if (info.settings.expiresAtMs !== null) head["Pico-Expires-At"] = formatTimestamp(info.settings.expiresAtMs);
-  addRetentionHeaders(head, info.settings.retention, PICO_HEADERS);
+  addSettingHeaders(head, info.settings, PICO_HEADERS);
   if (info.isClosed) head["Pico-Closed"] = "true";
   return head;
 }

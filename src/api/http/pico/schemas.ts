@@ -1,18 +1,10 @@
 /** Schemas for the headers and query parameters of the Pico protocol. They validate requests and appear in the OpenAPI document. */
 import { Type } from "@sinclair/typebox";
-import {
-  ContentTypeField,
-  FlagField,
-  ProducerIdField,
-  RequiredU64Field,
-  RetentionBytesField,
-  RetentionMsField,
-  TextField,
-  U64Field,
-} from "../../../wire/field-schemas.ts";
+import { ContentTypeField, FlagField, ProducerIdField, RequiredU64Field, TextField, U64Field } from "../../../wire/field-schemas.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { compileFields } from "../../../wire/schema-check.ts";
 import { RELATIVE_POSITION_FIELDS } from "../pipeline/relative-position.ts";
+import { settingFields } from "../pipeline/setting-headers.ts";
 
 export const picoCreateHeaders = compileFields(
   "header",
@@ -20,8 +12,7 @@ export const picoCreateHeaders = compileFields(
     "content-type": ContentTypeField,
     [PICO_HEADERS.ttl]: U64Field("Sliding lifetime of the stream in seconds."),
     [PICO_HEADERS.expiresAt]: TextField("When the stream expires, as a UTC timestamp or in Unix milliseconds."),
-    [PICO_HEADERS.retentionMs]: RetentionMsField,
-    [PICO_HEADERS.retentionBytes]: RetentionBytesField,
+    ...settingFields(PICO_HEADERS),
     [PICO_HEADERS.closed]: FlagField("Creates the stream closed."),
   }),
 );

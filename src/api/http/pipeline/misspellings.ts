@@ -4,10 +4,11 @@
  * A request that also has the right spelling is accepted.
  */
 import { PicoError } from "../../../lib/errors.ts";
-import { DURABLE_STREAMS_HEADERS as DS, PICO_HEADERS as PICO } from "../../../wire/header-names.ts";
+import { DURABLE_STREAMS_HEADERS as DS, PICO_HEADERS as PICO, settingHeader } from "../../../wire/header-names.ts";
 import type { QueryParameters } from "../../../wire/query.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { titleCase } from "../../../wire/schema-check.ts";
+import { HEADER_SETTINGS } from "../../../wire/stream-settings.ts";
 import type { HeaderRecord } from "../server/exchange.ts";
 
 /** Maps a header that this listener would ignore to its equivalent here, or to null if only the other listener has the feature. */
@@ -18,21 +19,11 @@ const POSITION_NAME = /^(?:(?:start|next|from)?[_-]?(?:seq|offset)|from|start|po
 
 const POSITION_PLACES = { seq: "on the Pico listener", offset: "on the Durable Streams listener", position: "for a whole topic" } as const;
 
-const SHARED_HEADERS = [
-  "ttl",
-  "expiresAt",
-  "retentionMs",
-  "retentionBytes",
-  "files",
-  "segments",
-  "closed",
-  "producerId",
-  "producerEpoch",
-  "producerSeq",
-] as const;
+const SHARED_HEADERS = ["ttl", "expiresAt", "files", "segments", "closed", "producerId", "producerEpoch", "producerSeq"] as const;
 
 export const IGNORED_BY_PICO: HeaderSpellings = new Map<string, string | null>([
   ...SHARED_HEADERS.map((key) => [DS[key], PICO[key]] as const),
+  ...HEADER_SETTINGS.map((setting) => [settingHeader(DS, setting), settingHeader(PICO, setting)] as const),
   [DS.partitions, PICO.partitions],
   [DS.forkedFrom, null],
   [DS.seq, null],
@@ -40,6 +31,7 @@ export const IGNORED_BY_PICO: HeaderSpellings = new Map<string, string | null>([
 
 export const IGNORED_BY_DURABLE_STREAMS: HeaderSpellings = new Map<string, string | null>([
   ...SHARED_HEADERS.map((key) => [PICO[key], DS[key]] as const),
+  ...HEADER_SETTINGS.map((setting) => [settingHeader(PICO, setting), settingHeader(DS, setting)] as const),
   [PICO.partitions, DS.partitions],
   [PICO.key, null],
   [PICO.payload, null],

@@ -10,7 +10,8 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { type Feature, olderNodeError } from "../../../metadata/commands/features.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../../services/ownership/router.ts";
-import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../../wire/header-names.ts";
+import { DURABLE_STREAMS_HEADERS, PICO_HEADERS, settingHeader } from "../../../wire/header-names.ts";
+import { HEADER_SETTINGS, type HeaderSection } from "../../../wire/stream-settings.ts";
 import { readShape } from "../../../wire/topic-headers.ts";
 import type { RequestAuthenticator } from "../access/request-authenticator.ts";
 import { isConfigPath } from "../paths/config-path.ts";
@@ -131,7 +132,9 @@ function newerFeatureOf(exchange: Exchange, listener: ListenerKind): Feature | n
   if (method !== "PUT") return null;
   const names = listener === "pico" ? PICO_HEADERS : DURABLE_STREAMS_HEADERS;
   if (readShape(headers, names) !== null) return "topics";
-  return headers[names.retentionMs] || headers[names.retentionBytes] ? "retention" : null;
+  // Each section that has a header is also the name of a feature.
+  const setting = HEADER_SETTINGS.findLast((candidate) => headers[settingHeader(names, candidate)]);
+  return setting === undefined ? null : (setting.section as HeaderSection);
 }
 
 /** Returns the stream's name if `error` says that another node owns it, and otherwise null. */

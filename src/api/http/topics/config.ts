@@ -5,30 +5,33 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { CONTENT_TYPE_BYTES_MAX, PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../../lib/limits.ts";
 import type { StreamSettings } from "../../../metadata/commands/command.ts";
-import type { FilesChange } from "../../../metadata/commands/file-commands.ts";
 import type { Scaling } from "../../../metadata/commands/topic-commands.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
-import { DEFAULT_POLICY } from "../../../services/topics/service/lifecycle.ts";
-import type { TopicChange } from "../../../services/topics/topic-service.ts";
-import { RETENTION_LIMIT_DESCRIPTION } from "../../../wire/field-schemas.ts";
-import { invalidMember, isWholeNumber, parseObject } from "../../../wire/json-object.ts";
+import { invalidMember, parseObject } from "../../../wire/json-object.ts";
 import { kafkaNameOf } from "../../../wire/kafka-name.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
+import { byName, describeDefault, describeType, isValid, type Setting, type SettingValue, storedValue } from "../../../wire/setting.ts";
 import { parseStreamName } from "../../../wire/stream-name.ts";
+import {
+  COMMON_SETTINGS,
+  FILES_SETTINGS,
+  SCALING_SETTINGS,
+  SETTINGS,
+  type SettingsChange,
+  toChange,
+} from "../../../wire/stream-settings.ts";
 import { CONFIG_PATH, isConfigPath } from "../paths/config-path.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { NO_STORE } from "../server/response.ts";
-import { filesMembers, readFilesMember } from "./files.ts";
+import { filesMembers } from "./files.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
 const PATCH_EXAMPLE = '{"retentionMs": 3600000}';
-const NO_CHANGE: ConfigChange = { retention: {}, scaling: {}, partitions: null, files: {}, contentType: null };
 
-interface ConfigChange extends TopicChange {
-  readonly files: FilesChange;
+interface ConfigChange extends Omit<SettingsChange, "basics"> {
   readonly contentType: string | null;
+  readonly partitions: number | null;
 }
 
 /** Requests with other methods are rejected like those for any reserved name. */
@@ -100,15 +103,14 @@ async function changeTypeAndFiles({ context }: TopicProtocol, name: string, { co
 async function configResponse(
   protocol: TopicProtocol,
   exchange: Exchange,
-  { name, settings: { contentType, retention }, partitions, scaling }: Config,
+  { name, settings, partitions, scaling }: Config,
 ): Promise<Response> {
   const { files } = protocol.context;
   return jsonResponse(protocol, exchange, {
     kafkaTopic: scaling === null ? kafkaTopicOf(exchange, name) : null,
-    contentType,
+    contentType: settings.contentType,
     partitions,
-    retentionMs: retention?.ms ?? null,
-    retentionBytes: retention?.bytes ?? null,
+    ...byName(COMMON_SETTINGS, (setting) => storedValue(setting, settings)),
     ...scaling,
     ...filesMembers(await files.status(name, protocol.listener)),
   });
@@ -123,67 +125,46 @@ function jsonResponse(protocol: TopicProtocol, exchange: Exchange, document: obj
   return protocol.respond(exchange, 200, JSON.stringify(document), { "content-type": "application/json", "cache-control": NO_STORE });
 }
 
-/** Throws `bad_request` unless every member is valid. */
-async function readChange({ context }: TopicProtocol, exchange: Exchange, name: string): Promise<ConfigChange> {
-  if (exchange.method !== "PATCH") return NO_CHANGE;
+async function readChange(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<ConfigChange> {
+  const { basics, ...sections } = toChange(exchange.method === "PATCH" ? await readPatch(protocol, exchange, name) : {});
+  return { ...sections, contentType: basics.contentType ?? null, partitions: basics.partitions ?? null };
+}
+
+/** Throws `bad_request` unless every field is valid. */
+async function readPatch({ context }: TopicProtocol, exchange: Exchange, name: string): Promise<Record<string, SettingValue>> {
   const body = await context.bodies.read(exchange);
   if (exchange.headers["if-match"] !== undefined || exchange.headers["if-none-match"] !== undefined) {
     throw new PicoError("bad_request", "a stream's configuration has no ETag; leave out If-Match and If-None-Match", { what: "if-match" });
   }
-  const kafkaTopic = kafkaTopicOf(exchange, name);
-  const members = Object.entries(parseObject(body, PATCH_EXAMPLE));
-  return members.reduce((change, [member, value]) => withMember(change, member, value, kafkaTopic), NO_CHANGE);
-}
-
-function withMember(change: ConfigChange, member: string, value: unknown, kafkaTopic: string | null): ConfigChange {
-  const files = readFilesMember(member, value);
-  if (files !== null) return { ...change, files: { ...change.files, ...files } };
-  switch (member) {
-    case "contentType":
-      return { ...change, contentType: readContentType(value) };
-    case "retentionMs":
-      return { ...change, retention: { ...change.retention, ms: readLimit(member, value) } };
-    case "retentionBytes":
-      return { ...change, retention: { ...change.retention, bytes: readLimit(member, value) } };
-    case "partitions":
-      // An elastic topic's document has null here, and can be sent back as it is.
-      if (value === null || isWholeNumber(value, 1, PARTITIONS_MAX)) return { ...change, partitions: value };
-      throw invalidMember(member, `a whole number from 1 to ${PARTITIONS_MAX}`, value);
-    case "minSegments":
-    case "maxSegments":
-      if (isWholeNumber(value, 1, TOPIC_SEGMENTS_MAX)) return { ...change, scaling: { ...change.scaling, [member]: value } };
-      throw invalidMember(member, `a whole number from 1 to ${TOPIC_SEGMENTS_MAX}`, value);
-    case "splitRecordsPerSec":
-    case "splitBytesPerSec":
-    case "splitAfterMs":
-    case "mergeAfterMs":
-      return { ...change, scaling: { ...change.scaling, [member]: readPolicy(member, value) } };
-    case "kafkaTopic":
-      // A document can be sent back as it is, and so can one from a version that always had null here.
-      if (value === null || value === kafkaTopic) return change;
-      throw invalidMember(member, `${JSON.stringify(kafkaTopic)} or left out, because it follows from the stream's name`, value);
-    default: {
-      const known = `contentType, retentionMs, retentionBytes, files, filesIntervalMs and partitions can be changed, and for an elastic topic minSegments, maxSegments, ${Object.keys(DEFAULT_POLICY).join(", ")}`;
-      throw new PicoError("bad_request", `unknown member ${quoteInput(member)}; ${known}`, { what: "body" });
-    }
+  const values: Record<string, SettingValue> = {};
+  for (const [field, value] of Object.entries(parseObject(body, PATCH_EXAMPLE))) {
+    if (isEchoed(field, value, kafkaTopicOf(exchange, name))) continue;
+    const setting = SETTINGS.find((known) => known.name === field);
+    if (setting === undefined) throw unknownField(field);
+    values[field] = readValue(setting, value);
   }
+  return values;
 }
 
-function readContentType(value: unknown): string {
-  if (typeof value === "string" && value.length <= CONTENT_TYPE_BYTES_MAX && /^[\x20-\x7e]+$/.test(value)) return value;
-  throw invalidMember("contentType", `a media type such as application/json, of at most ${CONTENT_TYPE_BYTES_MAX} ASCII characters`, value);
+/** A configuration can be sent back as it is, so the fields that only report something are accepted and ignored. */
+function isEchoed(field: string, value: unknown, kafkaTopic: string | null): boolean {
+  if (field !== "kafkaTopic") return field === "filesStatus" || (field === "partitions" && value === null);
+  // An earlier version always had null here.
+  if (value === null || value === kafkaTopic) return true;
+  throw invalidMember(field, `${JSON.stringify(kafkaTopic)} or left out, because it follows from the stream's name`, value);
 }
 
-function readLimit(member: string, value: unknown): number | null {
-  if (value === null) return null;
+function readValue(setting: Setting, value: unknown): SettingValue {
+  if (value === null && setting.default !== undefined) return setting.default;
   // `Math.abs` turns -0 into 0.
-  if (isWholeNumber(value)) return Math.abs(value);
-  throw invalidMember(member, `${RETENTION_LIMIT_DESCRIPTION}, or null for no limit`, value);
+  if (isValid(setting.type, value)) return typeof value === "number" ? Math.abs(value) : value;
+  const orNull = setting.default === undefined ? "" : `, or null for ${describeDefault(setting)}`;
+  throw invalidMember(setting.name, describeType(setting.type) + orNull, value);
 }
 
-function readPolicy(member: keyof typeof DEFAULT_POLICY, value: unknown): number {
-  const min = member.endsWith("Ms") ? 0 : 1;
-  if (value === null) return DEFAULT_POLICY[member];
-  if (isWholeNumber(value, min)) return Math.abs(value);
-  throw invalidMember(member, `a whole number from ${min} to 2^53-1, or null for the default of ${DEFAULT_POLICY[member]}`, value);
+function unknownField(field: string): PicoError {
+  const elastic = SCALING_SETTINGS.map(({ name }) => name);
+  const others = [...COMMON_SETTINGS, ...FILES_SETTINGS].map(({ name }) => name);
+  const known = `contentType, ${others.join(", ")} and partitions can be changed, and for an elastic topic ${elastic.join(", ")}`;
+  return new PicoError("bad_request", `unknown member ${quoteInput(field)}; ${known}`, { what: "body" });
 }

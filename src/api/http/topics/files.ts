@@ -2,18 +2,13 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { FILES_INTERVAL_MS_MAX, FILES_INTERVAL_MS_MIN } from "../../../lib/limits.ts";
-import { FILE_FORMATS, type FileFormat, type FilesChange } from "../../../metadata/commands/file-commands.ts";
-import { FILES_INTERVAL_MS_DEFAULT } from "../../../metadata/state/file-export.ts";
+import { FILE_FORMATS } from "../../../metadata/commands/file-commands.ts";
 import type { FilesStatus } from "../../../services/export/file-service.ts";
-import { invalidMember, isWholeNumber } from "../../../wire/json-object.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
+import { byName, storedValue } from "../../../wire/setting.ts";
+import { FILES_SETTINGS } from "../../../wire/stream-settings.ts";
 import type { Exchange } from "../server/exchange.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
-
-function findFormat(value: unknown): FileFormat | undefined {
-  return FILE_FORMATS.find((format) => format === value);
-}
 
 /** Calls `create`, and then turns the export on if the request asks for it. A repeated request completes one that failed in between. */
 export async function createWithFiles(
@@ -23,7 +18,7 @@ export async function createWithFiles(
   create: () => MaybePromise<Response>,
 ): Promise<Response> {
   const given = headers[names.files] ?? "";
-  const format = findFormat(given.toLowerCase());
+  const format = FILE_FORMATS.find((known) => known === given.toLowerCase());
   if (format === undefined) throw invalidField("header", names.files, FILE_FORMATS.join(" or "), given);
   context.files.checkAvailable();
   const response = await create();
@@ -35,30 +30,8 @@ export async function createWithFiles(
   return response;
 }
 
-/** Returns null for a member that does not concern files. */
-export function readFilesMember(member: string, value: unknown): FilesChange | null {
-  switch (member) {
-    case "files": {
-      const format = value === null ? null : findFormat(value);
-      if (format !== undefined) return { format };
-      throw invalidMember(member, '"parquet" or "jsonl", or null for none', value);
-    }
-    case "filesIntervalMs": {
-      const intervalMs = value ?? FILES_INTERVAL_MS_DEFAULT;
-      if (isWholeNumber(intervalMs, FILES_INTERVAL_MS_MIN, FILES_INTERVAL_MS_MAX)) return { intervalMs };
-      const range = `${FILES_INTERVAL_MS_MIN} to ${FILES_INTERVAL_MS_MAX}`;
-      throw invalidMember(member, `a whole number from ${range}, or null for the default of ${FILES_INTERVAL_MS_DEFAULT}`, value);
-    }
-    // A document can be sent back as it is.
-    case "filesStatus":
-      return {};
-    default:
-      return null;
-  }
-}
-
 export function filesMembers(status: FilesStatus | null): object {
   if (status === null) return {};
-  const { format, intervalMs, ...filesStatus } = status;
-  return { files: format, filesIntervalMs: intervalMs, filesStatus };
+  const state = Object.entries(status).filter(([field]) => !FILES_SETTINGS.some(({ key }) => key === field));
+  return { ...byName(FILES_SETTINGS, (setting) => storedValue(setting, { files: status })), filesStatus: Object.fromEntries(state) };
 }

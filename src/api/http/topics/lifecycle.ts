@@ -4,10 +4,11 @@ import { Type } from "@sinclair/typebox";
 import { PicoError } from "../../../lib/errors.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { ContentTypeField, isFlagSet } from "../../../wire/field-schemas.ts";
-import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../../wire/header-names.ts";
+import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS, PICO_HEADERS, settingHeader } from "../../../wire/header-names.ts";
 import { checkFields, compileFields, titleCase } from "../../../wire/schema-check.ts";
+import { STREAM_SETTINGS } from "../../../wire/stream-settings.ts";
 import { readShape } from "../../../wire/topic-headers.ts";
-import { addRetentionHeaders, readRetentionHeaders } from "../pipeline/retention-headers.ts";
+import { addSettingHeaders, readSettingHeaders } from "../pipeline/setting-headers.ts";
 import type { Exchange, HeaderRecord, ResponseHeaders } from "../server/exchange.ts";
 import { bodyOfUnknownLength, NO_STORE } from "../server/response.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
@@ -23,10 +24,10 @@ export async function createTopic(protocol: TopicProtocol, exchange: Exchange, n
   const shape = readShape(headers, names);
   checkFields(createHeaders, headers);
   if (shape !== null) rejectStreamFeatures(protocol, headers, body);
-  const retention = readRetentionHeaders(headers, names);
+  const settings = readSettingHeaders(headers, names);
   if (headers["if-match"] !== undefined) await checkConditions(protocol, headers, name);
   const contentType = headers["content-type"] || DEFAULT_CONTENT_TYPE;
-  const { isNew, topic } = await context.topics.create({ name, contentType, retention, shape: shape ?? { partitions: 1 } });
+  const { isNew, topic } = await context.topics.create({ name, contentType, ...settings, shape: shape ?? { partitions: 1 } });
   if (!isNew && headers["if-none-match"] === "*") throw alreadyExists();
   const head = topicHeaders(protocol, topic);
   if (isNew) head.location = protocol.locationOf(exchange, name);
@@ -37,7 +38,7 @@ function rejectStreamFeatures({ names }: TopicProtocol, headers: HeaderRecord, b
   const reject = (header: string, remedy: string) =>
     new PicoError("bad_request", `header ${titleCase(header)} does not apply to a topic; ${remedy}`, { what: header });
   for (const header of [names.ttl, names.expiresAt]) {
-    if (headers[header]) throw reject(header, `use ${titleCase(names.retentionMs)} to remove old records`);
+    if (headers[header]) throw reject(header, `use ${titleCase(settingHeader(names, STREAM_SETTINGS.retentionMs))} to remove old records`);
   }
   if (headers[DURABLE_STREAMS_HEADERS.forkedFrom]) throw reject(DURABLE_STREAMS_HEADERS.forkedFrom, "only a plain stream can be a fork");
   if (isFlagSet(headers[names.closed])) throw reject(names.closed, "create the topic first, then close it with POST");
@@ -79,7 +80,7 @@ function topicHeaders({ names }: TopicProtocol, { settings, scaling, active, ver
   };
   if (scaling === null) head[titleCase(names.partitions)] = String(active.length);
   else head[titleCase(names.segments)] = `${scaling.minSegments}..${scaling.maxSegments}`;
-  addRetentionHeaders(head, settings.retention, names);
+  addSettingHeaders(head, settings, names);
   if (status === "closed") head[titleCase(names.closed)] = "true";
   return head;
 }

@@ -1,14 +1,26 @@
 /** DescribeConfigs, IncrementalAlterConfigs and AlterConfigs. A broker's configs can only be read. */
 
-import type { RetentionChange } from "../../../metadata/commands/retention.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
+import type { SettingValue } from "../../../wire/setting.ts";
+import { toChange } from "../../../wire/stream-settings.ts";
 import type { Handlers, KafkaContext, KafkaSettings } from "../handler.ts";
 import { KafkaError } from "../wire/errors.ts";
 import type { DescribeConfigsResource, IncrementalAlterConfigsRequestAlterableConfig } from "../wire/messages.ts";
 import { forEachTopic } from "./each-topic.ts";
 import { authorizeChange, DESCRIBE_PERMISSIONS } from "./permissions.ts";
 import type { TopicAdmin } from "./topic-admin.ts";
-import { type ConfigEntry, defaultConfig, describeTopicConfigs, MESSAGE_BYTES_MAX, readTopicConfigs, withValues } from "./topic-configs.ts";
+import {
+  BROKER_DEFAULTS,
+  CONFIG_DEFAULTS,
+  type ConfigEntry,
+  defaultConfig,
+  describeTopicConfigs,
+  KEEP_ALL_REMEDY,
+  MESSAGE_BYTES_MAX,
+  readTopicConfigs,
+  sortByName,
+  withValues,
+} from "./topic-configs.ts";
 
 const RESOURCE_TYPES = { topic: 2, broker: 4 };
 const CONFIG_OPERATIONS = { set: 0, delete: 1, append: 2, subtract: 3 };
@@ -25,17 +37,22 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     // The empty name asks for the defaults that were changed at run time.
     if (resourceType === RESOURCE_TYPES.broker) return resourceName === "" ? [] : describeBrokerConfigs(context.settings);
     if (resourceType !== RESOURCE_TYPES.topic) throw new KafkaError("INVALID_REQUEST", "only topics and brokers have configs");
-    return describeTopicConfigs((await partitions.topic(resourceName, grant, DESCRIBE_PERMISSIONS)).settings.retention);
+    return describeTopicConfigs((await partitions.topic(resourceName, grant, DESCRIBE_PERMISSIONS)).settings);
   }
 
-  async function alter(resource: Resource, grant: Grant | null, isDryRun: boolean, readChange: () => RetentionChange): Promise<object> {
+  async function alter(
+    resource: Resource,
+    grant: Grant | null,
+    isDryRun: boolean,
+    read: () => Record<string, SettingValue>,
+  ): Promise<object> {
     if (resource.resourceType !== RESOURCE_TYPES.topic) {
       throw new KafkaError("INVALID_REQUEST", "only the configs of topics can be changed; a node is configured by the flags of pico serve");
     }
     authorizeChange(resource.resourceName, grant);
     const topic = await partitions.topic(resource.resourceName, grant, "trim");
-    const change = readChange();
-    if (!isDryRun) await admin.setRetention(topic, change);
+    const change = toChange(read());
+    if (!isDryRun) await admin.setRetention(topic, change.retention);
     return {};
   }
 
@@ -73,8 +90,7 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
         identify,
         run: (resource) =>
           alter(resource, grant, body.validateOnly, () => ({
-            ms: null,
-            bytes: null,
+            ...CONFIG_DEFAULTS,
             ...readTopicConfigs(withValues(resource.configs, "INVALID_REQUEST")),
           })),
       }),
@@ -96,26 +112,22 @@ function newValueOf({ name, configOperation, value }: IncrementalAlterConfigsReq
   if (!LIST_CONFIG.test(name)) throw new KafkaError("INVALID_CONFIG", "only a config that is a list can be appended to or subtracted from");
   if (configOperation === CONFIG_OPERATIONS.append) return { name, value };
   if (name === "cleanup.policy" && value.includes("delete")) {
-    throw new KafkaError(
-      "INVALID_CONFIG",
-      "cleanup.policy is always delete; to keep all records, set retention.ms and retention.bytes to -1",
-    );
+    throw new KafkaError("INVALID_CONFIG", `cleanup.policy is always delete; ${KEEP_ALL_REMEDY}`);
   }
   return { name, value: null };
 }
 
 function describeBrokerConfigs({ createsTopics, requestBytesMax }: KafkaSettings): ConfigEntry[] {
-  return [
+  return sortByName([
+    ...BROKER_DEFAULTS,
     defaultConfig("auto.create.topics.enable", createsTopics, "boolean", "False with --no-kafka-auto-create."),
     defaultConfig("default.replication.factor", 1, "int", "Durability comes from the WAL and the object store."),
     defaultConfig("delete.topic.enable", true, "boolean", "Topics can always be deleted."),
     defaultConfig("log.cleanup.policy", "delete", "list", "Topics are never compacted."),
     defaultConfig("log.message.timestamp.type", "CreateTime", "string", "Consumers get the producer's timestamp."),
-    defaultConfig("log.retention.bytes", -1, "long", "A new topic keeps all its records."),
-    defaultConfig("log.retention.ms", -1, "long", "A new topic keeps all its records."),
     defaultConfig("message.max.bytes", MESSAGE_BYTES_MAX, "int", "The largest batch, as sent."),
     defaultConfig("min.insync.replicas", 1, "int", "Every write is durable before it is acknowledged."),
     defaultConfig("num.partitions", 1, "int", "The partitions of a topic that is created without a number."),
     defaultConfig("socket.request.max.bytes", requestBytesMax, "int", "Set by --max-request-size."),
-  ];
+  ]);
 }

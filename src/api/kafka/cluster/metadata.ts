@@ -3,6 +3,7 @@
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { runInline, type Steps } from "../../../lib/async/work-queue.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
+import { toStored } from "../../../wire/stream-settings.ts";
 import { type Broker, NO_BROKER } from "../brokers.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
@@ -100,7 +101,7 @@ export class ClusterMetadata {
   async #createIfMissing(topic: string, grant: Grant | null): Promise<void> {
     if (this.context.partitions.find(authorizeTopic(topic, grant, FIND_PERMISSIONS)) !== null) return;
     try {
-      await this.admin.create(authorizeTopic(topic, grant, "create"), 1, undefined);
+      await this.admin.create(authorizeTopic(topic, grant, "create"), 1, toStored({}));
     } catch (error) {
       const { errorName, message } = toKafkaError(this.context, error);
       if (errorName === "TOPIC_AUTHORIZATION_FAILED" || errorName === "INVALID_TOPIC_EXCEPTION") throw error;

@@ -1,9 +1,10 @@
 /** Creates, changes and deletes topics, on any node. Names are absolute and already authorized. Methods reject with `KafkaError`. */
 
 import { isPicoError } from "../../../lib/errors.ts";
-import type { Retention, RetentionChange } from "../../../metadata/commands/retention.ts";
+import type { RetentionChange } from "../../../metadata/commands/retention.ts";
 import { DEFAULT_CONTENT_TYPE } from "../../../wire/header-names.ts";
 import { SUBSCRIPTIONS_PATH } from "../../../wire/stream-name.ts";
+import type { StoredSections } from "../../../wire/stream-settings.ts";
 import { type ErrorOverrides, toKafkaError } from "../error-mapping.ts";
 import type { KafkaContext } from "../handler.ts";
 import type { KafkaTopic } from "../partitions.ts";
@@ -38,10 +39,10 @@ export class TopicAdmin {
    * Returns the topic's id. One partition makes a plain stream. Kafka's values are arbitrary bytes, which only the default content
    * type keeps intact in every protocol. The Pico protocol still shows them as text whenever they are UTF-8.
    */
-  async create(name: string, partitions: number, retention: Retention | undefined): Promise<number> {
+  async create(name: string, partitions: number, settings: StoredSections): Promise<number> {
     const { streams, topics } = this.context;
     this.checkFree(name);
-    const shared = { name, contentType: DEFAULT_CONTENT_TYPE, retention };
+    const shared = { name, contentType: DEFAULT_CONTENT_TYPE, ...settings };
     try {
       if (partitions > 1) {
         const { isNew, topic } = await topics.create({ ...shared, shape: { partitions } });

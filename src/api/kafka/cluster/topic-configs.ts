@@ -1,11 +1,21 @@
 /**
- * The topic configs of Kafka 4.4, and those that it has removed. The two retention limits are stored. A config that only tunes
- * Kafka's own storage or replication is accepted and dropped, and so is a limit on records that is stricter than ours. A value is
- * refused if dropping it would change what consumers see, trim records that Kafka keeps, or reject records that it allows.
+ * The topic configs of Kafka 4.4, and those that it has removed. Those in the table of settings are stored. Any other config that
+ * only tunes Kafka's own storage or replication is accepted and dropped, and so is a limit on records that is stricter than ours. A
+ * value is refused if dropping it would change what consumers see, trim records that Kafka keeps, or reject records that it allows.
  */
 import { KAFKA_TIMESTAMP_AHEAD_MS_MAX } from "../../../lib/limits.ts";
-import type { Retention, RetentionChange } from "../../../metadata/commands/retention.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
+import {
+  byName,
+  describeType,
+  isNumberType,
+  parseText,
+  type SettingValue,
+  type SettingWith,
+  settingsWith,
+  storedValue,
+} from "../../../wire/setting.ts";
+import { COMMON_SETTINGS, type StoredSections } from "../../../wire/stream-settings.ts";
 import { BATCH_LIMITS_DEFAULT } from "../records/produce-batch.ts";
 import { KafkaError, type KafkaErrorName } from "../wire/errors.ts";
 
@@ -23,6 +33,9 @@ export interface ConfigEntry {
 
 export const MESSAGE_BYTES_MAX = BATCH_LIMITS_DEFAULT.batchBytesMax;
 const NO_LIMIT = "-1";
+export const KEEP_ALL_REMEDY = "to keep all records, set retention.ms and retention.bytes to -1";
+
+const STORED_CONFIGS = settingsWith("kafka", COMMON_SETTINGS);
 
 /** Returns why the value is refused, or null. */
 type Check = (value: string) => string | null;
@@ -38,8 +51,6 @@ function atMost(limit: number): Check {
 const checkAll = (names: readonly string[], check: Check) => names.map((name) => [name, check] as const);
 
 const CHECKS: ReadonlyMap<string, Check> = new Map([
-  ["retention.ms", (value) => integer(value) ?? (Number(value) < -1 ? "expected -1 or more" : null)],
-  ["retention.bytes", integer],
   ["cleanup.policy", checkCleanupPolicy],
   ["message.timestamp.type", (value) => (value === "CreateTime" ? null : "consumers always get the producer's timestamp (CreateTime)")],
   ["max.message.bytes", atMost(MESSAGE_BYTES_MAX)],
@@ -63,17 +74,12 @@ const CHECKS: ReadonlyMap<string, Check> = new Map([
   ...checkAll(["leader.replication.throttled.replicas", "follower.replication.throttled.replicas", "message.format.version"], anything),
 ]);
 
-const RETENTION_LIMITS: ReadonlyMap<string, keyof Retention> = new Map([
-  ["retention.ms", "ms"],
-  ["retention.bytes", "bytes"],
-]);
-
 function checkCleanupPolicy(value: string): string | null {
   const policies = value.split(",").map((policy) => policy.trim());
   if (policies.includes("compact"))
     return "compacted topics are not offered; use delete, which keeps every record until retention trims it";
   // An empty policy turns retention off in Kafka, whatever its limits are.
-  if (value === "") return "expected delete; to keep all records, set retention.ms and retention.bytes to -1";
+  if (value === "") return `expected delete; ${KEEP_ALL_REMEDY}`;
   return policies.every((policy) => policy === "delete") ? null : "expected delete";
 }
 
@@ -90,34 +96,40 @@ export function withValues(configs: readonly GivenConfig[], error: KafkaErrorNam
 }
 
 /**
- * A null value resets the config, even an unknown one: MirrorMaker resets every config that its source has not set, and the source
- * may be a later version of Kafka. Throws `INVALID_CONFIG`, or `INVALID_REQUEST` for a repeated name.
+ * Returns the settings by name. A null value resets the config, even an unknown one: MirrorMaker resets every config that its source
+ * has not set, and the source may be a later version of Kafka. Throws `INVALID_CONFIG`, or `INVALID_REQUEST` for a repeated name.
  */
-export function readTopicConfigs(configs: readonly GivenConfig[]): RetentionChange {
-  const change: { ms?: number | null; bytes?: number | null } = {};
+export function readTopicConfigs(configs: readonly GivenConfig[]): Record<string, SettingValue> {
+  const values: Record<string, SettingValue> = {};
   const seen = new Set<string>();
-  for (const { name, value: given } of configs) {
-    const value = given?.trim() ?? null;
-    const limit = RETENTION_LIMITS.get(name);
+  for (const { name, value } of configs) {
     if (seen.has(name)) throw new KafkaError("INVALID_REQUEST", `the config ${name} is given twice`);
     seen.add(name);
-    if (value !== null) checkValue(name, value);
-    if (limit !== undefined) change[limit] = readLimit(value);
+    const setting = STORED_CONFIGS.find(({ kafka }) => kafka.name === name);
+    if (setting !== undefined) values[setting.name] = value === null ? storedValue(setting, {}) : readSetting(setting, value.trim());
+    else if (value !== null) checkValue(name, value.trim(), CHECKS.get(name));
   }
-  return change;
+  return values;
 }
 
-function checkValue(name: string, value: string): void {
-  const check = CHECKS.get(name);
+/** The defaults of the settings that are topic configs, by name. */
+export const CONFIG_DEFAULTS = byName(STORED_CONFIGS, (setting) => setting.default);
+
+function checkValue(name: string, value: string, check: Check | undefined): void {
   if (check === undefined) throw new KafkaError("INVALID_CONFIG", `unknown topic config ${quoteInput(name)}`);
   const problem = check(value);
   if (problem !== null) throw new KafkaError("INVALID_CONFIG", `invalid ${name} ${quoteInput(value)}: ${problem}`);
 }
 
-/** Tools write "forever" as the largest 64-bit number too. */
-function readLimit(value: string | null): number | null {
-  const limit = Number(value ?? NO_LIMIT);
-  return limit < 0 || limit > Number.MAX_SAFE_INTEGER ? null : Math.abs(limit);
+function readSetting({ type, default: fallback, kafka: { name, min } }: SettingWith<"kafka">, text: string): SettingValue {
+  if (isNumberType(type)) {
+    checkValue(name, text, (value) => integer(value) ?? (min !== undefined && Number(value) < min ? `expected ${min} or more` : null));
+    // Tools write "no limit" as the largest 64-bit number too.
+    if (fallback === null && (Number(text) < 0 || Number(text) > Number.MAX_SAFE_INTEGER)) return null;
+  }
+  const value = parseText(type, isNumberType(type) ? String(Number(text)) : text) ?? null;
+  checkValue(name, text, () => (value === null ? `expected ${describeType(type)}` : null));
+  return value;
 }
 
 export function defaultConfig(
@@ -129,18 +141,32 @@ export function defaultConfig(
   return { name, value: String(value), configType: CONFIG_TYPES[type], configSource: CONFIG_SOURCES.default, documentation };
 }
 
-export function describeTopicConfigs(retention: Retention | undefined): ConfigEntry[] {
-  const limit = (name: string, value: number | null, documentation: string): ConfigEntry => {
-    const entry = defaultConfig(name, value ?? NO_LIMIT, "long", documentation);
-    return value === null ? entry : { ...entry, configSource: CONFIG_SOURCES.topic };
-  };
-  return [
+function settingConfig(name: string, { type }: SettingWith<"kafka">, value: SettingValue, documentation: string): ConfigEntry {
+  if (isNumberType(type)) return defaultConfig(name, value ?? NO_LIMIT, "long", documentation);
+  return defaultConfig(name, value ?? "", "string", documentation);
+}
+
+/** The broker configs that show the defaults of settings. */
+export const BROKER_DEFAULTS = STORED_CONFIGS.flatMap((setting) => {
+  const { broker } = setting.kafka;
+  return broker === undefined ? [] : [settingConfig(broker.name, setting, storedValue(setting, {}), broker.text)];
+});
+
+export function sortByName(entries: readonly ConfigEntry[]): ConfigEntry[] {
+  return entries.toSorted((left, right) => (left.name < right.name ? -1 : 1));
+}
+
+export function describeTopicConfigs(stored: Partial<StoredSections>): ConfigEntry[] {
+  return sortByName([
     defaultConfig("cleanup.policy", "delete", "list", "Topics are never compacted."),
     defaultConfig("compression.type", "uncompressed", "string", "Producers may use any codec. Consumers get uncompressed batches."),
     defaultConfig("max.message.bytes", MESSAGE_BYTES_MAX, "int", "The largest batch, as sent."),
     defaultConfig("message.timestamp.type", "CreateTime", "string", "Consumers get the producer's timestamp."),
     defaultConfig("min.insync.replicas", 1, "int", "Every write is durable before it is acknowledged."),
-    limit("retention.bytes", retention?.bytes ?? null, "Each partition keeps its newest records of this size. -1 means no limit."),
-    limit("retention.ms", retention?.ms ?? null, "Records are kept this long after they were appended. -1 means no limit."),
-  ];
+    ...STORED_CONFIGS.map((setting) => {
+      const value = storedValue(setting, stored);
+      const entry = settingConfig(setting.kafka.name, setting, value, setting.kafka.text ?? `${setting.description}.`);
+      return value === setting.default ? entry : { ...entry, configSource: CONFIG_SOURCES.topic };
+    }),
+  ]);
 }

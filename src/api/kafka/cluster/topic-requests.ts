@@ -1,6 +1,6 @@
 /** CreateTopics, DeleteTopics and CreatePartitions. Each responds once its changes are durable, whatever its timeout. */
 import { PARTITIONS_MAX } from "../../../lib/limits.ts";
-import { changeRetention } from "../../../metadata/commands/retention.ts";
+import { toStored } from "../../../wire/stream-settings.ts";
 import type { Handlers, KafkaContext } from "../handler.ts";
 import { authorizeTopic } from "../partitions.ts";
 import { KafkaError } from "../wire/errors.ts";
@@ -26,9 +26,9 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
           const name = authorizeTopic(topic.name, grant, "create");
           admin.checkFree(name);
           const numPartitions = partitionCountOf(topic);
-          const retention = changeRetention(undefined, readTopicConfigs(withValues(topic.configs, "INVALID_CONFIG")));
-          const topicId = body.validateOnly ? ZERO_UUID : ids.uuidOf(await admin.create(name, numPartitions, retention));
-          const configs = describeTopicConfigs(retention).map((entry) => ({ ...entry, readOnly: false, isSensitive: false }));
+          const settings = toStored(readTopicConfigs(withValues(topic.configs, "INVALID_CONFIG")));
+          const topicId = body.validateOnly ? ZERO_UUID : ids.uuidOf(await admin.create(name, numPartitions, settings));
+          const configs = describeTopicConfigs(settings).map((entry) => ({ ...entry, readOnly: false, isSensitive: false }));
           return { topicId, numPartitions, replicationFactor: 1, configs };
         },
       }),

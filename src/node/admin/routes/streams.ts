@@ -3,6 +3,7 @@ import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { queryOf } from "../../../api/http/server/exchange.ts";
 import { parseStreamName } from "../../../wire/stream-name.ts";
+import { headerValues } from "../../../wire/stream-settings.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
 import { NAME_PARAMETER } from "../openapi/streams/shared.ts";
@@ -22,8 +23,7 @@ const STREAM_EXAMPLE = {
   kafkaTopic: "orders.live",
   ttlSeconds: null,
   expiresAtMs: null,
-  retentionMs: null,
-  retentionBytes: null,
+  ...headerValues({}),
   closed: false,
   state: "opened",
   epoch: 1,

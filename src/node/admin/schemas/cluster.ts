@@ -2,6 +2,9 @@
 import { type TSchema, type TUnsafe, Type as t } from "@sinclair/typebox";
 import { ADMIN_ITEMS_MAX, HISTORY_EVENTS_MAX } from "../../../lib/limits.ts";
 import { Count, NodeId, Nullable, OneOf, Rate, Timestamp } from "../../../wire/schemas/parts.ts";
+import { valueSchema } from "../../../wire/schemas/settings.ts";
+import { byName, isNumberType } from "../../../wire/setting.ts";
+import { HEADER_SETTINGS, type HeaderValues } from "../../../wire/stream-settings.ts";
 import { Added, TruncatedList } from "./common.ts";
 import { HeldUntil } from "./gc.ts";
 import { ScrubOutcome } from "./scrub.ts";
@@ -271,6 +274,12 @@ const Serving = t.Object(
   { description: "The state of the stream on the responding node" },
 );
 
+const SETTING_FIELDS = byName(HEADER_SETTINGS, ({ type, description, default: fallback }) => {
+  const schema = valueSchema(type, { description });
+  const ifNull = isNumberType(type) ? "if there is no such limit" : "if there is none";
+  return Added(fallback === null ? Nullable(schema, ifNull) : schema, fallback);
+}) as { [Name in keyof HeaderValues]: TUnsafe<HeaderValues[Name]> };
+
 export const StreamResponse = t.Object(
   {
     name: UserText("Stream name as stored, not percent-encoded"),
@@ -285,11 +294,7 @@ export const StreamResponse = t.Object(
     kafkaTopic: Nullable(t.String({ description: "The Kafka topic of which this is a partition" }), "if Kafka clients cannot name it"),
     ttlSeconds: Nullable(U64("Sliding TTL in seconds, from 0 to 2^64-1, as given at creation"), "if there is none"),
     expiresAtMs: Nullable(Timestamp("Absolute expiry time, as given at creation"), "if there is none"),
-    retentionMs: Added(Nullable(Count("Records older than this many milliseconds are trimmed"), "if there is no such limit"), null),
-    retentionBytes: Added(
-      Nullable(Count("All but the newest records that hold this many bytes are trimmed"), "if there is no such limit"),
-      null,
-    ),
+    ...SETTING_FIELDS,
     closed: t.Boolean({ description: "The stream is closed for appends. If another node serves it, this is as of its last upload" }),
     state: OneOf(["opened", "closed"], "`opened` if a node owns the stream"),
     epoch: Count("Starts at 1 and increases with each change of owner"),

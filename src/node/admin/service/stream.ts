@@ -9,6 +9,7 @@ import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { SessionStats, Streams } from "../../../services/streams/service/streams.ts";
 import { kafkaNameOf } from "../../../wire/kafka-name.ts";
+import { headerValues } from "../../../wire/stream-settings.ts";
 import type { StreamResponse } from "../schemas/cluster.ts";
 import { topicOf } from "./topic-segments.ts";
 
@@ -50,8 +51,7 @@ export async function describeStream(
     kafkaTopic: kafkaTopicOf(view, entry),
     ttlSeconds: settings.ttlSeconds,
     expiresAtMs: settings.expiresAtMs,
-    retentionMs: settings.retention?.ms ?? null,
-    retentionBytes: settings.retention?.bytes ?? null,
+    ...headerValues(settings),
     closed: stats?.isClosed ?? entry.isClosed,
     state: nodeId === null ? "closed" : "opened",
     epoch: entry.streamEpoch,

@@ -2,7 +2,6 @@
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
-import { MIB } from "../../../lib/limits.ts";
 import { hasMediaTypeSyntax, isDefaultType, mimeOf, OCTET_STREAM } from "../../../lib/mime.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { sameRetention } from "../../../metadata/commands/retention.ts";
@@ -11,6 +10,8 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { byName } from "../../../wire/setting.ts";
+import { SCALING_SETTINGS } from "../../../wire/stream-settings.ts";
 import { servesClientsOf } from "../../ownership/failover-plan.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import { describeRetention } from "../../streams/service/create.ts";
@@ -22,12 +23,7 @@ import type { TopicChange, TopicCreateRequest, TopicShape } from "../topic-servi
 import type { ViewWatch } from "../view-watch.ts";
 import { type Candidate, placeSegments } from "./placement.ts";
 
-export const DEFAULT_POLICY: Omit<Scaling, "minSegments" | "maxSegments"> = {
-  splitRecordsPerSec: 10_000,
-  splitBytesPerSec: 10 * MIB,
-  splitAfterMs: 10_000,
-  mergeAfterMs: 5 * 60_000,
-};
+export const DEFAULT_POLICY = byName(SCALING_SETTINGS, (setting) => setting.default) as Omit<Scaling, "minSegments" | "maxSegments">;
 
 /** How long a close or delete waits for the owners. Long enough for one of them to fail over. */
 const OWNERS_WAIT_MS = 20_000;

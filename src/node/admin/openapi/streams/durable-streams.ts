@@ -25,7 +25,7 @@ import {
   type StreamOperation,
 } from "./shared.ts";
 import { signOperation } from "./sign.ts";
-import { configOperations } from "./stream-config.ts";
+import { configOperations, settingResponseHeaders } from "./stream-config.ts";
 import { SUBSCRIPTION_OPERATIONS } from "./subscriptions.ts";
 import { SELECTOR_PARAMETERS, topicFields } from "./topic-fields.ts";
 import { layoutOperations } from "./topic-layout.ts";
@@ -87,10 +87,7 @@ const STREAM_RESPONSES: Readonly<Record<number, ResponseSpec>> = {
 
 const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Stream-Next-Offset": header("The offset at which the next append continues; absent for a whole topic", Token),
-  "Stream-TTL": header("Sliding TTL in seconds, if set"),
-  "Stream-Expires-At": header("Expiry time in RFC 3339 format, if set"),
-  "Stream-Retention-Ms": header("Age limit of the records in milliseconds, if set"),
-  "Stream-Retention-Bytes": header("Size limit of the stream in bytes, if set"),
+  ...settingResponseHeaders("Stream"),
   "Stream-Closed": CLOSED,
   ...TOPIC.stateHeaders,
 };

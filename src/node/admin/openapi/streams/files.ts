@@ -1,18 +1,20 @@
 /** The OpenAPI description of the continuous export: the header of a PUT, the members of the configuration, and the flush. */
 import { Type as t } from "@sinclair/typebox";
-import { FILES_INTERVAL_MS_MAX, FILES_INTERVAL_MS_MIN } from "../../../../lib/limits.ts";
+import { FILES_INTERVAL_MS_DEFAULT } from "../../../../lib/limits.ts";
 import { FILE_FORMATS } from "../../../../metadata/commands/file-commands.ts";
-import { FILES_INTERVAL_MS_DEFAULT } from "../../../../metadata/state/file-export.ts";
+import { settingSchema, valueSchema } from "../../../../wire/schemas/settings.ts";
+import { byName } from "../../../../wire/setting.ts";
+import { FILES_SETTINGS, STREAM_SETTINGS } from "../../../../wire/stream-settings.ts";
 import type { OperationSpec, ParameterSpec } from "./operation-spec.ts";
 import { NAME_PARAMETER, type SharedRoute } from "./shared.ts";
 
-const FORMATS = FILE_FORMATS.map((format) => t.Literal(format));
-const INTERVAL_RANGE = { minimum: FILES_INTERVAL_MS_MIN, maximum: FILES_INTERVAL_MS_MAX };
-const INTERVAL = "A file ends this many milliseconds after its first record";
+const { files } = STREAM_SETTINGS;
 
 export const FILES_MEMBERS = {
-  files: t.Optional(t.Union(FORMATS, { description: "Only while files are on: their format" })),
-  filesIntervalMs: t.Optional(t.Integer({ ...INTERVAL_RANGE, description: `${INTERVAL}. Only while files are on` })),
+  ...byName(FILES_SETTINGS, ({ type, description }) =>
+    t.Optional(valueSchema(type, { description: `${description}. Only while files are on` })),
+  ),
+  files: t.Optional(valueSchema(files.type, { description: "Only while files are on: their format" })),
   filesStatus: t.Optional(
     t.Object(
       {
@@ -30,10 +32,8 @@ export const FILES_MEMBERS = {
 };
 
 export const FILES_PATCH_MEMBERS = {
-  files: t.Union([...FORMATS, t.Null()], { description: "Turns files on or changes their format; null turns them off" }),
-  filesIntervalMs: t.Union([t.Integer(INTERVAL_RANGE), t.Null()], {
-    description: `${INTERVAL}; null restores the default of ${FILES_INTERVAL_MS_DEFAULT}`,
-  }),
+  ...byName(FILES_SETTINGS, settingSchema),
+  files: t.Union([...valueSchema(files.type).anyOf, t.Null()], { description: `${files.description}; null turns them off` }),
   filesStatus: t.Unknown({ description: "Ignored, so that a configuration can be sent back as it is" }),
 };
 

@@ -1,6 +1,9 @@
 /** The JSON schemas of records, batches and lists in the OpenAPI description of the Pico protocol. */
 import { type TSchema, Type as t } from "@sinclair/typebox";
 import { BATCH_RECORDS_MAX, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../../../lib/limits.ts";
+import { valueSchema } from "../../../../wire/schemas/settings.ts";
+import { listField } from "../../../../wire/setting.ts";
+import { HEADER_SETTINGS } from "../../../../wire/stream-settings.ts";
 import { PayloadReference } from "./payloads.ts";
 import { Offset } from "./shared.ts";
 
@@ -55,8 +58,7 @@ export const PicoList = t.Object(
         closed: t.Boolean(),
         ttl: t.Optional(t.Integer({ minimum: 0, description: "Seconds" })),
         expires_at: t.Optional(t.String({ description: "RFC 3339" })),
-        retention_ms: t.Optional(t.Integer({ minimum: 0 })),
-        retention_bytes: t.Optional(t.Integer({ minimum: 0 })),
+        ...Object.fromEntries(HEADER_SETTINGS.map((setting) => [listField(setting), t.Optional(valueSchema(setting.type))])),
         start_seq: t.Optional(t.Integer({ minimum: 0, description: "Present only while a plain stream is in use on the responding node" })),
         next_seq: t.Optional(t.Integer({ minimum: 0, description: "Present under the same condition as `start_seq`" })),
       }),

@@ -2,6 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import type { HeaderSpec, ResponseSpec } from "./operation-spec.ts";
 import { FlagValue, header, Offset, REDIRECT, RETRY_AFTER } from "./shared.ts";
+import { settingResponseHeaders } from "./stream-config.ts";
 import { topicFields } from "./topic-fields.ts";
 
 const TOPIC = topicFields("Pico");
@@ -96,10 +97,7 @@ export function withoutBodies(responses: Readonly<Record<number, ResponseSpec>>)
 export const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Pico-Start-Seq": header("First position that can still be read; absent for a whole topic", Offset),
   "Pico-Next-Seq": header("The tail: the position of the next record; absent for a whole topic", Offset),
-  "Pico-TTL": header("Sliding TTL in seconds, if set"),
-  "Pico-Expires-At": header("Expiry time in RFC 3339 format, if set"),
-  "Pico-Retention-Ms": header("Age limit of the records in milliseconds, if set"),
-  "Pico-Retention-Bytes": header("Size limit of the stream in bytes, if set"),
+  ...settingResponseHeaders("Pico"),
   "Pico-Closed": CLOSED,
   ...TOPIC.stateHeaders,
 };

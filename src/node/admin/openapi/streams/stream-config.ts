@@ -1,50 +1,46 @@
 /** The OpenAPI description of `/_streams/{name}`, which both stream protocols serve. */
-import { type TSchema, Type as t } from "@sinclair/typebox";
-import { CONTENT_TYPE_BYTES_MAX, PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../../../lib/limits.ts";
-import { DEFAULT_POLICY } from "../../../../services/topics/service/lifecycle.ts";
+import { Type as t } from "@sinclair/typebox";
+import { settingSchema, valueSchema } from "../../../../wire/schemas/settings.ts";
+import { byName } from "../../../../wire/setting.ts";
+import { COMMON_SETTINGS, HEADER_SETTINGS, SCALING_SETTINGS, STREAM_SETTINGS } from "../../../../wire/stream-settings.ts";
 import { FILES_MEMBERS, FILES_PATCH_MEMBERS, flushOperation } from "./files.ts";
-import { NAME_PARAMETER, type SharedRoute, type StreamOperation } from "./shared.ts";
+import type { HeaderSpec } from "./operation-spec.ts";
+import { header, NAME_PARAMETER, type SharedRoute, type StreamOperation } from "./shared.ts";
 
-const Limit = (description: string) =>
-  t.Union([t.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }), t.Null()], { description: `${description}; null for no limit` });
+const { contentType, partitions } = STREAM_SETTINGS;
 
 const MEMBERS = {
   kafkaTopic: t.Union([t.String(), t.Null()], {
     description: "The name for Kafka clients, which follows from the path and cannot be changed. Null if they cannot name it",
   }),
-  contentType: t.String({
-    maxLength: CONTENT_TYPE_BYTES_MAX,
-    description: "The type of the records. Only `application/octet-stream`, the default, can be changed, and that cannot be undone",
-  }),
-  partitions: t.Union([t.Integer({ minimum: 1, maximum: PARTITIONS_MAX }), t.Null()], {
-    description: "1 for a plain stream, null for an elastic topic. It can only grow, which remaps keys and makes a plain stream a topic",
-  }),
-  retentionMs: Limit("Records older than this many milliseconds are trimmed"),
-  retentionBytes: Limit("All but the newest records that hold this many bytes are trimmed"),
+  contentType: valueSchema(contentType.type, { description: contentType.description }),
+  partitions: t.Union([valueSchema(partitions.type), t.Null()], { description: partitions.description }),
+  ...byName(COMMON_SETTINGS, settingSchema),
+  ...byName(SCALING_SETTINGS, (setting) => t.Optional(settingSchema(setting))),
 };
 
-const SegmentCount = (description: string) => t.Optional(t.Integer({ minimum: 1, maximum: TOPIC_SEGMENTS_MAX, description }));
-
-function Policy(member: keyof typeof DEFAULT_POLICY, minimum: number, description: string): TSchema {
-  const value = t.Integer({ minimum, maximum: Number.MAX_SAFE_INTEGER });
-  return t.Optional(t.Union([value, t.Null()], { description: `${description}; null restores the default of ${DEFAULT_POLICY[member]}` }));
-}
-
-const ELASTIC_MEMBERS = {
-  minSegments: SegmentCount("Elastic topics only: the fewest active segments"),
-  maxSegments: SegmentCount("Elastic topics only: the most active segments"),
-  splitRecordsPerSec: Policy("splitRecordsPerSec", 1, "Elastic topics only: a segment splits above this many records per second"),
-  splitBytesPerSec: Policy("splitBytesPerSec", 1, "Elastic topics only: a segment splits above this many bytes per second"),
-  splitAfterMs: Policy("splitAfterMs", 0, "Elastic topics only: how long the load must stay above a limit before a split"),
-  mergeAfterMs: Policy("mergeAfterMs", 0, "Elastic topics only: how long two neighbours must stay quiet before a merge"),
-};
-
-const StreamConfig = t.Object({ ...MEMBERS, ...ELASTIC_MEMBERS, ...FILES_MEMBERS }, { $id: "StreamConfig" });
-const StreamConfigPatch = t.Partial(t.Object({ ...MEMBERS, ...ELASTIC_MEMBERS, ...FILES_PATCH_MEMBERS }, { additionalProperties: false }), {
+const StreamConfig = t.Object({ ...MEMBERS, ...FILES_MEMBERS }, { $id: "StreamConfig" });
+const StreamConfigPatch = t.Partial(t.Object({ ...MEMBERS, ...FILES_PATCH_MEMBERS }, { additionalProperties: false }), {
   $id: "StreamConfigPatch",
 });
 
-const EXAMPLE = { kafkaTopic: "orders", contentType: "application/json", partitions: 1, retentionMs: 86_400_000, retentionBytes: null };
+const EXAMPLE = {
+  kafkaTopic: "orders",
+  contentType: "application/json",
+  partitions: 1,
+  ...byName(COMMON_SETTINGS, (setting) => setting.default),
+  retentionMs: 86_400_000,
+};
+
+/** The response headers that report a stream's lifetime and settings. */
+export function settingResponseHeaders(prefix: "Pico" | "Stream"): Readonly<Record<string, HeaderSpec>> {
+  const texts = [
+    ["TTL", "Sliding TTL in seconds"],
+    ["Expires-At", "Expiry time in RFC 3339 format"],
+    ...HEADER_SETTINGS.map((setting) => [setting.header.name, setting.header.responseText ?? setting.description]),
+  ];
+  return Object.fromEntries(texts.map(([name, text]) => [`${prefix}-${name}`, header(`${text}, if set`)]));
+}
 
 export function configOperations(path: string, route: SharedRoute): StreamOperation[] {
   const { tag, responses, gone, tooLarge, badRequest, conflict } = route;

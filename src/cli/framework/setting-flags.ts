@@ -1,0 +1,92 @@
+/** The flags of `pico create` and `pico topic set` that the table of settings declares, and settings written like those flags. */
+import {
+  byName,
+  describeDefault,
+  describeType,
+  isValid,
+  parseText,
+  type Setting,
+  type SettingValue,
+  type SettingWith,
+  settingsWith,
+} from "../../wire/setting.ts";
+import { defineCallFlag, type FlagDefinition } from "./flag-definition.ts";
+import { type FlagValues, invalidFlagValue, type RawValue } from "./flag-values.ts";
+import { formatDuration, formatSize, parseDuration, parseSize } from "./quantities.ts";
+
+type FlagSetting = SettingWith<"flag">;
+
+/** A duration needs a unit: `--ttl` counts seconds and the protocol milliseconds, and the wrong guess would delete records. */
+const QUANTITIES = {
+  duration: { parse: parseDuration, format: formatDuration, syntax: "a number with ms, s, m, h, d or w", example: "30s" },
+  size: { parse: parseSize, format: formatSize, syntax: "bytes or a number with a unit", example: "10MiB" },
+} as const;
+
+/** The help shows `defaultText` if it is given, and otherwise each setting's own default. */
+export function settingFlags(settings: readonly Setting[], defaultText?: string | null): readonly FlagDefinition[] {
+  return settingsWith("flag", settings).map((setting) => {
+    const { type, flag } = setting;
+    const placeholder = type.kind === "choice" ? choicesOf(setting, type.choices).join("|") : type.kind.toUpperCase();
+    return defineCallFlag(flag.name, placeholder, flag.help, defaultText === undefined ? format(setting, setting.default) : defaultText);
+  });
+}
+
+/** A flag that is not given is absent from the result, and one that restores the default is null. Throws `settings`. */
+export function readSettingFlags(settings: readonly Setting[], values: FlagValues): Record<string, SettingValue> {
+  return byName(settingsWith("flag", settings), (setting) => {
+    const { type, flag } = setting;
+    const given = values.text(flag.name);
+    if (given === null) return undefined;
+    if (given.text === resetWord(setting)) return null;
+    if (type.kind === "choice") return values.choice(flag.name, choicesOf(setting, type.choices));
+    if (type.kind === "duration" && /b$/i.test(given.text) && parseSize(given.text) !== null) {
+      const sizeFlag = `${flag.name}-bytes`;
+      if (settings.some((other) => other.flag?.name === sizeFlag)) throw invalidFlagValue(given, `is a size; use ${sizeFlag}`);
+    }
+    return parse(setting, given);
+  });
+}
+
+/** Returns words such as `retention=7d`, with the names and values of the flags. */
+export function describeSettings(settings: readonly Setting[], values: object): string[] {
+  return settingsWith("flag", settings).map(
+    (setting) => `${setting.flag.name.slice("--".length)}=${format(setting, Reflect.get(values, setting.name))}`,
+  );
+}
+
+/** Selects the sections in which a value differs from its default, so that the output does not mention unused features. */
+export function sectionsInUse(settings: readonly Setting[], values: object): readonly Setting[] {
+  const changed = settings.filter((setting) => (Reflect.get(values, setting.name) ?? setting.default) !== setting.default);
+  return settings.filter(({ section }) => changed.some((setting) => setting.section === section));
+}
+
+function parse(setting: FlagSetting, given: RawValue): number | string {
+  const { type, flag } = setting;
+  const reset = `or ${resetWord(setting)}${setting.default === null && type.kind !== "text" ? ` for ${describeDefault(setting)}` : ""}`;
+  const invalid = (problem: string) => invalidFlagValue(given, `${flag.problem ?? problem}, ${reset}`);
+  if (type.kind !== "duration" && type.kind !== "size") {
+    const value = parseText(type, given.text);
+    if (value === undefined) throw invalid(`is not valid; use ${describeType(type)}`);
+    return value;
+  }
+  const quantity = QUANTITIES[type.kind];
+  const value = quantity.parse(given.text);
+  if (value === null) throw invalid(`is not a ${type.kind}; use ${quantity.syntax}, such as ${flag.example ?? quantity.example}`);
+  if (type.max === undefined || isValid(type, value)) return value;
+  throw invalid(`is out of range; use ${quantity.format(type.min ?? 0)} to ${quantity.format(type.max)}`);
+}
+
+function format(setting: Setting, value: SettingValue = null): string {
+  const { kind } = setting.type;
+  if (value === null) return resetWord(setting);
+  return kind === "duration" || kind === "size" ? QUANTITIES[kind].format(Number(value)) : String(value);
+}
+
+/** The word that stands for null. */
+function resetWord({ type, default: value }: Setting): string {
+  return value === null ? (type.kind === "choice" ? "off" : "none") : "default";
+}
+
+function choicesOf(setting: Setting, choices: readonly string[]): readonly string[] {
+  return setting.default === null ? [...choices, resetWord(setting)] : choices;
+}

@@ -1,0 +1,49 @@
+/** Checks the fields of a stream's settings, in requests and in responses. */
+import { byName, describeType, isNumberType, isValid, type Setting, type SettingValue } from "../../wire/setting.ts";
+import { FILES_SETTINGS, SETTINGS, STREAM_SETTINGS } from "../../wire/stream-settings.ts";
+import type { FilesSettings } from "../core/files.ts";
+import { malformed, StreamError } from "../core/stream-error.ts";
+import { isObject, readInteger } from "../core/values.ts";
+
+export type SettingsDocument = Readonly<Record<string, unknown>>;
+
+/**
+ * Returns the value as text, or undefined if there is none. Throws `bad_request` if it has the wrong type; the server checks the
+ * range. JSON would turn NaN and Infinity into null, which removes a limit.
+ */
+export function checkSetting(name: string, value: unknown): string | undefined {
+  if (value === null || value === undefined) return undefined;
+  const type = SETTINGS.find((setting) => setting.name === name)?.type;
+  if (type === undefined || isNumberType(type)) {
+    if (isValid({ kind: "number" }, value)) return String(value);
+    throw new StreamError("bad_request", `invalid ${name} ${value}: expected an integer from 0 to 2^53 - 1`);
+  }
+  if (isValid(type, value)) return String(value);
+  throw new StreamError("bad_request", `invalid ${name} ${JSON.stringify(String(value))}: expected ${describeType(type)}`);
+}
+
+/** Returns null if the field is absent. Throws `malformed_answer`. */
+export function readSetting(document: SettingsDocument, { name, type }: Pick<Setting, "name" | "type">): SettingValue {
+  const value = document[name] ?? null;
+  const expected = isNumberType(type) ? "number" : "string";
+  if (value === null || typeof value === expected) return value as SettingValue;
+  throw malformed(`${name} of the stream's settings is not a ${expected}`);
+}
+
+export function readFilesSettings(document: SettingsDocument): FilesSettings {
+  const { files = null, filesStatus: status } = document;
+  if (files === null) return {};
+  if (!isValid(STREAM_SETTINGS.files.type, files) || !isObject(status) || typeof status.location !== "string") {
+    throw malformed("the stream's settings have files of an unknown format or without a location");
+  }
+  return {
+    ...byName(FILES_SETTINGS, (setting) => readSetting(document, setting) ?? setting.default),
+    filesStatus: {
+      location: status.location,
+      fileCount: readInteger(status, "fileCount"),
+      lagRecords: typeof status.lagRecords === "number" ? status.lagRecords : null,
+      error: typeof status.error === "string" ? status.error : null,
+      ...(typeof status.warning === "string" ? { warning: status.warning } : {}),
+    },
+  };
+}

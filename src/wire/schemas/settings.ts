@@ -1,0 +1,20 @@
+/** TypeBox schemas for the values of settings, for OpenAPI and the admin API. */
+import { type SchemaOptions, type TSchema, Type } from "@sinclair/typebox";
+import { describeDefault, isNumberType, type Setting, type SettingType } from "../setting.ts";
+
+/** The schema of a value that is not null. A number has a maximum only if its declaration has one. */
+export function valueSchema(type: SettingType, options: SchemaOptions = {}): TSchema {
+  if (type.kind === "text") return Type.String({ maxLength: type.lengthMax, ...options });
+  if (type.kind !== "choice") return Type.Integer({ minimum: type.min ?? 0, ...(type.max && { maximum: type.max }), ...options });
+  const literals = type.choices.map((choice) => Type.Literal(choice));
+  return Type.Union(literals, options);
+}
+
+/** The schema of a field of a configuration, which accepts null if the setting has a default. */
+export function settingSchema(setting: Setting): TSchema {
+  const { type, description } = setting;
+  if (setting.default === undefined) return valueSchema(type, { description });
+  const value = valueSchema(isNumberType(type) ? { max: Number.MAX_SAFE_INTEGER, ...type } : type);
+  const ifNull = `null ${setting.default === null ? "for" : "restores"} ${describeDefault(setting)}`;
+  return Type.Union([...(value.anyOf ?? [value]), Type.Null()], { description: `${description}; ${ifNull}` });
+}

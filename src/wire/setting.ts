@@ -1,0 +1,133 @@
+/**
+ * What the declaration of a setting consists of, and the conversions that follow from it. `stream-settings.ts` has the declarations.
+ *
+ * Users see a flat set of names, such as `retentionMs`. The server stores and changes settings in sections, such as
+ * `{ retention: { ms } }`. This file has no server dependencies, so that clients can import it.
+ */
+import { parseStrictSize } from "./integers.ts";
+
+/** A whole number. A duration is in milliseconds and a size in bytes; the CLI writes them with units, as in `7d` and `10GiB`. */
+export interface NumberType {
+  readonly kind: "number" | "duration" | "size";
+  /** @default 0 */
+  readonly min?: number;
+  /** @default 2^53-1 */
+  readonly max?: number;
+}
+
+export type SettingType =
+  | NumberType
+  | { readonly kind: "choice"; readonly choices: readonly string[] }
+  /** Printable ASCII, not empty. `noun` says what the text is, as in "a media type". */
+  | { readonly kind: "text"; readonly noun: string; readonly lengthMax: number };
+
+export type SettingValue = number | string | null;
+
+export interface Declaration {
+  /** The settings of one section are stored and changed together. */
+  readonly section: string;
+  /** The setting's field in its section. @default the setting's name */
+  readonly key?: string;
+  readonly type: SettingType;
+  /** The value until another is set. Null in a request restores it. A setting without a default cannot be null. */
+  readonly default?: SettingValue;
+  /** One sentence without a full stop, for OpenAPI. */
+  readonly description: string;
+  /**
+   * The header that sets it in a PUT, without `Pico-` or `Stream-`. A setting with a header is also reported wherever a stream's
+   * state is: in the response to HEAD, the list of streams, the admin API and `pico head`. The two texts default to `description`.
+   */
+  readonly header?: { readonly name: string; readonly requestText?: string; readonly responseText?: string };
+  /** The flag of `pico create` and `pico topic set`. For an invalid value, the error shows `example`, or says `problem`. */
+  readonly flag?: { readonly name: string; readonly help: string; readonly example?: string; readonly problem?: string };
+  /** The topic config. `min` is the lowest number that Kafka accepts, and `broker` is the broker config that shows the default. */
+  readonly kafka?: {
+    readonly name: string;
+    readonly text?: string;
+    readonly min?: number;
+    readonly broker?: { readonly name: string; readonly text: string };
+  };
+}
+
+export interface Setting extends Declaration {
+  /** The JSON field, which is also the client's option. */
+  readonly name: string;
+  readonly key: string;
+}
+
+export type SettingWith<Part extends keyof Declaration> = Setting & Required<Pick<Declaration, Part>>;
+
+type Table = Readonly<Record<string, Declaration>>;
+
+type ValueOf<D extends Declaration> =
+  | (D["type"] extends { choices: readonly (infer Choice)[] } ? Choice : D["type"] extends NumberType ? number : string)
+  | (D extends { default: null } ? null : never);
+
+/** The values, by name, of the settings whose declarations match `Filter`. */
+export type Values<T extends Table, Filter = unknown> = { [Name in keyof T as T[Name] extends Filter ? Name : never]: ValueOf<T[Name]> };
+
+/** The same values in their sections. */
+export type Sections<T extends Table> = {
+  [Section in T[keyof T]["section"]]: {
+    [Name in keyof Values<T, { section: Section }> & keyof T as T[Name] extends { key: infer Key extends string } ? Key : Name]: ValueOf<
+      T[Name]
+    >;
+  };
+};
+
+export function listSettings(table: Table): readonly Setting[] {
+  return Object.entries(table).map(([name, declaration]) => ({ name, key: name, ...declaration }));
+}
+
+/** Selects the settings that declare `part`. */
+export function settingsWith<Part extends keyof Declaration>(part: Part, settings: readonly Setting[]): readonly SettingWith<Part>[] {
+  return settings.filter((setting): setting is SettingWith<Part> => setting[part] !== undefined);
+}
+
+/** Builds an object with one field for each setting. Leaves out those for which `read` returns undefined. */
+export function byName<S extends Setting, T>(settings: readonly S[], read: (setting: S) => T | undefined): Record<string, T> {
+  const fields: Record<string, T> = {};
+  for (const setting of settings) {
+    const value = read(setting);
+    if (value !== undefined) fields[setting.name] = value;
+  }
+  return fields;
+}
+
+/** Returns the setting's value from an object that has sections, or its default if the section is absent. */
+export function storedValue({ section, key, default: fallback = null }: Setting, sections: object): SettingValue {
+  return Reflect.get(sections, section)?.[key] ?? fallback;
+}
+
+/** The list of streams writes its fields in snake case. */
+export function listField({ name }: Setting): string {
+  return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+}
+
+export function isNumberType(type: SettingType): type is NumberType {
+  return type.kind !== "choice" && type.kind !== "text";
+}
+
+export function isValid(type: SettingType, value: unknown): value is number | string {
+  if (type.kind === "choice") return typeof value === "string" && type.choices.includes(value);
+  if (type.kind === "text") return typeof value === "string" && value.length <= type.lengthMax && /^[\x20-\x7e]+$/.test(value);
+  return typeof value === "number" && Number.isSafeInteger(value) && value >= (type.min ?? 0) && value <= (type.max ?? value);
+}
+
+/** Parses a header or a Kafka config. Returns undefined if the text is invalid. */
+export function parseText(type: SettingType, text: string): number | string | undefined {
+  const value = isNumberType(type) ? parseStrictSize(text) : text;
+  return isValid(type, value) ? value : undefined;
+}
+
+/** Completes the sentence "The value must be ...". */
+export function describeType(type: SettingType): string {
+  if (type.kind === "choice") return type.choices.map((choice) => `"${choice}"`).join(" or ");
+  if (type.kind === "text") return `${type.noun}, of at most ${type.lengthMax} ASCII characters`;
+  return `a whole number from ${type.min ?? 0} to ${type.max ?? "2^53-1"}`;
+}
+
+/** Completes the phrase "null for ...". */
+export function describeDefault({ type, default: value }: Setting): string {
+  return value === null ? (isNumberType(type) ? "no limit" : "none") : `the default of ${value}`;
+}
