@@ -35,6 +35,8 @@ export interface View {
    * only they needed. Some of these ids may no longer exist.
    */
   shrunkStreams(): Iterable<number>;
+  /** What the last applied row changed, in order. Services follow it through `onOwnershipEvent`. */
+  changes(): readonly StateChange[];
   /** The number of streams that each unended registration currently owns. Omits deleted streams, and registrations that own none. */
   ownedCounts(): ReadonlyMap<RegistrationEntry, number>;
   /** Number of streams with a stored transfer, which may no longer be pending. */
@@ -101,6 +103,20 @@ export interface View {
   /** Returns the few live objects that may hold the stream's latest tail state. One of them does if the stream was ever uploaded. */
   liveObjectsAtTailOf(streamId: number): readonly ObjectEntry[];
 }
+
+/** `before` is null if the stream was created, and `after` if it was deleted. */
+export interface StreamChange {
+  readonly streamId: number;
+  readonly before: StreamEntry | null;
+  readonly after: StreamEntry | null;
+}
+
+export type StateChange =
+  | ({ readonly kind: "stream" } & StreamChange)
+  /** A topic was created, or has another version or status. */
+  | { readonly kind: "topic"; readonly name: string }
+  /** A registration has entered this state. */
+  | { readonly kind: "registration"; readonly state: RegistrationEntry["state"] };
 
 export interface LevelCounts {
   readonly level: number;

@@ -33,7 +33,7 @@ import {
 } from "../state/state-format.ts";
 import { type HashedRows, StateHash } from "../state/state-hash.ts";
 import type { TopicEntry } from "../state/topic-entries.ts";
-import type { ObjectStats, View } from "../state/view.ts";
+import type { ObjectStats, StateChange, View } from "../state/view.ts";
 import { ObjectTable } from "./object-table.ts";
 import { type ChainEnd, RegistrationTable } from "./registration-table.ts";
 import { ShrunkStreams } from "./shrunk-streams.ts";
@@ -56,6 +56,7 @@ export class MetadataState implements View {
   readonly #payloadScopes = new Map<number, PayloadScopeEntry>();
   readonly #tokens = new Map<string, TokenEntry>();
   readonly #shrunkStreams = new ShrunkStreams();
+  #changes: StateChange[] = [];
   readonly #hash = new StateHash();
   readonly topics = new TopicTable();
   readonly dirtyRows = new DirtyRows();
@@ -141,6 +142,10 @@ export class MetadataState implements View {
 
   shrunkStreams(): Iterable<number> {
     return this.#shrunkStreams.ids;
+  }
+
+  changes(): readonly StateChange[] {
+    return this.#changes;
   }
 
   ownerOf(entry: StreamEntry): { readonly owner: RegistrationEntry; readonly recovering: boolean } | null {
@@ -334,6 +339,7 @@ export class MetadataState implements View {
     this.#appliedIndex = index;
     this.#appliedRowId = rowId;
     this.#shrunkStreams.clear();
+    this.#changes = [];
     this.putCounters({ appliedAtMs: atMs, commandVersion: Math.max(this.counters.commandVersion, commandVersion) });
   }
 
@@ -352,7 +358,9 @@ export class MetadataState implements View {
   }
 
   putRegistration(entry: RegistrationEntry): void {
-    this.#touch(registrationKey(entry.name), rowOf("registration", this.registration(entry.name)));
+    const before = this.registration(entry.name);
+    this.#touch(registrationKey(entry.name), rowOf("registration", before));
+    if (before?.state !== entry.state) this.#changes.push({ kind: "registration", state: entry.state });
     this.#registrations.put(entry);
   }
 
@@ -364,6 +372,7 @@ export class MetadataState implements View {
     assert(entry.forkCount >= 0, "a fork count is not negative");
     this.#touch(streamKey(entry.streamId), rowOf("stream", before));
     if (before !== null) this.#shrunkStreams.note(before, entry, (id) => this.streamById(id));
+    if (!before?.isDeleted) this.#changes.push({ kind: "stream", streamId: entry.streamId, before, after: entry.isDeleted ? null : entry });
     this.topics.noteStream(this.#streams.put(before, entry));
   }
 
@@ -373,12 +382,15 @@ export class MetadataState implements View {
     assert(before !== null, "a removed stream is known");
     this.#touch(streamKey(entry.streamId), rowOf("stream", before));
     this.#shrunkStreams.note(before, null, (id) => this.streamById(id));
+    if (!before.isDeleted) this.#changes.push({ kind: "stream", streamId: entry.streamId, before, after: null });
     this.#streams.remove(before);
     this.topics.noteStreamRemoved(before);
   }
 
   putTopic(entry: TopicEntry): void {
-    this.#touch(topicKey(entry.topicId), rowOf("topic", this.topics.byId(entry.topicId)));
+    const before = this.topics.byId(entry.topicId);
+    this.#touch(topicKey(entry.topicId), rowOf("topic", before));
+    if (before?.version !== entry.version || before.status !== entry.status) this.#changes.push({ kind: "topic", name: entry.name });
     this.topics.put(entry);
   }
 

@@ -15,11 +15,9 @@ import { KIB, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { streamsOfScope } from "../../metadata/apply/files.ts";
-import type { Command } from "../../metadata/commands/command.ts";
 import type { FileFormat } from "../../metadata/commands/file-commands.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { streamIdsOf } from "../../metadata/state/changed-streams.ts";
+import { type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { FileExport } from "../../metadata/state/file-export.ts";
 import { LISTENER_KINDS, type Router } from "../ownership/router.ts";
@@ -108,9 +106,7 @@ export class Exporter {
       round,
       onFatal,
     });
-    metadata.onApplied((commands) => {
-      for (const command of commands) this.#noteCommand(command);
-    });
+    onOwnershipEvent(metadata, (event) => this.#noteEvent(event));
   }
 
   get stats(): ExportStats {
@@ -125,15 +121,16 @@ export class Exporter {
     return { fileCount: files, fileBytes: bytes, failureCount: this.#failureCount, failingCount, lagRecords, lagMs };
   }
 
-  /** A command that was rejected is treated like one that was applied. The view decides what happens. */
-  #noteCommand(command: Command): void {
-    const { view } = this.deps.metadata;
-    if (view.streamIdsWithFiles().size === 0 || command.type === "fail_file") return;
-    if (command.type === "end") for (const streamId of view.streamIdsWithFiles()) this.#markStale(streamId);
-    else if (command.type === "set_files" || command.type === "flush_files") {
-      for (const { streamId } of streamsOfScope(view, command.scopeId)) this.#markStale(streamId, true);
-      this.loop.wake();
-    } else for (const streamId of streamIdsOf(command, view)) this.#markStale(streamId);
+  #noteEvent(event: OwnershipEvent): void {
+    const exportedIds = this.deps.metadata.view.streamIdsWithFiles();
+    if (event.type === "nodes_changed" && event.hasEnded) for (const streamId of exportedIds) this.#markStale(streamId);
+    if (event.type !== "stream_changed" || !exportedIds.has(event.streamId)) return;
+    const [before, after] = [event.before?.files, event.after?.files];
+    // A user has changed the settings or asked for a flush.
+    const isUrgent =
+      before?.format !== after?.format || before?.intervalMs !== after?.intervalMs || before?.flushIndex !== after?.flushIndex;
+    this.#markStale(event.streamId, isUrgent);
+    if (isUrgent) this.loop.wake();
   }
 
   #markStale(streamId: number, isUrgent = false): void {

@@ -1,32 +1,11 @@
-/** The coordinators that run on this node. Loads them on first use, and tells them of the commands that concern them. */
+/** The coordinators that run on this node. Loads them on first use, and tells them of the events that concern them. */
 import { unavailable } from "../../lib/errors.ts";
 import { GROUPS_IN_MEMORY_MAX } from "../../lib/limits.ts";
-import type { Command } from "../../metadata/commands/command.ts";
-import type { Metadata } from "../../metadata/log/metadata.ts";
-import { streamIdsOf } from "../../metadata/state/changed-streams.ts";
-import { sourceName } from "../topics/live-entry.ts";
+import { type EventSource, type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import { Coordinator, type CoordinatorDeps } from "./coordinator.ts";
 
-/** The commands after which a group's stream is no longer, or will soon no longer be, served here. */
-const ENDS_COORDINATOR: ReadonlySet<Command["type"]> = new Set(["start_transfer", "release_stream", "delete_stream"]);
-/** The commands that can add, finish or remove a unit. */
-const CHANGES_UNITS: ReadonlySet<Command["type"]> = new Set([
-  "create_stream",
-  "delete_stream",
-  "expire_stream",
-  "trim_stream",
-  "trim_for_retention",
-  "create_topic",
-  "grow_topic",
-  "mark_topic",
-  "reshape",
-]);
-
-/** A subscribed name, or the stream id of a unit. A deleted stream is known only by its id. */
-type WatchKey = string | number;
-
 export interface CoordinatorTableDeps extends Pick<CoordinatorDeps, "clock" | "log" | "streams" | "topics"> {
-  readonly metadata: CoordinatorDeps["metadata"] & Pick<Metadata, "onApplied">;
+  readonly metadata: CoordinatorDeps["metadata"] & EventSource;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
 }
@@ -35,19 +14,18 @@ export class CoordinatorTable {
   /** By stream name. */
   readonly #loads = new Map<string, Promise<Coordinator>>();
   readonly #byStreamId = new Map<number, Coordinator>();
-  readonly #watchers = new Map<WatchKey, Set<Coordinator>>();
-  readonly #watchedKeys = new Map<Coordinator, readonly WatchKey[]>();
+  /** By subscribed name. */
+  readonly #watchers = new Map<string, Set<Coordinator>>();
+  readonly #watchedKeys = new Map<Coordinator, readonly string[]>();
+  /** The coordinators that are about to refresh their units. */
+  readonly #outdated = new Set<Coordinator>();
   readonly #coordinatorDeps: CoordinatorDeps;
 
   constructor(private readonly deps: CoordinatorTableDeps) {
     const { metadata, stopping } = deps;
-    const watch = (coordinator: Coordinator, keys: readonly WatchKey[]) => this.#watch(coordinator, keys);
+    const watch = (coordinator: Coordinator, keys: readonly string[]) => this.#watch(coordinator, keys);
     this.#coordinatorDeps = { ...deps, view: metadata.view, watch, onEnded: (coordinator) => this.#forget(coordinator) };
-    metadata.onApplied((commands, outcomes) => {
-      // An acquire that is rejected as expired deletes its stream.
-      if (this.#byStreamId.size > 0)
-        this.#noteApplied(commands.filter((_, at) => outcomes[at]?.applied === true || outcomes[at]?.code === "expired"));
-    });
+    onOwnershipEvent(metadata, (event) => this.#noteEvent(event));
     stopping.addEventListener("abort", () => this.#endAll(), { once: true });
   }
 
@@ -83,7 +61,7 @@ export class CoordinatorTable {
     for (const coordinator of this.#byStreamId.values()) coordinator.end();
   }
 
-  #watch(coordinator: Coordinator, keys: readonly WatchKey[]): void {
+  #watch(coordinator: Coordinator, keys: readonly string[]): void {
     for (const key of this.#watchedKeys.get(coordinator) ?? []) {
       const watchers = this.#watchers.get(key);
       watchers?.delete(coordinator);
@@ -93,25 +71,14 @@ export class CoordinatorTable {
     this.#watchedKeys.set(coordinator, keys);
   }
 
-  #noteApplied(commands: readonly Command[]): void {
-    const affected = new Set<Coordinator>();
-    for (const command of commands) {
-      if (ENDS_COORDINATOR.has(command.type) && "streamId" in command) this.#byStreamId.get(command.streamId)?.end();
-      for (const key of this.#keysOf(command)) for (const coordinator of this.#watchers.get(key) ?? []) affected.add(coordinator);
+  #noteEvent(event: OwnershipEvent): void {
+    if (event.type === "stream_leaving" || event.type === "stream_lost") this.#byStreamId.get(event.entry.streamId)?.end();
+    if (event.type !== "layout_changed") return;
+    for (const coordinator of this.#watchers.get(event.name) ?? []) {
+      if (this.#outdated.has(coordinator)) continue;
+      this.#outdated.add(coordinator);
+      // Later, because a coordinator writes, and other listeners may not have seen this row yet.
+      this.deps.clock.soon(() => this.#outdated.delete(coordinator) && coordinator.refreshUnits());
     }
-    // Later, because a coordinator writes, and other listeners may not have seen this row yet.
-    for (const coordinator of affected) this.deps.clock.soon(() => coordinator.refreshUnits());
-  }
-
-  #keysOf(command: Command): WatchKey[] {
-    const { view } = this.deps.metadata;
-    if (command.type === "mark_topic") return [view.topics.byId(command.topicId)?.name ?? command.topicId];
-    if (!CHANGES_UNITS.has(command.type) && command.type !== "acquire_stream") return [];
-    const [streamId = 0] = streamIdsOf(command, view);
-    const entry = view.streamById(streamId);
-    if (entry === null || entry.isDeleted) return [streamId];
-    const isTrim = command.type === "trim_stream" || command.type === "trim_for_retention";
-    const isHarmless = command.type === "acquire_stream" || (isTrim && entry.startOffset !== entry.segment?.seal?.finalOffset);
-    return isHarmless ? [] : [sourceName(view, entry)];
   }
 }

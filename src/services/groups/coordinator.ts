@@ -40,8 +40,8 @@ export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
   readonly log: Logger;
   readonly clock: Clock;
   readonly view: View;
-  /** Reports the names and stream ids whose changes must lead to `refreshUnits`. */
-  readonly watch: (coordinator: Coordinator, keys: readonly (string | number)[]) => void;
+  /** Reports the names whose changes of layout must lead to `refreshUnits`. */
+  readonly watch: (coordinator: Coordinator, names: readonly string[]) => void;
   readonly onEnded: (coordinator: Coordinator) => void;
 }
 
@@ -276,7 +276,7 @@ export class Coordinator {
       for (const [name, streamIds] of units) this.trimmed.chooseReporter(name, streamIds, heldIds);
     }
     this.membership.setUnits(units);
-    watch(this, [...units.keys(), ...[...units.values()].flat()]);
+    watch(this, [...units.keys()]);
     this.#reconcile();
   }
 

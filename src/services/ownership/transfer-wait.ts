@@ -3,15 +3,10 @@
  * checks the view again.
  */
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
-import type { Command } from "../../metadata/commands/command.ts";
-import type { Metadata } from "../../metadata/log/metadata.ts";
-import { streamIdsOf } from "../../metadata/state/changed-streams.ts";
+import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 
 /** Time that a transfer's target gets to learn of it before clients are sent there. Any sooner, it might send them back. */
 export const TRANSFER_NOTICE_MS = 400;
-
-/** Commands that can end a registration, and with it any transfer to or from that node. */
-const MEMBERSHIP_COMMANDS: ReadonlySet<Command["type"]> = new Set(["register", "fence", "end", "remove_node"]);
 
 interface Wait {
   readonly changed: Promise<void>;
@@ -23,7 +18,7 @@ export class TransferWait {
   #isListening = false;
 
   constructor(
-    private readonly metadata: Pick<Metadata, "view" | "onApplied">,
+    private readonly metadata: EventSource,
     private readonly clock: Clock,
   ) {}
 
@@ -48,12 +43,10 @@ export class TransferWait {
   #listen(): void {
     if (this.#isListening) return;
     this.#isListening = true;
-    this.metadata.onApplied((commands) => {
-      if (this.#waits.size === 0) return;
-      for (const command of commands) {
-        const changed = MEMBERSHIP_COMMANDS.has(command.type) ? [...this.#waits.keys()] : streamIdsOf(command, this.metadata.view);
-        for (const streamId of changed) this.#wake(streamId);
-      }
+    onOwnershipEvent(this.metadata, (event) => {
+      if (event.type === "stream_changed") this.#wake(event.streamId);
+      // A transfer ends with the registration of either of its nodes.
+      else if (event.type === "nodes_changed") for (const streamId of this.#waits.keys()) this.#wake(streamId);
     });
   }
 

@@ -1,15 +1,14 @@
 /**
  * The subscriptions that run on this node. A subscription must run even if no request names it, so a loop loads those whose streams
- * this node owns, and acquires the unowned ones. The table passes each runner the appends and commands that concern it.
+ * this node owns, and acquires the unowned ones. The table passes each runner the appends and events that concern it.
  */
 
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import type { Command } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { streamIdsOf, streamsCreatedBy } from "../../metadata/state/changed-streams.ts";
+import { type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { TailChanges } from "../streams/service/tail-feed.ts";
 import { liveEntry, sourceName } from "../topics/live-entry.ts";
@@ -20,19 +19,10 @@ import { TailWatch, type TailWatchDeps } from "./tail-watch.ts";
 
 const LOOP_INTERVAL_MS = 1000;
 const CONCURRENT_LOADS_MAX = 16;
-const CHANGES_NODES: ReadonlySet<Command["type"]> = new Set(["register", "fence", "end"]);
-/** The commands that can finish a segment, and so let its children be delivered. */
-const FINISHES_SEGMENT: ReadonlySet<Command["type"]> = new Set(["trim_stream", "trim_for_retention"]);
 
 export interface RunnerTableDeps extends Omit<RunnerDeps, "onEnded" | "metadata">, Omit<TailWatchDeps, "onTails" | "onGap" | "metadata"> {
   readonly metadata: Metadata;
   readonly isOwn: (registration: RegistrationName) => boolean;
-}
-
-interface Running {
-  readonly runner: Runner;
-  /** If the stream's epoch changes, another node may have run the subscription in between. */
-  readonly streamEpoch: number;
 }
 
 export class RunnerTable {
@@ -40,7 +30,7 @@ export class RunnerTable {
   readonly watch: TailWatch;
   /** By stream name. */
   readonly #loads = new Map<string, Promise<Runner>>();
-  readonly #byStreamId = new Map<number, Running>();
+  readonly #byStreamId = new Map<number, Runner>();
   readonly #index = new RunnerIndex();
   #isSearchDue = true;
 
@@ -57,9 +47,7 @@ export class RunnerTable {
       round,
       onFatal,
     });
-    metadata.onApplied((commands) => {
-      for (const command of commands) this.#noteCommand(command);
-    });
+    onOwnershipEvent(metadata, (event) => this.#noteEvent(event));
     stopping.addEventListener("abort", () => this.#endAll(), { once: true });
   }
 
@@ -68,7 +56,7 @@ export class RunnerTable {
   }
 
   runners(): Runner[] {
-    return Array.from(this.#byStreamId.values(), ({ runner }) => runner);
+    return [...this.#byStreamId.values()];
   }
 
   /** Throws as a request for the stream does. */
@@ -83,7 +71,7 @@ export class RunnerTable {
 
   /** Call it when a runner's explicit links have changed. */
   reindex(runner: Runner): void {
-    if (this.#byStreamId.get(runner.log.streamId)?.runner === runner) this.#index.add(runner);
+    if (this.#byStreamId.get(runner.log.streamId) === runner) this.#index.add(runner);
   }
 
   async #load(streamName: string): Promise<Runner> {
@@ -95,7 +83,7 @@ export class RunnerTable {
     if (stopping.aborted) throw unavailable("this node is stopping");
     if (runner.log.streamId !== streamId || !this.#isCurrent(streamId, streamEpoch))
       throw unavailable(`${streamName} has just moved or been deleted`);
-    this.#byStreamId.set(streamId, { runner, streamEpoch });
+    this.#byStreamId.set(streamId, runner);
     this.#index.add(runner);
     this.watch.followLiveNodes();
     runner.start();
@@ -114,6 +102,7 @@ export class RunnerTable {
     for (const runner of this.runners()) runner.end();
   }
 
+  /** If the stream's epoch has changed, another node may have run the subscription in between. */
   #isCurrent(streamId: number, streamEpoch: number): boolean {
     const entry = this.deps.view.streamById(streamId);
     return entry !== null && entry.streamEpoch === streamEpoch && this.#isOurs(entry);
@@ -149,30 +138,30 @@ export class RunnerTable {
     if (failures.length > 0) throw unavailable(`failed to load ${failures.length} of this node's subscriptions`, { cause: failures[0] });
   }
 
-  /** A command that was rejected is treated like one that was applied. The view decides what happens. */
-  #noteCommand(command: Command): void {
-    const { view } = this.deps;
-    const isRunning = this.#byStreamId.size > 0;
-    if (CHANGES_NODES.has(command.type)) {
-      this.#searchNow();
-      if (isRunning) this.watch.followLiveNodes();
-      // The node may have taken appends that it never reported.
-      if (command.type === "end") this.#lookUpAll();
-      return;
+  #noteEvent(event: OwnershipEvent): void {
+    switch (event.type) {
+      case "nodes_changed":
+        this.#searchNow();
+        if (this.#byStreamId.size > 0) this.watch.followLiveNodes();
+        // The node may have taken appends that it never reported.
+        if (event.hasEnded) this.#lookUpAll();
+        return;
+      case "stream_lost":
+        this.#byStreamId.get(event.entry.streamId)?.end();
+        return;
+      case "stream_gained":
+      case "stream_released":
+        if (event.entry.name.startsWith(SUBSCRIPTION_STREAM_PREFIX)) this.#searchNow();
+        return;
+      case "stream_created":
+        if (event.entry.name.startsWith(SUBSCRIPTION_STREAM_PREFIX)) this.#isSearchDue = true;
+        // A stream may be created with records, and appends to it may have been reported before it was in the view.
+        for (const runner of this.#following(event.entry.streamId)) runner.lookup.request([event.entry.streamId]);
+        return;
+      case "stream_trimmed":
+        // A trim can finish a segment, and so let its children be delivered.
+        for (const runner of this.#following(event.entry.streamId)) runner.lookup.request([]);
     }
-    for (const streamId of streamIdsOf(command, view)) {
-      const running = this.#byStreamId.get(streamId);
-      if (running !== undefined && !this.#isCurrent(streamId, running.streamEpoch)) running.runner.end();
-      if (!this.#byStreamId.has(streamId) && view.streamById(streamId)?.name.startsWith(SUBSCRIPTION_STREAM_PREFIX)) {
-        if (command.type === "create_stream") this.#isSearchDue = true;
-        else this.#searchNow();
-      }
-      if (FINISHES_SEGMENT.has(command.type)) for (const runner of this.#following(streamId)) runner.lookup.request([]);
-    }
-    // A stream may be created with records, and appends to it may have been reported before it was in the view.
-    if (isRunning)
-      for (const { streamId } of streamsCreatedBy(command))
-        for (const runner of this.#following(streamId)) runner.lookup.request([streamId]);
   }
 
   #searchNow(): void {

@@ -5,12 +5,12 @@
 
 import type { LogRow, SqlStore } from "../../../io/sql/sql-store.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import type { Command } from "../../../metadata/commands/command.ts";
 import { decodeBatch } from "../../../metadata/commands/command-format.ts";
 import { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { type CorruptChunk, findMirror, type MirrorContents, readMirroredLog } from "../../../metadata/mirror/mirror-reader.ts";
 import { mirrorPrefix } from "../../../metadata/mirror/object-format.ts";
 import { mirroredRows, readSnapshotManifest } from "../../../metadata/mirror/snapshot-reader.ts";
-import { streamsCreatedBy } from "../../../metadata/state/changed-streams.ts";
 import type { RestoreOptions } from "./options.ts";
 
 export class RestoredLog {
@@ -161,4 +161,11 @@ export class RestoredLog {
 
 function reasonsOf(chunks: readonly CorruptChunk[]): string {
   return chunks.map(({ reason }) => reason).join("; ");
+}
+
+function streamsCreatedBy(command: Command): readonly { readonly streamId: number }[] {
+  if (command.type === "create_stream") return [command];
+  if (command.type === "create_topic") return command.segments;
+  if (command.type === "grow_topic") return command.added;
+  return command.type === "reshape" ? command.children : [];
 }

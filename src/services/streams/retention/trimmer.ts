@@ -19,8 +19,8 @@ import { OutageLog } from "../../../lib/telemetry/outage-log.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import type { Retention } from "../../../metadata/commands/retention.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
-import { streamIdsOf } from "../../../metadata/state/changed-streams.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import type { StreamChange } from "../../../metadata/state/view.ts";
 import { isSegment } from "../../../metadata/tables/topic-table.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
 import { RetentionSchedule, TRIM_INTERVAL_MS_MIN, type Watch } from "./schedule.ts";
@@ -35,13 +35,6 @@ const SEARCHES_MAX = 8;
 export const RETRY_MS = 30_000;
 /** Allows for this node's estimate of the database's clock being slightly ahead, which would get a trim rejected. */
 const CLOCK_MARGIN_MS = 100;
-
-const CHANGES_WITHOUT_FREEZE: ReadonlySet<Command["type"]> = new Set([
-  "set_retention",
-  "set_content_type",
-  "configure_topic",
-  "trim_for_retention",
-]);
 
 export interface RetentionTrimmerDeps {
   readonly clock: Clock;
@@ -127,15 +120,21 @@ export class RetentionTrimmer {
   /** Follows changes of retention and ownership. Must be called in the turn in which the row is applied. */
   noteApplied(commands: readonly Command[], outcomes: readonly Outcome[]): void {
     for (const [at, command] of commands.entries()) {
-      const outcome = outcomes[at];
-      if (outcome === undefined || (!outcome.applied && outcome.code !== "expired")) continue;
+      if (outcomes[at]?.applied !== true) continue;
       if (command.type === "end") this.#needsScan = true;
       if (command.type === "commit" || command.type === "reshape") this.#sealed.noteCommit();
-      for (const streamId of streamIdsOf(command, this.#deps.metadata.view)) {
-        if (CHANGES_WITHOUT_FREEZE.has(command.type)) this.#updateSession(streamId);
-        if (command.type !== "trim_for_retention" && command.type !== "trim_stream") this.#rewatch(streamId);
-      }
     }
+    for (const change of this.#deps.metadata.view.changes()) if (change.kind === "stream") this.#noteChange(change);
+  }
+
+  #noteChange({ streamId, before, after }: StreamChange): void {
+    if (before !== null && after !== null) {
+      const isTrim = before.startOffset !== after.startOffset;
+      // These can change without a freeze of the session, so nothing else would update it.
+      if (isTrim || !Bun.deepEquals(before.settings, after.settings)) this.#updateSession(streamId);
+      if (isTrim) return;
+    }
+    this.#rewatch(streamId);
   }
 
   #updateSession(streamId: number): void {

@@ -11,7 +11,6 @@ import { isPicoError } from "../../../lib/errors.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import type { Metadata, Proposal } from "../../../metadata/log/metadata.ts";
-import { streamIdsOf } from "../../../metadata/state/changed-streams.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import { type SessionTable, settle } from "../sessions/session-table.ts";
@@ -91,10 +90,10 @@ export class SessionChanges {
       const isInherited =
         command.type === "end" && command.successor !== null && sameRegistration(command.successor, metadata.registration);
       if (command.type === "end" && !isInherited) for (const session of table.sessions()) this.#refresh(session);
-      for (const streamId of streamIdsOf(command, metadata.view)) {
-        const session = table.byId(streamId);
-        if (session !== undefined) this.#refresh(session);
-      }
+    }
+    for (const change of metadata.view.changes()) {
+      const session = change.kind === "stream" ? table.byId(change.streamId) : undefined;
+      if (session !== undefined) this.#refresh(session);
     }
   }
 
