@@ -308,6 +308,7 @@ class Node implements RunningNode {
       files: core.files,
       groups: core.groups,
       subscriptions: core.subscriptions,
+      peers: core.peers,
       committed: core.committed,
       router: core.router,
       access: this.#access ?? undefined,

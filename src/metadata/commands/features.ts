@@ -29,6 +29,7 @@ const FEATURES = {
   contentTypeChange: { version: 8, label: "a change of the content type" },
   groupTopicTotals: { version: 8, label: "a group's totals of trimmed records" },
   secondFileLayout: { version: 8, label: "the second layout of exported files" },
+  peerMessageTypes: { version: 8, label: "one format for all messages between nodes" },
 } as const satisfies Record<string, { version: number; label: string }>;
 
 export type Feature = keyof typeof FEATURES;

@@ -38,6 +38,7 @@ import { Balancer } from "../../services/ownership/balance/balancer.ts";
 import { ClusterHistory } from "../../services/ownership/cluster-history.ts";
 import type { Failover } from "../../services/ownership/failover.ts";
 import type { OwnerLiveness } from "../../services/ownership/owner-liveness.ts";
+import { PeerChannel } from "../../services/ownership/peer-channel.ts";
 import type { Router } from "../../services/ownership/router.ts";
 import { isStepDown, type StoreWatch } from "../../services/ownership/step-down/store-watch.ts";
 import { Transfers } from "../../services/ownership/transfers.ts";
@@ -85,6 +86,7 @@ export class NodeCore {
   readonly exporter: Exporter;
   readonly groups: Groups;
   readonly subscriptions: Subscriptions;
+  readonly peers: PeerChannel;
   readonly tokens: Tokens;
   readonly committed: CommittedReads;
   readonly router: Router;
@@ -195,7 +197,9 @@ export class NodeCore {
     });
     const trafficOf = (name: RegistrationName) => this.trafficOf(name);
     this.balancer = new Balancer({ clock, log, metadata, liveness: this.liveness, trafficOf, isAllowed, onFatal });
-    const peers = context.peers ?? { send: () => Promise.reject(unavailable("this node cannot reach other nodes")) };
+    const transport = context.peers ?? { send: () => Promise.reject(unavailable("this node cannot reach other nodes")) };
+    const peers = new PeerChannel({ clock, view: metadata.view, router: this.router, transport, stopping: stopping.signal });
+    this.peers = peers;
     this.topics = new Topics({
       clock,
       random: context.random,

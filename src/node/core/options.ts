@@ -9,10 +9,10 @@ import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { FileStore } from "../../services/export/file-service.ts";
 import type { OpenFileBuilder } from "../../services/export/formats/file-builder.ts";
+import type { PeerTransport } from "../../services/ownership/peer-channel.ts";
 import type { RoutingMode } from "../../services/ownership/router.ts";
 import type { StreamStats } from "../../services/streams/stats/stream-stats.ts";
 import type { WebhookTransport } from "../../services/subscriptions/subscription-service.ts";
-import type { PeerTransport } from "../../services/topics/topic-service.ts";
 import type { Backends } from "../backends/open.ts";
 
 export interface NodeCoreSettings extends EngineSettings {

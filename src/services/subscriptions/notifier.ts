@@ -1,16 +1,17 @@
 /** Tells workers of a wake: calls the webhook, or appends an event to the wake stream, wherever that is. */
 import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf } from "../../lib/errors.ts";
 import { parseRetryAfter } from "../../lib/retry-after.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView } from "../../metadata/log/refresh-view.ts";
+import type { PeerChannel, PeerSender } from "../ownership/peer-channel.ts";
+import type { Router } from "../ownership/router.ts";
 import type { StreamService } from "../streams/stream-service.ts";
-import { type PeerDeps, sendToPeer } from "../topics/send-to-peer.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { callbackUrl, linkDocument, linkPath } from "./documents.ts";
 import type { SubscriptionKeys } from "./keys.ts";
 import { ownerListener } from "./owner-listener.ts";
-import { type AnnounceMessage, type AnnounceReply, decodeMessage, encodeMessage } from "./peer-format.ts";
 import type { Offer, WebhookTransport } from "./subscription-service.ts";
 
 /** `done` means that the worker has already processed everything in the wake. */
@@ -18,7 +19,21 @@ export type NotifyResult =
   | { readonly kind: "accepted" | "done" }
   | { readonly kind: "failed"; readonly problem: string; readonly retryAfterMs?: number | undefined };
 
-export interface NotifierDeps extends PeerDeps {
+/** Asks the owner of a wake stream to append an event. */
+interface AnnounceMessage {
+  readonly wakeStream: string;
+  readonly event: string;
+}
+
+interface AnnounceReply {
+  /** Why the event was not stored, or null if it was. */
+  readonly problem: string | null;
+}
+
+export interface NotifierDeps {
+  readonly clock: Clock;
+  readonly router: Router;
+  readonly peers: PeerChannel;
   readonly metadata: Metadata;
   readonly streams: Pick<StreamService, "append">;
   readonly topics: Pick<TopicService, "append" | "find">;
@@ -29,8 +44,11 @@ export interface NotifierDeps extends PeerDeps {
 export class Notifier {
   /** The attempts since the node started. */
   readonly counts = { delivered: 0, failed: 0 };
+  readonly #sendAnnounce: PeerSender<AnnounceMessage, AnnounceReply>;
 
-  constructor(private readonly deps: NotifierDeps) {}
+  constructor(private readonly deps: NotifierDeps) {
+    this.#sendAnnounce = deps.peers.define("announce", (message: AnnounceMessage) => this.#appendEvent(message));
+  }
 
   /** A null `baseUrl` stands for this node's own. Rejects only for a broken invariant. */
   async notify(offer: Offer, baseUrl: string | null, signal: AbortSignal): Promise<NotifyResult> {
@@ -83,19 +101,17 @@ export class Notifier {
     const { clock, metadata, router } = this.deps;
     const stream = links[0] === undefined ? "" : linkPath(config.root, links[0]);
     const event = JSON.stringify({ type: "wake", subscription_id: config.id, stream, generation, ts: clock.nowMs() });
-    const message: AnnounceMessage = { type: "announce", wakeStream, event };
+    const message: AnnounceMessage = { wakeStream, event };
     if (metadata.view.streamByName(wakeStream) === null && metadata.view.topics.byName(wakeStream) === null) await refreshView(metadata);
     const route = await router.route(wakeStream, ownerListener(metadata.view, metadata.view.streamByName(wakeStream)));
     let problem = route.kind === "unavailable" ? route.reason : null;
-    if (route.kind === "here") ({ problem } = await this.appendEvent(message));
-    if (route.kind === "elsewhere") {
-      ({ problem } = await sendToPeer(this.deps, route, encodeMessage(message)).then(decodeMessage<AnnounceReply>, toReply));
-    }
+    if (route.kind === "here") ({ problem } = await this.#appendEvent(message));
+    if (route.kind === "elsewhere") ({ problem } = await this.#sendAnnounce(route, message).catch(toReply));
     return problem === null ? { kind: "accepted" } : { kind: "failed", problem: `failed to append to the wake stream: ${problem}` };
   }
 
   /** Appends to a topic, or to a stream that this node owns. */
-  async appendEvent({ wakeStream: name, event }: AnnounceMessage): Promise<AnnounceReply> {
+  async #appendEvent({ wakeStream: name, event }: AnnounceMessage): Promise<AnnounceReply> {
     const { streams, topics } = this.deps;
     const request = { name, records: [{ key: null, headers: [], body: utf8Encoder.encode(event) }], producer: null, mimeType: null };
     try {

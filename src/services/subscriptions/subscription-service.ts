@@ -109,8 +109,6 @@ export interface SubscriptionService {
   signingKey(): SigningKey;
   /** Whether a stream or topic has this name, in this node's view. */
   isNameTaken(streamName: string): boolean;
-  /** Handles a message from another node, and returns the reply. */
-  servePeer(message: Uint8Array, signal: AbortSignal): Promise<Uint8Array>;
 }
 
 export interface WebhookRequest {

@@ -12,7 +12,6 @@ import { liveEntry } from "../topics/live-entry.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { SubscriptionKeys } from "./keys.ts";
 import { Notifier } from "./notifier.ts";
-import { decodeMessage, encodeMessage, type SubscriptionMessage } from "./peer-format.ts";
 import { type StoredCursor, SUBSCRIPTION_RECORD_VERSION, snapshotRecords } from "./record-format.ts";
 import { checkExplicitCount, INITIAL_STATE, type Runner } from "./runner.ts";
 import { RunnerTable, type RunnerTableDeps } from "./runner-table.ts";
@@ -213,12 +212,6 @@ export class Subscriptions implements SubscriptionService {
 
   isNameTaken(streamName: string): boolean {
     return streamIdsOfName(this.deps.metadata.view, streamName).length > 0;
-  }
-
-  async servePeer(bytes: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-    const message = decodeMessage<SubscriptionMessage>(bytes);
-    if (message.type === "announce") return encodeMessage(await this.#notifier.appendEvent(message));
-    return encodeMessage(await this.deps.streams.tailFeed.poll(message.reader, message.acknowledged, message.waitMs, signal));
   }
 
   async #find(name: SubscriptionName): Promise<Runner | null> {

@@ -4,22 +4,34 @@
  * Changes are missed before a feed begins, when a node drops them, and when a node ends before it has reported them. Each of these is
  * reported as a gap.
  */
-import { sleep } from "../../lib/clock.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { OutageLog } from "../../lib/telemetry/outage-log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { PeerChannel, PeerSender } from "../ownership/peer-channel.ts";
+import type { Router } from "../ownership/router.ts";
 import type { FeedPosition, TailChanges, TailFeed } from "../streams/service/tail-feed.ts";
-import { type PeerDeps, sendToPeer } from "../topics/send-to-peer.ts";
-import { decodeMessage, encodeMessage, type PollMessage } from "./peer-format.ts";
 
 const POLL_WAIT_MS = 10_000;
 /** The pause between polls. A busy node's changes are merged meanwhile. */
 const POLL_PAUSE_MS = 100;
 const RETRY_MS = 500;
 
-export interface TailWatchDeps extends PeerDeps {
+/** Asks for the receiver's `TailChanges`. */
+interface PollMessage {
+  readonly reader: string;
+  readonly acknowledged: FeedPosition | null;
+  readonly waitMs: number;
+}
+
+export interface TailWatchDeps {
+  readonly clock: Clock;
+  readonly router: Router;
+  readonly peers: PeerChannel;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
   readonly log: Logger;
   readonly metadata: Pick<Metadata, "view" | "registration">;
   readonly feed: TailFeed;
@@ -37,8 +49,12 @@ interface Follower {
 export class TailWatch {
   /** By `formatRegistration`. */
   readonly #followers = new Map<string, Follower>();
+  readonly #sendPoll: PeerSender<PollMessage, TailChanges>;
 
-  constructor(private readonly deps: TailWatchDeps) {}
+  constructor(private readonly deps: TailWatchDeps) {
+    const { peers, feed } = deps;
+    this.#sendPoll = peers.define("poll", (poll: PollMessage, signal) => feed.poll(poll.reader, poll.acknowledged, poll.waitMs, signal));
+  }
 
   /** Follows exactly the nodes that are live in the view. */
   followLiveNodes(): void {
@@ -106,7 +122,6 @@ export class TailWatch {
     const addresses = view.registration(node)?.addresses;
     const address = addresses?.durableStreams ?? addresses?.pico ?? null;
     if (address === null || router.isLost(node)) throw unavailable(`node ${node.nodeId} is not responding`);
-    const message: PollMessage = { type: "poll", reader, acknowledged: position, waitMs };
-    return decodeMessage(await sendToPeer(this.deps, { kind: "elsewhere", address, node }, encodeMessage(message)));
+    return this.#sendPoll({ kind: "elsewhere", address, node }, { reader, acknowledged: position, waitMs });
   }
 }

@@ -197,15 +197,4 @@ export interface TopicService {
   tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>>;
   /** Returns for each stream its first offset at or after `sinceMs`, its tail if that is null, or the reason why it cannot be found. */
   firstOffsetsSince(streamIds: readonly number[], sinceMs: number | null): Promise<ReadonlyMap<number, number | PicoError>>;
-  /** Handles a message from another node's `PeerTransport`, and returns the reply. */
-  servePeer(message: Uint8Array, signal: AbortSignal): Promise<Uint8Array>;
-}
-
-/** Carries a message to another node's `servePeer`, once. */
-export interface PeerTransport {
-  /**
-   * Resolves with the reply. Rejects with `unknown_outcome` if the node may have acted on the message, and with another `PicoError`
-   * if it has not. Rejects promptly when `signal` aborts.
-   */
-  send(to: RouteElsewhere, message: Uint8Array, signal: AbortSignal): Promise<Uint8Array>;
 }

@@ -149,7 +149,7 @@ export class PayloadCluster {
       wal: new ObjectWal(store, "c"),
       settings: coreSettings({ nodeId }),
       incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
-      peers: { send: async ({ node }, message, signal) => this.#peer(node.nodeId).topics.servePeer(message, signal) },
+      peers: { send: async ({ node }, message, signal) => this.#peer(node.nodeId).peers.serve(message, signal) },
     });
     this.#cores.set(nodeId, core);
     const register = core.metadata.register.bind(core.metadata);

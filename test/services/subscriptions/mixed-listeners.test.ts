@@ -3,9 +3,8 @@ import { afterEach, expect, test } from "bun:test";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { NO_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
+import type { PeerTransport } from "../../../src/services/ownership/peer-channel.ts";
 import { STATE_STREAM } from "../../../src/services/streams/state-log.ts";
-import { isSubscriptionMessage } from "../../../src/services/subscriptions/peer-format.ts";
-import type { PeerTransport } from "../../../src/services/topics/topic-service.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
 import { coreSettings } from "../../support/core-settings.ts";
 import { CountingStore } from "../../support/counting-store.ts";
@@ -21,12 +20,7 @@ afterEach(() => {
 test("streams and wake streams on a node with only the Pico listener are reached through that listener", async () => {
   const clock = new ManualClock();
   const [store, database] = [new CountingStore(clock), new MemoryDatabase(clock)];
-  const peers: PeerTransport = {
-    send({ node }, message, signal) {
-      const { subscriptions, topics } = cores[node.nodeId - 1];
-      return (isSubscriptionMessage(message) ? subscriptions : topics).servePeer(message, signal);
-    },
-  };
+  const peers: PeerTransport = { send: ({ node }, message, signal) => cores[node.nodeId - 1].peers.serve(message, signal) };
   for (const [at, durableStreams] of ["http://ds-1.example", null].entries()) {
     const nodeId = at + 1;
     const backends = { random: new SeededRandom(nodeId), sql: new MemorySqlStore(database), store, wal: new ObjectWal(store, "c") };

@@ -4,8 +4,7 @@
  * only if the receiver has not acted on the message and never will.
  */
 import { isPicoError, PicoError, unavailable } from "../../../src/lib/errors.ts";
-import { isSubscriptionMessage } from "../../../src/services/subscriptions/peer-format.ts";
-import type { PeerTransport } from "../../../src/services/topics/topic-service.ts";
+import type { PeerTransport } from "../../../src/services/ownership/peer-channel.ts";
 import type { Serving } from "../clients/client.ts";
 import type { Prng } from "../world/prng.ts";
 import type { SimProcess } from "../world/process.ts";
@@ -88,7 +87,7 @@ export class PeerNetwork {
     });
   }
 
-  #serve(call: Call, { process, topics, subscriptions }: Serving, message: Uint8Array): void {
+  #serve(call: Call, { process, peers }: Serving, message: Uint8Array): void {
     const { world } = this;
     const unlisten = process.onDeath(() => this.#reply(call, responseLost()));
     const respond = (result: Uint8Array | PicoError): void => {
@@ -102,8 +101,7 @@ export class PeerNetwork {
     process.deliver(() => {
       if (call.connection.signal.aborted) end();
       else call.connection.signal.addEventListener("abort", end, { once: true });
-      const service = isSubscriptionMessage(message) ? subscriptions : topics;
-      service.servePeer(message, ended.signal).then(respond, (error: unknown) => {
+      peers.serve(message, ended.signal).then(respond, (error: unknown) => {
         if (isPicoError(error, "unavailable")) respond(unavailable("the node cannot serve requests now"));
         else if (!process.isDead) world.record(error);
       });

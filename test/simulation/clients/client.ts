@@ -11,6 +11,7 @@ import { type ErrorCode, isPicoError, PicoError } from "../../../src/lib/errors.
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { FileService } from "../../../src/services/export/file-service.ts";
 import type { GroupService } from "../../../src/services/groups/group-service.ts";
+import type { PeerChannel } from "../../../src/services/ownership/peer-channel.ts";
 import type { Route, Router } from "../../../src/services/ownership/router.ts";
 import type { PayloadService } from "../../../src/services/payloads/payload-service.ts";
 import type { StreamService } from "../../../src/services/streams/stream-service.ts";
@@ -31,6 +32,7 @@ export interface Serving {
   readonly subscriptions: SubscriptionService;
   readonly payloads: PayloadService;
   readonly files: FileService;
+  readonly peers: PeerChannel;
   readonly built: {
     readonly router: Router | null;
     readonly registration: RegistrationName | null;

@@ -7,6 +7,7 @@ import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { FileService } from "../../../src/services/export/file-service.ts";
 import type { GroupService } from "../../../src/services/groups/group-service.ts";
+import type { PeerChannel } from "../../../src/services/ownership/peer-channel.ts";
 import type { Router } from "../../../src/services/ownership/router.ts";
 import type { PayloadService } from "../../../src/services/payloads/payload-service.ts";
 import type { StreamService } from "../../../src/services/streams/stream-service.ts";
@@ -43,6 +44,7 @@ export interface BuiltNode {
   readonly subscriptions: SubscriptionService | null;
   readonly payloads: PayloadService | null;
   readonly files: FileService | null;
+  readonly peers: PeerChannel | null;
   readonly produce: ProducePipelined | null;
   /** Finds the node that serves a stream. Null in single-node runs. */
   readonly router: Router | null;

@@ -113,6 +113,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       get groups() {
         return core?.groups ?? null;
       },
+      get peers() {
+        return core?.peers ?? null;
+      },
       get subscriptions() {
         return core?.subscriptions ?? null;
       },

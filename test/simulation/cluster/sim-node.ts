@@ -68,8 +68,8 @@ export class SimNode {
     const payloads = built?.payloads ?? null;
     const files = built?.files ?? null;
     if (process === null || built === null || service === null || topics === null || groups === null) return null;
-    if (subscriptions === null || payloads === null || files === null) return null;
-    return { process, service, topics, groups, subscriptions, payloads, files, built };
+    if (subscriptions === null || payloads === null || files === null || built.peers === null) return null;
+    return { process, service, topics, groups, subscriptions, payloads, files, peers: built.peers, built };
   }
 
   /** Starts the node and keeps it running. */

@@ -7,6 +7,7 @@ import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { FileService } from "../../../services/export/file-service.ts";
 import type { GroupService } from "../../../services/groups/group-service.ts";
+import type { PeerChannel } from "../../../services/ownership/peer-channel.ts";
 import type { Router } from "../../../services/ownership/router.ts";
 import type { PayloadService } from "../../../services/payloads/payload-service.ts";
 import type { OwnershipGate } from "../../../services/streams/ownership-gate.ts";
@@ -48,6 +49,7 @@ export interface ProtocolContext {
   readonly groups: GroupService;
   readonly files: FileService;
   readonly subscriptions: SubscriptionService;
+  readonly peers: Pick<PeerChannel, "serve">;
   /** Reads any stream from data objects, whichever node owns it. */
   readonly committed: CommittedService;
   readonly router: Router;

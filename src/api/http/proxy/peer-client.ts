@@ -1,10 +1,10 @@
-/** Carries messages about topic segments and subscriptions to other nodes, as `POST /_sys/peer` with the cluster secret. */
+/** Carries the messages of the peer channel to other nodes, as `POST /_sys/peer` with the cluster secret. */
 import type { IncomingMessage } from "node:http";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
+import type { PeerTransport } from "../../../services/ownership/peer-channel.ts";
 import type { RouteElsewhere } from "../../../services/ownership/router.ts";
-import type { PeerTransport } from "../../../services/topics/topic-service.ts";
 import { FORWARD_HEADERS } from "../server/forward-headers.ts";
 import { ConnectionPool, type PeerTls } from "./connection-pool.ts";
 import { ConnectionLost, OwnerRequest } from "./owner-request.ts";

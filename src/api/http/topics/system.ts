@@ -1,7 +1,6 @@
 /** `GET` and `POST /_sys/topics/{name}`, which show and change a topic's layout, `/_sys/sign`, and the route for messages from other nodes. */
 import { PicoError } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/limits.ts";
-import { isSubscriptionMessage } from "../../../services/subscriptions/peer-format.ts";
 import { invalidMember, isWholeNumber, parseObject } from "../../../wire/json-object.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import { parseStreamName } from "../../../wire/stream-name.ts";
@@ -66,9 +65,8 @@ async function servePeer({ context }: TopicProtocol, exchange: Exchange): Promis
   const signals = [exchange.request.signal, context.stopping];
   for (const signal of signals) signal.addEventListener("abort", end, { once: true });
   if (context.stopping.aborted) end();
-  const service = isSubscriptionMessage(message) ? context.subscriptions : context.topics;
   try {
-    return new Response(bodyOf(await service.servePeer(message, ended.signal)), { headers: { "cache-control": NO_STORE } });
+    return new Response(bodyOf(await context.peers.serve(message, ended.signal)), { headers: { "cache-control": NO_STORE } });
   } finally {
     for (const signal of signals) signal.removeEventListener("abort", end);
   }

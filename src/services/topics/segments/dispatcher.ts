@@ -7,9 +7,8 @@
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { PeerChannel, PeerSender } from "../../ownership/peer-channel.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../ownership/router.ts";
-import { sendToPeer } from "../send-to-peer.ts";
-import type { PeerTransport } from "../topic-service.ts";
 import type { SegmentHandlers } from "./local-segments.ts";
 import {
   OUTDATED,
@@ -20,7 +19,6 @@ import {
   type SegmentRequests,
   type SegmentValues,
 } from "./messages.ts";
-import { decodePeerMessage, encodePeerMessage, type PeerReply, type PeerRequest } from "./peer-format.ts";
 
 /** How long a request follows segments that keep moving or being replaced. */
 const REROUTE_MS_MAX = 15_000;
@@ -31,7 +29,7 @@ export interface DispatcherDeps {
   readonly metadata: Pick<Metadata, "view" | "catchUp">;
   readonly router: Router;
   readonly local: SegmentHandlers;
-  readonly peers: PeerTransport;
+  readonly peers: PeerChannel;
   readonly isInUse: (streamId: number) => boolean;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
@@ -43,8 +41,25 @@ export interface PartGroup {
   readonly indexes: number[];
 }
 
+/** `index` is how far the sender has applied the command log. */
+interface PeerRequest<Operation extends SegmentOperation = SegmentOperation> {
+  readonly operation: Operation;
+  readonly request: SegmentRequests[Operation];
+  readonly listener: ListenerKind;
+  readonly index: number;
+}
+
+export interface PeerReply<Operation extends SegmentOperation = SegmentOperation> {
+  readonly results: PartResults<Operation>;
+  readonly index: number;
+}
+
 export class Dispatcher {
-  constructor(private readonly deps: DispatcherDeps) {}
+  readonly #sendToPeer: PeerSender<PeerRequest, PeerReply>;
+
+  constructor(private readonly deps: DispatcherDeps) {
+    this.#sendToPeer = deps.peers.define("segments", (message: PeerRequest, signal) => this.#serve(message, signal));
+  }
 
   /** Rejects only for a broken invariant. Parts whose segments are being transferred do not delay the others. */
   async send<Operation extends SegmentOperation>(
@@ -109,7 +124,7 @@ export class Dispatcher {
 
   async #call<Operation extends SegmentOperation>(route: RouteElsewhere, message: PeerRequest<Operation>): Promise<PartResults<Operation>> {
     const { metadata } = this.deps;
-    const { results, index } = decodePeerMessage<PeerReply<Operation>>(await sendToPeer(this.deps, route, encodePeerMessage(message)));
+    const { results, index } = (await this.#sendToPeer(route, message)) as PeerReply<Operation>;
     if (index <= metadata.view.appliedIndex || !results.some((result, at) => this.#isNews(message.request.parts[at], result)))
       return results;
     try {
@@ -130,12 +145,11 @@ export class Dispatcher {
   }
 
   /** Handles a message from another node. Rejects with `unavailable` if it does nothing. */
-  async serve(bytes: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+  async #serve({ operation, request, listener, index }: PeerRequest, signal: AbortSignal): Promise<PeerReply> {
     const { metadata, isInUse } = this.deps;
-    const { operation, request, listener, index } = decodePeerMessage<PeerRequest>(bytes);
     if (index > metadata.view.appliedIndex && !request.parts.every(({ streamId }) => isInUse(streamId))) await metadata.catchUp();
     const results = await this.send(operation, request, listener, signal);
-    return encodePeerMessage({ results, index: metadata.view.appliedIndex });
+    return { results, index: metadata.view.appliedIndex };
   }
 }
 

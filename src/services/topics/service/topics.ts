@@ -13,6 +13,7 @@ import type { TrafficReport } from "../../../metadata/membership/heartbeat-traff
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import { segmentName, segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
+import type { PeerChannel } from "../../ownership/peer-channel.ts";
 import type { ListenerKind, Router, RoutingMode } from "../../ownership/router.ts";
 import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
 import type { TailSummary } from "../../streams/service/peek.ts";
@@ -24,7 +25,7 @@ import { TopicReader } from "../read/reader.ts";
 import { TopicWaits } from "../read/waits.ts";
 import { Dispatcher } from "../segments/dispatcher.ts";
 import { LocalSegments } from "../segments/local-segments.ts";
-import type { PeerTransport, StreamChange, TopicLayout, TopicService } from "../topic-service.ts";
+import type { StreamChange, TopicLayout, TopicService } from "../topic-service.ts";
 import { ViewWatch } from "../view-watch.ts";
 import { TopicAppender } from "./appender.ts";
 import { findImportProducers } from "./import-producers.ts";
@@ -47,7 +48,7 @@ export interface TopicsDeps {
   readonly routing: RoutingMode;
   readonly liveness: OwnerLiveness;
   readonly trafficOf: (name: RegistrationName) => TrafficReport | null;
-  readonly peers: PeerTransport;
+  readonly peers: PeerChannel;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
   readonly onFatal: (error: unknown) => void;
@@ -68,7 +69,6 @@ export class Topics implements TopicService {
   readonly read: TopicService["read"];
   readonly wait: TopicService["wait"];
   readonly importsOf: TopicService["importsOf"];
-  readonly servePeer: TopicService["servePeer"];
   readonly #deps: TopicsDeps;
   readonly #dispatcher: Dispatcher;
 
@@ -97,7 +97,6 @@ export class Topics implements TopicService {
     this.read = (request) => reader.read(request);
     this.wait = (page, listener, timeoutMs, signal) => waits.wait(page, listener, timeoutMs, signal);
     this.importsOf = (name, listener) => findImportProducers({ clock, view, dispatcher }, name, listener);
-    this.servePeer = (message, signal) => dispatcher.serve(message, signal);
   }
 
   async tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>> {

@@ -1,21 +1,20 @@
 /**
- * The encoding of the requests and replies between nodes (`messages.ts`). It is never stored.
+ * The encoding of the requests and replies between nodes (`peer-channel.ts`). It is never stored.
  *
  *     u8    version, 1
  *     text  the message as JSON, in which each `records` and `hashes` member is 0
  *           the values of those members, in the order in which they occur
  *
+ * A request has the member `type`. A member named `error` is a `PicoError` or null.
  * The event times of records are the JSON member `eventTimes` next to `records`, which a node that does not know them ignores.
  */
 
-import { PackedBatch, PackedRecords } from "../../../engine/records/packed-records.ts";
-import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
-import { isReference } from "../../../engine/records/record-batch.ts";
-import { ByteReader, ByteWriter } from "../../../lib/bytes.ts";
-import { type ErrorCode, type ErrorDetails, PicoError } from "../../../lib/errors.ts";
-import { readList, writeList } from "../../../metadata/commands/field-format.ts";
-import type { ListenerKind } from "../../ownership/router.ts";
-import type { PartResults, SegmentOperation, SegmentRequests } from "./messages.ts";
+import { PackedBatch, PackedRecords } from "../../engine/records/packed-records.ts";
+import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
+import { isReference } from "../../engine/records/record-batch.ts";
+import { ByteReader, ByteWriter } from "../../lib/bytes.ts";
+import { type ErrorCode, type ErrorDetails, PicoError } from "../../lib/errors.ts";
+import { readList, writeList } from "../../metadata/commands/field-format.ts";
 
 const VERSION = 1;
 const NEW_RECORDS = 1;
@@ -24,22 +23,9 @@ const PACKED_RECORDS = 3;
 /** Precedes a list with payload references, and is followed by one byte per record. Only a cluster that has payloads sends it. */
 const REFERENCE_MARKS = 4;
 
-/** `index` is how far the sender has applied the command log. */
-export interface PeerRequest<Operation extends SegmentOperation = SegmentOperation> {
-  readonly operation: Operation;
-  readonly request: SegmentRequests[Operation];
-  readonly listener: ListenerKind;
-  readonly index: number;
-}
-
-export interface PeerReply<Operation extends SegmentOperation = SegmentOperation> {
-  readonly results: PartResults<Operation>;
-  readonly index: number;
-}
-
 type Records = readonly NewRecord[] | readonly StoredRecord[] | PackedRecords;
 
-export function encodePeerMessage(message: PeerRequest | PeerReply): Uint8Array {
+export function encodePeerMessage(message: object): Uint8Array {
   const attachments: ((out: ByteWriter) => void)[] = [];
   const json = JSON.stringify(message, (member, value) => {
     if (member === "records") attachments.push((out) => writeRecords(out, value));
@@ -57,7 +43,7 @@ export function encodePeerMessage(message: PeerRequest | PeerReply): Uint8Array 
 }
 
 /** The message comes from a node of the cluster, so its shape is trusted. Records share memory with `bytes`. */
-export function decodePeerMessage<Message extends PeerRequest | PeerReply>(bytes: Uint8Array): Message {
+export function decodePeerMessage<Message>(bytes: Uint8Array): Message {
   const reader = new ByteReader(bytes, 0, bytes.length, "message from another node");
   const version = reader.u8();
   if (version !== VERSION)

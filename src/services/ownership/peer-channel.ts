@@ -1,0 +1,90 @@
+/**
+ * The one channel for messages between nodes. A service defines each of its message types with a handler, and gets the function that
+ * sends such a message. Every node runs the same services, so the receiver has the same handler.
+ *
+ * A new message type needs a feature (`features.ts`), because an older node does not know it.
+ */
+import { assert } from "../../lib/assert.ts";
+import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { supports } from "../../metadata/commands/features.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { decodePeerMessage, encodePeerMessage } from "./peer-format.ts";
+import type { RouteElsewhere, Router } from "./router.ts";
+
+/** How often the receiver of a message in flight is checked. One that is fenced or silent may never reply. */
+const RECEIVER_CHECK_MS = 500;
+/** The longest wait for a reply. The receiver's own time limits end a request sooner. */
+const REPLY_WAIT_MS = 45_000;
+
+const FORMAT = { encode: encodePeerMessage, decode: decodePeerMessage };
+
+/** Nodes without the feature `peerMessageTypes` use the format only for this type, which they do not name. Other types are bare JSON. */
+const UNNAMED_TYPE = "segments";
+const OPENING_BRACE = 0x7b;
+const BARE_JSON: typeof FORMAT = {
+  encode: (message) => utf8Encoder.encode(JSON.stringify(message)),
+  decode: (bytes) => JSON.parse(utf8Decoder.decode(bytes)),
+};
+
+/** Carries a message to another node's `PeerChannel.serve`, once. */
+export interface PeerTransport {
+  /**
+   * Resolves with the reply. Rejects with `unknown_outcome` if the node may have acted on the message, and with another `PicoError`
+   * if it has not. Rejects promptly when `signal` aborts.
+   */
+  send(to: RouteElsewhere, message: Uint8Array, signal: AbortSignal): Promise<Uint8Array>;
+}
+
+/** Rejects as `PeerTransport.send` does. */
+export type PeerSender<Request, Reply> = (to: RouteElsewhere, request: Request) => Promise<Reply>;
+
+type Handler<Request, Reply> = (request: Request, signal: AbortSignal) => Promise<Reply>;
+
+export interface PeerChannelDeps {
+  readonly clock: Clock;
+  readonly view: Pick<View, "registration">;
+  readonly router: Pick<Router, "isLost">;
+  readonly transport: PeerTransport;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
+}
+
+export class PeerChannel {
+  readonly #handlers = new Map<string, Handler<never, object>>();
+
+  constructor(private readonly deps: PeerChannelDeps) {}
+
+  define<Request extends object, Reply extends object>(type: string, handler: Handler<Request, Reply>): PeerSender<Request, Reply> {
+    assert(!this.#handlers.has(type), "a message type has one handler");
+    this.#handlers.set(type, handler);
+    return async (to, request) => {
+      const receiver = this.deps.view.registration(to.node);
+      const format = type === UNNAMED_TYPE || (receiver !== null && supports(receiver, "peerMessageTypes")) ? FORMAT : BARE_JSON;
+      return format.decode<Reply>(await this.#send(to, format.encode({ type, ...request })));
+    };
+  }
+
+  /** Handles a message from another node, and returns the reply. */
+  async serve(bytes: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    const format = bytes[0] === OPENING_BRACE ? BARE_JSON : FORMAT;
+    const { type = UNNAMED_TYPE, ...request } = format.decode<{ readonly type?: string }>(bytes);
+    const handler = this.#handlers.get(type);
+    if (handler === undefined) throw new PicoError("incompatible", `another node sent a message of type ${type}; upgrade PicoMQ`, { type });
+    return format.encode(await handler(request as never, signal));
+  }
+
+  /** Stops waiting for the reply once none can be expected. */
+  #send(to: RouteElsewhere, message: Uint8Array): Promise<Uint8Array> {
+    const { clock, router, transport, stopping } = this.deps;
+    const abort = new AbortController();
+    const giveUpAtMs = clock.monotonicMs() + REPLY_WAIT_MS;
+    const check = (): void => {
+      if (stopping.aborted || router.isLost(to.node) || clock.monotonicMs() >= giveUpAtMs) abort.abort();
+      else timer = clock.schedule(RECEIVER_CHECK_MS, check);
+    };
+    let timer: Timer = clock.schedule(RECEIVER_CHECK_MS, check);
+    return transport.send(to, message, abort.signal).finally(() => timer.cancel());
+  }
+}
