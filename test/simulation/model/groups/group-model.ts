@@ -43,7 +43,7 @@ export class GroupModel {
     const { nowMs } = this.world;
     for (const { streamId, unit: name, position, skippedCount } of units) {
       const unit = this.#unit(streamId);
-      this.#checkOffset(streamId, position === null ? null : position - skippedCount, sentMs);
+      this.#checkOffset(streamId, position, sentMs, skippedCount);
       if (member.tenures.has(streamId)) continue;
       this.#checkAncestors(streamId);
       if (skippedCount > 0) this.world.trace.count("group offset trimmed");
@@ -148,11 +148,21 @@ export class GroupModel {
     return null;
   }
 
-  #checkOffset(streamId: number, position: number | null, sentMs: number): void {
+  #checkOffset(streamId: number, position: number | null, sentMs: number, skippedCount = 0): void {
     if (this.catalog.isGone(streamId)) return;
     const { label, offsets } = this.#unit(streamId);
     const possible = offsets.possibleAt(sentMs);
-    this.world.check(possible.includes(position), () => `${label} has the offset ${position}, expected one of ${JSON.stringify(possible)}`);
+    const matches = (offset: number | null): boolean => {
+      if (offset === null || position === null) return offset === position;
+      if (offset === position - skippedCount) return true;
+      // A segment's count may also include records that the group missed in other segments of its topic.
+      const isAtOffsetOrTrim = offset === position || (offset < position && position <= this.catalog.trimPoint(streamId));
+      return this.catalog.segment(streamId) !== null && isAtOffsetOrTrim && position - offset < skippedCount;
+    };
+    this.world.check(
+      possible.some(matches),
+      () => `${label} has the position ${position} after skipping ${skippedCount}, expected an offset in ${JSON.stringify(possible)}`,
+    );
   }
 
   #checkAncestors(streamId: number): void {
