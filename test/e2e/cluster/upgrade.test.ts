@@ -1,8 +1,9 @@
-/** Three real nodes of the release are upgraded one at a time, under appends, reads and creates. */
+/** Real nodes of each release are upgraded one at a time, under appends, reads and creates. */
 import { expect, test } from "bun:test";
 import { describeOnMinio } from "../../support/minio.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
-import { extractRelease, isReleaseThere, RELEASE_MISSING } from "../compatibility/release.ts";
+import { pendingOf, SubscriptionRequests } from "../../support/subscription-requests.ts";
+import { extractRelease, isReleaseThere, RELEASE_MISSING, SECOND_RELEASE } from "../compatibility/release.ts";
 import { ClusterLoad } from "./cluster-load.ts";
 import { eventually } from "./eventually.ts";
 import type { HttpRequest } from "./http-connection.ts";
@@ -70,7 +71,42 @@ async function expectFeaturesRejected(cluster: PostgresCluster, streams: readonl
   expect((await cluster.node(1).send({ method: "HEAD", path: "/new" })).status).toBe(404);
 }
 
-describeOnPostgres("a cluster of the release", (server) => {
+/** Each node writes and reads a partition on the other, and runs a subscription whose streams are on the other. */
+async function expectMessagesUnderstood(cluster: PostgresCluster, round: number): Promise<void> {
+  const urlOf = (nodeId: number) => `http://127.0.0.1:${cluster.node(nodeId).ports.durableStreams}`;
+  for (const nodeId of [1, 2]) {
+    using topic = new WrittenTopic([cluster.node(nodeId).ports.pico], `/topic-${round}-${nodeId}`);
+    await topic.create({ "pico-partitions": "2" });
+    for (const segment of [0, 1]) await moveTo(cluster, segment + 1, topic.name, segment);
+    await topic.write();
+    expect(await topic.verify(topic.ledger)).toBe(topic.ledger.acknowledgedCount);
+
+    const requests = new SubscriptionRequests(urlOf(nodeId), urlOf(3 - nodeId));
+    await requests.createPullWake();
+    await requests.stream("PUT", "events/a");
+    for (const path of ["wake", "events/a"]) await moveTo(cluster, 3 - nodeId, `${requests.root}/${path}`);
+    for (const tail of [1, 2]) {
+      await requests.stream("POST", "events/a", [tail]);
+      await requests.wakeEvents(tail);
+      const wake = await requests.claim();
+      expect(pendingOf(wake)).toEqual([`events/a ${tail - 1}-${tail}`]);
+      expect((await requests.ack(wake)).status).toBe(200);
+    }
+  }
+}
+
+async function moveTo(cluster: PostgresCluster, toNode: number, stream: string, segment?: number): Promise<void> {
+  const admin = `http://127.0.0.1:${cluster.node(toNode).ports.admin}/admin`;
+  await eventually(`node ${toNode} owns ${stream}`, async () => {
+    const state = await (await fetch(`${admin}/streams${stream}${segment === undefined ? "" : `?segment=${segment}`}`)).json();
+    if (state.ownerNodeId === toNode) return true;
+    const body = JSON.stringify({ stream, segment, toNode });
+    await fetch(`${admin}/transfer`, { method: "POST", headers: { "content-type": "application/json" }, body });
+    return false;
+  });
+}
+
+describeOnPostgres("a cluster of a release", (server) => {
   describeOnMinio("on a bucket", (minio) => {
     test.skipIf(isSkipped)(
       "loses nothing in a rolling upgrade, rejects new features until its end, and then refuses the release",
@@ -110,6 +146,34 @@ describeOnPostgres("a cluster of the release", (server) => {
 
         expect(await load.verify(1)).toEqual([]);
         expect(await orders.verify(orders.ledger, false)).toBe(orders.ledger.acknowledgedCount);
+      },
+      TEST_MS,
+    );
+
+    test.skipIf(isSkipped)(
+      "serves topics and subscriptions across nodes throughout a rolling upgrade from the second release",
+      async () => {
+        using release = await extractRelease(SECOND_RELEASE);
+        const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/second-upgrade") };
+        await using cluster = await PostgresCluster.start({ ...locations, program: release.program, size: 2 });
+        using orders = new WrittenTopic(cluster.portsFrom(1), "/orders");
+        await orders.create({ "pico-partitions": "4" });
+        await orders.write();
+        const load = await ClusterLoad.start(cluster, STREAMS);
+        try {
+          // The second step is a rollback, which must be possible while a node of the release is live.
+          const steps = [[1, program], [1, release.program], [2, program], [1, program]] as const;
+          for (const [round, [nodeId, next]] of steps.entries()) {
+            await replace(cluster, load, nodeId, next);
+            await orders.write();
+            if (next === program) await expectMessagesUnderstood(cluster, round);
+          }
+        } finally {
+          await load.stop();
+        }
+        expect(load.problems).toEqual([]);
+        expect(await load.verify(1)).toEqual([]);
+        expect(await orders.verify(orders.ledger)).toBe(orders.ledger.acknowledgedCount);
       },
       TEST_MS,
     );
