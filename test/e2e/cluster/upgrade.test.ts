@@ -162,7 +162,12 @@ describeOnPostgres("a cluster of a release", (server) => {
         const load = await ClusterLoad.start(cluster, STREAMS);
         try {
           // The second step is a rollback, which must be possible while a node of the release is live.
-          const steps = [[1, program], [1, release.program], [2, program], [1, program]] as const;
+          const steps = [
+            [1, program],
+            [1, release.program],
+            [2, program],
+            [1, program],
+          ] as const;
           for (const [round, [nodeId, next]] of steps.entries()) {
             await replace(cluster, load, nodeId, next);
             await orders.write();

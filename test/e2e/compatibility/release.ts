@@ -18,9 +18,7 @@ export interface Release extends Disposable {
 
 /** The second release descends from the first, so a history that has the first has both. */
 export function isReleaseThere(): boolean {
-  return (
-    Bun.which("git") !== null && Bun.spawnSync(["git", "cat-file", "-e", `${FIRST_RELEASE}^{commit}`], { cwd: THIS_CHECKOUT }).success
-  );
+  return Bun.which("git") !== null && Bun.spawnSync(["git", "cat-file", "-e", `${FIRST_RELEASE}^{commit}`], { cwd: THIS_CHECKOUT }).success;
 }
 
 export async function extractRelease(commit = FIRST_RELEASE): Promise<Release> {

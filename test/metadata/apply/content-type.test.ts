@@ -1,6 +1,5 @@
 /** The stored bytes of a change of the content type, and the change in a cluster. */
 import { expect, test } from "bun:test";
-import { decodeBatch, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { newFileExport } from "../../../src/metadata/state/file-export.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
 import { append, entryOf, NodeGroup } from "../../services/ownership/node-group.ts";
@@ -15,12 +14,6 @@ const UNTYPED = {
   fork: null,
   records: [],
 };
-
-test("the command matches its golden bytes, and needs version 8", () => {
-  const command = { type: "set_content_type", scopeId: 7, contentType: "t" } as const;
-  expect(encodeCommand(command).toHex()).toBe("1d070174");
-  expect(decodeBatch(encodeBatch([Uint8Array.fromHex("1d070174")]), "test")).toEqual({ version: 8, commands: [command] });
-});
 
 test.each([
   [{}, "0001"],

@@ -1,8 +1,9 @@
 import { expect, test } from "bun:test";
+import type { Scope } from "../../../src/lib/auth/scope.ts";
 import { CHECKSUM_BYTES, checksum64 } from "../../../src/lib/checksum.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
-import { decodeBatch, encodeBatch, encodeCommand, storedTypeOf } from "../../../src/metadata/commands/command-format.ts";
+import { decodeBatch, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";
 
 const node = { nodeId: -7, nodeEpoch: 1_760_000_000_000 };
@@ -79,6 +80,50 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "compact", inputs: [1, 2], outputs: [] }, "2202010200"],
   [{ type: "destroy_objects", objectIds: [1] }, "230101"],
   [{ type: "remove_objects", objectIds: [1] }, "240101"],
+  [
+    {
+      type: "create_topic",
+      name: "/t",
+      contentType: "c",
+      retention: { ms: 5, bytes: null },
+      scaling: { minSegments: 1, maxSegments: 8, splitRecordsPerSec: 9, splitBytesPerSec: 2, splitAfterMs: 3, mergeAfterMs: 4 },
+      segments: [{ streamId: 7, owner: { nodeId: 1, nodeEpoch: 1 } }],
+    },
+    "30022f740163010105000101080902030401070000000101",
+  ],
+  [{ type: "grow_topic", topicId: 7, fromCount: 2, added: [{ streamId: 9, owner: { nodeId: 1, nodeEpoch: 1 } }] }, "31070201090000000101"],
+  [{ type: "configure_topic", topicId: 7, retention: { ms: null }, scaling: { maxSegments: 4 } }, "320701000000010400000000"],
+  [{ type: "mark_topic", topicId: 7, mark: "delete" }, "330701"],
+  [{ type: "request_reshape", streamIds: [7, 8], reason: "r", isManual: true, deadlineMs: 128 }, "340207080172018001"],
+  [{ type: "skip_reshape", action: "merge", streamIds: [7, 8], reason: "r" }, "35010207080172"],
+  [
+    {
+      type: "reshape",
+      parents: [{ streamId: 7, finalOffset: 3, lastTimestampMs: 4 }],
+      children: [{ streamId: 9, lo: 0, hi: 2 ** 32 }],
+      reason: "r",
+    },
+    "360107030401090080808080100172",
+  ],
+  [{ type: "close_segment", streamId: 7 }, "3707"],
+  [{ type: "remove_segment", streamId: 7 }, "3807"],
+  [{ type: "note_payloads", scopeId: 7, period: 128 }, "50078001"],
+  [{ type: "close_payloads", scopeId: 7, belowPeriod: 3 }, "510703"],
+  [{ type: "mark_payloads_swept", scopeId: 7, belowPeriod: 3 }, "520703"],
+  [{ type: "forget_payloads", scopeId: 7 }, "5307"],
+  [{ type: "set_files", scopeId: 7, change: { format: "parquet", intervalMs: 5 } }, "60070101010105"],
+  [{ type: "set_files", scopeId: 7, change: { format: null } }, "6007010000"],
+  [{ type: "set_files", scopeId: 7, change: {} }, "60070000"],
+  [{ type: "flush_files", scopeId: 7 }, "6107"],
+  [{ type: "plan_file", streamId: 7, from: 1, plan: { to: 9, key: "k", format: "jsonl", sizeBytes: 3 } }, "62070109016b0203"],
+  [{ type: "finish_file", streamId: 7, to: 9, flushedIndex: 4 }, "63070904"],
+  [{ type: "fail_file", streamId: 7, reason: "x" }, "64070178"],
+  [{ type: "mark_topic", topicId: 7, mark: "close" }, "330700"],
+  [{ type: "skip_reshape", action: "split", streamIds: [7], reason: "r" }, "350001070172"],
+  [{ type: "issue_token", token: { id: "é", verifier: "ab", scope: {} as Scope, issuedBy: "r" } }, "7002c3a9026162027b7d0172"],
+  [{ type: "revoke_token", id: "é", verifier: "ab" }, "7102c3a9026162"],
+  [{ type: "enable_kafka" }, "09"],
+  [{ type: "set_content_type", scopeId: 7, contentType: "t" }, "1d070174"],
 ];
 
 function payloadOf(commands: readonly Command[]): Uint8Array {
@@ -108,25 +153,34 @@ for (const [command, bytes] of golden) {
   });
 }
 
+test("every type number that can be decoded has golden bytes", () => {
+  const isKnown = (number: number) => codeOf(() => decodeBatch(sealed([1, 1, number]), "row 1")) !== "incompatible";
+  const known = Array.from({ length: 256 }, (_, number) => number).filter(isKnown);
+  expect(new Set(golden.map(([, bytes]) => Number.parseInt(bytes.slice(0, 2), 16)))).toEqual(new Set(known));
+});
+
 test("a batch with every command type round-trips", () => {
   const commands = golden.map(([command]) => command);
-  expect(decodeBatch(payloadOf(commands), "row 1")).toEqual({ version: 3, commands });
+  expect(decodeBatch(payloadOf(commands), "row 1")).toEqual({ version: COMMAND_VERSION, commands });
 });
 
 test("a batch requires only the highest version among its commands, so older builds can read the other batches", () => {
   const hold: Command = { type: "hold_removal", untilMs: null };
   expect(decodeBatch(payloadOf([hold]), "row 1")).toEqual({ version: 2, commands: [hold] });
-  const newer = new Map(
-    Object.entries({
-      hold_removal: 2,
-      raise_ids: 2,
-      hand_over_stream: 3,
-      create_stream_with_retention: 3,
-      set_retention: 3,
-      trim_for_retention: 3,
-    }),
-  );
-  for (const [command] of golden) expect(payloadOf([command])[0]).toBe(newer.get(storedTypeOf(command)) ?? 1);
+  // The type numbers of each version after the first.
+  const numbersFromVersion2 = [
+    [7, 8],
+    [25, 26, 27, 28],
+    [48, 49, 50, 51, 52, 53, 54, 55, 56],
+    [80, 81, 82, 83, 96, 97, 98, 99, 100],
+    [112, 113],
+    [9],
+    [29],
+  ];
+  for (const [command, bytes] of golden) {
+    const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;
+    expect([command.type, payloadOf([command])[0]]).toEqual([command.type, version]);
+  }
 });
 
 test("the batch framing matches its golden bytes", () => {

@@ -1,48 +1,11 @@
-/** Pins the stored bytes of everything that topics add. */
+/** Pins the stored bytes of everything that topics add, except their commands. */
 import { expect, test } from "bun:test";
 import { decodeTailState, emptyTailState, encodeTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { decodeWalEntry, encodeWalEntry } from "../../../src/engine/wal/entry.ts";
 import { ByteReader, ByteWriter } from "../../../src/lib/bytes.ts";
-import { decodeBatch, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
-import type { TopicCommand } from "../../../src/metadata/commands/topic-commands.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
 import { decodePosition, encodePosition } from "../../../src/services/topics/read/position-format.ts";
-import { A, SCALING, TopicFixture } from "../topic-fixture.ts";
-
-const COMMANDS: readonly (readonly [TopicCommand, string])[] = [
-  [
-    {
-      type: "create_topic",
-      name: "/t",
-      contentType: "c",
-      retention: { ms: 5, bytes: null },
-      scaling: SCALING,
-      segments: [{ streamId: 7, owner: A }],
-    },
-    "30022f740163010105000101080102030401070000000101",
-  ],
-  [{ type: "grow_topic", topicId: 7, fromCount: 2, added: [{ streamId: 9, owner: A }] }, "31070201090000000101"],
-  [{ type: "configure_topic", topicId: 7, retention: { ms: null }, scaling: { maxSegments: 4 } }, "320701000000010400000000"],
-  [{ type: "mark_topic", topicId: 7, mark: "delete" }, "330701"],
-  [{ type: "request_reshape", streamIds: [7, 8], reason: "r", isManual: true, deadlineMs: 128 }, "340207080172018001"],
-  [{ type: "skip_reshape", action: "merge", streamIds: [7, 8], reason: "r" }, "35010207080172"],
-  [
-    {
-      type: "reshape",
-      parents: [{ streamId: 7, finalOffset: 3, lastTimestampMs: 4 }],
-      children: [{ streamId: 9, lo: 0, hi: 2 ** 32 }],
-      reason: "r",
-    },
-    "360107030401090080808080100172",
-  ],
-  [{ type: "close_segment", streamId: 7 }, "3707"],
-  [{ type: "remove_segment", streamId: 7 }, "3807"],
-];
-
-test.each(COMMANDS)("command %#", (command, hex) => {
-  expect(encodeCommand(command).toHex()).toBe(hex);
-  expect(decodeBatch(encodeBatch([Uint8Array.fromHex(hex)]), "test")).toEqual({ version: 4, commands: [command] });
-});
+import { TopicFixture } from "../topic-fixture.ts";
 
 test.each([
   ["t1", "01022f740a746578742f706c61696e0000000101080102030480d095ffbc31020202030300010180d095ffbc310001000201020474657374"],

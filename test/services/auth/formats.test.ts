@@ -2,7 +2,6 @@
 import { expect, test } from "bun:test";
 import { ROOT_SCOPE } from "../../../src/lib/auth/scope.ts";
 import { formatToken, parseToken } from "../../../src/lib/auth/token-format.ts";
-import { decodeBatch, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { decodeRow, encodeRowValue, tokenKey } from "../../../src/metadata/state/state-format.ts";
 import { verifierOf } from "../../../src/services/auth/verifier.ts";
 
@@ -20,14 +19,6 @@ test("the text of a token has one spelling", () => {
   for (const other of [`${text}=`, `${text.slice(0, -1)}B`, text.slice(0, -1), text.slice(8), `_w.${"A".repeat(43)}`])
     expect(parseToken(other)).toBeNull();
   expect(verifierOf(token.secret)).toBe("d0658de1635cb5ebd833901c4bf39b468b1b5cc974997fbd89d91b6e03153ae4");
-});
-
-test.each([
-  [{ type: "issue_token", token: DEFINITION }, `7002c3a9${DEFINITION_HEX}`],
-  [{ type: "revoke_token", id: "é", verifier: "ab" }, "7102c3a9026162"],
-] as const)("command %#", (command, hex) => {
-  expect(encodeCommand(command).toHex()).toBe(hex);
-  expect(decodeBatch(encodeBatch([Uint8Array.fromHex(hex)]), "test")).toEqual({ version: 6, commands: [command] });
 });
 
 test("the row of a token", () => {

@@ -1,4 +1,4 @@
-/** Pins the stored bytes of everything that payloads add. */
+/** Pins the stored bytes of everything that payloads add, except their commands. */
 import { expect, test } from "bun:test";
 import { decodeFooter } from "../../../src/engine/objects/format.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
@@ -6,19 +6,10 @@ import { encodeRecordBatch, mergeRecordBatches } from "../../../src/engine/recor
 import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
 import { decodeClaimCheck, encodeClaimCheck, pathOfClaimCheck } from "../../../src/lib/claim-check.ts";
-import { decodeBatch, encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
-import type { PayloadCommand } from "../../../src/metadata/commands/payload-commands.ts";
 import { parsePayloadKey, payloadKey } from "../../../src/metadata/state/payload-key.ts";
 import { firstOpenPeriod, firstPeriodAfter, windowOf } from "../../../src/metadata/state/payload-scope.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
 import { PayloadCluster } from "./payload-cluster.ts";
-
-const COMMANDS: readonly (readonly [PayloadCommand, string])[] = [
-  [{ type: "note_payloads", scopeId: 7, period: 128 }, "50078001"],
-  [{ type: "close_payloads", scopeId: 7, belowPeriod: 3 }, "510703"],
-  [{ type: "mark_payloads_swept", scopeId: 7, belowPeriod: 3 }, "520703"],
-  [{ type: "forget_payloads", scopeId: 7 }, "5307"],
-];
 
 const PLAIN: NewRecord = { key: null, headers: [], body: Uint8Array.of(0x62) };
 const REFERENCE: NewRecord = { ...PLAIN, isReference: true };
@@ -28,11 +19,6 @@ function batchOf(baseOffset: number, records: readonly NewRecord[]): RecordBatch
   encodeRecordBatch(out, baseOffset, 2, records);
   return new RecordBatchView(out.copy());
 }
-
-test.each(COMMANDS)("command %#", (command, hex) => {
-  expect(encodeCommand(command).toHex()).toBe(hex);
-  expect(decodeBatch(encodeBatch([Uint8Array.fromHex(hex)]), "test")).toEqual({ version: 5, commands: [command] });
-});
 
 test("the row of a scope", () => {
   const row = { kind: "payloads", entry: { scopeId: 7, lastPeriod: 5, closedBelow: 4, sweptBelow: 3 } } as const;

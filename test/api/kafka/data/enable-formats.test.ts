@@ -44,7 +44,3 @@ test("an older node cannot register once Kafka's formats are enabled", async () 
   expect(partitions.enableFormats("/s")).toBeNull();
   expect(await registerOlderNode()).toBeUndefined();
 });
-
-test("the command matches its golden bytes", () => {
-  expect(encodeCommand({ type: "enable_kafka" }).toHex()).toBe("09");
-});
