@@ -10,10 +10,9 @@
  * - Each batch of a registration takes effect once, even if the log contains it twice.
  */
 
-import { unreachable } from "../../lib/assert.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../commands/command.ts";
-import { done, rejected } from "../commands/outcome.ts";
+import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { MetadataState } from "../tables/state.ts";
 import { applyGcHold, applyRaiseIds } from "./cluster.ts";
 import { applySetContentType } from "./content-type.ts";
@@ -28,6 +27,57 @@ import { applyRetentionTrim, applySetRetention } from "./retention.ts";
 import { applyCreate, applyDelete, applyExpire, applyTrim } from "./stream.ts";
 import { applyIssueToken, applyRevokeToken } from "./token.ts";
 import { applyCloseSegment, applyConfigureTopic, applyCreateTopic, applyGrowTopic, applyMarkTopic, applyRemoveSegment } from "./topic.ts";
+
+type Transition<Type extends Command["type"]> = (context: ApplyContext, command: CommandOf<Type>) => Outcome;
+
+/** `register` is applied apart from these, because its proposer is not registered yet. */
+const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Transition<Type> } = {
+  fence: applyFence,
+  end: applyEnd,
+  resize: applyResize,
+  remove_node: applyRemoveNode,
+  reserve_ids: applyReserveIds,
+  enable_kafka: () => done(),
+  hold_removal: applyGcHold,
+  raise_ids: applyRaiseIds,
+  create_stream: applyCreate,
+  delete_stream: applyDelete,
+  expire_stream: applyExpire,
+  trim_stream: applyTrim,
+  set_content_type: applySetContentType,
+  set_retention: applySetRetention,
+  trim_for_retention: applyRetentionTrim,
+  acquire_stream: applyAcquire,
+  release_stream: applyRelease,
+  hand_over_stream: applyHandOver,
+  start_transfer: applyStartTransfer,
+  finish_transfer: applyFinishTransfer,
+  create_topic: applyCreateTopic,
+  grow_topic: applyGrowTopic,
+  configure_topic: applyConfigureTopic,
+  mark_topic: applyMarkTopic,
+  request_reshape: applyRequestReshape,
+  skip_reshape: applySkipReshape,
+  reshape: applyReshape,
+  close_segment: applyCloseSegment,
+  remove_segment: applyRemoveSegment,
+  note_payloads: applyNotePayloads,
+  close_payloads: applyClosePayloads,
+  mark_payloads_swept: applyMarkPayloadsSwept,
+  forget_payloads: applyForgetPayloads,
+  set_files: applySetFiles,
+  flush_files: applyFlushFiles,
+  plan_file: applyPlanFile,
+  finish_file: applyFinishFile,
+  fail_file: applyFailFile,
+  issue_token: applyIssueToken,
+  revoke_token: applyRevokeToken,
+  prepare_objects: applyPrepare,
+  commit: applyCommit,
+  compact: applyCompact,
+  destroy_objects: applyDestroy,
+  remove_objects: applyRemove,
+};
 
 /** A log row with its payload decoded. */
 export interface CommandRow {
@@ -77,99 +127,9 @@ function applyCommand(state: MetadataState, row: CommandRow, command: Command): 
   }
   const proposer = state.registration(row.proposer);
   if (proposer === null || proposer.state !== "live") return rejected("proposer_dead");
-  const context: ApplyContext = { state, index, atMs, proposer };
-  switch (command.type) {
-    case "fence":
-      return applyFence(context, command);
-    case "end":
-      return applyEnd(context, command);
-    case "resize":
-      return applyResize(context, command);
-    case "remove_node":
-      return applyRemoveNode(context, command);
-    case "reserve_ids":
-      return applyReserveIds(context);
-    case "enable_kafka":
-      return done();
-    case "hold_removal":
-      return applyGcHold(context, command);
-    case "raise_ids":
-      return applyRaiseIds(context, command);
-    case "create_stream":
-      return applyCreate(context, command);
-    case "delete_stream":
-      return applyDelete(context, command);
-    case "expire_stream":
-      return applyExpire(context, command);
-    case "trim_stream":
-      return applyTrim(context, command);
-    case "set_content_type":
-      return applySetContentType(context, command);
-    case "set_retention":
-      return applySetRetention(context, command);
-    case "trim_for_retention":
-      return applyRetentionTrim(context, command);
-    case "acquire_stream":
-      return applyAcquire(context, command);
-    case "release_stream":
-      return applyRelease(context, command);
-    case "hand_over_stream":
-      return applyHandOver(context, command);
-    case "start_transfer":
-      return applyStartTransfer(context, command);
-    case "finish_transfer":
-      return applyFinishTransfer(context, command);
-    case "create_topic":
-      return applyCreateTopic(context, command);
-    case "grow_topic":
-      return applyGrowTopic(context, command);
-    case "configure_topic":
-      return applyConfigureTopic(context, command);
-    case "mark_topic":
-      return applyMarkTopic(context, command);
-    case "request_reshape":
-      return applyRequestReshape(context, command);
-    case "skip_reshape":
-      return applySkipReshape(context, command);
-    case "reshape":
-      return applyReshape(context, command);
-    case "close_segment":
-      return applyCloseSegment(context, command);
-    case "remove_segment":
-      return applyRemoveSegment(context, command);
-    case "note_payloads":
-      return applyNotePayloads(context, command);
-    case "close_payloads":
-      return applyClosePayloads(context, command);
-    case "mark_payloads_swept":
-      return applyMarkPayloadsSwept(context, command);
-    case "forget_payloads":
-      return applyForgetPayloads(context, command);
-    case "set_files":
-      return applySetFiles(context, command);
-    case "flush_files":
-      return applyFlushFiles(context, command);
-    case "plan_file":
-      return applyPlanFile(context, command);
-    case "finish_file":
-      return applyFinishFile(context, command);
-    case "fail_file":
-      return applyFailFile(context, command);
-    case "issue_token":
-      return applyIssueToken(context, command);
-    case "revoke_token":
-      return applyRevokeToken(context, command);
-    case "prepare_objects":
-      return applyPrepare(context, command);
-    case "commit":
-      return applyCommit(context, command);
-    case "compact":
-      return applyCompact(context, command);
-    case "destroy_objects":
-      return applyDestroy(context, command);
-    case "remove_objects":
-      return applyRemove(context, command);
-    default:
-      return unreachable(command);
-  }
+  return transitionOf(command.type)({ state, index, atMs, proposer }, command);
+}
+
+function transitionOf<Type extends keyof typeof TRANSITIONS>(type: Type): Transition<Type> {
+  return TRANSITIONS[type];
 }

@@ -1,32 +1,45 @@
 /**
  * Commands describe every change to the cluster state. A command already contains every choice (ids, names, random values), so
- * `apply` needs no clock, configuration or randomness; times come from the log row. See `command-format.ts` for the encoding
- * and type numbers, and `../apply/` for the preconditions.
+ * `apply` needs no clock, configuration or randomness; times come from the log row. Each command is one definition
+ * (`definition.ts`), here or in the file of its subject. See `../apply/` for the preconditions.
  *
  * Every command has a proposer: the registration that wrote its log row. Once the proposer is fenced or ended, its commands are
  * rejected with `proposer_dead`.
  */
 
-import type { RegistrationName } from "../../lib/identity/registration.ts";
-import type { FileCommand } from "./file-commands.ts";
-import type { PayloadCommand } from "./payload-commands.ts";
-import type { Retention, RetentionChange } from "./retention.ts";
-import type { TokenCommand } from "./token-commands.ts";
-import type { TopicCommand } from "./topic-commands.ts";
+import type { CommandDefinitions, CommandIn } from "./definition.ts";
+import {
+  byte,
+  type Codec,
+  enumeration,
+  flag,
+  int32,
+  list,
+  optional,
+  registration,
+  struct,
+  text,
+  uint64,
+  type ValueOf,
+  varint,
+} from "./field-format.ts";
+import { FILE_COMMANDS } from "./file-commands.ts";
+import { PAYLOAD_COMMANDS } from "./payload-commands.ts";
+import { Retention, RetentionChange } from "./retention.ts";
+import { TOKEN_COMMANDS } from "./token-commands.ts";
+import { TOPIC_COMMANDS } from "./topic-commands.ts";
 
 /** Where a registration's WAL is and whether another node can take it over by fencing. */
-export interface WalLocation {
-  readonly kind: "local" | "object" | "postgres";
+export const WalLocation = struct({
+  kind: enumeration("WAL kind", { local: 1, object: 2, postgres: 3 }),
   /** Shown to operators, and used to determine which nodes share the WAL (`lib/identity/wal-identity.ts`). Contains no secrets. */
-  readonly description: string;
-}
+  description: text,
+});
+export type WalLocation = ValueOf<typeof WalLocation>;
 
-export interface Addresses {
-  /** Advertised URL of each listener, or null if the node does not have that listener. */
-  readonly pico: string | null;
-  readonly durableStreams: string | null;
-  readonly admin: string | null;
-}
+/** Advertised URL of each listener, or null if the node does not have that listener. */
+export const Addresses = struct({ pico: optional(text), durableStreams: optional(text), admin: optional(text) });
+export type Addresses = ValueOf<typeof Addresses>;
 
 export interface StreamSettings {
   /** It can change once, from the default type to another. */
@@ -38,164 +51,191 @@ export interface StreamSettings {
   readonly retention?: Retention;
 }
 
-export interface ForkOrigin {
-  readonly sourceId: number;
-  readonly sourceName: string;
+/** The content type that was read last, and its stored form. Most streams have the same, and comparing is cheaper than decoding. */
+let lastContentType = { text: "", stored: Uint8Array.of(0) };
+
+const contentType: Codec<string> = {
+  write: text.write,
+  read(reader) {
+    if (reader.skipIf(lastContentType.stored)) return lastContentType.text;
+    const start = reader.at;
+    lastContentType = { text: reader.text(), stored: new Uint8Array(reader.buffer.subarray(start, reader.at)) };
+    return lastContentType.text;
+  },
+};
+
+/** Omits the retention. The formats that have one store it after all their other fields. */
+export const StreamSettings: Codec<StreamSettings> = struct({ contentType, ttlSeconds: optional(uint64), expiresAtMs: optional(varint) });
+
+export const ForkOrigin = struct({
+  sourceId: varint,
+  sourceName: text,
   /** The first offset that belongs to the fork itself. Lower offsets are read from the source. */
-  readonly offset: number;
+  offset: varint,
   /** The offset in the original request, for comparison with a repeated PUT. Null means the source's tail at that time. */
-  readonly requestedOffset: number | null;
-  readonly requestedSubOffset: number;
-}
+  requestedOffset: optional(varint),
+  requestedSubOffset: varint,
+});
+export type ForkOrigin = ValueOf<typeof ForkOrigin>;
 
 /** Position of a record in the sort order of data objects. */
-export interface RecordPosition {
-  readonly streamId: number;
-  readonly offset: number;
-}
+const RecordPosition = struct({ streamId: varint, offset: varint });
+export type RecordPosition = ValueOf<typeof RecordPosition>;
 
 /** A data object as described in a commit or compaction. */
-export interface ObjectSummary {
-  readonly objectId: number;
-  readonly level: number;
-  readonly sizeBytes: number;
-  readonly streamCount: number;
-  readonly recordCount: number;
+export const ObjectSummary = struct({
+  objectId: varint,
+  level: byte,
+  sizeBytes: varint,
+  streamCount: varint,
+  recordCount: varint,
   /** Lowest and highest position in the object. A stream with only a tail state in the object is positioned at its next offset. */
-  readonly first: RecordPosition;
-  readonly last: RecordPosition;
-}
+  first: RecordPosition,
+  last: RecordPosition,
+});
+export type ObjectSummary = ValueOf<typeof ObjectSummary>;
 
-export type Command =
+/** The numbers 22 and 26 are not free: the first is retired, and `command-format.ts` uses the second. */
+export const COMMANDS = {
   // Nodes.
-  | {
-      readonly type: "register";
+  register: {
+    number: 1,
+    fields: {
       /** The new registration, which is also the proposer. */
-      readonly node: RegistrationName;
-      readonly addresses: Addresses;
-      readonly wal: WalLocation;
-      readonly slots: number;
-      readonly failoverTimeoutMs: number;
-      readonly commandVersion: number;
+      node: registration,
+      addresses: Addresses,
+      wal: WalLocation,
+      slots: varint,
+      failoverTimeoutMs: varint,
+      commandVersion: varint,
       /** Compare-and-set: the epoch of this node id's previous registration, which is fenced. Null if there was none. */
-      readonly replaces: number | null;
-    }
-  | { readonly type: "fence"; readonly victim: RegistrationName }
-  | {
-      readonly type: "end";
-      readonly victim: RegistrationName;
+      replaces: optional(varint),
+    },
+  },
+  fence: { number: 2, fields: { victim: registration } },
+  end: {
+    number: 3,
+    fields: {
+      victim: registration,
       /** Number of the victim's last WAL segment. Must equal its committed position. */
-      readonly lastNumber: number;
+      lastNumber: varint,
       /** The registration that takes over the victim's streams. If null, they become unowned. */
-      readonly successor: RegistrationName | null;
-    }
-  | { readonly type: "resize"; readonly nodeId: number; readonly slots: number }
-  | { readonly type: "remove_node"; readonly nodeId: number }
+      successor: optional(registration),
+    },
+  },
+  resize: { number: 4, fields: { nodeId: int32, slots: varint } },
+  remove_node: { number: 5, fields: { nodeId: int32 } },
   /** Reserves `STREAM_IDS_PER_RESERVATION` stream ids for the proposer. The outcome carries `firstStreamId`. */
-  | { readonly type: "reserve_ids" }
-  // The cluster.
-  /** Has no effect but its version, which keeps out the nodes that cannot read Kafka's records. */
-  | { readonly type: "enable_kafka" }
-  /** GC hold: nothing is deleted from the store until `untilMs`, in database time. Null releases the hold. */
-  | { readonly type: "hold_removal"; readonly untilMs: number | null }
-  /** Ensures that ids below these values are never allocated again. Values below the current counters have no effect. */
-  | { readonly type: "raise_ids"; readonly nextStreamId: number; readonly nextObjectId: number }
-  // Streams.
-  | {
-      readonly type: "create_stream";
-      readonly streamId: number;
-      readonly name: string;
-      readonly settings: StreamSettings;
-      readonly isClosed: boolean;
-      readonly fork: ForkOrigin | null;
-    }
-  | { readonly type: "delete_stream"; readonly streamId: number }
-  /** Rejected before `deadlineMs`, which is the deadline according to the owner or, for an unowned stream, the state. */
-  | { readonly type: "expire_stream"; readonly streamId: number; readonly deadlineMs: number }
-  | { readonly type: "trim_stream"; readonly streamId: number; readonly startOffset: number }
-  /** The scope is a plain stream or a whole topic. Changes nothing unless it has the default type. */
-  | { readonly type: "set_content_type"; readonly scopeId: number; readonly contentType: string }
-  | { readonly type: "set_retention"; readonly streamId: number; readonly change: RetentionChange }
-  | {
-      readonly type: "trim_for_retention";
-      readonly streamId: number;
-      readonly startOffset: number;
-      /** The limits that `startOffset` was computed for. */
-      readonly retention: Retention;
-      /** The records below `startOffset` have timestamps below this. Null if they are removed because of the size limit. */
-      readonly olderThanMs: number | null;
-    }
-  | { readonly type: "acquire_stream"; readonly streamId: number }
-  | { readonly type: "release_stream"; readonly streamId: number; readonly deadlineMs: number | null; readonly walNumber: number }
-  /** Completes a transfer in one step, so the stream always has an owner. Its TTL expires `remainingMs` after this command. */
-  | {
-      readonly type: "hand_over_stream";
-      readonly streamId: number;
-      readonly to: RegistrationName;
-      readonly remainingMs: number;
-      readonly walNumber: number;
-    }
-  | { readonly type: "start_transfer"; readonly streamId: number; readonly toNodeId: number; readonly deadlineMs: number }
-  | { readonly type: "finish_transfer"; readonly streamId: number }
-  | TopicCommand
-  | PayloadCommand
-  | FileCommand
-  | TokenCommand
-  // Objects.
-  | {
-      readonly type: "prepare_objects";
-      /** One element per object: 64 random bits as 16 hex digits, used in the object's key. */
-      readonly randoms: readonly string[];
-      readonly expiresAtMs: number;
-    }
-  | {
-      readonly type: "commit";
-      /** The registration whose WAL is committed: the proposer itself, or a fenced registration. */
-      readonly wal: RegistrationName;
-      /** The WAL interval (from, to] whose records the objects hold. */
-      readonly from: number;
-      readonly to: number;
-      readonly objects: readonly ObjectSummary[];
-      /** Streams that were closed within the interval. */
-      readonly closedStreams: readonly number[];
-    }
-  | { readonly type: "compact"; readonly inputs: readonly number[]; readonly outputs: readonly ObjectSummary[] }
-  /** Abandons prepared objects that will not be committed. */
-  | { readonly type: "destroy_objects"; readonly objectIds: readonly number[] }
-  | { readonly type: "remove_objects"; readonly objectIds: readonly number[] };
+  reserve_ids: { number: 6, fields: {} },
 
-export type RejectionCode =
-  | "proposer_dead" // the proposer is unknown, fenced or ended
-  | "epoch_conflict" // register: another registration of this node id is current
-  | "unknown_registration"
-  | "already_fenced"
-  | "not_fenced"
-  | "already_ended"
-  | "wal_position" // end, commit, release, hand-over: not the committed position
-  | "name_taken" // create: a stream or a topic has the name
-  | "id_taken"
-  | "unknown_stream"
-  | "not_owner" // the proposer does not own the stream
-  | "owned" // acquire: another registration owns it
-  | "owner_in_recovery" // the owner is fenced and not ended
-  | "not_due" // expire: the deadline is not reached; retention trim: the current limits do not call for it
-  | "expired" // acquire: past the deadline; the stream was removed
-  | "transfer_pending"
-  | "no_transfer"
-  | "unknown_node"
-  | "node_alive"
-  | "unknown_object"
-  | "object_state" // the object is not in the state that the command requires
-  | "fork_source" // the source is unknown, deleted, or not owned by the proposer
-  | "stale_version" // proposed by a node that does not support the cluster's command version
-  | "topic_state" // the kind or status of the topic, stream or segment does not allow the command
-  | "layout" // the segments or the partition count are not the topic's current ones
-  | "segment_limit" // the topic's minimum or maximum number of segments
-  | "reshape_pending"
-  | "gc_held" // layouts do not change during a GC hold
-  | "unknown_token"
-  | "token_limit"
-  | "batch_order"; // out of sequence for its registration: a delayed retry of an older batch
+  // The cluster.
+  /** GC hold: nothing is deleted from the store until `untilMs`, in database time. Null releases the hold. */
+  hold_removal: { number: 7, feature: "gcHold", fields: { untilMs: optional(varint) } },
+  /** Ensures that ids below these values are never allocated again. Values below the current counters have no effect. */
+  raise_ids: { number: 8, feature: "restore", fields: { nextStreamId: varint, nextObjectId: varint } },
+  /** Has no effect but its version, which keeps out the nodes that cannot read Kafka's records. */
+  enable_kafka: { number: 9, feature: "kafka", fields: {} },
+
+  // Streams.
+  create_stream: {
+    number: 16,
+    fields: { streamId: varint, name: text, settings: StreamSettings, isClosed: flag, fork: optional(ForkOrigin) },
+  },
+  delete_stream: { number: 17, fields: { streamId: varint } },
+  /** Rejected before `deadlineMs`, which is the deadline according to the owner or, for an unowned stream, the state. */
+  expire_stream: { number: 18, fields: { streamId: varint, deadlineMs: varint } },
+  trim_stream: { number: 19, fields: { streamId: varint, startOffset: varint } },
+  acquire_stream: { number: 20, fields: { streamId: varint } },
+  release_stream: { number: 21, fields: { streamId: varint, deadlineMs: optional(varint), walNumber: varint } },
+  start_transfer: { number: 23, fields: { streamId: varint, toNodeId: int32, deadlineMs: varint } },
+  finish_transfer: { number: 24, fields: { streamId: varint } },
+  /** Completes a transfer in one step, so the stream always has an owner. Its TTL expires `remainingMs` after this command. */
+  hand_over_stream: {
+    number: 25,
+    feature: "handOver",
+    fields: { streamId: varint, to: registration, remainingMs: varint, walNumber: varint },
+  },
+  set_retention: { number: 27, feature: "retention", fields: { streamId: varint, change: RetentionChange } },
+  trim_for_retention: {
+    number: 28,
+    feature: "retention",
+    fields: {
+      streamId: varint,
+      startOffset: varint,
+      /** The limits that `startOffset` was computed for. */
+      retention: Retention,
+      /** The records below `startOffset` have timestamps below this. Null if they are removed because of the size limit. */
+      olderThanMs: optional(varint),
+    },
+  },
+  /** The scope is a plain stream or a whole topic. Changes nothing unless it has the default type. */
+  set_content_type: { number: 29, feature: "contentTypeChange", fields: { scopeId: varint, contentType: text } },
+
+  // Objects.
+  /** `randoms` has one element per object: 64 random bits as 16 hex digits, used in the object's key. */
+  prepare_objects: { number: 32, fields: { randoms: list(text), expiresAtMs: varint } },
+  commit: {
+    number: 33,
+    fields: {
+      /** The registration whose WAL is committed: the proposer itself, or a fenced registration. */
+      wal: registration,
+      /** The WAL interval (from, to] whose records the objects hold. */
+      from: varint,
+      to: varint,
+      objects: list(ObjectSummary),
+      /** Streams that were closed within the interval. */
+      closedStreams: list(varint),
+    },
+  },
+  compact: { number: 34, fields: { inputs: list(varint), outputs: list(ObjectSummary) } },
+  /** Abandons prepared objects that will not be committed. */
+  destroy_objects: { number: 35, fields: { objectIds: list(varint) } },
+  remove_objects: { number: 36, fields: { objectIds: list(varint) } },
+
+  ...TOPIC_COMMANDS,
+  ...PAYLOAD_COMMANDS,
+  ...FILE_COMMANDS,
+  ...TOKEN_COMMANDS,
+} satisfies CommandDefinitions;
+
+export type Command = CommandIn<typeof COMMANDS>;
+
+/** The permanent number of each rejection. */
+export const REJECTION_NUMBERS = {
+  proposer_dead: 1, // the proposer is unknown, fenced or ended
+  epoch_conflict: 2, // register: another registration of this node id is current
+  unknown_registration: 3,
+  already_fenced: 4,
+  not_fenced: 5,
+  already_ended: 6,
+  wal_position: 7, // end, commit, release, hand-over: not the committed position
+  name_taken: 8, // create: a stream or a topic has the name
+  id_taken: 9,
+  unknown_stream: 10,
+  not_owner: 11, // the proposer does not own the stream
+  owned: 12, // acquire: another registration owns it
+  owner_in_recovery: 13, // the owner is fenced and not ended
+  not_due: 14, // expire: the deadline is not reached; retention trim: the current limits do not call for it
+  expired: 15, // acquire: past the deadline; the stream was removed
+  transfer_pending: 16,
+  no_transfer: 17,
+  unknown_node: 18,
+  node_alive: 19,
+  unknown_object: 20,
+  object_state: 21, // the object is not in the state that the command requires
+  fork_source: 22, // the source is unknown, deleted, or not owned by the proposer
+  stale_version: 23, // proposed by a node that does not support the cluster's command version
+  batch_order: 24, // out of sequence for its registration: a delayed retry of an older batch
+  topic_state: 25, // the kind or status of the topic, stream or segment does not allow the command
+  layout: 26, // the segments or the partition count are not the topic's current ones
+  segment_limit: 27, // the topic's minimum or maximum number of segments
+  reshape_pending: 28,
+  gc_held: 29, // layouts do not change during a GC hold
+  unknown_token: 30,
+  token_limit: 31,
+} as const;
+
+export type RejectionCode = keyof typeof REJECTION_NUMBERS;
 
 /** The result of applying one command, with any numeric values that the proposer needs. */
 export type Outcome =

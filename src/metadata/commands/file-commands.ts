@@ -1,31 +1,36 @@
 /** The commands with which streams are exported as files. A scope is a plain stream or a whole topic. */
+import type { CommandDefinitions, CommandIn } from "./definition.ts";
+import { changes, enumeration, optional, struct, text, type ValueOf, varint } from "./field-format.ts";
 
 /** Each is also the extension of its files. */
 export const FILE_FORMATS = ["parquet", "jsonl"] as const;
 export type FileFormat = (typeof FILE_FORMATS)[number];
+export const FileFormat = enumeration<FileFormat>("file format", { parquet: 1, jsonl: 2 });
 
-/** An absent member stays as it is. A null format turns the export off. */
-export interface FilesChange {
-  readonly format?: FileFormat | null;
-  readonly intervalMs?: number;
-}
+/** A null format turns the export off. */
+const FilesChange = changes({ format: optional(FileFormat), intervalMs: varint });
+export type FilesChange = ValueOf<typeof FilesChange>;
 
 /** The next file of a stream. It holds the records from the watermark up to `to`. */
-export interface FilePlan {
-  readonly to: number;
-  readonly key: string;
-  readonly format: FileFormat;
+export const FilePlan = struct({
+  to: varint,
+  key: text,
+  format: FileFormat,
   /** Tells this file from another that has its key. 0 if it is unknown (`FILE_SIZE_UNKNOWN`). */
-  readonly sizeBytes: number;
-}
+  sizeBytes: varint,
+});
+export type FilePlan = ValueOf<typeof FilePlan>;
 
-export type FileCommand =
-  | { readonly type: "set_files"; readonly scopeId: number; readonly change: FilesChange }
+export const FILE_COMMANDS = {
+  set_files: { number: 96, feature: "files", fields: { scopeId: varint, change: FilesChange } },
   /** Asks the owners to export everything now. The outcome carries `flushIndex`. */
-  | { readonly type: "flush_files"; readonly scopeId: number }
+  flush_files: { number: 97, feature: "files", fields: { scopeId: varint } },
   /** Precedes the write of a file. `from` must be the watermark. */
-  | { readonly type: "plan_file"; readonly streamId: number; readonly from: number; readonly plan: FilePlan }
+  plan_file: { number: 98, feature: "files", fields: { streamId: varint, from: varint, plan: FilePlan } },
   /** Moves the watermark to `to`: the end of the planned file, which now exists, or the watermark itself if there is no plan. */
-  | { readonly type: "finish_file"; readonly streamId: number; readonly to: number; readonly flushedIndex: number }
+  finish_file: { number: 99, feature: "files", fields: { streamId: varint, to: varint, flushedIndex: varint } },
   /** Lets every node show why the export is failing. */
-  | { readonly type: "fail_file"; readonly streamId: number; readonly reason: string };
+  fail_file: { number: 100, feature: "files", fields: { streamId: varint, reason: text } },
+} satisfies CommandDefinitions;
+
+export type FileCommand = CommandIn<typeof FILE_COMMANDS>;

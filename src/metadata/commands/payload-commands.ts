@@ -1,23 +1,16 @@
-/** The commands about payloads, and their encoding. A scope is a plain stream or a whole topic (`../state/payload-scope.ts`). */
-import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
+/** The commands about payloads. A scope is a plain stream or a whole topic (`../state/payload-scope.ts`). */
+import type { CommandDefinitions, CommandIn } from "./definition.ts";
+import { varint } from "./field-format.ts";
 
-export type PayloadCommand =
+export const PAYLOAD_COMMANDS = {
   /** Precedes the first ticket of a period. */
-  | { readonly type: "note_payloads"; readonly scopeId: number; readonly period: number }
+  note_payloads: { number: 80, feature: "payloads", fields: { scopeId: varint, period: varint } },
   /** Owners reject the tickets of periods below `belowPeriod` from here on, so that those periods can be swept. */
-  | { readonly type: "close_payloads"; readonly scopeId: number; readonly belowPeriod: number }
+  close_payloads: { number: 81, feature: "payloads", fields: { scopeId: varint, belowPeriod: varint } },
   /** The periods below `belowPeriod` have had their first sweep. */
-  | { readonly type: "mark_payloads_swept"; readonly scopeId: number; readonly belowPeriod: number }
+  mark_payloads_swept: { number: 82, feature: "payloads", fields: { scopeId: varint, belowPeriod: varint } },
   /** The scope is deleted, and the store has confirmed that none of its payloads is left. */
-  | { readonly type: "forget_payloads"; readonly scopeId: number };
+  forget_payloads: { number: 83, feature: "payloads", fields: { scopeId: varint } },
+} satisfies CommandDefinitions;
 
-export function writePayloadFields(writer: ByteWriter, command: PayloadCommand): void {
-  writer.varint(command.scopeId);
-  if (command.type !== "forget_payloads") writer.varint(command.type === "note_payloads" ? command.period : command.belowPeriod);
-}
-
-export function readPayloadFields(reader: ByteReader, type: PayloadCommand["type"]): PayloadCommand {
-  const scopeId = reader.varint();
-  if (type === "forget_payloads") return { type, scopeId };
-  return type === "note_payloads" ? { type, scopeId, period: reader.varint() } : { type, scopeId, belowPeriod: reader.varint() };
-}
+export type PayloadCommand = CommandIn<typeof PAYLOAD_COMMANDS>;

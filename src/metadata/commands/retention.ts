@@ -1,15 +1,20 @@
 /** A stream's retention limits, and changes to them. */
+import { changes, optional, struct, type ValueOf, varint } from "./field-format.ts";
+
+const LIMITS = {
+  /** Keeps the records whose timestamp is at most this old. */
+  ms: optional(varint),
+  /** Keeps the newest records that hold this many bytes. */
+  bytes: optional(varint),
+};
 
 /** A record is trimmed once it is outside either limit. Null means no limit. */
-export interface Retention {
-  /** Keeps the records whose timestamp is at most this old. */
-  readonly ms: number | null;
-  /** Keeps the newest records that hold this many bytes. */
-  readonly bytes: number | null;
-}
+export const Retention = struct(LIMITS);
+export type Retention = ValueOf<typeof Retention>;
 
 /** An absent limit stays as it is, and null removes it. */
-export type RetentionChange = Partial<Retention>;
+export const RetentionChange = changes(LIMITS);
+export type RetentionChange = ValueOf<typeof RetentionChange>;
 
 /** Returns undefined if there is no limit, which is how a stream's settings represent that. */
 export function retentionOf(ms: number | null, bytes: number | null): Retention | undefined {

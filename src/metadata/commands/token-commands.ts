@@ -1,43 +1,29 @@
-/** The commands about tokens, and their encoding. No command holds a token's secret. */
+/** The commands about tokens. No command holds a token's secret. */
 import type { Scope } from "../../lib/auth/scope.ts";
-import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
+import type { CommandDefinitions } from "./definition.ts";
+import { type Codec, struct, text, type ValueOf } from "./field-format.ts";
 
 /** The most tokens that a cluster stores. Part of the command version. */
 export const TOKENS_MAX = 100_000;
 
-export interface TokenDefinition {
-  readonly id: string;
-  /** A SHA-256 hash of the secret, in hex. */
-  readonly verifier: string;
-  readonly scope: Scope;
-  /** The id of the issuing token. Empty for a bootstrap token, and for one that was issued without auth. */
-  readonly issuedBy: string;
-}
-
-export type TokenCommand =
-  /** Replaces a token with the same id only if that one has expired. */
-  | { readonly type: "issue_token"; readonly token: TokenDefinition }
-  /** `verifier` keeps it from removing a later token with the same id. */
-  | { readonly type: "revoke_token"; readonly id: string; readonly verifier: string };
-
 /** The scope is stored as its JSON, with every member present. */
-export function writeTokenDefinition(writer: ByteWriter, { verifier, scope, issuedBy }: TokenDefinition): void {
-  writer.text(verifier);
-  writer.text(JSON.stringify(scope));
-  writer.text(issuedBy);
-}
+const scope: Codec<Scope> = { write: (writer, value) => writer.text(JSON.stringify(value)), read: (reader) => JSON.parse(reader.text()) };
 
-export function readTokenDefinition(reader: ByteReader, id: string): TokenDefinition {
-  return { id, verifier: reader.text(), scope: JSON.parse(reader.text()) as Scope, issuedBy: reader.text() };
-}
+/** All that defines a token except its id. */
+export const TOKEN_FIELDS = {
+  /** A SHA-256 hash of the secret, in hex. */
+  verifier: text,
+  scope,
+  /** The id of the issuing token. Empty for a bootstrap token, and for one that was issued without auth. */
+  issuedBy: text,
+};
 
-export function writeTokenFields(writer: ByteWriter, command: TokenCommand): void {
-  writer.text(command.type === "issue_token" ? command.token.id : command.id);
-  if (command.type === "issue_token") writeTokenDefinition(writer, command.token);
-  else writer.text(command.verifier);
-}
+const TokenDefinition = struct({ id: text, ...TOKEN_FIELDS });
+export type TokenDefinition = ValueOf<typeof TokenDefinition>;
 
-export function readTokenFields(reader: ByteReader, type: TokenCommand["type"]): TokenCommand {
-  const id = reader.text();
-  return type === "issue_token" ? { type, token: readTokenDefinition(reader, id) } : { type, id, verifier: reader.text() };
-}
+export const TOKEN_COMMANDS = {
+  /** Replaces a token with the same id only if that one has expired. */
+  issue_token: { number: 112, feature: "tokens", fields: { token: TokenDefinition } },
+  /** `verifier` keeps it from removing a later token with the same id. */
+  revoke_token: { number: 113, feature: "tokens", fields: { id: text, verifier: text } },
+} satisfies CommandDefinitions;

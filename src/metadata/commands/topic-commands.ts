@@ -1,77 +1,72 @@
 /** The commands that create, change and remove topics, and the values that they carry. */
-import type { RegistrationName } from "../../lib/identity/registration.ts";
-import type { HashRange } from "../../lib/key-hash.ts";
-import type { Retention, RetentionChange } from "./retention.ts";
+import type { CommandDefinitions, CommandIn } from "./definition.ts";
+import { changes, enumeration, flag, list, optional, registration, struct, text, type ValueOf, varint } from "./field-format.ts";
+import { Retention, RetentionChange } from "./retention.ts";
+
+const SCALING_FIELDS = {
+  minSegments: varint,
+  maxSegments: varint,
+  splitRecordsPerSec: varint,
+  splitBytesPerSec: varint,
+  splitAfterMs: varint,
+  mergeAfterMs: varint,
+};
 
 /** How many segments an elastic topic may have, and at what load they are split and merged. */
-export interface Scaling {
-  readonly minSegments: number;
-  readonly maxSegments: number;
-  readonly splitRecordsPerSec: number;
-  readonly splitBytesPerSec: number;
-  readonly splitAfterMs: number;
-  readonly mergeAfterMs: number;
-}
+export const Scaling = struct(SCALING_FIELDS);
+export type Scaling = ValueOf<typeof Scaling>;
 
-/** In stored order. */
-export const SCALING_MEMBERS = [
-  "minSegments",
-  "maxSegments",
-  "splitRecordsPerSec",
-  "splitBytesPerSec",
-  "splitAfterMs",
-  "mergeAfterMs",
-] as const satisfies readonly (keyof Scaling)[];
-
-export type ReshapeAction = "split" | "merge";
+export const ReshapeAction = enumeration("reshape action", { split: 0, merge: 1 });
+export type ReshapeAction = ValueOf<typeof ReshapeAction>;
 
 /** A new segment and its first owner. The proposer owns it instead if that registration is no longer live. */
-export interface Placement {
-  readonly streamId: number;
-  readonly owner: RegistrationName;
-}
+const Placement = struct({ streamId: varint, owner: registration });
+export type Placement = ValueOf<typeof Placement>;
 
-export interface SealedParent {
-  readonly streamId: number;
-  readonly finalOffset: number;
+const SealedParent = struct({
+  streamId: varint,
+  finalOffset: varint,
   /** No record of this segment or its ancestors has a later timestamp, and none of its descendants an earlier one. */
-  readonly lastTimestampMs: number;
-}
+  lastTimestampMs: varint,
+});
 
-export interface NewChild extends HashRange {
-  readonly streamId: number;
-}
+const NewChild = struct({ streamId: varint, lo: varint, hi: varint });
 
-export type TopicCommand =
-  /** The topic's id is the stream id of its first segment. Elastic segments get equal ranges. */
-  | {
-      readonly type: "create_topic";
-      readonly name: string;
-      readonly contentType: string;
-      readonly retention: Retention | null;
-      /** Null for a partitioned topic. */
-      readonly scaling: Scaling | null;
-      readonly segments: readonly Placement[];
-    }
+export const RESHAPE_REQUEST_FIELDS = {
+  /** One for a split; two, in range order, for a merge. */
+  streamIds: list(varint),
+  reason: text,
+  /** An operator's request is carried out even if the segment's load comes from one key. */
+  isManual: flag,
+  deadlineMs: varint,
+};
+
+export const TOPIC_COMMANDS = {
+  /** The topic's id is the stream id of its first segment. Elastic segments get equal ranges. A partitioned topic has no `scaling`. */
+  create_topic: {
+    number: 48,
+    feature: "topics",
+    fields: { name: text, contentType: text, retention: optional(Retention), scaling: optional(Scaling), segments: list(Placement) },
+  },
   /** Adds partitions. If `topicId` is a plain stream, it becomes partition 0; only its owner may propose that. */
-  | { readonly type: "grow_topic"; readonly topicId: number; readonly fromCount: number; readonly added: readonly Placement[] }
-  | { readonly type: "configure_topic"; readonly topicId: number; readonly retention: RetentionChange; readonly scaling: Partial<Scaling> }
+  grow_topic: { number: 49, feature: "topics", fields: { topicId: varint, fromCount: varint, added: list(Placement) } },
+  configure_topic: {
+    number: 50,
+    feature: "topics",
+    fields: { topicId: varint, retention: RetentionChange, scaling: changes(SCALING_FIELDS) },
+  },
   /** Starts a close or a delete, which the segments' owners then carry out. */
-  | { readonly type: "mark_topic"; readonly topicId: number; readonly mark: "close" | "delete" }
-  /** Asks the owner to split one segment, or to merge two neighbours. `streamIds` are in range order. */
-  | {
-      readonly type: "request_reshape";
-      readonly streamIds: readonly number[];
-      readonly reason: string;
-      /** An operator's request is carried out even if the segment's load comes from one key. */
-      readonly isManual: boolean;
-      readonly deadlineMs: number;
-    }
+  mark_topic: { number: 51, feature: "topics", fields: { topicId: varint, mark: enumeration("topic mark", { close: 0, delete: 1 }) } },
+  /** Asks the owner to split one segment, or to merge two neighbours. */
+  request_reshape: { number: 52, feature: "topics", fields: RESHAPE_REQUEST_FIELDS },
   /** Records why segments were not split or merged, and withdraws their request. */
-  | { readonly type: "skip_reshape"; readonly action: ReshapeAction; readonly streamIds: readonly number[]; readonly reason: string }
+  skip_reshape: { number: 53, feature: "topics", fields: { action: ReshapeAction, streamIds: list(varint), reason: text } },
   /** Seals the parents and creates the children, owned by the proposer. Both are in range order. */
-  | { readonly type: "reshape"; readonly parents: readonly SealedParent[]; readonly children: readonly NewChild[]; readonly reason: string }
+  reshape: { number: 54, feature: "topics", fields: { parents: list(SealedParent), children: list(NewChild), reason: text } },
   /** Confirms that a segment of a closing topic is durably closed. */
-  | { readonly type: "close_segment"; readonly streamId: number }
+  close_segment: { number: 55, feature: "topics", fields: { streamId: varint } },
   /** Removes a segment of a topic that is being deleted, or a sealed one that is no longer needed. */
-  | { readonly type: "remove_segment"; readonly streamId: number };
+  remove_segment: { number: 56, feature: "topics", fields: { streamId: varint } },
+} satisfies CommandDefinitions;
+
+export type TopicCommand = CommandIn<typeof TOPIC_COMMANDS>;

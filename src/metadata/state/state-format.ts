@@ -12,49 +12,24 @@
  * | `p<scope id>` | payloads of a stream or topic |
  * | `k<token id, in hex>` | token |
  *
- * The value does not repeat what is in the key. The functions below define the field order; shared fields and permanent codes
- * are in `../commands/field-format.ts`. An unknown row version or key prefix throws `incompatible`.
+ * The value does not repeat what is in the key. The codecs and functions below define the field order; shared fields are
+ * declared with the commands. An unknown row version or key prefix throws `incompatible`.
  */
 
 import { unreachable } from "../../lib/assert.ts";
 import { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import {
-  invert,
-  memberOf,
-  readAddresses,
-  readFlag,
-  readFork,
-  readList,
-  readNumber,
-  readOptional,
-  readOutcome,
-  readRegistration,
-  readRetention,
-  readSettings,
-  readSummary,
-  readWalLocation,
-  writeAddresses,
-  writeFlag,
-  writeFork,
-  writeList,
-  writeNumber,
-  writeOptional,
-  writeOutcome,
-  writeRegistration,
-  writeRetention,
-  writeSettings,
-  writeSummary,
-  writeWalLocation,
-} from "../commands/field-format.ts";
-import { withRetention } from "../commands/retention.ts";
-import { readTokenDefinition, writeTokenDefinition } from "../commands/token-commands.ts";
+import { Addresses, ForkOrigin, ObjectSummary, StreamSettings, WalLocation } from "../commands/command.ts";
+import { enumeration, flag, int32, list, optional, registration, struct, text, varint } from "../commands/field-format.ts";
+import { storedOutcome } from "../commands/outcome.ts";
+import { Retention, withRetention } from "../commands/retention.ts";
+import { TOKEN_FIELDS } from "../commands/token-commands.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "./entries.ts";
-import { readFileExport, writeFileExport } from "./file-export.ts";
+import { FileExport } from "./file-export.ts";
 import type { PayloadScopeEntry } from "./payload-scope.ts";
 import type { TopicEntry } from "./topic-entries.ts";
-import { readSegmentDetails, readTopicEntry, writeSegmentDetails, writeTopicEntry } from "./topic-format.ts";
+import { optionalRetention, segmentDetails, topicRow } from "./topic-format.ts";
 
 /** The latest version of each kind of row. A row is written in the lowest version that can represent it. */
 const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = {
@@ -107,10 +82,45 @@ export const topicKey = (topicId: number): string => `t${topicId}`;
 export const payloadScopeKey = (scopeId: number): string => `p${scopeId}`;
 export const tokenKey = (id: string): string => `k${Buffer.from(id).toString("hex")}`;
 
-const REGISTRATION_STATE_NUMBERS: Readonly<Record<RegistrationEntry["state"], number>> = { live: 1, fenced: 2, ended: 3 };
-const REGISTRATION_STATES = invert(REGISTRATION_STATE_NUMBERS);
-const OBJECT_STATE_NUMBERS: Readonly<Record<ObjectEntry["state"], number>> = { prepared: 1, live: 2, destroyed: 3 };
-const OBJECT_STATES = invert(OBJECT_STATE_NUMBERS);
+const optionalNumber = optional(varint);
+const optionalRegistration = optional(registration);
+const optionalFork = optional(ForkOrigin);
+const optionalTransfer = optional(struct({ toNodeId: int32, deadlineMs: varint }));
+const optionalSegment = optional(segmentDetails);
+const optionalFiles = optional(FileExport);
+
+const countersRow = struct({ nextStreamId: varint, nextObjectId: varint, commandVersion: varint, appliedAtMs: varint });
+const nodeRow = struct({ lastEpoch: varint, slots: varint, isRemoved: flag });
+const payloadsRow = struct({ lastPeriod: varint, closedBelow: varint, sweptBelow: varint });
+const tokenRow = struct({ ...TOKEN_FIELDS, createdAtMs: varint });
+
+const registrationRow = struct<Omit<RegistrationEntry, "name">>({
+  state: enumeration("registration state", { live: 1, fenced: 2, ended: 3 }),
+  addresses: Addresses,
+  wal: WalLocation,
+  slots: varint,
+  failoverTimeoutMs: varint,
+  commandVersion: varint,
+  registeredAtMs: varint,
+  committedNumber: varint,
+  fencedNumber: optionalNumber,
+  endedAtMs: optionalNumber,
+  streamIdBlocks: list(varint),
+  successor: optionalRegistration,
+  lastBatch: varint,
+  lastOutcomes: list(storedOutcome),
+});
+
+const objectRow = struct<Omit<ObjectEntry, "objectId">>({
+  random: text,
+  state: enumeration("object state", { prepared: 1, live: 2, destroyed: 3 }),
+  preparedBy: registration,
+  preparedUntilMs: varint,
+  summary: optional(ObjectSummary),
+  liveIndex: optionalNumber,
+  destroyedIndex: optionalNumber,
+  destroyedAtMs: optionalNumber,
+});
 
 export function encodeRowValue(row: StateRow): Uint8Array {
   const writer = new ByteWriter(128);
@@ -118,34 +128,29 @@ export function encodeRowValue(row: StateRow): Uint8Array {
   writer.u8(version);
   switch (row.kind) {
     case "counters":
-      writeCounters(writer, row.entry);
-      if (version >= 2) writeOptional(writer, row.entry.gcHeldUntilMs, writeNumber);
+      countersRow.write(writer, row.entry);
+      if (version >= 2) optionalNumber.write(writer, row.entry.gcHeldUntilMs);
       break;
     case "node":
-      writer.varint(row.entry.lastEpoch);
-      writer.varint(row.entry.slots);
-      writeFlag(writer, row.entry.isRemoved);
+      nodeRow.write(writer, row.entry);
       break;
     case "registration":
-      writeRegistrationEntry(writer, row.entry);
+      registrationRow.write(writer, row.entry);
       break;
     case "stream":
       writeStreamEntry(writer, row.entry);
       break;
     case "object":
-      writeObjectEntry(writer, row.entry);
+      objectRow.write(writer, row.entry);
       break;
     case "topic":
-      writeTopicEntry(writer, row.entry);
+      topicRow.write(writer, row.entry);
       break;
     case "payloads":
-      writer.varint(row.entry.lastPeriod);
-      writer.varint(row.entry.closedBelow);
-      writer.varint(row.entry.sweptBelow);
+      payloadsRow.write(writer, row.entry);
       break;
     case "token":
-      writeTokenDefinition(writer, row.entry);
-      writer.varint(row.entry.createdAtMs);
+      tokenRow.write(writer, row.entry);
       break;
     default:
       unreachable(row);
@@ -184,24 +189,21 @@ export function decodeRow(key: string, value: Uint8Array): StateRow {
 function readRow(reader: ByteReader, name: RowName, version: number): StateRow {
   switch (name.kind) {
     case "counters":
-      return { kind: "counters", entry: readCounters(reader, version) };
+      return { kind: "counters", entry: { ...countersRow.read(reader), gcHeldUntilMs: version >= 2 ? optionalNumber.read(reader) : null } };
     case "node":
-      return { kind: "node", entry: { nodeId: name.id, lastEpoch: reader.varint(), slots: reader.varint(), isRemoved: readFlag(reader) } };
+      return { kind: "node", entry: { nodeId: name.id, ...nodeRow.read(reader) } };
     case "registration":
-      return { kind: "registration", entry: readRegistrationEntry(reader, name.name) };
+      return { kind: "registration", entry: { name: name.name, ...registrationRow.read(reader) } };
     case "stream":
       return { kind: "stream", entry: readStreamEntry(reader, name.id, version) };
     case "object":
-      return { kind: "object", entry: readObjectEntry(reader, name.id) };
+      return { kind: "object", entry: { objectId: name.id, ...objectRow.read(reader) } };
     case "topic":
-      return { kind: "topic", entry: readTopicEntry(reader, name.id) };
+      return { kind: "topic", entry: { topicId: name.id, ...topicRow.read(reader) } };
     case "payloads":
-      return {
-        kind: "payloads",
-        entry: { scopeId: name.id, lastPeriod: reader.varint(), closedBelow: reader.varint(), sweptBelow: reader.varint() },
-      };
+      return { kind: "payloads", entry: { scopeId: name.id, ...payloadsRow.read(reader) } };
     case "token":
-      return { kind: "token", entry: { ...readTokenDefinition(reader, name.id), createdAtMs: reader.varint() } };
+      return { kind: "token", entry: { id: name.id, ...tokenRow.read(reader) } };
     default:
       return unreachable(name);
   }
@@ -241,145 +243,63 @@ function streamIdOfKey(key: string): number | null {
   return id;
 }
 
-function writeCounters(writer: ByteWriter, counters: Counters): void {
-  writer.varint(counters.nextStreamId);
-  writer.varint(counters.nextObjectId);
-  writer.varint(counters.commandVersion);
-  writer.varint(counters.appliedAtMs);
-}
-
-function readCounters(reader: ByteReader, version: number): Counters {
-  return {
-    nextStreamId: reader.varint(),
-    nextObjectId: reader.varint(),
-    commandVersion: reader.varint(),
-    appliedAtMs: reader.varint(),
-    gcHeldUntilMs: version >= 2 ? readOptional(reader, readNumber) : null,
-  };
-}
-
-function writeRegistrationEntry(writer: ByteWriter, entry: RegistrationEntry): void {
-  writer.u8(REGISTRATION_STATE_NUMBERS[entry.state]);
-  writeAddresses(writer, entry.addresses);
-  writeWalLocation(writer, entry.wal);
-  writer.varint(entry.slots);
-  writer.varint(entry.failoverTimeoutMs);
-  writer.varint(entry.commandVersion);
-  writer.varint(entry.registeredAtMs);
-  writer.varint(entry.committedNumber);
-  writeOptional(writer, entry.fencedNumber, writeNumber);
-  writeOptional(writer, entry.endedAtMs, writeNumber);
-  writeList(writer, entry.streamIdBlocks, writeNumber);
-  writeOptional(writer, entry.successor, writeRegistration);
-  writer.varint(entry.lastBatch);
-  writeList(writer, entry.lastOutcomes, writeOutcome);
-}
-
-function readRegistrationEntry(reader: ByteReader, name: RegistrationName): RegistrationEntry {
-  return {
-    name,
-    state: memberOf(REGISTRATION_STATES, reader.u8(), "registration state"),
-    addresses: readAddresses(reader),
-    wal: readWalLocation(reader),
-    slots: reader.varint(),
-    failoverTimeoutMs: reader.varint(),
-    commandVersion: reader.varint(),
-    registeredAtMs: reader.varint(),
-    committedNumber: reader.varint(),
-    fencedNumber: readOptional(reader, readNumber),
-    endedAtMs: readOptional(reader, readNumber),
-    streamIdBlocks: readList(reader, readNumber),
-    successor: readOptional(reader, readRegistration),
-    lastBatch: reader.varint(),
-    lastOutcomes: readList(reader, readOutcome),
-  };
-}
-
 function writeStreamEntry(writer: ByteWriter, entry: StreamEntry): void {
   writer.text(entry.name);
-  writeSettings(writer, entry.settings);
+  StreamSettings.write(writer, entry.settings);
   writer.varint(entry.createdAtMs);
   writer.varint(entry.streamEpoch);
-  writeOptional(writer, entry.owner, writeRegistration);
-  writeOptional(writer, entry.deadlineMs, writeNumber);
+  optionalRegistration.write(writer, entry.owner);
+  optionalNumber.write(writer, entry.deadlineMs);
   writer.varint(entry.startOffset);
-  writeFlag(writer, entry.isClosed);
-  writeOptional(writer, entry.fork, writeFork);
+  flag.write(writer, entry.isClosed);
+  optionalFork.write(writer, entry.fork);
   writer.varint(entry.forkCount);
-  writeFlag(writer, entry.isDeleted);
-  writeOptional(writer, entry.transfer, (target, transfer) => {
-    target.i32(transfer.toNodeId);
-    target.varint(transfer.deadlineMs);
-  });
+  flag.write(writer, entry.isDeleted);
+  optionalTransfer.write(writer, entry.transfer);
   const { retention = null } = entry.settings;
   if (entry.isRetyped) {
-    writeOptional(writer, retention, writeRetention);
-    writeOptional(writer, entry.segment ?? null, writeSegmentDetails);
-    writeOptional(writer, entry.files ?? null, writeFileExport);
-    writeFlag(writer, entry.isRetyped);
+    optionalRetention.write(writer, retention);
+    optionalSegment.write(writer, entry.segment ?? null);
+    optionalFiles.write(writer, entry.files ?? null);
+    flag.write(writer, entry.isRetyped);
   } else if (entry.files !== undefined) {
-    writeOptional(writer, retention, writeRetention);
-    writeOptional(writer, entry.segment ?? null, writeSegmentDetails);
-    writeFileExport(writer, entry.files);
+    optionalRetention.write(writer, retention);
+    optionalSegment.write(writer, entry.segment ?? null);
+    FileExport.write(writer, entry.files);
   } else if (entry.segment !== undefined) {
-    writeOptional(writer, retention, writeRetention);
-    writeSegmentDetails(writer, entry.segment);
-  } else if (retention !== null) writeRetention(writer, retention);
+    optionalRetention.write(writer, retention);
+    segmentDetails.write(writer, entry.segment);
+  } else if (retention !== null) Retention.write(writer, retention);
 }
 
 function readStreamEntry(reader: ByteReader, streamId: number, version: number): StreamEntry {
   const entry: StreamEntry = {
     streamId,
     name: reader.text(),
-    settings: readSettings(reader),
+    settings: StreamSettings.read(reader),
     createdAtMs: reader.varint(),
     streamEpoch: reader.varint(),
-    owner: readOptional(reader, readRegistration),
-    deadlineMs: readOptional(reader, readNumber),
+    owner: optionalRegistration.read(reader),
+    deadlineMs: optionalNumber.read(reader),
     startOffset: reader.varint(),
-    isClosed: readFlag(reader),
-    fork: readOptional(reader, readFork),
+    isClosed: flag.read(reader),
+    fork: optionalFork.read(reader),
     forkCount: reader.varint(),
-    isDeleted: readFlag(reader),
-    transfer: readOptional(reader, (source) => ({ toNodeId: source.i32(), deadlineMs: source.varint() })),
+    isDeleted: flag.read(reader),
+    transfer: optionalTransfer.read(reader),
   };
   if (version === 1) return entry;
-  if (version === 2) return { ...entry, settings: withRetention(entry.settings, readRetention(reader)) };
-  const settings = withRetention(entry.settings, readOptional(reader, readRetention) ?? undefined);
-  if (version === 3) return { ...entry, settings, segment: readSegmentDetails(reader) };
-  const segment = readOptional(reader, readSegmentDetails);
-  const files = version === 4 ? readFileExport(reader) : readOptional(reader, readFileExport);
-  const isRetyped = version >= 5 && readFlag(reader);
+  if (version === 2) return { ...entry, settings: withRetention(entry.settings, Retention.read(reader)) };
+  const settings = withRetention(entry.settings, optionalRetention.read(reader) ?? undefined);
+  if (version === 3) return { ...entry, settings, segment: segmentDetails.read(reader) };
+  const segment = optionalSegment.read(reader);
+  const files = version === 4 ? FileExport.read(reader) : optionalFiles.read(reader);
+  const isRetyped = version >= 5 && flag.read(reader);
   return {
     ...entry,
     settings,
     ...(segment === null ? {} : { segment }),
     ...(files === null ? {} : { files }),
     ...(isRetyped ? { isRetyped } : {}),
-  };
-}
-
-function writeObjectEntry(writer: ByteWriter, entry: ObjectEntry): void {
-  writer.text(entry.random);
-  writer.u8(OBJECT_STATE_NUMBERS[entry.state]);
-  writeRegistration(writer, entry.preparedBy);
-  writer.varint(entry.preparedUntilMs);
-  writeOptional(writer, entry.summary, writeSummary);
-  writeOptional(writer, entry.liveIndex, writeNumber);
-  writeOptional(writer, entry.destroyedIndex, writeNumber);
-  writeOptional(writer, entry.destroyedAtMs, writeNumber);
-}
-
-function readObjectEntry(reader: ByteReader, objectId: number): ObjectEntry {
-  return {
-    objectId,
-    random: reader.text(),
-    state: memberOf(OBJECT_STATES, reader.u8(), "object state"),
-    preparedBy: readRegistration(reader),
-    preparedUntilMs: reader.varint(),
-    summary: readOptional(reader, readSummary),
-    liveIndex: readOptional(reader, readNumber),
-    destroyedIndex: readOptional(reader, readNumber),
-    destroyedAtMs: readOptional(reader, readNumber),
   };
 }

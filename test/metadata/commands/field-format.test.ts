@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { ByteReader, ByteWriter } from "../../../src/lib/bytes.ts";
-import type { Outcome, RejectionCode, WalLocation } from "../../../src/metadata/commands/command.ts";
-import { readOutcome, readWalLocation, writeOutcome, writeWalLocation } from "../../../src/metadata/commands/field-format.ts";
+import { type Outcome, type RejectionCode, WalLocation } from "../../../src/metadata/commands/command.ts";
+import { storedOutcome } from "../../../src/metadata/commands/outcome.ts";
 
 /** The permanent code of each rejection. */
 const REJECTIONS: Readonly<Record<RejectionCode, string>> = {
@@ -48,17 +48,17 @@ function written(write: (writer: ByteWriter) => void): Uint8Array {
 test("each rejection round-trips with its permanent code", () => {
   for (const [code, number] of Object.entries(REJECTIONS) as [RejectionCode, string][]) {
     const outcome: Outcome = { applied: false, code, details: {} };
-    const bytes = written((writer) => writeOutcome(writer, outcome));
+    const bytes = written((writer) => storedOutcome.write(writer, outcome));
     expect([code, bytes.toHex()]).toEqual([code, `${number}00`]);
-    expect(readOutcome(new ByteReader(bytes))).toEqual(outcome);
+    expect(storedOutcome.read(new ByteReader(bytes))).toEqual(outcome);
   }
 });
 
 test("each WAL kind round-trips with its permanent code", () => {
   for (const [kind, number] of Object.entries(WAL_KINDS) as [WalLocation["kind"], string][]) {
     const wal: WalLocation = { kind, description: "" };
-    const bytes = written((writer) => writeWalLocation(writer, wal));
+    const bytes = written((writer) => WalLocation.write(writer, wal));
     expect([kind, bytes.toHex()]).toEqual([kind, `${number}00`]);
-    expect(readWalLocation(new ByteReader(bytes))).toEqual(wal);
+    expect(WalLocation.read(new ByteReader(bytes))).toEqual(wal);
   }
 });
