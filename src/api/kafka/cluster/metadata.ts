@@ -22,6 +22,8 @@ import { awaitFreshView, FIND_PERMISSIONS, listTopics, topicNameById } from "./t
 /** A request for more topics runs in the work queue. */
 const INLINE_TOPICS_MAX = 16;
 const STEP_PARTITIONS = 32;
+/** An invalid name can have any length. */
+const LOGGED_NAME_LENGTH_MAX = 256;
 const BROKER_ENDPOINTS = 1;
 
 /** A topic by its Kafka name, or the response for one that was refused before it was looked up. */
@@ -92,7 +94,7 @@ export class ClusterMetadata {
         if (mayCreate) await this.#createIfMissing(name ?? "", grant);
         return name ?? "";
       } catch (error) {
-        const { errorCode } = toKafkaError(this.context, error);
+        const errorCode = this.#errorCodeOf(name, error);
         return isById ? { name: null, topicId, errorCode, partitions: [] } : { name, errorCode, partitions: [] };
       }
     });
@@ -143,11 +145,20 @@ export class ClusterMetadata {
       const partitions = topic.streamIds.map((streamId, index) => this.#describePartition(streamId, index, brokers));
       return { name, errorCode: ERROR_CODES.NONE, topicId: this.ids.uuidOf(topic.id), partitions, topicAuthorizedOperations };
     } catch (error) {
-      const { errorCode, errorName, message } = toKafkaError(context, error);
-      // This response has no field for the reason.
-      if (errorName === "INVALID_TOPIC_EXCEPTION") context.notices.warn("a Kafka client named an invalid topic", { reason: message });
-      return { name, errorCode, partitions: [] };
+      return { name, errorCode: this.#errorCodeOf(name, error), partitions: [] };
     }
+  }
+
+  /** Logs why a topic is invalid, because the response has no field for the reason. */
+  #errorCodeOf(topic: string | null | undefined, error: unknown): number {
+    const { errorCode, errorName, message } = toKafkaError(this.context, error);
+    if (errorName === "INVALID_TOPIC_EXCEPTION") {
+      this.context.notices.warn("a Kafka client named an invalid topic", {
+        topic: topic?.slice(0, LOGGED_NAME_LENGTH_MAX),
+        reason: message,
+      });
+    }
+    return errorCode;
   }
 
   #describePartition(streamId: number, partitionIndex: number, brokers: readonly Broker[]): MetadataResponsePartition {

@@ -8,6 +8,7 @@ import { runInline } from "../../../../src/lib/async/work-queue.ts";
 import { NODE_ID_MAX, NODE_ID_MIN } from "../../../../src/lib/limits.ts";
 import type { View } from "../../../../src/metadata/state/view.ts";
 import { ok } from "../../../services/auth/secure-cluster.ts";
+import { silentLog } from "../../../support/silent-log.ts";
 import { buildBatch, textRecord } from "../support/batches.ts";
 import { KAFKA_ON_ANY_PORT, type KafkaNode, startKafkaCluster, startKafkaNode } from "../support/nodes.ts";
 
@@ -89,6 +90,14 @@ test("only topics that Kafka can use are listed, and an advertised address repla
   expect(named.map(({ errorCode }) => errorCode)).toEqual([INVALID, INVALID, UNKNOWN]);
   const configs = await Promise.all(["a.log", "parts", "elastic"].map((name) => ok(null, `${node.http.pico}/_streams/${name}`)));
   expect(configs.map(({ kafkaTopic }) => kafkaTopic)).toEqual([null, "parts", null]);
+});
+
+test.each([true, false])("the reason for refusing an elastic topic is logged, with automatic creation %p", async (mayCreate) => {
+  const warnings: unknown[] = [];
+  await using node = await startKafkaNode({}, { ...silentLog, warn: (_message, fields) => void warnings.push(fields) });
+  await fetch(`${node.http.pico}/elastic`, { method: "PUT", headers: { "pico-segments": "1..4" } });
+  expect((await describeTopic(node, "elastic", mayCreate)).errorCode).toBe(INVALID);
+  expect(warnings).toContainEqual({ topic: "elastic", reason: expect.stringContaining("an elastic topic") });
 });
 
 test("a node takes a free port only in place of the default one", async () => {
