@@ -30,7 +30,7 @@ export interface GroupBatch<Item> extends UnitLocation, AsyncIterable<Item> {
   readonly signal: AbortSignal;
   /**
    * Commits this batch and the earlier ones of its unit, and resolves once that is durable. With `upTo`, it commits only the records up
-   * to and including that one.
+   * to and including that one. Within `for await (const record of batch)`, the default is the current record.
    *
    * Errors: `conflict` if the member no longer holds the unit; the loop can continue after that. `bad_request` if `upTo` is not one of
    * this batch's records.
@@ -65,6 +65,8 @@ export function toGroupBatch<Item extends { readonly seq: number }>(member: Memb
           delivery.end = record.seq;
           return;
         }
+        // A commit from within the loop must not cover the records that the loop has not seen.
+        delivery.end = record.seq + 1;
         let isDone = false;
         try {
           yield record;

@@ -315,6 +315,25 @@ export const groupCases: readonly ClientCase[] = [
     },
   },
   {
+    name: "group: a commit in a loop over single records does not cover the records that follow",
+    async run({ pico, name }) {
+      const group = pico.group(name);
+      await pico.stream(name).create();
+      await pico.stream(name).append(numbered(0, 4));
+      const seen: number[] = [];
+      const positions: unknown[] = [];
+      for await (const batch of group.consume([name], { live: "off", autoCommit: false })) {
+        for await (const { seq } of batch) {
+          seen.push(seq);
+          await batch.commit();
+          positions.push((await positionsOf(group))[name]);
+          if (seq === 1) break;
+        }
+      }
+      equal({ seen, positions }, { seen: [0, 1, 2, 3], positions: [1, 2, 3, 4] }, "records and positions");
+    },
+  },
+  {
     name: "group: a loop over single records hands its unit over, and stops, in the middle of a batch",
     async run({ pico, name }) {
       const group = pico.group(name);
