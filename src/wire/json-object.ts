@@ -6,8 +6,10 @@ import { quoteInput } from "./quote-input.ts";
 
 const BODY_BYTES_MAX = 16 * KIB;
 
+export type JsonObject = Readonly<Record<string, unknown>>;
+
 /** Throws `bad_request`, showing `example`. The content type is ignored, so that `curl -d` works. */
-export function parseObject(body: Uint8Array, example: string, bytesMax = BODY_BYTES_MAX): object {
+export function parseObject(body: Uint8Array, example: string, bytesMax = BODY_BYTES_MAX): JsonObject {
   if (body.length > bytesMax) {
     throw new PicoError("payload_too_large", `the body has ${body.length} bytes, the limit is ${bytesMax}`, {
       limit: bytesMax,
@@ -16,7 +18,7 @@ export function parseObject(body: Uint8Array, example: string, bytesMax = BODY_B
   const text = decodeUtf8(body);
   if (text === null) throw new PicoError("bad_request", `the body is not UTF-8; send JSON such as ${example}`, { what: "body" });
   const value = parseJson(text);
-  if (typeof value === "object" && value !== null && !Array.isArray(value)) return value;
+  if (isObject(value)) return value;
   throw new PicoError("bad_request", `the body must be a JSON object such as ${example}; it is ${quoteInput(text)}`, { what: "body" });
 }
 
@@ -27,6 +29,10 @@ function parseJson(text: string): unknown {
   } catch {
     return undefined;
   }
+}
+
+export function isObject(value: unknown): value is JsonObject {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 export function isWholeNumber(value: unknown, min = 0, max = Number.MAX_SAFE_INTEGER): value is number {

@@ -25,12 +25,12 @@ export function linkPath(root: string, { name, query }: Link): string {
   return relativePath(root, name) + query;
 }
 
-export function linkDocument(root: string, link: Link): object {
+export function linkDocument(root: string, link: Link) {
   return {
     path: linkPath(root, link),
     link_type: link.isExplicit ? "explicit" : "glob",
     acked_offset: String(link.position).padStart(OFFSET_DIGITS, "0"),
     tail_offset: String(link.tail).padStart(OFFSET_DIGITS, "0"),
     has_pending: link.tail > link.position,
-  };
+  } as const;
 }

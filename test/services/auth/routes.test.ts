@@ -1,11 +1,6 @@
-/** Compares the tables of permissions with the routes that are served, and checks which operation each request needs. */
+/** Compares the admin API's table of permissions with its routes, and checks which operation each request needs. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { Elysia } from "elysia";
-import { STREAM_ROUTES } from "../../../src/api/http/access/stream-routes.ts";
-import { SUBSCRIPTION_ROUTES } from "../../../src/api/http/durable-streams/subscription-routes.ts";
-import { GROUP_ROUTES } from "../../../src/api/http/groups/routes.ts";
-import { matchRoute } from "../../../src/api/http/pipeline/authorize.ts";
-import type { ProtocolContext } from "../../../src/api/http/pipeline/context.ts";
 import { openExchange } from "../../../src/api/http/server/exchange.ts";
 import { AUDIENCES, PERMISSIONS, type Permission, ROOT_SCOPE } from "../../../src/lib/auth/scope.ts";
 import { createAdminApi } from "../../../src/node/admin/api.ts";
@@ -33,32 +28,8 @@ const STREAM_OPERATIONS = [
 ];
 const ADMIN_OPERATIONS = adminRoutes(testAdminContext().service).routes.map(({ method, path }) => [method, path] as const);
 
-function routeOf(listener: "pico" | "durableStreams", path: string) {
-  const context = { subscriptions: { isNameTaken: () => false } } as unknown as ProtocolContext;
-  return matchRoute(context, listener, openExchange(new Request(`http://localhost${path}`), null)).route;
-}
-
 test("the table of the admin API lists exactly its routes", () => {
   expect(Object.keys(ADMIN_ROUTES).sort()).toEqual(ADMIN_OPERATIONS.map((route) => route.join(" ")).sort());
-});
-
-test.each(["pico", "durableStreams"] as const)("the table of the %s listener lists exactly its routes", (listener) => {
-  const described = STREAM_OPERATIONS.filter(([kind]) => kind === listener).map(
-    ([, method, path]) => `${method} ${routeOf(listener, path)}`,
-  );
-  const handled =
-    listener === "pico"
-      ? Object.entries(GROUP_ROUTES).map(([route, methods]) => [`/_groups/*${route && `/${route}`}`, methods] as const)
-      : Array.from(SUBSCRIPTION_ROUTES, ([route, methods]) => [`/__ds/${route}`, methods] as const);
-  const undocumented = ["POST /_sys/peer", "GET /"];
-  const served = [
-    ...described,
-    ...undocumented,
-    ...handled.flatMap(([route, methods]) => Object.keys(methods).map((each) => `${each} ${route}`)),
-  ];
-  const withHead = served.flatMap((route) => [route, route.replace(/^GET/, "HEAD")]);
-  const listed = Object.entries(STREAM_ROUTES[listener]).flatMap(([route, rules]) => Object.keys(rules).map((each) => `${each} ${route}`));
-  expect(listed.sort()).toEqual([...new Set(withHead)].sort());
 });
 
 test("a new admin route is denied even to the root token", async () => {

@@ -1,4 +1,5 @@
 /** Finds the credential of an HTTP request, and passes it on to the node that a client is redirected to. */
+
 import { createHash } from "node:crypto";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Audience } from "../../../lib/auth/scope.ts";
@@ -8,6 +9,7 @@ import type { Authenticator } from "../../../services/auth/authenticator.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { isSignedToken } from "../../../services/auth/signed-token.ts";
 import { Signer, type SignResult } from "../../../services/auth/signer.ts";
+import type { ListenerKind } from "../../../services/ownership/router.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../../wire/header-names.ts";
 import { type Exchange, queryOf, targetOf } from "../server/exchange.ts";
 
@@ -68,6 +70,12 @@ export class RequestAuthenticator {
       throw error;
     }
   }
+}
+
+/** The protocol has a base path only on the admin listener. A forwarded request keeps the audience of the listener that received it. */
+export function audienceOf(listener: ListenerKind, exchange: Exchange): Audience {
+  if ((exchange.forwarded ?? exchange).basePath !== "") return "admin";
+  return listener === "pico" ? "pico" : "durable_streams";
 }
 
 /** The scheme may have any case, or be left out. */

@@ -8,31 +8,27 @@ import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
 import { parseStreamReference, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
 import { LiveReads } from "../live/live-reads.ts";
-import { authorize } from "../pipeline/authorize.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
-import { findSubscriptionsPath } from "../pipeline/subscriptions-path.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
+import { authorize, dispatch, dispatchAgain, familyError } from "../routes/dispatch.ts";
+import { notAConfigRequest } from "../routes/stream-config.ts";
 import { isCommittedRead, markCommitted } from "../server/committed-read.ts";
 import { durableStreamsTailEtag } from "../server/etag.ts";
 import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
 import { createHttpListener, type HttpListener } from "../server/listener.ts";
 import { isNotModified, preconditionOf } from "../server/preconditions.ts";
 import { bodyOfUnknownLength, NO_STORE } from "../server/response.ts";
-import { notAConfigRequest } from "../topics/config.ts";
 import { createTopic } from "../topics/lifecycle.ts";
-import { routeAgain, routeRequest } from "../topics/routing.ts";
 import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { appendToDurableStream } from "./append.ts";
 import type { DurableStreamsContext } from "./context.ts";
 import { absoluteLocation, createDurableStream } from "./create.ts";
 import { readCommittedDurableStream, readDurableStream } from "./read.ts";
 import { durableStreamsError, durableStreamsOptions, durableStreamsRedirect, durableStreamsResponse, streamHeaders } from "./responses.ts";
-import { subscriptionError } from "./subscription-responses.ts";
-import { serveSubscriptionRequest } from "./subscription-routes.ts";
 import { appendToDurableTopic, rejectTopicRead } from "./topic.ts";
 
 /** The protocol reserves it (section 6). */
@@ -44,15 +40,15 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   const { router, forwarder = null, redirectSigner } = base;
   const routing = { router, forwarder, redirectSigner, listener: "durableStreams", redirect: durableStreamsRedirect } as const;
   const routed = new OwnerRouting(routing);
-  const forwarded = new OwnerRouting({ ...routing, forwarder: base.tokenForwarder ?? forwarder });
-  const routingOfSubscription = ({ headers }: Exchange) => (headers.authorization === undefined ? routed : forwarded);
 
   const topicProtocol: TopicProtocol = {
     context,
     listener: "durableStreams",
     names: DURABLE_STREAMS_HEADERS,
     routing: routed,
+    tokenRouting: new OwnerRouting({ ...routing, forwarder: base.tokenForwarder ?? forwarder }),
     respond: durableStreamsResponse,
+    redirect: durableStreamsRedirect,
     locationOf: (exchange, name) => absoluteLocation(context, exchange, name),
     checkWrite(exchange) {
       normalizeWriteHeaders(exchange, DURABLE_STREAMS_HEADERS.closed);
@@ -61,7 +57,7 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
     serveStream(exchange, name) {
       const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
       exchange.gate = base.gate ?? null;
-      const serve = () => (isFork ? dispatchFork(topicProtocol, exchange, name) : dispatch(topicProtocol, exchange, name));
+      const serve = () => (isFork ? dispatchFork(topicProtocol, exchange, name) : serveHere(topicProtocol, exchange, name));
       return routed.route(exchange, name, serve, isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
     },
     append: (exchange, topic) => appendToDurableTopic(topicProtocol, exchange, topic),
@@ -70,18 +66,10 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
 
   const protocol: PipelineProtocol = {
     authorize: (exchange) => authorize(base, "durableStreams", exchange),
-    handle(exchange) {
-      const path = findSubscriptionsPath(base, exchange.rawPath);
-      if (path !== null) return serveSubscriptionRequest(base, routingOfSubscription(exchange), exchange, path);
-      return exchange.rawPath === "/" ? rejectRoot(exchange) : routeRequest(topicProtocol, exchange);
-    },
+    handle: (exchange) => (exchange.rawPath === "/" ? rejectRoot(exchange) : dispatch(topicProtocol, exchange)),
     preflight: durableStreamsOptions,
-    errorResponse: (exchange, error) =>
-      (findSubscriptionsPath(base, exchange.rawPath) === null ? durableStreamsError : subscriptionError)(exchange, error, base.log),
-    reroute(exchange, error) {
-      if (findSubscriptionsPath(base, exchange.rawPath) === null) return routeAgain(topicProtocol, exchange, error);
-      return routingOfSubscription(exchange).reroute(exchange, error);
-    },
+    errorResponse: (exchange, error) => familyError(topicProtocol, exchange, error) ?? durableStreamsError(exchange, error, base.log),
+    reroute: (exchange, error) => dispatchAgain(topicProtocol, exchange, error),
     forwardHeaders: () => base.forwardHeaders,
   };
   const { clock, observers, startGate, onInvariantBroken } = base;
@@ -103,7 +91,7 @@ function checkTarget(exchange: Exchange, name: string): void {
   if (exchange.topicId === null && exchange.rawQuery !== "") checkStreamSelector(name, queryOf(exchange));
 }
 
-function dispatch(protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+function serveHere(protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
   const { context } = protocol;
   checkTarget(exchange, name);
   if (exchange.method === "POST" || exchange.method === "PUT") protocol.checkWrite(exchange);
@@ -135,7 +123,7 @@ async function dispatchCommitted(context: DurableStreamsContext, exchange: Excha
 /** The owner of the source creates a fork. If the fork's name already exists, the owner of that name responds instead. */
 async function dispatchFork(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
   const { context, routing } = protocol;
-  const serve = () => dispatch(protocol, exchange, name);
+  const serve = () => serveHere(protocol, exchange, name);
   const sourceName = absoluteName(exchange, parseStreamReference(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? ""));
   if ((await context.topics.lookUp(sourceName)) !== null) {
     throw new PicoError("bad_request", `header Stream-Forked-From names the topic ${sourceName}; only a plain stream can be forked`, {

@@ -8,29 +8,24 @@ import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
-import { serveGroupRequest } from "../groups/routes.ts";
-import { isGroupsPath } from "../paths/groups-path.ts";
-import { isPayloadsPath } from "../paths/payloads-path.ts";
-import { authorize } from "../pipeline/authorize.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import type { PipelineProtocol } from "../pipeline/pipeline.ts";
-import { findSubscriptionsPath } from "../pipeline/subscriptions-path.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
+import { authorize, dispatch, dispatchAgain } from "../routes/dispatch.ts";
+import { notAConfigRequest } from "../routes/stream-config.ts";
+import { locateSubscriptionsPath } from "../routes/subscriptions.ts";
 import { isCommittedRead, markCommitted } from "../server/committed-read.ts";
 import { type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
-import { notAConfigRequest } from "../topics/config.ts";
 import { createTopic } from "../topics/lifecycle.ts";
-import { routeAgain, routeRequest } from "../topics/routing.ts";
 import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { appendToPico } from "./append.ts";
 import type { PicoContext } from "./context.ts";
 import { createInPico, picoLocation } from "./create.ts";
 import { committedHeadOfPico, deleteFromPico, headOfPico } from "./head-delete.ts";
 import { listPico } from "./list.ts";
-import { servePayloadRequest } from "./payload-routes.ts";
 import { readCommittedFromPico, readFromPico } from "./read.ts";
-import { bodylessNotFound, picoError, picoOptions, picoResponse } from "./responses.ts";
+import { bodylessNotFound, picoError, picoOptions, picoRedirect, picoResponse } from "./responses.ts";
 import { appendToPicoTopic } from "./topic-append.ts";
 import { readPicoTopic } from "./topic-read.ts";
 import { rejectUnsupportedHeaders, rejectUnsupportedPath } from "./unsupported.ts";
@@ -51,15 +46,13 @@ export function picoProtocol(context: () => PicoContext | null, log: ProtocolCon
     authorize: (exchange) => authorize(serving(), "pico", exchange),
     handle(exchange) {
       const current = serving();
-      if (isGroupsPath(exchange.rawPath)) return serveGroupRequest(topicProtocol(current), exchange);
-      if (isPayloadsPath(exchange.rawPath)) return servePayloadRequest(current, exchange);
-      return exchange.rawPath === "/" ? handleRoot(current, exchange) : routeRequest(topicProtocol(current), exchange);
+      return exchange.rawPath === "/" ? handleRoot(current, exchange) : dispatch(topicProtocol(current), exchange);
     },
     preflight: picoOptions,
     errorResponse: (exchange, error) => picoError(exchange, error, log),
     reroute(exchange, error) {
       const current = context();
-      return current === null ? null : routeAgain(topicProtocol(current), exchange, error);
+      return current === null ? null : dispatchAgain(topicProtocol(current), exchange, error);
     },
     forwardHeaders: () => context()?.forwardHeaders,
   };
@@ -72,6 +65,7 @@ function topicProtocolOf(context: PicoContext): TopicProtocol {
     names: PICO_HEADERS,
     routing: context.routing,
     respond: picoResponse,
+    redirect: picoRedirect,
     locationOf: picoLocation,
     checkWrite(exchange) {
       normalizeWriteHeaders(exchange, PICO_HEADERS.closed);
@@ -81,7 +75,7 @@ function topicProtocolOf(context: PicoContext): TopicProtocol {
     serveStream(exchange, name) {
       exchange.gate = context.gate ?? null;
       const committed = isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null;
-      return context.routing.route(exchange, name, () => dispatch(context, protocol, exchange, name), committed);
+      return context.routing.route(exchange, name, () => serveHere(context, protocol, exchange, name), committed);
     },
     append: (exchange, topic) => appendToPicoTopic(protocol, exchange, topic),
     read: (exchange, topic) => readPicoTopic(context, exchange, topic),
@@ -95,7 +89,7 @@ function checkTarget(exchange: Exchange, name: string): void {
   if (exchange.topicId === null && exchange.rawQuery !== "") checkStreamSelector(name, queryOf(exchange));
 }
 
-function dispatch(context: PicoContext, protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+function serveHere(context: PicoContext, protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
   checkTarget(exchange, name);
   if (exchange.method === "POST" || exchange.method === "PUT") protocol.checkWrite(exchange);
   switch (exchange.method) {
@@ -140,8 +134,8 @@ function handleRoot(context: PicoContext, exchange: Exchange): MaybePromise<Resp
 }
 
 /** A stream of such a name would hide the subscription from the Durable Streams listener. */
-function rejectSubscriptionPath(context: ProtocolContext, { rawPath }: Exchange): void {
-  if (findSubscriptionsPath(context, rawPath) === null) return;
+function rejectSubscriptionPath(context: ProtocolContext, exchange: Exchange): void {
+  if (locateSubscriptionsPath(exchange, context) === null) return;
   const message =
     "this path belongs to subscriptions, which the Durable Streams listener serves; send the request to its port (--ds-listen)";
   throw new PicoError("bad_request", message, { what: "path" });

@@ -1,12 +1,13 @@
 /** Responses of the Pico protocol: JSON errors, CORS header lists and stream state headers. */
+
 import { PicoError } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { type Rejection, toRejection } from "../../../wire/error-table.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
-import { isGroupsPath } from "../paths/groups-path.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
-import { allowedMethods, preflightHeaders } from "../pipeline/preflight.ts";
 import { addSettingHeaders, settingHeaderList } from "../pipeline/setting-headers.ts";
+import { preflightHeaders } from "../routes/preflight.ts";
+import { allowedMethods, findRoute } from "../routes/table.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { addCorsHeaders, type Body, buildAck, buildResponse, NO_STORE } from "../server/response.ts";
 
@@ -49,7 +50,7 @@ export function picoError(exchange: Exchange, error: unknown, log: ProtocolConte
 /** A deleted stream that still has forks is 410, except that recreating it is a conflict. Groups have their own code for a 503. */
 function picoRejection(exchange: Exchange, error: unknown): Rejection {
   const rejection = toRejection(error);
-  if (rejection.status === 503 && isGroupsPath(exchange.rawPath)) return { ...rejection, code: "coordinator_unavailable" };
+  if (rejection.status === 503) return { ...rejection, code: findRoute("pico", exchange, null)?.family.unavailableCode ?? rejection.code };
   return rejection.errorCode === "gone" && exchange.method === "PUT" ? { ...rejection, status: 409 } : rejection;
 }
 
@@ -66,10 +67,10 @@ export function stateHeaders(info: StreamInfo): ResponseHeaders {
   return head;
 }
 
-/** A response to HEAD has no body. Nor does a 404 to DELETE, or one from `bodylessNotFound`. */
+/** A response to HEAD has no body. Nor does a 404 to the DELETE of a stream, or one from `bodylessNotFound`. */
 function isBodyless(exchange: Exchange, rejection: Rejection): boolean {
   if (exchange.method === "HEAD") return true;
-  if (rejection.status !== 404 || isGroupsPath(exchange.rawPath)) return false;
+  if (rejection.status !== 404 || findRoute("pico", exchange, null) !== null) return false;
   return exchange.method === "DELETE" || rejection.details.bodyless === true;
 }
 

@@ -11,14 +11,13 @@ import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { type Feature, olderNodeError } from "../../../metadata/commands/features.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../../services/ownership/router.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS, settingHeader } from "../../../wire/header-names.ts";
+import { reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { HEADER_SETTINGS, type HeaderSection } from "../../../wire/stream-settings.ts";
 import { readShape } from "../../../wire/topic-headers.ts";
 import type { RequestAuthenticator } from "../access/request-authenticator.ts";
-import { isConfigPath } from "../paths/config-path.ts";
-import { isGroupsPath } from "../paths/groups-path.ts";
+import { audienceOf } from "../access/request-authenticator.ts";
 import type { RequestForwarder } from "../proxy/forwarder.ts";
 import { type Exchange, queryOf, targetOf } from "../server/exchange.ts";
-import { audienceOf } from "./authorize.ts";
 
 export interface OwnerRoutingDeps {
   readonly router: Router;
@@ -126,8 +125,8 @@ export class OwnerRouting {
 /** Returns the feature for which version 0.1.0 would misread the request: it ignores unknown headers and parameters, and has no `/_streams`. */
 function newerFeatureOf(exchange: Exchange, listener: ListenerKind): Feature | null {
   const { method, rawPath, headers } = exchange;
-  if (isConfigPath(rawPath)) return "streamConfig";
-  if (isGroupsPath(rawPath)) return "groups";
+  if (reservedSegmentOf(rawPath) === "_streams") return "streamConfig";
+  if (reservedSegmentOf(rawPath) === "_groups") return "groups";
   if (method === "GET") return ["since", "last"].some((name) => queryOf(exchange).get(name) !== undefined) ? "relativeReads" : null;
   if (method !== "PUT") return null;
   const names = listener === "pico" ? PICO_HEADERS : DURABLE_STREAMS_HEADERS;

@@ -1,12 +1,9 @@
-/** The parts of requests that concern a stream's files: the header of a PUT, and the members of its configuration. */
+/** The header with which a PUT turns on a stream's files. */
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { FILE_FORMATS } from "../../../metadata/commands/file-commands.ts";
-import type { FilesStatus } from "../../../services/export/file-service.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
-import { byName, storedValue } from "../../../wire/setting.ts";
-import { FILES_SETTINGS } from "../../../wire/stream-settings.ts";
 import type { Exchange } from "../server/exchange.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
@@ -28,10 +25,4 @@ export async function createWithFiles(
     throw new PicoError("unknown_outcome", `${name} was created, but its files are not turned on yet; repeat the request`, {}, error);
   });
   return response;
-}
-
-export function filesMembers(status: FilesStatus | null): object {
-  if (status === null) return {};
-  const state = Object.entries(status).filter(([field]) => !FILES_SETTINGS.some(({ key }) => key === field));
-  return { ...byName(FILES_SETTINGS, (setting) => storedValue(setting, { files: status })), filesStatus: Object.fromEntries(state) };
 }

@@ -14,28 +14,29 @@ import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { titleCase } from "../../../wire/schema-check.ts";
 import { parseStreamName } from "../../../wire/stream-name.ts";
 import { readSelector, type SegmentSelector } from "../../../wire/topic-headers.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
+import type { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { ownedElsewhere } from "../pipeline/owner-routing.ts";
 import { isCommittedRead } from "../server/committed-read.ts";
 import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
-import { configNameOf, isConfigRequest, serveFlush, serveStreamConfig, serveTopicConfig } from "./config.ts";
 import { createWithFiles } from "./files.ts";
 import { createTopic, deleteTopic, headOfTopic } from "./lifecycle.ts";
-import { isSystemRequest, serveSystemRequest } from "./system.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
-/** Serves any request other than one for `/`. */
-export function routeRequest(protocol: TopicProtocol, exchange: Exchange): MaybePromise<Response> {
-  const isReserved = exchange.rawPath.startsWith("/_s");
-  if (isReserved && isSystemRequest(exchange)) return serveSystemRequest(protocol, exchange);
-  const isConfig = isReserved && isConfigRequest(exchange);
-  const name = absoluteName(exchange, isConfig ? configNameOf(exchange) : parseStreamName(exchange.rawPath));
-  const topic = protocol.context.topics.find(name);
+/** Returns the topic that has this name, if there is one, and notes the decision for `routeAgain`. */
+export function findTopic({ topics }: ProtocolContext, exchange: Exchange, name: string): TopicEntry | null {
+  const topic = topics.find(name);
   exchange.name = name;
   exchange.topicId = topic?.topicId ?? null;
   // A topic's owners do their own ownership checks.
   exchange.gate = null;
-  if (isConfig && exchange.method === "POST") return serveFlush(protocol, exchange, name);
-  if (isConfig) return topic === null ? serveStreamConfig(protocol, exchange, name) : serveTopicConfig(protocol, exchange, name);
+  return topic;
+}
+
+/** Serves a request whose path is the name of a stream or topic. */
+export function routeRequest(protocol: TopicProtocol, exchange: Exchange): MaybePromise<Response> {
+  const name = absoluteName(exchange, parseStreamName(exchange.rawPath));
+  const topic = findTopic(protocol.context, exchange, name);
   if (exchange.method !== "PUT" || !exchange.headers[protocol.names.files]) return serveName(protocol, exchange, name, topic);
   return createWithFiles(protocol, exchange, name, () => serveName(protocol, exchange, name, topic));
 }
@@ -45,8 +46,13 @@ function serveName(protocol: TopicProtocol, exchange: Exchange, name: string, to
 }
 
 /** Returns the response of another attempt after `error`, or null if the error stands. The result rejects if that fails too. */
-export function routeAgain(protocol: TopicProtocol, exchange: Exchange, error: unknown): Promise<Response> | null {
-  const { context, routing } = protocol;
+export function routeAgain(
+  context: ProtocolContext,
+  routing: OwnerRouting,
+  exchange: Exchange,
+  error: unknown,
+  serve: () => MaybePromise<Response>,
+): Promise<Response> | null {
   const { name, topicId } = exchange;
   const toOwner = (failure: unknown) => routing.reroute(exchange, failure);
   if (ownedElsewhere(error) !== null) return toOwner(error);
@@ -59,7 +65,7 @@ export function routeAgain(protocol: TopicProtocol, exchange: Exchange, error: u
   if (!(current instanceof Promise) && !hasChanged(current)) return null;
   return Promise.resolve(current).then(async (topic) => {
     if (!hasChanged(topic)) throw error;
-    return (async () => routeRequest(protocol, exchange))().catch(toOwner);
+    return (async () => serve())().catch(toOwner);
   });
 }
 

@@ -15,8 +15,11 @@ export interface TopicProtocol {
   readonly listener: ListenerKind;
   readonly names: typeof PICO_HEADERS | typeof DURABLE_STREAMS_HEADERS;
   readonly routing: OwnerRouting;
+  /** Forwards in any routing mode. @default `routing` */
+  readonly tokenRouting?: OwnerRouting;
   /** Builds a response with the protocol's common headers. */
   respond(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response;
+  redirect(exchange: Exchange, location: string): Response;
   /** The `Location` of a new topic. */
   locationOf(exchange: Exchange, name: string): string;
   /** Normalizes and checks the headers of a PUT or POST. */

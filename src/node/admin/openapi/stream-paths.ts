@@ -1,6 +1,7 @@
 /** Converts the hand-written operations of the stream protocols to OpenAPI paths. They are not Elysia routes. */
+
+import type { OperationSpec, ResponseSpec } from "../../../api/http/routes/framework/operation-spec.ts";
 import { type Json, mapValues, type Paths } from "./admin-paths.ts";
-import type { OperationSpec, ResponseSpec } from "./streams/operation-spec.ts";
 import type { StreamOperation } from "./streams/shared.ts";
 
 const UNAUTHENTICATED: ResponseSpec = {

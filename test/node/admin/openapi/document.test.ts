@@ -127,6 +127,8 @@ test.each(streamOperations.map(({ method, path, spec: about }) => [method, path,
   "the examples of %s %s match their schemas",
   (_method, _path, about) => {
     for (const { schema, example } of Object.values(about.responses)) if (schema !== undefined) expectValidExample(schema, example);
+    const { schema, example } = about.body?.contents["application/json"] ?? {};
+    if (schema !== undefined) expectValidExample(schema, example);
   },
 );
 

@@ -6,41 +6,34 @@ import {
   durableStreamsCreateHeaders,
   durableStreamsReadQuery,
 } from "../../../../api/http/durable-streams/schemas.ts";
-import { SIGN_PATH } from "../../../../api/http/paths/sign-path.ts";
-import { filesParameter } from "./files.ts";
-import type { BodySpec, HeaderSpec, ResponseSpec } from "./operation-spec.ts";
+import type { BodySpec, HeaderSpec, ResponseSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
 import {
   Bytes,
+  type Failure,
+  GONE,
+  header,
+  invalid,
+  NOT_FOUND,
+  REDIRECT,
+  RETRY_AFTER,
+  TOO_LARGE,
+} from "../../../../api/http/routes/framework/operation-spec.ts";
+import { routeOperations } from "./routes.ts";
+import { filesParameter, settingResponseHeaders } from "./setting-fields.ts";
+import {
   COMMITTED_READ,
   FlagValue,
-  header,
   IF_MATCH,
   IF_NONE_MATCH,
   LAST_EVENT_ID,
   NAME_PARAMETER,
   parametersOf,
-  REDIRECT,
-  RETRY_AFTER,
-  type SharedRoute,
   type StreamOperation,
 } from "./shared.ts";
-import { signOperation } from "./sign.ts";
-import { configOperations, settingResponseHeaders } from "./stream-config.ts";
-import { SUBSCRIPTION_OPERATIONS } from "./subscriptions.ts";
 import { SELECTOR_PARAMETERS, topicFields } from "./topic-fields.ts";
-import { layoutOperations } from "./topic-layout.ts";
 
 const TAG = "Durable Streams protocol";
 const DURABLE_STREAMS_PATH = "/{name}";
-const CONFIG_PATH = "/_streams/{name}";
-const LAYOUT_PATH = "/_sys/topics/{name}";
-export const DURABLE_STREAMS_PATHS: readonly string[] = [
-  DURABLE_STREAMS_PATH,
-  CONFIG_PATH,
-  LAYOUT_PATH,
-  SIGN_PATH,
-  ...SUBSCRIPTION_OPERATIONS.map(({ path }) => path),
-];
 const TOPIC = topicFields("Stream");
 const TEXT = "text/plain; charset=utf-8";
 
@@ -55,27 +48,20 @@ const errorSpec = (description: string, message: string, headers: Readonly<Recor
   headers,
 });
 
+const describeFailure = ({ description, message, headers }: Failure) =>
+  errorSpec(description ?? "Invalid request; the body gives the reason", message, headers);
+const badRequest = (message: string) => describeFailure(invalid(message));
+
 const NEXT_OFFSET = header("The offset at which the next read or append continues", Token);
 const CLOSED = header("The stream is closed; no more data will follow", FlagValue);
-const NOT_FOUND = errorSpec("No such stream", "there is no stream /orders/live");
-const GONE = errorSpec(
-  "The stream was deleted, but is retained for its forks",
-  "stream /orders/live is deleted; forks still need its records",
-);
-const TOO_LARGE = errorSpec("The body exceeds `--max-request-size`", "request body has 33554433 bytes or more, the limit is 33554432");
-const badRequest = (message: string) => errorSpec("Invalid request; the body gives the reason", message);
-
 /** Sent when a producer's sequence number is rejected. */
 const SEQUENCE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Producer-Expected-Seq": header("The expected sequence number"),
   "Producer-Received-Seq": header("The sequence number in the request"),
 };
 
-const STREAM_RESPONSES: Readonly<Record<number, ResponseSpec>> = {
-  307: REDIRECT,
+const COMMON_RESPONSES: Readonly<Record<number, ResponseSpec>> = {
   403: errorSpec("The request's origin is not allowed", "origin is not allowed; add it with --cors-origin"),
-  404: NOT_FOUND,
-  412: errorSpec("`If-Match` or `If-None-Match` failed", "If-Match failed: the tag is not the current ETag"),
   500: errorSpec("Internal error; the write may or may not have taken effect", "the node stopped before the outcome was known"),
   503: {
     description: "Temporarily unavailable; retry later",
@@ -83,6 +69,13 @@ const STREAM_RESPONSES: Readonly<Record<number, ResponseSpec>> = {
     example: { error: "unavailable", message: "stream /orders/live is in recovery" },
     headers: RETRY_AFTER,
   },
+};
+
+const STREAM_RESPONSES: Readonly<Record<number, ResponseSpec>> = {
+  ...COMMON_RESPONSES,
+  307: REDIRECT,
+  404: describeFailure(NOT_FOUND),
+  412: errorSpec("`If-Match` or `If-None-Match` failed", "If-Match failed: the tag is not the current ETag"),
 };
 
 const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
@@ -101,14 +94,7 @@ const DATA_BODY: BodySpec = {
   },
 };
 
-const SHARED_ROUTE: SharedRoute = {
-  tag: TAG,
-  responses: STREAM_RESPONSES,
-  gone: GONE,
-  tooLarge: TOO_LARGE,
-  badRequest,
-  conflict: errorSpec,
-};
+export const DURABLE_STREAMS_PATHS: readonly string[] = durableStreamsOperations().map(({ path }) => path);
 
 export function durableStreamsOperations(): readonly StreamOperation[] {
   return [
@@ -117,10 +103,7 @@ export function durableStreamsOperations(): readonly StreamOperation[] {
     { path: DURABLE_STREAMS_PATH, method: "GET", spec: readSpec() },
     { path: DURABLE_STREAMS_PATH, method: "HEAD", spec: headSpec() },
     { path: DURABLE_STREAMS_PATH, method: "DELETE", spec: deleteSpec() },
-    ...configOperations(CONFIG_PATH, SHARED_ROUTE),
-    signOperation(SIGN_PATH, SHARED_ROUTE),
-    ...layoutOperations(LAYOUT_PATH, SHARED_ROUTE),
-    ...SUBSCRIPTION_OPERATIONS,
+    ...routeOperations({ listener: "durableStreams", basePath: "", tag: TAG, responses: COMMON_RESPONSES, describeFailure }),
   ];
 }
 
@@ -153,8 +136,8 @@ function createSpec(): StreamOperation["spec"] {
         "The stream exists with different settings, or it or the source was deleted but is retained for forks",
         "stream /orders/live already exists with different settings (content type text/plain)",
       ),
-      410: GONE,
-      413: TOO_LARGE,
+      410: describeFailure(GONE),
+      413: describeFailure(TOO_LARGE),
     },
   };
 }
@@ -206,8 +189,8 @@ function appendSpec(): StreamOperation["spec"] {
           ...SEQUENCE_HEADERS,
         },
       ),
-      410: GONE,
-      413: TOO_LARGE,
+      410: describeFailure(GONE),
+      413: describeFailure(TOO_LARGE),
       429: errorSpec("The stream has reached its producer limit", "the stream has reached its limit of 10000 producers"),
     },
   };
@@ -294,7 +277,7 @@ function deleteSpec(): StreamOperation["spec"] {
       ...STREAM_RESPONSES,
       204: { description: "Deleted" },
       400: badRequest('stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8'),
-      410: GONE,
+      410: describeFailure(GONE),
     },
   };
 }

@@ -1,11 +1,11 @@
 /** The JSON schemas of records, batches and lists in the OpenAPI description of the Pico protocol. */
 import { type TSchema, Type as t } from "@sinclair/typebox";
+import { Offset } from "../../../../api/http/routes/framework/operation-spec.ts";
+import { PayloadReference } from "../../../../api/http/routes/payloads.ts";
 import { BATCH_RECORDS_MAX, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../../../lib/limits.ts";
 import { valueSchema } from "../../../../wire/schemas/settings.ts";
 import { listField } from "../../../../wire/setting.ts";
 import { HEADER_SETTINGS } from "../../../../wire/stream-settings.ts";
-import { PayloadReference } from "./payloads.ts";
-import { Offset } from "./shared.ts";
 
 /** In JSON, valid UTF-8 is sent as `<name>`, and other bytes as base64 in `<name>_b64`. */
 const bytesAs = (name: string) => ({

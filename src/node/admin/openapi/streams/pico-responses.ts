@@ -1,8 +1,18 @@
 /** The errors and headers that operations share in the OpenAPI description of the Pico protocol. */
+
 import { Type as t } from "@sinclair/typebox";
-import type { HeaderSpec, ResponseSpec } from "./operation-spec.ts";
-import { FlagValue, header, Offset, REDIRECT, RETRY_AFTER } from "./shared.ts";
-import { settingResponseHeaders } from "./stream-config.ts";
+import type { HeaderSpec, ResponseSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
+import {
+  type Failure,
+  header,
+  invalid,
+  NOT_FOUND,
+  Offset,
+  REDIRECT,
+  RETRY_AFTER,
+} from "../../../../api/http/routes/framework/operation-spec.ts";
+import { settingResponseHeaders } from "./setting-fields.ts";
+import { FlagValue } from "./shared.ts";
 import { topicFields } from "./topic-fields.ts";
 
 const TOPIC = topicFields("Pico");
@@ -29,6 +39,12 @@ export const errorSpec = (
   headers,
 });
 
+export function describeFailure({ description, code, message, headers }: Failure): ResponseSpec {
+  return errorSpec(description ?? "Invalid request; the message gives the reason", code, message, headers);
+}
+
+export const badRequest = (message: string) => describeFailure(invalid(message));
+
 export const NEXT_SEQ = header("Position after the last record in this response, or the tail", Offset);
 export const START_SEQ = header("First position that can still be read", Offset);
 export const CLOSED = header("The stream is closed; no more data will follow", FlagValue);
@@ -43,12 +59,6 @@ export const FORBIDDEN = errorSpec(
   "permission_denied",
   "origin is not allowed; add it with --admin-cors-origin",
 );
-const NOT_FOUND = errorSpec("No such stream", "not_found", "there is no stream /orders/live");
-export const GONE = errorSpec(
-  "The stream was deleted, but is retained for its forks",
-  "gone",
-  "stream /orders/live is deleted; forks still need its records",
-);
 export const FAILED = errorSpec(
   "Internal error; the write may or may not have taken effect",
   "unknown_outcome",
@@ -60,13 +70,6 @@ export const UNAVAILABLE = errorSpec(
   "this node is starting or stopping",
   RETRY_AFTER,
 );
-export const TOO_LARGE = errorSpec(
-  "The body exceeds `--max-request-size`",
-  "internal",
-  "request body has 33554433 bytes or more, the limit is 33554432",
-);
-export const badRequest = (message: string) => errorSpec("Invalid request; the message gives the reason", "bad_request", message);
-
 /** Sent when a producer's sequence number is rejected. */
 export const SEQUENCE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Pico-Expected-Seq": header("The expected sequence number"),
@@ -77,7 +80,7 @@ export const SEQUENCE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
 export const STREAM_RESPONSES: Readonly<Record<number, ResponseSpec>> = {
   307: REDIRECT,
   403: FORBIDDEN,
-  404: NOT_FOUND,
+  404: describeFailure(NOT_FOUND),
   412: errorSpec("`If-Match` or `If-None-Match` failed", "match_failed", "If-Match failed: the tag is not the current ETag"),
   500: FAILED,
   503: UNAVAILABLE,

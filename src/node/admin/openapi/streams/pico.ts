@@ -1,25 +1,22 @@
 /** The OpenAPI description of the Pico protocol, at the paths where the admin listener serves it. */
 
 import { Type as t } from "@sinclair/typebox";
-import { GROUPS_PATH } from "../../../../api/http/paths/groups-path.ts";
-import { SIGN_PATH } from "../../../../api/http/paths/sign-path.ts";
 import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../../../api/http/pico/schemas.ts";
+import type { BodySpec, ParameterSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
+import { Bytes, GONE, header, Offset, TOO_LARGE } from "../../../../api/http/routes/framework/operation-spec.ts";
+import { PAYLOAD_PARAMETER } from "../../../../api/http/routes/payloads.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../lib/limits.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../../wire/header-names.ts";
 import { PICO_PATH } from "../../http/pico-mount.ts";
-import { filesParameter } from "./files.ts";
-import { groupOperations } from "./groups.ts";
-import type { BodySpec, ParameterSpec } from "./operation-spec.ts";
-import { PAYLOAD_PARAMETER, payloadOperations } from "./payloads.ts";
 import { PicoBatch, PicoList, PicoRecord } from "./pico-bodies.ts";
 import {
   badRequest,
   bodyless,
   CLOSED,
+  describeFailure,
   errorSpec,
   FAILED,
   FORBIDDEN,
-  GONE,
   NEXT_SEQ,
   PARTIAL,
   POSITION,
@@ -27,28 +24,22 @@ import {
   START_SEQ,
   STATE_HEADERS,
   STREAM_RESPONSES,
-  TOO_LARGE,
   UNAVAILABLE,
   withoutBodies,
 } from "./pico-responses.ts";
+import { routeOperations } from "./routes.ts";
+import { filesParameter } from "./setting-fields.ts";
 import {
-  Bytes,
   COMMITTED_READ,
   FlagValue,
-  header,
   IF_MATCH,
   IF_NONE_MATCH,
   LAST_EVENT_ID,
   NAME_PARAMETER,
-  Offset,
   parametersOf,
-  type SharedRoute,
   type StreamOperation,
 } from "./shared.ts";
-import { signOperation } from "./sign.ts";
-import { configOperations } from "./stream-config.ts";
 import { SELECTOR_PARAMETERS, topicFields } from "./topic-fields.ts";
-import { layoutOperations } from "./topic-layout.ts";
 
 const TAG = "Pico protocol";
 const STREAM_PATH = `${PICO_PATH}/{name}`;
@@ -79,15 +70,6 @@ const POSITION_PARAMETER: ParameterSpec = {
   schema: t.String(),
 };
 
-const SHARED_ROUTE: SharedRoute = {
-  tag: TAG,
-  responses: STREAM_RESPONSES,
-  gone: GONE,
-  tooLarge: TOO_LARGE,
-  badRequest,
-  conflict: (description, message) => errorSpec(description, "conflict", message),
-};
-
 export function picoOperations(): readonly StreamOperation[] {
   return [
     { path: PICO_PATH, method: "GET", spec: listSpec() },
@@ -96,11 +78,13 @@ export function picoOperations(): readonly StreamOperation[] {
     { path: STREAM_PATH, method: "GET", spec: readSpec() },
     { path: STREAM_PATH, method: "HEAD", spec: headSpec() },
     { path: STREAM_PATH, method: "DELETE", spec: deleteSpec() },
-    ...configOperations(`${PICO_PATH}/_streams/{name}`, SHARED_ROUTE),
-    ...layoutOperations(`${PICO_PATH}/_sys/topics/{name}`, SHARED_ROUTE),
-    ...groupOperations(PICO_PATH + GROUPS_PATH, errorSpec),
-    signOperation(`${PICO_PATH}${SIGN_PATH}`, SHARED_ROUTE),
-    ...payloadOperations({ tag: TAG, responses: { 403: FORBIDDEN, 500: FAILED, 503: UNAVAILABLE }, error: errorSpec }),
+    ...routeOperations({
+      listener: "pico",
+      basePath: PICO_PATH,
+      tag: TAG,
+      responses: { 403: FORBIDDEN, 500: FAILED, 503: UNAVAILABLE },
+      describeFailure,
+    }),
   ];
 }
 
@@ -159,7 +143,7 @@ function createSpec(): StreamOperation["spec"] {
           "Pico-Next-Seq": NEXT_SEQ,
         },
       ),
-      413: TOO_LARGE,
+      413: describeFailure(TOO_LARGE),
     },
   };
 }
@@ -220,11 +204,11 @@ function appendSpec(): StreamOperation["spec"] {
           ...PARTIAL,
         },
       ),
-      410: GONE,
+      410: describeFailure(GONE),
       412: errorSpec("`Pico-Match-Seq` is not the tail, or `If-Match` or `If-None-Match` failed", "match_failed", "the tail is 7, not 5", {
         "Pico-Next-Seq": NEXT_SEQ,
       }),
-      413: TOO_LARGE,
+      413: describeFailure(TOO_LARGE),
       422: errorSpec("An uploaded payload differs from its reservation", "payload_mismatch", "the payload has 4 bytes, not 5"),
       429: errorSpec(
         "The stream has reached its producer limit",
@@ -340,7 +324,7 @@ function deleteSpec(): StreamOperation["spec"] {
       204: bodyless("Deleted"),
       400: badRequest('stream name "/a/%zz" has a malformed percent escape, or one that is not UTF-8'),
       404: bodyless("No such stream"),
-      410: GONE,
+      410: describeFailure(GONE),
     },
   };
 }

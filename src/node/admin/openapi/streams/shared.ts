@@ -1,8 +1,9 @@
 /** Shared by the OpenAPI descriptions of both stream protocols. Parameters are derived from the schemas that validate them. */
+
 import { type TProperties, type TSchema, Type as t } from "@sinclair/typebox";
-import { STREAM_NAME_BYTES_MAX } from "../../../../lib/limits.ts";
+import type { OperationSpec, ParameterSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
+import { type PathParameter, STREAM_NAME } from "../../../../api/http/routes/framework/parameters.ts";
 import { type CompiledFields, titleCase } from "../../../../wire/schema-check.ts";
-import type { HeaderSpec, OperationSpec, ParameterSpec, ResponseSpec } from "./operation-spec.ts";
 
 export interface StreamOperation {
   readonly path: string;
@@ -10,27 +11,11 @@ export interface StreamOperation {
   readonly spec: OperationSpec;
 }
 
-/** What differs between the protocols in a route that both serve. */
-export interface SharedRoute {
-  readonly tag: string;
-  /** The responses that all of the protocol's stream operations share. */
-  readonly responses: Readonly<Record<number, ResponseSpec>>;
-  readonly gone: ResponseSpec;
-  readonly tooLarge: ResponseSpec;
-  readonly badRequest: (message: string) => ResponseSpec;
-  readonly conflict: (description: string, message: string) => ResponseSpec;
+export const NAME_PARAMETER: ParameterSpec = pathParameter("name", STREAM_NAME);
+
+export function pathParameter(name: string, { description, schema, example }: PathParameter<unknown>): ParameterSpec {
+  return { name, in: "path", description, schema, ...(example === undefined ? {} : { example }) };
 }
-
-/** The rules of `checkStreamName`, except for the length in bytes. */
-const NAME_PATTERN = "^(?!(.*/)?\\.\\.?(/|$))[^\\u0000-\\u001f\\u007f-\\u009f]+$";
-
-export const NAME_PARAMETER: ParameterSpec = {
-  name: "name",
-  in: "path",
-  description: `Stream or topic name without its leading slash (the explorer removes one). It is the rest of the path, including further slashes, percent-decoded once. With the leading slash it has at most ${STREAM_NAME_BYTES_MAX} bytes. It must not contain control characters or the segments "." and "..".`,
-  schema: t.String({ minLength: 1, maxLength: STREAM_NAME_BYTES_MAX - 1, pattern: NAME_PATTERN }),
-  example: "orders/live",
-};
 
 /** A header of reads in both protocols. */
 export const COMMITTED_READ: ParameterSpec = {
@@ -61,8 +46,6 @@ export const LAST_EVENT_ID: ParameterSpec = {
   schema: t.String(),
 };
 
-export const Bytes = t.String({ format: "binary" });
-export const Offset = t.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 export const FlagValue = t.Literal("true");
 
 /** Returns the parameters that a header or query schema validates. `Content-Type` is left out, because the body's description has it. */
@@ -80,15 +63,3 @@ export function parametersOf<T extends TProperties>(
       ...(examples[name] === undefined ? {} : { example: examples[name] }),
     }));
 }
-
-export function header(description: string, schema: TSchema = t.String(), isRequired = false): HeaderSpec {
-  return { description, schema, isRequired };
-}
-
-export const RETRY_AFTER = { "Retry-After": header("Seconds to wait before retrying", t.Integer({ minimum: 0 }), true) };
-
-/** The 307 response of operations that only a stream's owner serves. */
-export const REDIRECT: ResponseSpec = {
-  description: "Another node owns the stream. Repeat the request there unchanged, including its body",
-  headers: { Location: header("URL of the stream on the owner's listener for the same protocol", t.String({ format: "uri" }), true) },
-};

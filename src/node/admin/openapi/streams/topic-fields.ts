@@ -1,8 +1,8 @@
 /** The parameters and headers that topics add to stream operations. The protocols differ only in the prefix of the header names. */
 import { Type as t } from "@sinclair/typebox";
+import type { HeaderSpec, ParameterSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
+import { header, Offset } from "../../../../api/http/routes/framework/operation-spec.ts";
 import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../../../lib/limits.ts";
-import type { HeaderSpec, ParameterSpec } from "./operation-spec.ts";
-import { header, Offset } from "./shared.ts";
 
 type Headers = Readonly<Record<string, HeaderSpec>>;
 

@@ -1,23 +1,41 @@
-/** The bodies of the routes under `/_groups`, for the OpenAPI document. */
-import { type TSchema, Type as t } from "@sinclair/typebox";
-import { GROUP_NAME_BYTES_MAX, GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN, OFFSET_METADATA_BYTES_MAX } from "../../../../lib/limits.ts";
-import { Count, Nullable, OneOf } from "../../../../wire/schemas/parts.ts";
+/** The bodies of the requests and responses under `/_groups`. Unknown fields of a request are ignored. */
+
+import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
+import { GROUP_NAME_BYTES_MAX, GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN, OFFSET_METADATA_BYTES_MAX } from "../../../lib/limits.ts";
+import { isIdentifier } from "../../../services/groups/group-access.ts";
+import type { GroupDescription, Assignment as MemberAssignment } from "../../../services/groups/group-service.ts";
+import { Count, Nullable, OneOf } from "../../../wire/schemas/parts.ts";
+import { Expecting } from "../../../wire/schemas/read-value.ts";
+import type { Document } from "./framework/route.ts";
 
 const Text = (description: string) => t.String({ description });
 const Texts = (description: string) => t.Array(t.String(), { description });
 const Whole = (description: string) => t.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
 /** In a request, null means the same as an absent member. */
-const Optional = (schema: TSchema) => t.Optional(Nullable(schema, "is the same as absent"));
-const Identifier = (description: string) => Optional(t.String({ maxLength: GROUP_NAME_BYTES_MAX, description }));
+const Optional = <Schema extends TSchema>(schema: Schema) => t.Optional(Nullable(schema, "is the same as absent"));
+const IDENTIFIER = `a string of at most ${GROUP_NAME_BYTES_MAX} bytes, without control characters`;
+/** An empty string counts as absent, too. */
+const Identifier = (description: string) =>
+  Optional(
+    Expecting(IDENTIFIER, t.String({ maxLength: GROUP_NAME_BYTES_MAX, description }), (value) => value === "" || isIdentifier(value)),
+  );
+const MemberId = (description: string) => Optional(Expecting("the id that a join returned", Text(description)));
+/** A token with an automatic prefix may leave out the slash, so `GroupAccess` checks the name. */
+const StreamName = Expecting("a stream or topic name", t.String({ pattern: "^/" }), (value) => typeof value === "string");
+
+export const SESSION_MS_DEFAULT = 30_000;
 
 const Unit = Text("The URL that reads the unit, such as `/logs`, `/orders?partition=1` or `/orders?segment=3`");
-const InstanceId = Identifier("The `instanceId` that the member joined with");
+export const InstanceId = Identifier("The `instanceId` that the member joined with");
 const Position = Nullable(Count("The sequence of the next record to read"), "if nothing is committed");
 
 export const Join = t.Object(
   {
-    subscription: t.Array(t.String({ pattern: "^/" }), { minItems: 1, description: "Names of streams and topics, which need not exist" }),
-    memberId: Optional(Text("The id from an earlier join")),
+    subscription: Expecting(
+      'a list of one or more stream or topic names, such as ["/orders"]',
+      t.Array(StreamName, { minItems: 1, description: "Names of streams and topics, which need not exist" }),
+    ),
+    memberId: MemberId("The id from an earlier join"),
     instanceId: Identifier("A stable name. The member replaces the one that has it, and gets its units"),
     clientId: Identifier("A label for operators"),
     sessionTimeoutMs: Optional(
@@ -59,25 +77,37 @@ export const Heartbeat = t.Object(
   {
     generation: Whole("From the member's last assignment"),
     instanceId: InstanceId,
-    holding: Optional(t.Array(Whole("A unit's `id`"), { description: "The units that an incremental member has not given up" })),
+    holding: Optional(
+      Expecting(
+        "a list of the ids of units",
+        t.Array(Whole("A unit's `id`"), { description: "The units that an incremental member has not given up" }),
+      ),
+    ),
     revision: Optional(Whole("Required with `holding`: the revision of the member's last assignment")),
     waitMs: Optional(Whole("With `holding`: how many ms to wait for a new revision")),
   },
   { $id: "GroupHeartbeat" },
 );
 
+const UnitOffset = t.Object({
+  position: Whole("The sequence of the next record to read"),
+  metadata: Optional(
+    Expecting(
+      `a string of at most ${OFFSET_METADATA_BYTES_MAX} bytes`,
+      t.String({ maxLength: OFFSET_METADATA_BYTES_MAX, description: "Stored with the position" }),
+      (value) => typeof value === "string" && Buffer.byteLength(value) <= OFFSET_METADATA_BYTES_MAX,
+    ),
+  ),
+  id: Optional(Whole("The unit's `id`. The commit is rejected if the stream has been created again")),
+});
+
 export const Commit = t.Object(
   {
-    offsets: t.Record(
-      t.String(),
-      t.Object({
-        position: Whole("The sequence of the next record to read"),
-        metadata: Optional(t.String({ maxLength: OFFSET_METADATA_BYTES_MAX, description: "Stored with the position" })),
-        id: Optional(Whole("The unit's `id`. The commit is rejected if the stream has been created again")),
-      }),
-      { minProperties: 1, description: "By unit" },
+    offsets: Expecting(
+      'an object with at least one unit, such as {"/logs": {"position": 5}}',
+      t.Record(t.String(), Expecting('an object such as {"position": 5}', UnitOffset), { minProperties: 1, description: "By unit" }),
     ),
-    memberId: Optional(Text("With `generation`, fences the commit: the member must hold the units")),
+    memberId: MemberId("With `generation`, fences the commit: the member must hold the units"),
     generation: Optional(Whole("From the member's last assignment")),
   },
   { $id: "GroupCommit" },
@@ -138,3 +168,34 @@ export const GroupList = t.Object(
   { items: Texts("Names of groups, in byte order"), next: t.Optional(Text("The `cursor` of the next page; absent on the last")) },
   { $id: "GroupList" },
 );
+
+/** Returns a stream, topic or unit as the client names it. */
+type ShowName = (name: string) => string;
+
+/** `units` adds what a member needs to start reading, so that it does not have to fetch the offsets. */
+export function assignmentDocument({ generation, revision, units }: MemberAssignment, show: ShowName): Document<Static<typeof Assignment>> {
+  return {
+    generation,
+    assignment: units.map(({ unit }) => show(unit)),
+    revision,
+    units: units.map(({ unit, streamId, position, skippedCount }) => ({ unit: show(unit), id: streamId, position, skipped: skippedCount })),
+  };
+}
+
+export function groupDocument(group: string, description: GroupDescription, show: ShowName): Document<Static<typeof Group>> {
+  const { kind, state, generation, protocolType, members, units } = description;
+  return {
+    group,
+    state,
+    generation,
+    ...(kind === "http" ? {} : { kind }),
+    ...(protocolType === null ? {} : { protocolType }),
+    members: members.map((member) => ({ ...member, subscription: member.subscription.map(show), assignment: member.assignment.map(show) })),
+    units: units.map(({ nextOffset, ...unit }) => ({
+      ...unit,
+      unit: show(unit.unit),
+      blockedBy: unit.blockedBy.map(show),
+      nextSeq: nextOffset,
+    })),
+  };
+}

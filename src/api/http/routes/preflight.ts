@@ -1,14 +1,8 @@
 /** The headers of a response to OPTIONS, which browsers send before a request from another origin. */
 
-import { CONFIG_METHODS, isConfigPath } from "../paths/config-path.ts";
-import { groupMethods, isGroupsPath } from "../paths/groups-path.ts";
-import { isLayoutPath, LAYOUT_METHODS } from "../paths/layout-path.ts";
-import { isPayloadsPath, payloadMethods } from "../paths/payloads-path.ts";
-import { SIGN_METHODS, SIGN_PATH } from "../paths/sign-path.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
-import { splitSubscriptionsPath, subscriptionMethods } from "./subscriptions-path.ts";
+import { allowedMethods } from "./table.ts";
 
-const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
 /** `/` is not a stream, so it cannot be written to. */
 const ROOT_METHODS = "GET, HEAD, OPTIONS";
 
@@ -16,16 +10,6 @@ const ROOT_METHODS = "GET, HEAD, OPTIONS";
 const MAX_AGE_SECONDS = 600;
 
 const HEADER_NAME = /^[!#$%&'*+.^_`|~0-9a-z-]+$/;
-
-export function allowedMethods({ rawPath }: Exchange): string {
-  if (isGroupsPath(rawPath)) return groupMethods(rawPath);
-  const subscriptionsPath = splitSubscriptionsPath(rawPath);
-  if (subscriptionsPath !== null) return subscriptionMethods(subscriptionsPath);
-  if (isPayloadsPath(rawPath)) return payloadMethods(rawPath);
-  if (rawPath === SIGN_PATH) return SIGN_METHODS;
-  if (isLayoutPath(rawPath)) return LAYOUT_METHODS;
-  return isConfigPath(rawPath) ? CONFIG_METHODS : STREAM_METHODS;
-}
 
 /** Allows the protocol's own headers, and any others that an allowed page asks for, such as those that tracing libraries add. */
 export function preflightHeaders(exchange: Exchange, protocolHeaders: string, exposedHeaders: string): ResponseHeaders {

@@ -1,0 +1,97 @@
+/** Takes a request of either protocol to its route in the table, or else to its stream or topic. */
+import { Type as t } from "@sinclair/typebox";
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
+import type { ListenerKind } from "../../../services/ownership/router.ts";
+import { toRejection } from "../../../wire/error-table.ts";
+import { parseStreamName } from "../../../wire/stream-name.ts";
+import { type Check, type RawParameters, streamPathCheck, UNLISTED } from "../access/permissions.ts";
+import { audienceOf } from "../access/request-authenticator.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
+import type { OwnerRouting } from "../pipeline/owner-routing.ts";
+import { type Exchange, methodNotAllowed, type ResponseHeaders } from "../server/exchange.ts";
+import { routeAgain, routeRequest } from "../topics/routing.ts";
+import type { TopicProtocol } from "../topics/topic-protocol.ts";
+import { Call, jsonResponse } from "./framework/call.ts";
+import type { RouteFamily } from "./framework/route.ts";
+import { allowedMethods, findRoute, type RouteMatch } from "./table.ts";
+
+const NO_PARAMETERS: RawParameters = {};
+const NO_BODY = { schema: t.Object({}), example: {} };
+
+/**
+ * Throws or rejects unless the request is allowed, and stores its grant in the exchange. Returns null if it did not have to wait.
+ * It runs before `dispatch`, and so before the body is read.
+ */
+export function authorize(context: ProtocolContext, listener: ListenerKind, exchange: Exchange): Promise<void> | null {
+  if (context.access === undefined) return null;
+  const match = findRoute(listener, exchange, context);
+  const rule = match === null ? streamPathCheck(listener, exchange) : (match.route?.permission ?? UNLISTED);
+  if (rule === "open") return null;
+  const parameters = match?.parameters ?? NO_PARAMETERS;
+  const grant = context.access.authenticate(exchange, audienceOf(listener, exchange));
+  if (grant instanceof Promise) return grant.then((ready) => admit(exchange, ready, rule, parameters));
+  admit(exchange, grant, rule, parameters);
+  return null;
+}
+
+function admit(exchange: Exchange, grant: Grant, check: Check, parameters: RawParameters): void {
+  check(grant, exchange, parameters);
+  exchange.grant = grant;
+}
+
+/** Serves any request other than one for `/`. */
+export function dispatch(protocol: TopicProtocol, exchange: Exchange): MaybePromise<Response> {
+  const match = findRoute(protocol.listener, exchange, protocol.context);
+  return match === null || match.route?.when?.(exchange) === false
+    ? routeRequest(protocol, exchange)
+    : serveRoute(protocol, exchange, match);
+}
+
+function serveRoute(
+  protocol: TopicProtocol,
+  exchange: Exchange,
+  { family, routes, route, parameters }: RouteMatch,
+): MaybePromise<Response> {
+  exchange.operation = "other";
+  if (routes.length === 0) throw new PicoError("not_found", family.unknownPath?.message ?? "no such route", { what: "path" });
+  if (route === undefined) throw methodNotAllowed(exchange);
+  const { root: rawRoot, ...rawParams } = parameters;
+  const root = rawRoot ? parseStreamName(rawRoot) : "";
+  const params = Object.entries(rawParams).map(([name, raw = ""]) => [name, family.parameters[name]?.parse(raw, exchange)]);
+  const { schema, example } = route.body !== undefined && "schema" in route.body ? route.body : NO_BODY;
+  const expected = { query: route.query ?? {}, schema, example, bodyBytesMax: family.bodyBytesMax };
+  // `routeOf` has checked the handler against the family's parameters.
+  const call = new Call(protocol, exchange, root, Object.fromEntries(params) as never, expected);
+  const serve = async (): Promise<Response> => {
+    const result: unknown = await route.handle(call);
+    if (result instanceof Response) return result;
+    return call.respond(result === undefined ? 204 : 200 in route.responses ? 200 : 201, result);
+  };
+  if (route.owner === undefined) return serve();
+  exchange.gate = protocol.context.gate ?? null;
+  return routingOf(protocol, exchange, family).route(exchange, route.owner(call), serve);
+}
+
+function routingOf({ routing, tokenRouting }: TopicProtocol, { headers }: Exchange, family: RouteFamily | undefined): OwnerRouting {
+  return family?.forwardsTokens === true && headers.authorization !== undefined ? (tokenRouting ?? routing) : routing;
+}
+
+/** Returns the response of another attempt after `error`, or null if the error stands. The result rejects if that fails too. */
+export function dispatchAgain(protocol: TopicProtocol, exchange: Exchange, error: unknown): Promise<Response> | null {
+  const routing = routingOf(protocol, exchange, findRoute(protocol.listener, exchange, protocol.context)?.family);
+  return routeAgain(protocol.context, routing, exchange, error, () => dispatch(protocol, exchange));
+}
+
+/** Returns null unless the request's family has an error format of its own. Errors that become a 500 are logged. */
+export function familyError(protocol: TopicProtocol, exchange: Exchange, error: unknown): Response | null {
+  const format = findRoute(protocol.listener, exchange, protocol.context)?.family.errors;
+  if (format === undefined) return null;
+  const { status, document } = format.render(error);
+  if (status === 500) protocol.context.log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
+  const head: ResponseHeaders = {};
+  if (status === 405) head.allow = allowedMethods(exchange);
+  if (status === 503) head["retry-after"] = String(toRejection(error).details.retryAfterSeconds ?? 1);
+  return jsonResponse(protocol, exchange, status, document, head);
+}

@@ -1,0 +1,79 @@
+/** What a route's handler gets. The query and the body are checked when it asks for them, so it can report other errors first. */
+import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
+import { type JsonObject, parseObject } from "../../../../wire/json-object.ts";
+import { readValue } from "../../../../wire/schemas/read-value.ts";
+import type { Exchange, ResponseHeaders } from "../../server/exchange.ts";
+import { suspendIdleTimer } from "../../server/listener.ts";
+import { NO_STORE } from "../../server/response.ts";
+import type { TopicProtocol } from "../../topics/topic-protocol.ts";
+import { type QuerySpec, type QueryValues, readQuery } from "./parameters.ts";
+
+/** What the declarations say about a request. */
+interface Expectations<Query, Body> {
+  readonly query: Query;
+  readonly schema: Body;
+  readonly example: unknown;
+  readonly bodyBytesMax: number | undefined;
+}
+
+export type FieldReader<Value> = <Name extends keyof Value & string>(name: Name) => Value[Name];
+
+export class Call<Params, Query extends QuerySpec = QuerySpec, Body extends TSchema = TSchema> {
+  readonly context: TopicProtocol["context"];
+
+  /** `root` is the decoded path in front of the route's own. It is empty unless the family's `locate` returns one. */
+  constructor(
+    readonly protocol: TopicProtocol,
+    readonly exchange: Exchange,
+    readonly root: string,
+    readonly params: Params,
+    private readonly expected: Expectations<Query, Body>,
+  ) {
+    this.context = protocol.context;
+  }
+
+  readonly query = (): QueryValues<Query> => readQuery(this.expected.query, this.exchange);
+
+  /** Reads the body, and checks all of it. */
+  readonly body = async (): Promise<Static<Body>> => readValue(this.expected.schema, await this.uncheckedBody(), "the body");
+
+  /** Like `body`, but checks only the fields that the handler asks for. Use it if one field decides whether another is ignored. */
+  readonly fields = async (): Promise<FieldReader<Static<Body>>> => {
+    const body = await this.uncheckedBody();
+    const { properties } = this.expected.schema;
+    return (name) => readValue(properties[name] ?? t.Never(), body[name], name);
+  };
+
+  /** Checks only that the body is a JSON object. */
+  readonly uncheckedBody = async (): Promise<JsonObject> => {
+    const { example, bodyBytesMax } = this.expected;
+    return parseObject(await this.context.bodies.read(this.exchange), JSON.stringify(example), bodyBytesMax);
+  };
+
+  /** Builds a response with a status or headers of the handler's choice. It has no body if `document` is undefined. */
+  readonly respond = (status: number, document?: unknown, head: ResponseHeaders = {}): Response =>
+    jsonResponse(this.protocol, this.exchange, status, document, head);
+
+  /** Holds the request open during `wait`. That counts as a live read, and ends like one when the client leaves or the node stops. */
+  readonly holdOpen = async <T>(wait: (signal: AbortSignal) => Promise<T>): Promise<T> => {
+    const { context, exchange } = this;
+    const resume = suspendIdleTimer(context, exchange);
+    try {
+      return await context.liveReads.wait(exchange.request.signal, wait, exchange.grant);
+    } finally {
+      resume();
+    }
+  };
+}
+
+export function jsonResponse(
+  protocol: TopicProtocol,
+  exchange: Exchange,
+  status: number,
+  document: unknown,
+  head: ResponseHeaders,
+): Response {
+  if (document === undefined) return protocol.respond(exchange, status, null, { "cache-control": NO_STORE, ...head });
+  const headers = { "content-type": "application/json", "cache-control": NO_STORE, ...head };
+  return protocol.respond(exchange, status, JSON.stringify(document), headers);
+}

@@ -1,0 +1,48 @@
+/** The route for messages from other nodes. */
+
+import { KIB } from "../../../lib/limits.ts";
+import { PEER_PATH } from "../proxy/peer-client.ts";
+import type { Exchange } from "../server/exchange.ts";
+import { bodyOf, NO_STORE } from "../server/response.ts";
+import type { TopicProtocol } from "../topics/topic-protocol.ts";
+import { type RouteFamily, routeOf } from "./framework/route.ts";
+
+/** What a message may add to the size of the client's request that it carries: a hash per record, and a header per segment. */
+const PEER_OVERHEAD_BYTES = 256 * KIB;
+
+const FAMILY = {
+  listeners: ["pico", "durableStreams"],
+  isInternal: true,
+  // For a client, this is a reserved name like any other.
+  locate: ({ rawPath, forwarded }: Exchange) => (forwarded === null ? null : { path: rawPath }),
+  isOtherMethodReserved: true,
+  parameters: {},
+} as const;
+
+const peer = routeOf(FAMILY)({
+  method: "POST",
+  path: PEER_PATH,
+  // The origin check has verified the cluster secret, or the request would not count as forwarded.
+  permission: "open",
+  summary: "Receive a message from another node",
+  description: "The body and the response are in the format of the peer channel.",
+  responses: {},
+  handle: ({ protocol, exchange }) => servePeer(protocol, exchange),
+});
+
+export const PEER_ROUTES: RouteFamily = { ...FAMILY, routes: [peer] };
+
+/** The message may be a wait, which a stop must end. Bodies and waits count against the usual limits. */
+async function servePeer({ context }: TopicProtocol, exchange: Exchange): Promise<Response> {
+  const message = await context.bodies.read(exchange, PEER_OVERHEAD_BYTES);
+  const ended = new AbortController();
+  const end = () => ended.abort();
+  const signals = [exchange.request.signal, context.stopping];
+  for (const signal of signals) signal.addEventListener("abort", end, { once: true });
+  if (context.stopping.aborted) end();
+  try {
+    return new Response(bodyOf(await context.peers.serve(message, ended.signal)), { headers: { "cache-control": NO_STORE } });
+  } finally {
+    for (const signal of signals) signal.removeEventListener("abort", end);
+  }
+}

@@ -1,0 +1,106 @@
+/** `POST /_sys/sign`, in both protocols: makes a short-lived token that a web page can put into a URL. */
+import { Type as t } from "@sinclair/typebox";
+import { PAYLOADS_PATH } from "../../../lib/claim-check.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { SIGNED_TOKEN_BYTES_MAX, SIGNED_TOKEN_SECONDS_DEFAULT, SIGNED_TOKEN_SECONDS_MAX } from "../../../lib/limits.ts";
+import { parsePayloadPath, payloadPath } from "../../../metadata/state/payload-key.ts";
+import { invalidMember } from "../../../wire/json-object.ts";
+import { OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
+import { Expecting, Omissible } from "../../../wire/schemas/read-value.ts";
+import { requirePayload } from "../access/payload-access.ts";
+import { STREAM_PERMISSIONS } from "../access/permissions.ts";
+import { audienceOf } from "../access/request-authenticator.ts";
+import { invalid, TOO_LARGE } from "./framework/operation-spec.ts";
+import { type RouteFamily, routeOf } from "./framework/route.ts";
+
+const CLOSED = { additionalProperties: false } as const;
+const STREAMS_EXPECTED = 'a list of names and prefixes, such as ["/chat/42", {"prefix": "/rooms/"}]';
+const NO_AUTH = "this node runs without --auth required, so its URLs need no token";
+
+const Matcher = Expecting(
+  'a name, or a prefix such as {"prefix": "/rooms/"}',
+  t.Union([t.String(), t.Object({ prefix: t.String() }, CLOSED), t.Object({ exact: t.String() }, CLOSED)]),
+);
+
+const SignRequest = t.Object(
+  {
+    streams: t.Optional(
+      Expecting(
+        STREAMS_EXPECTED,
+        t.Array(Matcher, { minItems: 1, description: "Names of streams and topics, or prefixes. Required unless `payload` is given" }),
+      ),
+    ),
+    payload: t.Optional(
+      t.String({ description: "The `url` of a record's payload. The token then allows only a `GET` of it, as `access_token`" }),
+    ),
+    ops: Omissible(
+      Expecting(
+        `a list with at least one of ${STREAM_PERMISSIONS.join(", ")}`,
+        t.Array(OneOf(STREAM_PERMISSIONS, "An operation"), { minItems: 1, description: "By default read, and head if the caller has it" }),
+      ),
+    ),
+    ttlSeconds: t.Optional(t.Integer({ minimum: 1, maximum: SIGNED_TOKEN_SECONDS_MAX, default: SIGNED_TOKEN_SECONDS_DEFAULT })),
+  },
+  { ...CLOSED, $id: "SignRequest" },
+);
+
+const SignedToken = t.Object(
+  { token: t.String({ description: "For `?access_token=`, or as a bearer token" }), expiresAtMs: Timestamp("When it expires") },
+  { $id: "SignedToken" },
+);
+
+const FAMILY = { listeners: ["pico", "durableStreams"], parameters: {} } as const;
+
+const sign = routeOf(FAMILY)({
+  method: "POST",
+  path: "/_sys/sign",
+  // Any token may ask. `Signer` checks that the new token allows no more than it does.
+  permission: () => {},
+  summary: "Sign a short-lived token",
+  description:
+    "Returns a token for a part of the caller's scope, which a web page can put into a URL. Nothing is stored. It ends when it expires, or when the caller's token is revoked.",
+  body: {
+    description: "What the token allows, and for how long",
+    schema: SignRequest,
+    example: { streams: ["/chat/42"], ops: ["read"], ttlSeconds: 600 },
+  },
+  responses: {
+    200: {
+      description: "The signed token",
+      schema: SignedToken,
+      example: { token: "HEADER.CLAIMS.SIGNATURE", expiresAtMs: 1_760_000_600_000 },
+    },
+    400: invalid(NO_AUTH),
+    413: TOO_LARGE,
+  },
+  async handle({ protocol, context: { access, payloads }, exchange, body }) {
+    const { grant } = exchange;
+    if (access === undefined || grant === null) throw new PicoError("bad_request", NO_AUTH, { what: "path" });
+    const { streams, payload, ops = null, ttlSeconds = SIGNED_TOKEN_SECONDS_DEFAULT } = await body();
+    const audience = audienceOf(protocol.listener, exchange);
+    const ttlMs = ttlSeconds * 1000;
+    if (payload !== undefined) {
+      if (streams !== undefined || ops !== null) throw invalidMember("payload", "the only member apart from ttlSeconds", payload);
+      const path = readPayloadPath(payload);
+      await requirePayload(payloads, grant, path);
+      // The Durable Streams listener serves no payloads.
+      return access.signDownload(grant, audience === "durable_streams" ? "pico" : audience, `${PAYLOADS_PATH}/${path}`, ttlMs);
+    }
+    if (streams === undefined) throw invalidMember("streams", STREAMS_EXPECTED, streams);
+    const matchers = streams.map((item) => (typeof item === "string" ? { exact: item } : item));
+    const signed = await access.signer.sign(grant, { streams: matchers, ops: ops === null ? null : [...new Set(ops)], ttlMs, audience });
+    if (signed.token.length <= SIGNED_TOKEN_BYTES_MAX) return signed;
+    const message = `the token would have ${signed.token.length} bytes, the limit is ${SIGNED_TOKEN_BYTES_MAX}; name fewer streams, or a prefix`;
+    throw new PicoError("bad_request", message, { what: "streams" });
+  },
+});
+
+/** The token has the signer's whole scope on the path that it names, so that path must be a payload's and nothing else. */
+function readPayloadPath(url: string): string {
+  const prefix = `${PAYLOADS_PATH}/`;
+  const name = url.startsWith(prefix) ? parsePayloadPath(url.slice(prefix.length).split("?")[0] ?? "") : null;
+  if (name === null) throw invalidMember("payload", `the url of a record's payload, which begins with ${prefix}`, url);
+  return payloadPath(name);
+}
+
+export const SIGN_ROUTES: RouteFamily = { ...FAMILY, routes: [sign] };

@@ -1,0 +1,67 @@
+/** The bodies of the requests and responses under `/_streams`, which follow from the table of settings. */
+
+import { Type as t } from "@sinclair/typebox";
+import type { FilesStatus } from "../../../services/export/file-service.ts";
+import { settingSchema, valueSchema } from "../../../wire/schemas/settings.ts";
+import { byName, storedValue } from "../../../wire/setting.ts";
+import { COMMON_SETTINGS, FILES_SETTINGS, SCALING_SETTINGS, STREAM_SETTINGS } from "../../../wire/stream-settings.ts";
+
+const { contentType, partitions, files } = STREAM_SETTINGS;
+
+const MEMBERS = {
+  kafkaTopic: t.Union([t.String(), t.Null()], {
+    description: "The name for Kafka clients, which follows from the path and cannot be changed. Null if they cannot name it",
+  }),
+  contentType: valueSchema(contentType.type, { description: contentType.description }),
+  partitions: t.Union([valueSchema(partitions.type), t.Null()], { description: partitions.description }),
+  ...byName(COMMON_SETTINGS, settingSchema),
+  ...byName(SCALING_SETTINGS, (setting) => t.Optional(settingSchema(setting))),
+};
+
+const FILES_MEMBERS = {
+  ...byName(FILES_SETTINGS, ({ type, description }) =>
+    t.Optional(valueSchema(type, { description: `${description}. Only while files are on` })),
+  ),
+  files: t.Optional(valueSchema(files.type, { description: "Only while files are on: their format" })),
+  filesStatus: t.Optional(
+    t.Object(
+      {
+        location: t.String({ description: "The directory of the files: `file://` and a path on the server, or `s3://BUCKET/PREFIX`" }),
+        fileCount: t.Integer({ minimum: 0, description: "The files written, without those of segments that have been removed" }),
+        lagRecords: t.Union([t.Integer(), t.Null()], { description: "The records not in a file yet; null if an owner does not respond" }),
+        error: t.Union([t.String(), t.Null()], { description: "Why the export is failing; null if it is not" }),
+        warning: t.Optional(
+          t.String({ description: "Only while the content type is the default, with which the files hold binary bodies" }),
+        ),
+      },
+      { description: "Only while files are on: the state of the export" },
+    ),
+  ),
+};
+
+const FILES_PATCH_MEMBERS = {
+  ...byName(FILES_SETTINGS, settingSchema),
+  files: t.Union([...valueSchema(files.type).anyOf, t.Null()], { description: `${files.description}; null turns them off` }),
+  filesStatus: t.Unknown({ description: "Ignored, so that a configuration can be sent back as it is" }),
+};
+
+export const FlushedFiles = t.Object(FILES_MEMBERS, { $id: "FlushedFiles" });
+
+export const StreamConfig = t.Object({ ...MEMBERS, ...FILES_MEMBERS }, { $id: "StreamConfig" });
+export const StreamConfigPatch = t.Partial(t.Object({ ...MEMBERS, ...FILES_PATCH_MEMBERS }, { additionalProperties: false }), {
+  $id: "StreamConfigPatch",
+});
+
+export const CONFIG_EXAMPLE = {
+  kafkaTopic: "orders",
+  contentType: "application/json",
+  partitions: 1,
+  ...byName(COMMON_SETTINGS, (setting) => setting.default),
+  retentionMs: 86_400_000,
+};
+
+export function filesMembers(status: FilesStatus | null): object {
+  if (status === null) return {};
+  const state = Object.entries(status).filter(([field]) => !FILES_SETTINGS.some(({ key }) => key === field));
+  return { ...byName(FILES_SETTINGS, (setting) => storedValue(setting, { files: status })), filesStatus: Object.fromEntries(state) };
+}

@@ -1,0 +1,82 @@
+/** The table of all routes of the two stream listeners, and the search in it. */
+import type { ListenerKind } from "../../../services/ownership/router.ts";
+import type { RawParameters } from "../access/permissions.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
+import type { Exchange } from "../server/exchange.ts";
+import { METHODS, type Route, type RouteFamily } from "./framework/route.ts";
+import { GROUP_ROUTES } from "./groups.ts";
+import { PAYLOAD_ROUTES } from "./payloads.ts";
+import { PEER_ROUTES } from "./peer.ts";
+import { SIGN_ROUTES } from "./sign.ts";
+import { CONFIG_ROUTES } from "./stream-config.ts";
+import { SUBSCRIPTION_ROUTES } from "./subscriptions.ts";
+import { LAYOUT_ROUTES } from "./topic-layout.ts";
+
+/** The first family that has a path serves it. Every path has a segment that begins with `_`. */
+export const ROUTE_FAMILIES: readonly RouteFamily[] = [
+  GROUP_ROUTES,
+  SUBSCRIPTION_ROUTES,
+  CONFIG_ROUTES,
+  LAYOUT_ROUTES,
+  SIGN_ROUTES,
+  PAYLOAD_ROUTES,
+  PEER_ROUTES,
+];
+
+const STREAM_METHODS = "GET, PUT, POST, DELETE, HEAD, OPTIONS";
+
+export interface RouteMatch {
+  readonly family: RouteFamily;
+  /** The routes that have the request's path. */
+  readonly routes: readonly Route[];
+  /** The one of them that has the request's method. */
+  readonly route: Route | undefined;
+  /** In the order of the path. */
+  readonly parameters: RawParameters;
+}
+
+const PATHS = ROUTE_FAMILIES.map((family) => ({
+  family,
+  paths: Array.from(
+    Map.groupBy(family.routes, ({ path }) => path),
+    ([path, routes]) => ({ pattern: patternOf(family, path), routes }),
+  ),
+}));
+
+function patternOf({ parameters }: RouteFamily, path: string): RegExp {
+  const capture = (_: string, name: string) => `(?<${name}>${parameters[name]?.isRest === true ? ".*" : "[^/]*"})`;
+  return new RegExp(`^${path.replaceAll(".", "\\.").replace(/\{(\w+)\}/g, capture)}$`, "s");
+}
+
+/** Returns null if the request is to be treated as one for a stream. `context` is null if only the path counts. */
+export function findRoute(listener: ListenerKind, exchange: Exchange, context: ProtocolContext | null): RouteMatch | null {
+  const match = findPath(listener, exchange, context);
+  return match?.route === undefined && match?.family.isOtherMethodReserved === true ? null : match;
+}
+
+function findPath(listener: ListenerKind | null, exchange: Exchange, context: ProtocolContext | null): RouteMatch | null {
+  // This is all that an append pays for the table.
+  if (!exchange.rawPath.includes("/_")) return null;
+  const method = exchange.method === "HEAD" ? "GET" : exchange.method;
+  for (const { family, paths } of PATHS) {
+    if (listener !== null && !family.listeners.includes(listener)) continue;
+    const place = family.locate === undefined ? { path: exchange.rawPath } : family.locate(exchange, context);
+    if (place === null) continue;
+    for (const { pattern, routes } of paths) {
+      const found = pattern.exec(place.path);
+      if (found === null) continue;
+      return { family, routes, route: routes.find((route) => route.method === method), parameters: { root: place.root, ...found.groups } };
+    }
+    if (family.unknownPath !== undefined) return { family, routes: [], route: undefined, parameters: {} };
+  }
+  return null;
+}
+
+/** The `Allow` header for the request's path. It is the same on every listener. */
+export function allowedMethods(exchange: Exchange): string {
+  const match = findPath(null, exchange, null);
+  if (match === null) return STREAM_METHODS;
+  const methods = METHODS.filter((method) => match.routes.some((route) => route.method === method));
+  const served = methods.join(", ").replace("GET", "GET, HEAD");
+  return `${served || match.family.unknownPath?.allow}, OPTIONS`;
+}

@@ -1,0 +1,192 @@
+/** `GET` and `POST /_sys/topics/{name}`, in both protocols: show and change a topic's layout. */
+
+import { type Static, Type as t } from "@sinclair/typebox";
+import { PicoError } from "../../../lib/errors.ts";
+import type { TopicLayout } from "../../../services/topics/topic-service.ts";
+import type { JsonObject } from "../../../wire/json-object.ts";
+import { Count, NodeId, Nullable, OneOf, Rate, Timestamp } from "../../../wire/schemas/parts.ts";
+import { Expecting, readValue } from "../../../wire/schemas/read-value.ts";
+import { onStream } from "../access/permissions.ts";
+import type { TopicProtocol } from "../topics/topic-protocol.ts";
+import { failure, GONE, invalid, JSON_TOO_LARGE, NOT_FOUND } from "./framework/operation-spec.ts";
+import { type QueryValues, readQuery, STREAM_NAME } from "./framework/parameters.ts";
+import { type Document, type RouteFamily, routeOf } from "./framework/route.ts";
+
+const NOT_ELASTIC = "unless the topic is elastic";
+const SegmentId = t.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
+const SegmentIds = (description: string) => t.Array(SegmentId, { description });
+
+const Segment = t.Object(
+  {
+    id: Count("Counts up from 0 and is never reused. For a partition, its number"),
+    state: OneOf(["active", "sealed"], "A segment is sealed when it is split or merged. Its records stay readable"),
+    lo: Nullable(Count("First key hash of the segment's range"), NOT_ELASTIC),
+    hi: Nullable(Count("First key hash after the range, at most 2^32"), NOT_ELASTIC),
+    parents: SegmentIds("The segments that it continues. They may have been removed"),
+    children: SegmentIds("The segments that continue it; empty while it is active"),
+    owner: Nullable(NodeId("Id of the owner"), "while the segment is unowned"),
+    address: Nullable(t.String({ description: "URL of the owner's listener" }), "if there is no live owner, or nodes proxy requests"),
+    load: Nullable(
+      t.Object({ recordsPerSec: Rate("Records appended"), bytesPerSec: Rate("Bytes appended") }, { description: "Recent appends" }),
+      "if the segment is sealed, or its owner has sent no recent report",
+    ),
+    startSeq: Count("The trim point: the first position that can still be read"),
+    finalSeq: Nullable(Count("The position after its last record"), "while it is active"),
+    createdAtMs: Timestamp("When it was created"),
+    sealedAtMs: Nullable(Timestamp("When it was sealed"), "while it is active"),
+    reason: Nullable(t.String({ description: "Why its parents were split or merged" }), "if it has no parents"),
+  },
+  { $id: "TopicSegment" },
+);
+
+const Decision = t.Object(
+  {
+    atMs: Timestamp("When it was made"),
+    action: OneOf(["split", "merge"], "What was requested"),
+    outcome: OneOf(["done", "skipped"], "Whether the layout changed"),
+    segments: SegmentIds("The segment to split, or the two to merge"),
+    children: SegmentIds("The new segments; empty if it was skipped"),
+    reason: t.String({ description: "Why it was done or skipped" }),
+  },
+  { $id: "TopicDecision" },
+);
+
+const ImportProducer = t.Object({
+  id: t.String({ description: "A producer id that starts with `pico-import-`" }),
+  epoch: Count("The producer's epoch"),
+  lastSeq: Count("The highest sequence that any segment has accepted"),
+  lastUsedMs: Timestamp("When that request was accepted"),
+});
+
+const Layout = t.Object(
+  {
+    name: t.String({ description: "Name as stored, not percent-encoded" }),
+    id: Count("Never reused; a topic that is recreated under the same name gets a new id"),
+    kind: OneOf(["elastic", "partitioned", "stream"], "A plain stream is described as one partition"),
+    version: Count("Increases with each split, merge and growth; 0 for a plain stream"),
+    closed: t.Boolean({ description: "Closed for appends" }),
+    minSegments: Nullable(Count("Merges stop at this many active segments"), NOT_ELASTIC),
+    maxSegments: Nullable(Count("Splits stop at this many active segments"), NOT_ELASTIC),
+    omittedSegments: Count("Older sealed segments that are not listed"),
+    segments: t.Array(Segment, { description: "The active and the newest sealed segments, by ascending id" }),
+    decisions: t.Array(Decision, { description: "The latest splits and merges, including skipped ones, newest first" }),
+    imports: t.Optional(
+      Nullable(t.Array(ImportProducer, { description: "Only with `imports=true`" }), "if an owner is too old to list them"),
+    ),
+  },
+  { $id: "TopicLayout" },
+);
+
+const Split = t.Object({ split: Expecting("the id of a segment", SegmentId) }, { additionalProperties: false });
+const Merge = t.Object(
+  {
+    merge: Expecting(
+      "a list of two different segment ids, such as [4, 5]",
+      t.Array(SegmentId, { minItems: 2, maxItems: 2, uniqueItems: true }),
+    ),
+  },
+  { additionalProperties: false },
+);
+
+const QUERY = {
+  state: {
+    description: "`active` leaves the sealed segments out.",
+    schema: Expecting("active, or absent to list sealed segments too", t.String({ pattern: "^(active)?$" })),
+  },
+  imports: {
+    description: "`true` also lists the producers of `pico import`, which needs the segments' owners to respond.",
+    schema: Expecting("true, or absent", t.String({ pattern: "^(true)?$" })),
+  },
+};
+
+const SPLIT_AT_MS = 1_760_000_060_000;
+const REASON = "requested by an operator";
+const OWNED = { owner: 1, address: "http://127.0.0.1:4437", startSeq: 0 };
+const PARENT = { ...OWNED, state: "sealed", parents: [], children: [1, 2], load: null, finalSeq: 5000, reason: null } as const;
+const CHILD = { ...OWNED, state: "active", parents: [0], children: [], finalSeq: null, sealedAtMs: null, reason: REASON } as const;
+
+const EXAMPLE: TopicLayout = {
+  name: "/orders",
+  id: 7,
+  kind: "elastic",
+  version: 2,
+  closed: false,
+  minSegments: 1,
+  maxSegments: 64,
+  omittedSegments: 0,
+  segments: [
+    { id: 0, lo: 0, hi: 2 ** 32, ...PARENT, createdAtMs: 1_760_000_000_000, sealedAtMs: SPLIT_AT_MS },
+    { id: 1, lo: 0, hi: 2 ** 31, ...CHILD, createdAtMs: SPLIT_AT_MS, load: { recordsPerSec: 512, bytesPerSec: 65_536 } },
+    { id: 2, lo: 2 ** 31, hi: 2 ** 32, ...CHILD, createdAtMs: SPLIT_AT_MS, load: { recordsPerSec: 480, bytesPerSec: 61_440 } },
+  ],
+  decisions: [{ atMs: SPLIT_AT_MS, action: "split", outcome: "done", segments: [0], children: [1, 2], reason: REASON }],
+};
+
+const FAMILY = { listeners: ["pico", "durableStreams"], isOtherMethodReserved: true, parameters: { name: STREAM_NAME } } as const;
+
+const route = routeOf(FAMILY);
+
+const describe = route({
+  method: "GET",
+  path: "/_sys/topics/{name}",
+  permission: onStream("head"),
+  summary: "Get a topic's layout",
+  description: "Returns the segments with their key ranges, owners and load, and the latest splits and merges. Any node can respond.",
+  query: QUERY,
+  responses: {
+    200: { description: "The layout", schema: Layout, example: EXAMPLE },
+    400: invalid("parameter state must be active, or absent to list sealed segments too; it is x"),
+    404: NOT_FOUND,
+    410: GONE,
+  },
+  handle: ({ protocol, params, query }) => layoutOf(protocol, params.name, query()),
+});
+
+const reshape = route({
+  method: "POST",
+  path: "/_sys/topics/{name}",
+  permission: onStream("create"),
+  summary: "Split a segment, or merge two",
+  description: "Changes an elastic topic's layout regardless of its load, and responds when that is done. Each key stays in order.",
+  query: { state: QUERY.state },
+  body: {
+    description: "The id of the segment to split, or the ids of two neighbours to merge.",
+    schema: t.Union([Split, Merge], { $id: "TopicReshape" }),
+    example: { split: 0 },
+  },
+  responses: {
+    200: { description: "The new layout", schema: Layout, example: EXAMPLE },
+    400: invalid("segments 1 and 4 of /orders are not neighbours; its active segments are 1, 3, 4, in key order"),
+    404: { ...NOT_FOUND, description: "No such topic or segment" },
+    409: failure(
+      "A segment is already sealed, the topic is closed or at its minimum or maximum number of segments, or the owner skipped the request",
+      "conflict",
+      "segment 0 of /orders is sealed; its active segments are 1, 2, in key order",
+    ),
+    413: JSON_TOO_LARGE,
+  },
+  async handle({ protocol, context, exchange, params: { name }, uncheckedBody }) {
+    const query = readQuery(QUERY, exchange);
+    await context.topics.reshape(name, readReshape(await uncheckedBody()));
+    return layoutOf(protocol, name, query);
+  },
+});
+
+/** Returns the id of the segment to split, or the ids of the two to merge. */
+function readReshape(body: JsonObject): readonly number[] {
+  const fields = Object.keys(body).join();
+  if (fields === "split") return [readValue(Split, body, "the body").split];
+  if (fields === "merge") return readValue(Merge, body, "the body").merge;
+  throw new PicoError("bad_request", 'the body must have exactly one member, as in {"split": 3} or {"merge": [4, 5]}', { what: "body" });
+}
+
+async function layoutOf(
+  { context: { topics }, listener }: TopicProtocol,
+  name: string,
+  { state, imports }: QueryValues<typeof QUERY>,
+): Promise<Document<Static<typeof Layout>>> {
+  const layout = await topics.describe(name, listener, state === "active");
+  return imports ? { ...layout, imports: await topics.importsOf(name, listener) } : layout;
+}
+
+export const LAYOUT_ROUTES: RouteFamily = { ...FAMILY, routes: [describe, reshape] };

@@ -1,0 +1,68 @@
+/** Describes the routes in the table, as one of the stream protocols serves them. */
+
+import type { BodySpec, Failure, ParameterSpec, ResponseSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
+import type { Route, RouteFamily } from "../../../../api/http/routes/framework/route.ts";
+import { ROUTE_FAMILIES } from "../../../../api/http/routes/table.ts";
+import { assert } from "../../../../lib/assert.ts";
+import type { ListenerKind } from "../../../../services/ownership/router.ts";
+import { pathParameter, type StreamOperation } from "./shared.ts";
+
+export interface ProtocolDescription {
+  readonly listener: ListenerKind;
+  readonly basePath: string;
+  readonly tag: string;
+  /** The responses that every route has. */
+  readonly responses: Readonly<Record<number, ResponseSpec>>;
+  describeFailure(failure: Failure): ResponseSpec;
+}
+
+export function routeOperations(protocol: ProtocolDescription): StreamOperation[] {
+  const families = ROUTE_FAMILIES.filter(({ listeners, isInternal }) => listeners.includes(protocol.listener) && isInternal !== true);
+  return families.flatMap((family) => family.routes.map((route) => describeRoute(protocol, family, route)));
+}
+
+function describeRoute(protocol: ProtocolDescription, family: RouteFamily, route: Route): StreamOperation {
+  const { method, summary, description, query, headers = [], body } = route;
+  const parameters: ParameterSpec[] = [];
+  const path = route.path.replace(/\{(\w+)\}/g, (_, name: string) => {
+    const parameter = family.parameters[name];
+    assert(parameter !== undefined, `the family of ${route.path} does not declare the parameter ${name}`);
+    const segments = parameter.documentedAs ?? [name];
+    parameters.push(...segments.map((segment) => pathParameter(segment, parameter)));
+    return `{${segments.join("}/{")}}`;
+  });
+  parameters.push(...Object.entries(query ?? {}).map(([name, spec]) => ({ name, in: "query" as const, ...spec })), ...headers);
+  const responses: Record<string, ResponseSpec> = { ...protocol.responses };
+  for (const [status, response] of Object.entries(route.responses)) {
+    responses[status] = "code" in response ? describeFailure(protocol, family, response) : response;
+  }
+  return {
+    path: protocol.basePath + path,
+    method,
+    spec: {
+      tag: family.tag ?? protocol.tag,
+      summary,
+      description,
+      ...(parameters.length === 0 && query === undefined ? {} : { parameters }),
+      ...(body === undefined ? {} : { body: describeBody(body) }),
+      responses,
+    },
+  };
+}
+
+function describeBody(body: NonNullable<Route["body"]>): BodySpec {
+  if ("contents" in body) return body;
+  const { description, ...content } = body;
+  return { description, isRequired: true, contents: { "application/json": content } };
+}
+
+function describeFailure(protocol: ProtocolDescription, { errors }: RouteFamily, failure: Failure): ResponseSpec {
+  if (errors === undefined) return protocol.describeFailure(failure);
+  const { description, headers } = failure;
+  return {
+    description: description ?? "Invalid request",
+    schema: errors.schema,
+    example: errors.example(failure),
+    ...(headers && { headers }),
+  };
+}

@@ -1,0 +1,27 @@
+/** The headers of streams' settings, for the OpenAPI descriptions of both stream protocols. */
+
+import { Type as t } from "@sinclair/typebox";
+import { type HeaderSpec, header, type ParameterSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
+import { FILE_FORMATS } from "../../../../metadata/commands/file-commands.ts";
+import { HEADER_SETTINGS } from "../../../../wire/stream-settings.ts";
+
+export function filesParameter(prefix: "Pico" | "Stream"): ParameterSpec {
+  return {
+    name: `${prefix}-Files`,
+    in: "header",
+    description:
+      "Exports the records continuously as `parquet` or `jsonl` files, also if the name exists without files. Gets 409 if it has the other format.",
+    // An empty value counts as absent.
+    schema: t.String({ pattern: `^(${FILE_FORMATS.join("|")})?$` }),
+  };
+}
+
+/** The response headers that report a stream's lifetime and settings. */
+export function settingResponseHeaders(prefix: "Pico" | "Stream"): Readonly<Record<string, HeaderSpec>> {
+  const texts = [
+    ["TTL", "Sliding TTL in seconds"],
+    ["Expires-At", "Expiry time in RFC 3339 format"],
+    ...HEADER_SETTINGS.map((setting) => [setting.header.name, setting.header.responseText ?? setting.description]),
+  ];
+  return Object.fromEntries(texts.map(([name, text]) => [`${prefix}-${name}`, header(`${text}, if set`)]));
+}
