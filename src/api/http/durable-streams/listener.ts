@@ -3,9 +3,10 @@
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { WAITERS_MAX } from "../../../lib/limits.ts";
+import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
-import { parseStreamReference, reservedSegmentOf } from "../../../wire/stream-name.ts";
+import { parseStreamName, parseStreamReference, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
 import { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
@@ -14,7 +15,7 @@ import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
-import { authorize, dispatch, dispatchAgain, familyError } from "../routes/dispatch.ts";
+import { authorize, familyError, routingOf, serveRoute } from "../routes/dispatch.ts";
 import { notAConfigRequest } from "../routes/stream-config.ts";
 import { isCommittedRead, markCommitted } from "../server/committed-read.ts";
 import { durableStreamsTailEtag } from "../server/etag.ts";
@@ -22,7 +23,9 @@ import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../serve
 import { createHttpListener, type HttpListener } from "../server/listener.ts";
 import { isNotModified, preconditionOf } from "../server/preconditions.ts";
 import { bodyOfUnknownLength, NO_STORE } from "../server/response.ts";
-import { createTopic } from "../topics/lifecycle.ts";
+import { createWithFiles } from "../topics/files.ts";
+import { createTopic, serveLifecycle } from "../topics/lifecycle.ts";
+import { findTopic, routeAgain, selectSegment, serveSegment } from "../topics/routing.ts";
 import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { appendToDurableStream } from "./append.ts";
 import type { DurableStreamsContext } from "./context.ts";
@@ -39,37 +42,25 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   const context: DurableStreamsContext = { ...base, liveReads };
   const { router, forwarder = null, redirectSigner } = base;
   const routing = { router, forwarder, redirectSigner, listener: "durableStreams", redirect: durableStreamsRedirect } as const;
-  const routed = new OwnerRouting(routing);
 
   const topicProtocol: TopicProtocol = {
     context,
     listener: "durableStreams",
     names: DURABLE_STREAMS_HEADERS,
-    routing: routed,
+    routing: new OwnerRouting(routing),
     tokenRouting: new OwnerRouting({ ...routing, forwarder: base.tokenForwarder ?? forwarder }),
     respond: durableStreamsResponse,
     redirect: durableStreamsRedirect,
     locationOf: (exchange, name) => absoluteLocation(context, exchange, name),
-    checkWrite(exchange) {
-      normalizeWriteHeaders(exchange, DURABLE_STREAMS_HEADERS.closed);
-      rejectMisspelledHeaders(exchange.headers, IGNORED_BY_DURABLE_STREAMS);
-    },
-    serveStream(exchange, name) {
-      const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
-      exchange.gate = base.gate ?? null;
-      const serve = () => (isFork ? dispatchFork(topicProtocol, exchange, name) : serveHere(topicProtocol, exchange, name));
-      return routed.route(exchange, name, serve, isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
-    },
-    append: (exchange, topic) => appendToDurableTopic(topicProtocol, exchange, topic),
-    read: (_, topic) => rejectTopicRead(topic),
   };
 
   const protocol: PipelineProtocol = {
     authorize: (exchange) => authorize(base, "durableStreams", exchange),
-    handle: (exchange) => (exchange.rawPath === "/" ? rejectRoot(exchange) : dispatch(topicProtocol, exchange)),
+    handle: (exchange) => serve(topicProtocol, exchange),
     preflight: durableStreamsOptions,
     errorResponse: (exchange, error) => familyError(topicProtocol, exchange, error) ?? durableStreamsError(exchange, error, base.log),
-    reroute: (exchange, error) => dispatchAgain(topicProtocol, exchange, error),
+    reroute: (exchange, error) =>
+      routeAgain(base, routingOf(topicProtocol, exchange), exchange, error, () => serve(topicProtocol, exchange)),
     forwardHeaders: () => base.forwardHeaders,
   };
   const { clock, observers, startGate, onInvariantBroken } = base;
@@ -86,15 +77,49 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   });
 }
 
+function serve(protocol: TopicProtocol, exchange: Exchange): MaybePromise<Response> {
+  if (exchange.rawPath === "/") return rejectRoot(exchange);
+  const routed = serveRoute(protocol, exchange);
+  if (routed !== null) return routed;
+  const name = absoluteName(exchange, parseStreamName(exchange.rawPath));
+  const topic = findTopic(protocol.context, exchange, name);
+  if (exchange.method !== "PUT" || !exchange.headers[protocol.names.files]) return serveName(protocol, exchange, name, topic);
+  return createWithFiles(protocol, exchange, name, () => serveName(protocol, exchange, name, topic));
+}
+
+function serveName(protocol: TopicProtocol, exchange: Exchange, name: string, topic: TopicEntry | null): MaybePromise<Response> {
+  if (topic === null) return serveStream(protocol, exchange, name);
+  const selector = selectSegment(exchange, topic);
+  if (selector !== null) return serveSegment(protocol, exchange, topic, selector, (segment) => serveStream(protocol, exchange, segment));
+  if (exchange.method === "POST" || exchange.method === "PUT") checkWrite(exchange);
+  if (exchange.method === "POST") return appendToDurableTopic(protocol, exchange, topic);
+  return exchange.method === "GET" ? rejectTopicRead(topic) : serveLifecycle(protocol, exchange, name);
+}
+
+/** Routes and serves a request for a plain stream or one segment. */
+function serveStream(protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+  const { context, routing } = protocol;
+  const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
+  exchange.gate = context.gate ?? null;
+  const serveHere = () => (isFork ? dispatchFork(protocol, exchange, name) : dispatch(protocol, exchange, name));
+  return routing.route(exchange, name, serveHere, isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null);
+}
+
+/** Normalizes and checks the headers of a PUT or POST. */
+function checkWrite(exchange: Exchange): void {
+  normalizeWriteHeaders(exchange, DURABLE_STREAMS_HEADERS.closed);
+  rejectMisspelledHeaders(exchange.headers, IGNORED_BY_DURABLE_STREAMS);
+}
+
 function checkTarget(exchange: Exchange, name: string): void {
   checkReserved(exchange, name);
   if (exchange.topicId === null && exchange.rawQuery !== "") checkStreamSelector(name, queryOf(exchange));
 }
 
-function serveHere(protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+function dispatch(protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
   const { context } = protocol;
   checkTarget(exchange, name);
-  if (exchange.method === "POST" || exchange.method === "PUT") protocol.checkWrite(exchange);
+  if (exchange.method === "POST" || exchange.method === "PUT") checkWrite(exchange);
   switch (exchange.method) {
     case "POST":
       return appendToDurableStream(context, exchange, name);
@@ -123,7 +148,7 @@ async function dispatchCommitted(context: DurableStreamsContext, exchange: Excha
 /** The owner of the source creates a fork. If the fork's name already exists, the owner of that name responds instead. */
 async function dispatchFork(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
   const { context, routing } = protocol;
-  const serve = () => serveHere(protocol, exchange, name);
+  const create = () => dispatch(protocol, exchange, name);
   const sourceName = absoluteName(exchange, parseStreamReference(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? ""));
   if ((await context.topics.lookUp(sourceName)) !== null) {
     throw new PicoError("bad_request", `header Stream-Forked-From names the topic ${sourceName}; only a plain stream can be forked`, {
@@ -131,8 +156,8 @@ async function dispatchFork(protocol: TopicProtocol, exchange: Exchange, name: s
     });
   }
   const route = await context.router.route(sourceName, "durableStreams");
-  if (route.kind === "here" || (await isTaken(context, name))) return serve();
-  return routing.route(exchange, sourceName, serve);
+  if (route.kind === "here" || (await isTaken(context, name))) return create();
+  return routing.route(exchange, sourceName, create);
 }
 
 async function isTaken(context: DurableStreamsContext, name: string): Promise<boolean> {

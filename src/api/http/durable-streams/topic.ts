@@ -25,14 +25,16 @@ export async function appendToDurableTopic(protocol: TopicProtocol, exchange: Ex
   if (mimeType !== null && records.length === 0) throw emptyArray();
   // The official producers pipeline their requests, and drop a batch that is overtaken unless they are told of a gap.
   const write = { records, producer, mimeType, close, isGapless: producer !== null };
-  return writeToTopic(protocol, exchange, topic, write, ([part], head) => {
-    if (part !== undefined) head["Stream-Next-Offset"] = padOffset(part.result.nextOffset);
-    // For a producer, the status distinguishes new data from a duplicate.
-    return durableStreamsResponse(exchange, producer !== null && typeof part?.result.startOffset === "number" ? 200 : 204, null, head);
-  }).catch((error: unknown) => {
+  const written = await writeToTopic(protocol, exchange, topic, write).catch((error: unknown) => {
     if (isPicoError(error, "bad_request") && error.details.expected === "0") return rethrowAsGap(context.clock, error);
     throw error;
   });
+  if (written instanceof Response) return written;
+  const { parts, head } = written;
+  const result = parts[0]?.result;
+  if (result !== undefined) head["Stream-Next-Offset"] = padOffset(result.nextOffset);
+  // For a producer, the status distinguishes new data from a duplicate.
+  return durableStreamsResponse(exchange, producer !== null && typeof result?.startOffset === "number" ? 200 : 204, null, head);
 }
 
 export function rejectTopicRead(topic: TopicEntry): never {

@@ -5,19 +5,22 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
+import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
-import { reservedSegmentOf } from "../../../wire/stream-name.ts";
+import { parseStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import type { PipelineProtocol } from "../pipeline/pipeline.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
-import { authorize, dispatch, dispatchAgain } from "../routes/dispatch.ts";
+import { authorize, routingOf, serveRoute } from "../routes/dispatch.ts";
 import { notAConfigRequest } from "../routes/stream-config.ts";
 import { locateSubscriptionsPath } from "../routes/subscriptions.ts";
 import { isCommittedRead, markCommitted } from "../server/committed-read.ts";
-import { type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
-import { createTopic } from "../topics/lifecycle.ts";
+import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
+import { createWithFiles } from "../topics/files.ts";
+import { createTopic, serveLifecycle } from "../topics/lifecycle.ts";
+import { findTopic, routeAgain, selectSegment, serveSegment } from "../topics/routing.ts";
 import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { appendToPico } from "./append.ts";
 import type { PicoContext } from "./context.ts";
@@ -30,10 +33,12 @@ import { appendToPicoTopic } from "./topic-append.ts";
 import { readPicoTopic } from "./topic-read.ts";
 import { rejectUnsupportedHeaders, rejectUnsupportedPath } from "./unsupported.ts";
 
+type PicoProtocol = TopicProtocol & { readonly context: PicoContext };
+
 /** `context` returns null while the node is not serving. */
 export function picoProtocol(context: () => PicoContext | null, log: ProtocolContext["log"]): PipelineProtocol {
-  let cached: TopicProtocol | null = null;
-  const topicProtocol = (current: PicoContext): TopicProtocol => {
+  let cached: PicoProtocol | null = null;
+  const topicProtocol = (current: PicoContext): PicoProtocol => {
     if (cached?.context !== current) cached = topicProtocolOf(current);
     return cached;
   };
@@ -44,43 +49,64 @@ export function picoProtocol(context: () => PicoContext | null, log: ProtocolCon
   };
   return {
     authorize: (exchange) => authorize(serving(), "pico", exchange),
-    handle(exchange) {
-      const current = serving();
-      return exchange.rawPath === "/" ? handleRoot(current, exchange) : dispatch(topicProtocol(current), exchange);
-    },
+    handle: (exchange) => serve(topicProtocol(serving()), exchange),
     preflight: picoOptions,
     errorResponse: (exchange, error) => picoError(exchange, error, log),
     reroute(exchange, error) {
       const current = context();
-      return current === null ? null : dispatchAgain(topicProtocol(current), exchange, error);
+      if (current === null) return null;
+      const protocol = topicProtocol(current);
+      return routeAgain(current, routingOf(protocol, exchange), exchange, error, () => serve(protocol, exchange));
     },
     forwardHeaders: () => context()?.forwardHeaders,
   };
 }
 
-function topicProtocolOf(context: PicoContext): TopicProtocol {
-  const protocol: TopicProtocol = {
+function topicProtocolOf(context: PicoContext): PicoProtocol {
+  const { routing } = context;
+  return {
     context,
     listener: "pico",
     names: PICO_HEADERS,
-    routing: context.routing,
+    routing,
     respond: picoResponse,
     redirect: picoRedirect,
     locationOf: picoLocation,
-    checkWrite(exchange) {
-      normalizeWriteHeaders(exchange, PICO_HEADERS.closed);
-      rejectMisspelledHeaders(exchange.headers, IGNORED_BY_PICO);
-      if (exchange.method === "PUT") rejectUnsupportedHeaders(exchange.headers, PICO_HEADERS.partitions, PICO_HEADERS.segments);
-    },
-    serveStream(exchange, name) {
-      exchange.gate = context.gate ?? null;
-      const committed = isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null;
-      return context.routing.route(exchange, name, () => serveHere(context, protocol, exchange, name), committed);
-    },
-    append: (exchange, topic) => appendToPicoTopic(protocol, exchange, topic),
-    read: (exchange, topic) => readPicoTopic(context, exchange, topic),
   };
-  return protocol;
+}
+
+function serve(protocol: PicoProtocol, exchange: Exchange): MaybePromise<Response> {
+  if (exchange.rawPath === "/") return handleRoot(protocol.context, exchange);
+  const routed = serveRoute(protocol, exchange);
+  if (routed !== null) return routed;
+  const name = absoluteName(exchange, parseStreamName(exchange.rawPath));
+  const topic = findTopic(protocol.context, exchange, name);
+  if (exchange.method !== "PUT" || !exchange.headers[protocol.names.files]) return serveName(protocol, exchange, name, topic);
+  return createWithFiles(protocol, exchange, name, () => serveName(protocol, exchange, name, topic));
+}
+
+function serveName(protocol: PicoProtocol, exchange: Exchange, name: string, topic: TopicEntry | null): MaybePromise<Response> {
+  if (topic === null) return serveStream(protocol, exchange, name);
+  const selector = selectSegment(exchange, topic);
+  if (selector !== null) return serveSegment(protocol, exchange, topic, selector, (segment) => serveStream(protocol, exchange, segment));
+  if (exchange.method === "POST" || exchange.method === "PUT") checkWrite(exchange);
+  if (exchange.method === "POST") return appendToPicoTopic(protocol, exchange, topic);
+  return exchange.method === "GET" ? readPicoTopic(protocol.context, exchange, topic) : serveLifecycle(protocol, exchange, name);
+}
+
+/** Routes and serves a request for a plain stream or one segment. */
+function serveStream(protocol: PicoProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+  const { context } = protocol;
+  exchange.gate = context.gate ?? null;
+  const committed = isCommittedRead(exchange) ? () => dispatchCommitted(context, exchange, name) : null;
+  return context.routing.route(exchange, name, () => dispatch(context, protocol, exchange, name), committed);
+}
+
+/** Normalizes and checks the headers of a PUT or POST. */
+function checkWrite(exchange: Exchange): void {
+  normalizeWriteHeaders(exchange, PICO_HEADERS.closed);
+  rejectMisspelledHeaders(exchange.headers, IGNORED_BY_PICO);
+  if (exchange.method === "PUT") rejectUnsupportedHeaders(exchange.headers, PICO_HEADERS.partitions, PICO_HEADERS.segments);
 }
 
 function checkTarget(exchange: Exchange, name: string): void {
@@ -89,9 +115,9 @@ function checkTarget(exchange: Exchange, name: string): void {
   if (exchange.topicId === null && exchange.rawQuery !== "") checkStreamSelector(name, queryOf(exchange));
 }
 
-function serveHere(context: PicoContext, protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+function dispatch(context: PicoContext, protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
   checkTarget(exchange, name);
-  if (exchange.method === "POST" || exchange.method === "PUT") protocol.checkWrite(exchange);
+  if (exchange.method === "POST" || exchange.method === "PUT") checkWrite(exchange);
   switch (exchange.method) {
     case "POST":
       return appendToPico(context, exchange, name);

@@ -39,19 +39,20 @@ export async function appendToPicoTopic(protocol: TopicProtocol, exchange: Excha
     });
   }
   const checked = hasTickets(records) ? await checkTickets(protocol.context, exchange, records) : { records };
-  return writeToTopic(protocol, exchange, topic, { ...checked, producer, mimeType: null, close }, (parts, head) => {
-    if (parts.length > 1) {
-      head["content-type"] = "application/json";
-      return picoResponse(exchange, 200, JSON.stringify(parts.map((part) => describePart(part, topic))), head);
-    }
-    const result = parts[0]?.result;
-    if (result !== undefined) head["Pico-Next-Seq"] = String(result.nextOffset);
-    if (result !== undefined && result.startOffset !== null) {
-      head["Pico-Start-Seq"] = String(result.startOffset);
-      head["Pico-Timestamp"] = String(result.timestampMs);
-    }
-    return picoResponse(exchange, 200, null, head);
-  });
+  const written = await writeToTopic(protocol, exchange, topic, { ...checked, producer, mimeType: null, close });
+  if (written instanceof Response) return written;
+  const { parts, head } = written;
+  if (parts.length > 1) {
+    head["content-type"] = "application/json";
+    return picoResponse(exchange, 200, JSON.stringify(parts.map((part) => describePart(part, topic))), head);
+  }
+  const result = parts[0]?.result;
+  if (result !== undefined) head["Pico-Next-Seq"] = String(result.nextOffset);
+  if (result !== undefined && result.startOffset !== null) {
+    head["Pico-Start-Seq"] = String(result.startOffset);
+    head["Pico-Timestamp"] = String(result.timestampMs);
+  }
+  return picoResponse(exchange, 200, null, head);
 }
 
 function checkHeaders(headers: HeaderRecord, topic: TopicEntry): void {

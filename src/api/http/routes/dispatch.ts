@@ -1,4 +1,4 @@
-/** Takes a request of either protocol to its route in the table, or else to its stream or topic. */
+/** Authorizes a request of either protocol, and serves it if the table has a route for it. */
 import { Type as t } from "@sinclair/typebox";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../../lib/errors.ts";
@@ -11,10 +11,8 @@ import { audienceOf } from "../access/request-authenticator.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import type { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { type Exchange, methodNotAllowed, type ResponseHeaders } from "../server/exchange.ts";
-import { routeAgain, routeRequest } from "../topics/routing.ts";
 import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { Call, jsonResponse } from "./framework/call.ts";
-import type { RouteFamily } from "./framework/route.ts";
 import { allowedMethods, findRoute, type RouteMatch } from "./table.ts";
 
 const NO_PARAMETERS: RawParameters = {};
@@ -22,7 +20,7 @@ const NO_BODY = { schema: t.Object({}), example: {} };
 
 /**
  * Throws or rejects unless the request is allowed, and stores its grant in the exchange. Returns null if it did not have to wait.
- * It runs before `dispatch`, and so before the body is read.
+ * It runs before the request is routed and before its body is read.
  */
 export function authorize(context: ProtocolContext, listener: ListenerKind, exchange: Exchange): Promise<void> | null {
   if (context.access === undefined) return null;
@@ -41,15 +39,13 @@ function admit(exchange: Exchange, grant: Grant, check: Check, parameters: RawPa
   exchange.grant = grant;
 }
 
-/** Serves any request other than one for `/`. */
-export function dispatch(protocol: TopicProtocol, exchange: Exchange): MaybePromise<Response> {
+/** Returns null if the request is to be treated as one for a stream. */
+export function serveRoute(protocol: TopicProtocol, exchange: Exchange): MaybePromise<Response> | null {
   const match = findRoute(protocol.listener, exchange, protocol.context);
-  return match === null || match.route?.when?.(exchange) === false
-    ? routeRequest(protocol, exchange)
-    : serveRoute(protocol, exchange, match);
+  return match === null || match.route?.when?.(exchange) === false ? null : serveMatch(protocol, exchange, match);
 }
 
-function serveRoute(
+function serveMatch(
   protocol: TopicProtocol,
   exchange: Exchange,
   { family, routes, route, parameters }: RouteMatch,
@@ -71,17 +67,14 @@ function serveRoute(
   };
   if (route.owner === undefined) return serve();
   exchange.gate = protocol.context.gate ?? null;
-  return routingOf(protocol, exchange, family).route(exchange, route.owner(call), serve);
+  return routingOf(protocol, exchange).route(exchange, route.owner(call), serve);
 }
 
-function routingOf({ routing, tokenRouting }: TopicProtocol, { headers }: Exchange, family: RouteFamily | undefined): OwnerRouting {
-  return family?.forwardsTokens === true && headers.authorization !== undefined ? (tokenRouting ?? routing) : routing;
-}
-
-/** Returns the response of another attempt after `error`, or null if the error stands. The result rejects if that fails too. */
-export function dispatchAgain(protocol: TopicProtocol, exchange: Exchange, error: unknown): Promise<Response> | null {
-  const routing = routingOf(protocol, exchange, findRoute(protocol.listener, exchange, protocol.context)?.family);
-  return routeAgain(protocol.context, routing, exchange, error, () => dispatch(protocol, exchange));
+/** Returns how the request is taken to an owner on another node. */
+export function routingOf({ context, listener, routing, tokenRouting = routing }: TopicProtocol, exchange: Exchange): OwnerRouting {
+  const isForwarded =
+    exchange.headers.authorization !== undefined && findRoute(listener, exchange, context)?.family.forwardsTokens === true;
+  return isForwarded ? tokenRouting : routing;
 }
 
 /** Returns null unless the request's family has an error format of its own. Errors that become a 500 are logged. */

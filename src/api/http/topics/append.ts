@@ -14,16 +14,19 @@ export interface TopicWrite extends Pick<TopicAppendRequest, "records" | "produc
   readonly close: boolean;
 }
 
-/** Builds the response from the stored parts, and from the headers that both protocols send. */
-type Respond = (parts: readonly StoredPart[], head: ResponseHeaders, topic: TopicEntry) => Response;
+export interface WrittenParts {
+  readonly parts: readonly StoredPart[];
+  /** The response headers that both protocols send. */
+  readonly head: ResponseHeaders;
+}
 
+/** Resolves with a redirect instead if the client should send the records to another node. */
 export async function writeToTopic(
   protocol: TopicProtocol,
   exchange: Exchange,
   before: TopicEntry,
   write: TopicWrite,
-  respond: Respond,
-): Promise<Response> {
+): Promise<WrittenParts | Response> {
   const { context, names, listener, routing } = protocol;
   const { records, producer, mimeType, close, payloads, isGapless = false } = write;
   const { name } = before;
@@ -45,7 +48,7 @@ export async function writeToTopic(
     head[spelled(names.producerEpoch)] = String(producer.producerEpoch);
     head[spelled(names.producerSeq)] = String(parts[0]?.result.producerSeq ?? producer.seq);
   }
-  return respond(parts, head, topic);
+  return { parts, head };
 }
 
 /** Once records are stored, no error may suggest that the request did nothing. */

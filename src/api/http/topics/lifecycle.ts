@@ -10,10 +10,19 @@ import { STREAM_SETTINGS } from "../../../wire/stream-settings.ts";
 import { readShape } from "../../../wire/topic-headers.ts";
 import { addSettingHeaders, readSettingHeaders } from "../pipeline/setting-headers.ts";
 import type { Exchange, HeaderRecord, ResponseHeaders } from "../server/exchange.ts";
+import { methodNotAllowed } from "../server/exchange.ts";
 import { bodyOfUnknownLength, NO_STORE } from "../server/response.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
 const createHeaders = compileFields("header", Type.Object({ "content-type": ContentTypeField }));
+
+/** Serves any request for a whole topic that is neither an append nor a read. */
+export function serveLifecycle(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+  if (exchange.method === "PUT") return createTopic(protocol, exchange, name);
+  if (exchange.method === "HEAD") return headOfTopic(protocol, exchange, name);
+  if (exchange.method === "DELETE") return deleteTopic(protocol, exchange, name);
+  throw methodNotAllowed(exchange);
+}
 
 /** Also responds to a PUT for a plain stream if the name belongs to a topic. */
 export async function createTopic(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
@@ -46,11 +55,11 @@ function rejectStreamFeatures({ names }: TopicProtocol, headers: HeaderRecord, b
   if (body.length > 0) throw new PicoError("bad_request", "a topic is created empty; send its records with POST", { what: "body" });
 }
 
-export async function headOfTopic(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+async function headOfTopic(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
   return protocol.respond(exchange, 200, bodyOfUnknownLength(), topicHeaders(protocol, await protocol.context.topics.head(name)));
 }
 
-export async function deleteTopic(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+async function deleteTopic(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
   checkWriteConditions(exchange.headers);
   await protocol.context.topics.delete(name);
   return protocol.respond(exchange, 204, null, { "cache-control": NO_STORE });

@@ -12,15 +12,12 @@ import { segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entr
 import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { titleCase } from "../../../wire/schema-check.ts";
-import { parseStreamName } from "../../../wire/stream-name.ts";
 import { readSelector, type SegmentSelector } from "../../../wire/topic-headers.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import type { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { ownedElsewhere } from "../pipeline/owner-routing.ts";
 import { isCommittedRead } from "../server/committed-read.ts";
-import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
-import { createWithFiles } from "./files.ts";
-import { createTopic, deleteTopic, headOfTopic } from "./lifecycle.ts";
+import { type Exchange, queryOf } from "../server/exchange.ts";
 import type { TopicProtocol } from "./topic-protocol.ts";
 
 /** Returns the topic that has this name, if there is one, and notes the decision for `routeAgain`. */
@@ -31,18 +28,6 @@ export function findTopic({ topics }: ProtocolContext, exchange: Exchange, name:
   // A topic's owners do their own ownership checks.
   exchange.gate = null;
   return topic;
-}
-
-/** Serves a request whose path is the name of a stream or topic. */
-export function routeRequest(protocol: TopicProtocol, exchange: Exchange): MaybePromise<Response> {
-  const name = absoluteName(exchange, parseStreamName(exchange.rawPath));
-  const topic = findTopic(protocol.context, exchange, name);
-  if (exchange.method !== "PUT" || !exchange.headers[protocol.names.files]) return serveName(protocol, exchange, name, topic);
-  return createWithFiles(protocol, exchange, name, () => serveName(protocol, exchange, name, topic));
-}
-
-function serveName(protocol: TopicProtocol, exchange: Exchange, name: string, topic: TopicEntry | null): MaybePromise<Response> {
-  return topic === null ? protocol.serveStream(exchange, name) : serveTopic(protocol, exchange, topic);
 }
 
 /** Returns the response of another attempt after `error`, or null if the error stands. The result rejects if that fails too. */
@@ -69,32 +54,25 @@ export function routeAgain(
   });
 }
 
-function serveTopic(protocol: TopicProtocol, exchange: Exchange, topic: TopicEntry): MaybePromise<Response> {
+/** Returns null if the request is for the whole topic. */
+export function selectSegment(exchange: Exchange, topic: TopicEntry): SegmentSelector | null {
   const selector = readSelector(queryOf(exchange));
-  if (selector !== null) return serveSegment(protocol, exchange, topic, selector);
-  if (isCommittedRead(exchange)) throw needsSegment(topic, "a committed read");
-  if (exchange.method === "POST" || exchange.method === "PUT") protocol.checkWrite(exchange);
-  switch (exchange.method) {
-    case "POST":
-      return protocol.append(exchange, topic);
-    case "GET":
-      return protocol.read(exchange, topic);
-    case "HEAD":
-      return headOfTopic(protocol, exchange, topic.name);
-    case "PUT":
-      return createTopic(protocol, exchange, topic.name);
-    case "DELETE":
-      return deleteTopic(protocol, exchange, topic.name);
-    default:
-      throw methodNotAllowed(exchange);
-  }
+  if (selector === null && isCommittedRead(exchange)) throw needsSegment(topic, "a committed read");
+  return selector;
 }
 
-async function serveSegment(protocol: TopicProtocol, exchange: Exchange, topic: TopicEntry, selector: SegmentSelector): Promise<Response> {
+/** A segment is served like a plain stream, by `serveStream`. */
+export async function serveSegment(
+  protocol: TopicProtocol,
+  exchange: Exchange,
+  topic: TopicEntry,
+  selector: SegmentSelector,
+  serveStream: (name: string) => MaybePromise<Response>,
+): Promise<Response> {
   const { context, names } = protocol;
   checkSegmentRequest(protocol, exchange, topic, selector);
   const { name } = await context.topics.segment(topic.name, selector.id);
-  const response = await protocol.serveStream(exchange, name);
+  const response = await serveStream(name);
   if (response.status >= 300 && response.status !== 304) return response;
   const { headers } = response;
   headers.set(titleCase(names[segmentNoun(topic)]), String(selector.id));

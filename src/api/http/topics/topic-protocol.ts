@@ -1,7 +1,3 @@
-/** What each protocol contributes to the handling of topics. */
-
-import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
-import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { ListenerKind } from "../../../services/ownership/router.ts";
 import type { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../../wire/header-names.ts";
 import type { LiveReads } from "../live/live-reads.ts";
@@ -22,10 +18,4 @@ export interface TopicProtocol {
   redirect(exchange: Exchange, location: string): Response;
   /** The `Location` of a new topic. */
   locationOf(exchange: Exchange, name: string): string;
-  /** Normalizes and checks the headers of a PUT or POST. */
-  checkWrite(exchange: Exchange): void;
-  /** Routes and serves a request for a plain stream or one segment. */
-  serveStream(exchange: Exchange, name: string): MaybePromise<Response>;
-  append(exchange: Exchange, topic: TopicEntry): Promise<Response>;
-  read(exchange: Exchange, topic: TopicEntry): MaybePromise<Response>;
 }
