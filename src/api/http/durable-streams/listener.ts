@@ -10,10 +10,12 @@ import { parseStreamName, parseStreamReference, reservedSegmentOf } from "../../
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
 import { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
+import { createWithFiles } from "../pipeline/create-with-files.ts";
 import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import { originPolicyOf } from "../pipeline/origin-check.ts";
 import { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { Pipeline, type PipelineProtocol } from "../pipeline/pipeline.ts";
+import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
 import { authorize, familyError, routingOf, serveRoute } from "../routes/dispatch.ts";
 import { notAConfigRequest } from "../routes/stream-config.ts";
@@ -23,10 +25,8 @@ import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../serve
 import { createHttpListener, type HttpListener } from "../server/listener.ts";
 import { isNotModified, preconditionOf } from "../server/preconditions.ts";
 import { bodyOfUnknownLength, NO_STORE } from "../server/response.ts";
-import { createWithFiles } from "../topics/files.ts";
 import { createTopic, serveLifecycle } from "../topics/lifecycle.ts";
 import { findTopic, routeAgain, selectSegment, serveSegment } from "../topics/routing.ts";
-import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { appendToDurableStream } from "./append.ts";
 import type { DurableStreamsContext } from "./context.ts";
 import { absoluteLocation, createDurableStream } from "./create.ts";
@@ -43,7 +43,7 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   const { router, forwarder = null, redirectSigner } = base;
   const routing = { router, forwarder, redirectSigner, listener: "durableStreams", redirect: durableStreamsRedirect } as const;
 
-  const topicProtocol: TopicProtocol = {
+  const streamProtocol: StreamProtocol = {
     context,
     listener: "durableStreams",
     names: DURABLE_STREAMS_HEADERS,
@@ -56,11 +56,11 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
 
   const protocol: PipelineProtocol = {
     authorize: (exchange) => authorize(base, "durableStreams", exchange),
-    handle: (exchange) => serve(topicProtocol, exchange),
+    handle: (exchange) => serve(streamProtocol, exchange),
     preflight: durableStreamsOptions,
-    errorResponse: (exchange, error) => familyError(topicProtocol, exchange, error) ?? durableStreamsError(exchange, error, base.log),
+    errorResponse: (exchange, error) => familyError(streamProtocol, exchange, error) ?? durableStreamsError(exchange, error, base.log),
     reroute: (exchange, error) =>
-      routeAgain(base, routingOf(topicProtocol, exchange), exchange, error, () => serve(topicProtocol, exchange)),
+      routeAgain(base, routingOf(streamProtocol, exchange), exchange, error, () => serve(streamProtocol, exchange)),
     forwardHeaders: () => base.forwardHeaders,
   };
   const { clock, observers, startGate, onInvariantBroken } = base;
@@ -77,7 +77,7 @@ export function createDurableStreamsListener(base: ProtocolContext): HttpListene
   });
 }
 
-function serve(protocol: TopicProtocol, exchange: Exchange): MaybePromise<Response> {
+function serve(protocol: StreamProtocol, exchange: Exchange): MaybePromise<Response> {
   if (exchange.rawPath === "/") return rejectRoot(exchange);
   const routed = serveRoute(protocol, exchange);
   if (routed !== null) return routed;
@@ -87,7 +87,7 @@ function serve(protocol: TopicProtocol, exchange: Exchange): MaybePromise<Respon
   return createWithFiles(protocol, exchange, name, () => serveName(protocol, exchange, name, topic));
 }
 
-function serveName(protocol: TopicProtocol, exchange: Exchange, name: string, topic: TopicEntry | null): MaybePromise<Response> {
+function serveName(protocol: StreamProtocol, exchange: Exchange, name: string, topic: TopicEntry | null): MaybePromise<Response> {
   if (topic === null) return serveStream(protocol, exchange, name);
   const selector = selectSegment(exchange, topic);
   if (selector !== null) return serveSegment(protocol, exchange, topic, selector, (segment) => serveStream(protocol, exchange, segment));
@@ -97,7 +97,7 @@ function serveName(protocol: TopicProtocol, exchange: Exchange, name: string, to
 }
 
 /** Routes and serves a request for a plain stream or one segment. */
-function serveStream(protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+function serveStream(protocol: StreamProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
   const { context, routing } = protocol;
   const isFork = exchange.method === "PUT" && exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] !== undefined;
   exchange.gate = context.gate ?? null;
@@ -116,7 +116,7 @@ function checkTarget(exchange: Exchange, name: string): void {
   if (exchange.topicId === null && exchange.rawQuery !== "") checkStreamSelector(name, queryOf(exchange));
 }
 
-function dispatch(protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+function dispatch(protocol: StreamProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
   const { context } = protocol;
   checkTarget(exchange, name);
   if (exchange.method === "POST" || exchange.method === "PUT") checkWrite(exchange);
@@ -146,7 +146,7 @@ async function dispatchCommitted(context: DurableStreamsContext, exchange: Excha
 }
 
 /** The owner of the source creates a fork. If the fork's name already exists, the owner of that name responds instead. */
-async function dispatchFork(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+async function dispatchFork(protocol: StreamProtocol, exchange: Exchange, name: string): Promise<Response> {
   const { context, routing } = protocol;
   const create = () => dispatch(protocol, exchange, name);
   const sourceName = absoluteName(exchange, parseStreamReference(exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom] ?? ""));

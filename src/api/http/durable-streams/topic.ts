@@ -3,15 +3,15 @@ import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
 import { checkFields } from "../../../wire/schema-check.ts";
+import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { padOffset } from "../server/etag.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { writeToTopic } from "../topics/append.ts";
-import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { emptyArray, readAppendRequest, recordsOf, rethrowAsGap } from "./append.ts";
 import { durableStreamsResponse } from "./responses.ts";
 import { durableStreamsAppendHeaders } from "./schemas.ts";
 
-export async function appendToDurableTopic(protocol: TopicProtocol, exchange: Exchange, topic: TopicEntry): Promise<Response> {
+export async function appendToDurableTopic(protocol: StreamProtocol, exchange: Exchange, topic: TopicEntry): Promise<Response> {
   const { context } = protocol;
   const body = await context.bodies.read(exchange);
   checkFields(durableStreamsAppendHeaders, exchange.headers);

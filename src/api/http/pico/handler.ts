@@ -10,18 +10,18 @@ import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { parseStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
+import { createWithFiles } from "../pipeline/create-with-files.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
 import type { PipelineProtocol } from "../pipeline/pipeline.ts";
+import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
 import { authorize, routingOf, serveRoute } from "../routes/dispatch.ts";
 import { notAConfigRequest } from "../routes/stream-config.ts";
 import { locateSubscriptionsPath } from "../routes/subscriptions.ts";
 import { isCommittedRead, markCommitted } from "../server/committed-read.ts";
 import { absoluteName, type Exchange, methodNotAllowed, queryOf } from "../server/exchange.ts";
-import { createWithFiles } from "../topics/files.ts";
 import { createTopic, serveLifecycle } from "../topics/lifecycle.ts";
 import { findTopic, routeAgain, selectSegment, serveSegment } from "../topics/routing.ts";
-import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { appendToPico } from "./append.ts";
 import type { PicoContext } from "./context.ts";
 import { createInPico, picoLocation } from "./create.ts";
@@ -33,13 +33,13 @@ import { appendToPicoTopic } from "./topic-append.ts";
 import { readPicoTopic } from "./topic-read.ts";
 import { rejectUnsupportedHeaders, rejectUnsupportedPath } from "./unsupported.ts";
 
-type PicoProtocol = TopicProtocol & { readonly context: PicoContext };
+type PicoProtocol = StreamProtocol & { readonly context: PicoContext };
 
 /** `context` returns null while the node is not serving. */
 export function picoProtocol(context: () => PicoContext | null, log: ProtocolContext["log"]): PipelineProtocol {
   let cached: PicoProtocol | null = null;
-  const topicProtocol = (current: PicoContext): PicoProtocol => {
-    if (cached?.context !== current) cached = topicProtocolOf(current);
+  const streamProtocol = (current: PicoContext): PicoProtocol => {
+    if (cached?.context !== current) cached = streamProtocolOf(current);
     return cached;
   };
   const serving = (): PicoContext => {
@@ -49,20 +49,20 @@ export function picoProtocol(context: () => PicoContext | null, log: ProtocolCon
   };
   return {
     authorize: (exchange) => authorize(serving(), "pico", exchange),
-    handle: (exchange) => serve(topicProtocol(serving()), exchange),
+    handle: (exchange) => serve(streamProtocol(serving()), exchange),
     preflight: picoOptions,
     errorResponse: (exchange, error) => picoError(exchange, error, log),
     reroute(exchange, error) {
       const current = context();
       if (current === null) return null;
-      const protocol = topicProtocol(current);
+      const protocol = streamProtocol(current);
       return routeAgain(current, routingOf(protocol, exchange), exchange, error, () => serve(protocol, exchange));
     },
     forwardHeaders: () => context()?.forwardHeaders,
   };
 }
 
-function topicProtocolOf(context: PicoContext): PicoProtocol {
+function streamProtocolOf(context: PicoContext): PicoProtocol {
   const { routing } = context;
   return {
     context,
@@ -115,7 +115,7 @@ function checkTarget(exchange: Exchange, name: string): void {
   if (exchange.topicId === null && exchange.rawQuery !== "") checkStreamSelector(name, queryOf(exchange));
 }
 
-function dispatch(context: PicoContext, protocol: TopicProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
+function dispatch(context: PicoContext, protocol: StreamProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
   checkTarget(exchange, name);
   if (exchange.method === "POST" || exchange.method === "PUT") checkWrite(exchange);
   switch (exchange.method) {

@@ -8,11 +8,11 @@ import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../../../wire/header-names.ts";
 import { U64_MAX } from "../../../wire/integers.ts";
 import { checkFields } from "../../../wire/schema-check.ts";
+import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import type { Exchange, HeaderRecord } from "../server/exchange.ts";
 import { readProducer } from "../server/header-values.ts";
 import { writeToTopic } from "../topics/append.ts";
 import { needsSegment } from "../topics/routing.ts";
-import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { decodePicoBody } from "./append.ts";
 import { checkTickets, hasTickets } from "./payload-records.ts";
 import { picoResponse } from "./responses.ts";
@@ -21,7 +21,7 @@ import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.
 
 const BATCH_TYPES: readonly string[] = [PICO_JSON_BATCH_TYPE, PICO_BINARY_BATCH_TYPE];
 
-export async function appendToPicoTopic(protocol: TopicProtocol, exchange: Exchange, topic: TopicEntry): Promise<Response> {
+export async function appendToPicoTopic(protocol: StreamProtocol, exchange: Exchange, topic: TopicEntry): Promise<Response> {
   const { bodies, work } = protocol.context;
   const { headers } = exchange;
   const body = await bodies.read(exchange);

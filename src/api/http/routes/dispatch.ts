@@ -10,8 +10,8 @@ import { type Check, type RawParameters, streamPathCheck, UNLISTED } from "../ac
 import { audienceOf } from "../access/request-authenticator.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import type { OwnerRouting } from "../pipeline/owner-routing.ts";
+import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { type Exchange, methodNotAllowed, type ResponseHeaders } from "../server/exchange.ts";
-import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { Call, jsonResponse } from "./framework/call.ts";
 import { allowedMethods, findRoute, type RouteMatch } from "./table.ts";
 
@@ -40,13 +40,13 @@ function admit(exchange: Exchange, grant: Grant, check: Check, parameters: RawPa
 }
 
 /** Returns null if the request is to be treated as one for a stream. */
-export function serveRoute(protocol: TopicProtocol, exchange: Exchange): MaybePromise<Response> | null {
+export function serveRoute(protocol: StreamProtocol, exchange: Exchange): MaybePromise<Response> | null {
   const match = findRoute(protocol.listener, exchange, protocol.context);
   return match === null || match.route?.when?.(exchange) === false ? null : serveMatch(protocol, exchange, match);
 }
 
 function serveMatch(
-  protocol: TopicProtocol,
+  protocol: StreamProtocol,
   exchange: Exchange,
   { family, routes, route, parameters }: RouteMatch,
 ): MaybePromise<Response> {
@@ -71,14 +71,14 @@ function serveMatch(
 }
 
 /** Returns how the request is taken to an owner on another node. */
-export function routingOf({ context, listener, routing, tokenRouting = routing }: TopicProtocol, exchange: Exchange): OwnerRouting {
+export function routingOf({ context, listener, routing, tokenRouting = routing }: StreamProtocol, exchange: Exchange): OwnerRouting {
   const isForwarded =
     exchange.headers.authorization !== undefined && findRoute(listener, exchange, context)?.family.forwardsTokens === true;
   return isForwarded ? tokenRouting : routing;
 }
 
 /** Returns null unless the request's family has an error format of its own. Errors that become a 500 are logged. */
-export function familyError(protocol: TopicProtocol, exchange: Exchange, error: unknown): Response | null {
+export function familyError(protocol: StreamProtocol, exchange: Exchange, error: unknown): Response | null {
   const format = findRoute(protocol.listener, exchange, protocol.context)?.family.errors;
   if (format === undefined) return null;
   const { status, document } = format.render(error);

@@ -1,10 +1,9 @@
 /** The route for messages from other nodes. */
-
 import { KIB } from "../../../lib/limits.ts";
+import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { PEER_PATH } from "../proxy/peer-client.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { bodyOf, NO_STORE } from "../server/response.ts";
-import type { TopicProtocol } from "../topics/topic-protocol.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 
 /** What a message may add to the size of the client's request that it carries: a hash per record, and a header per segment. */
@@ -33,7 +32,7 @@ const peer = routeOf(FAMILY)({
 export const PEER_ROUTES: RouteFamily = { ...FAMILY, routes: [peer] };
 
 /** The message may be a wait, which a stop must end. Bodies and waits count against the usual limits. */
-async function servePeer({ context }: TopicProtocol, exchange: Exchange): Promise<Response> {
+async function servePeer({ context }: StreamProtocol, exchange: Exchange): Promise<Response> {
   const message = await context.bodies.read(exchange, PEER_OVERHEAD_BYTES);
   const ended = new AbortController();
   const end = () => ended.abort();

@@ -7,7 +7,7 @@ import type { JsonObject } from "../../../wire/json-object.ts";
 import { Count, NodeId, Nullable, OneOf, Rate, Timestamp } from "../../../wire/schemas/parts.ts";
 import { Expecting, readValue } from "../../../wire/schemas/read-value.ts";
 import { onStream } from "../access/permissions.ts";
-import type { TopicProtocol } from "../topics/topic-protocol.ts";
+import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { failure, GONE, invalid, JSON_TOO_LARGE, NOT_FOUND } from "./framework/operation-spec.ts";
 import { type QueryValues, readQuery, STREAM_NAME } from "./framework/parameters.ts";
 import { type Document, type RouteFamily, routeOf } from "./framework/route.ts";
@@ -181,7 +181,7 @@ function readReshape(body: JsonObject): readonly number[] {
 }
 
 async function layoutOf(
-  { context: { topics }, listener }: TopicProtocol,
+  { context: { topics }, listener }: StreamProtocol,
   name: string,
   { state, imports }: QueryValues<typeof QUERY>,
 ): Promise<Document<Static<typeof Layout>>> {

@@ -4,10 +4,10 @@ import { segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entr
 import type { StoredPart, TopicAppendRequest } from "../../../services/topics/topic-service.ts";
 import { titleCase } from "../../../wire/schema-check.ts";
 import { readPartitionCount } from "../../../wire/topic-headers.ts";
+import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { NO_STORE } from "../server/response.ts";
 import { checkWriteConditions } from "./lifecycle.ts";
-import type { TopicProtocol } from "./topic-protocol.ts";
 
 export interface TopicWrite extends Pick<TopicAppendRequest, "records" | "producer" | "mimeType" | "isGapless" | "payloads"> {
   /** Closes the topic after the records, of which there may then be none. */
@@ -22,7 +22,7 @@ export interface WrittenParts {
 
 /** Resolves with a redirect instead if the client should send the records to another node. */
 export async function writeToTopic(
-  protocol: TopicProtocol,
+  protocol: StreamProtocol,
   exchange: Exchange,
   before: TopicEntry,
   write: TopicWrite,
@@ -52,7 +52,7 @@ export async function writeToTopic(
 }
 
 /** Once records are stored, no error may suggest that the request did nothing. */
-async function closeAfter({ context }: TopicProtocol, name: string, parts: readonly StoredPart[]): Promise<TopicEntry> {
+async function closeAfter({ context }: StreamProtocol, name: string, parts: readonly StoredPart[]): Promise<TopicEntry> {
   try {
     return await context.topics.close(name);
   } catch (error) {

@@ -9,15 +9,15 @@ import { checkFields, compileFields, titleCase } from "../../../wire/schema-chec
 import { STREAM_SETTINGS } from "../../../wire/stream-settings.ts";
 import { readShape } from "../../../wire/topic-headers.ts";
 import { addSettingHeaders, readSettingHeaders } from "../pipeline/setting-headers.ts";
+import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import type { Exchange, HeaderRecord, ResponseHeaders } from "../server/exchange.ts";
 import { methodNotAllowed } from "../server/exchange.ts";
 import { bodyOfUnknownLength, NO_STORE } from "../server/response.ts";
-import type { TopicProtocol } from "./topic-protocol.ts";
 
 const createHeaders = compileFields("header", Type.Object({ "content-type": ContentTypeField }));
 
 /** Serves any request for a whole topic that is neither an append nor a read. */
-export function serveLifecycle(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+export function serveLifecycle(protocol: StreamProtocol, exchange: Exchange, name: string): Promise<Response> {
   if (exchange.method === "PUT") return createTopic(protocol, exchange, name);
   if (exchange.method === "HEAD") return headOfTopic(protocol, exchange, name);
   if (exchange.method === "DELETE") return deleteTopic(protocol, exchange, name);
@@ -25,7 +25,7 @@ export function serveLifecycle(protocol: TopicProtocol, exchange: Exchange, name
 }
 
 /** Also responds to a PUT for a plain stream if the name belongs to a topic. */
-export async function createTopic(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+export async function createTopic(protocol: StreamProtocol, exchange: Exchange, name: string): Promise<Response> {
   const { context, names } = protocol;
   const { headers } = exchange;
   const body = await context.bodies.read(exchange);
@@ -43,7 +43,7 @@ export async function createTopic(protocol: TopicProtocol, exchange: Exchange, n
   return protocol.respond(exchange, isNew ? 201 : 200, null, head);
 }
 
-function rejectStreamFeatures({ names }: TopicProtocol, headers: HeaderRecord, body: Uint8Array): void {
+function rejectStreamFeatures({ names }: StreamProtocol, headers: HeaderRecord, body: Uint8Array): void {
   const reject = (header: string, remedy: string) =>
     new PicoError("bad_request", `header ${titleCase(header)} does not apply to a topic; ${remedy}`, { what: header });
   for (const header of [names.ttl, names.expiresAt]) {
@@ -55,17 +55,17 @@ function rejectStreamFeatures({ names }: TopicProtocol, headers: HeaderRecord, b
   if (body.length > 0) throw new PicoError("bad_request", "a topic is created empty; send its records with POST", { what: "body" });
 }
 
-async function headOfTopic(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+async function headOfTopic(protocol: StreamProtocol, exchange: Exchange, name: string): Promise<Response> {
   return protocol.respond(exchange, 200, bodyOfUnknownLength(), topicHeaders(protocol, await protocol.context.topics.head(name)));
 }
 
-async function deleteTopic(protocol: TopicProtocol, exchange: Exchange, name: string): Promise<Response> {
+async function deleteTopic(protocol: StreamProtocol, exchange: Exchange, name: string): Promise<Response> {
   checkWriteConditions(exchange.headers);
   await protocol.context.topics.delete(name);
   return protocol.respond(exchange, 204, null, { "cache-control": NO_STORE });
 }
 
-async function checkConditions({ context }: TopicProtocol, headers: HeaderRecord, name: string): Promise<void> {
+async function checkConditions({ context }: StreamProtocol, headers: HeaderRecord, name: string): Promise<void> {
   if ((await context.topics.lookUp(name)) !== null) checkWriteConditions(headers);
   else throw new PicoError("match_failed", "If-Match failed: the topic does not exist; leave out the header to create it");
 }
@@ -81,7 +81,7 @@ function alreadyExists(): PicoError {
   return new PicoError("match_failed", "If-None-Match failed: the topic exists");
 }
 
-function topicHeaders({ names }: TopicProtocol, { settings, scaling, active, version, status }: TopicEntry): ResponseHeaders {
+function topicHeaders({ names }: StreamProtocol, { settings, scaling, active, version, status }: TopicEntry): ResponseHeaders {
   const head: ResponseHeaders = {
     "content-type": settings.contentType,
     "cache-control": NO_STORE,

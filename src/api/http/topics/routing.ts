@@ -16,9 +16,9 @@ import { readSelector, type SegmentSelector } from "../../../wire/topic-headers.
 import type { ProtocolContext } from "../pipeline/context.ts";
 import type { OwnerRouting } from "../pipeline/owner-routing.ts";
 import { ownedElsewhere } from "../pipeline/owner-routing.ts";
+import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { isCommittedRead } from "../server/committed-read.ts";
 import { type Exchange, queryOf } from "../server/exchange.ts";
-import type { TopicProtocol } from "./topic-protocol.ts";
 
 /** Returns the topic that has this name, if there is one, and notes the decision for `routeAgain`. */
 export function findTopic({ topics }: ProtocolContext, exchange: Exchange, name: string): TopicEntry | null {
@@ -63,7 +63,7 @@ export function selectSegment(exchange: Exchange, topic: TopicEntry): SegmentSel
 
 /** A segment is served like a plain stream, by `serveStream`. */
 export async function serveSegment(
-  protocol: TopicProtocol,
+  protocol: StreamProtocol,
   exchange: Exchange,
   topic: TopicEntry,
   selector: SegmentSelector,
@@ -88,7 +88,7 @@ function childrenOf(entry: SegmentEntry | null): string {
 }
 
 function checkSegmentRequest(
-  { names }: TopicProtocol,
+  { names }: StreamProtocol,
   { method, headers }: Exchange,
   topic: TopicEntry,
   { parameter }: SegmentSelector,

@@ -29,8 +29,8 @@ test.each([
   expect(allowedMethods(exchangeOf("OPTIONS", path))).toBe(methods);
 });
 
-/** The type check fails if one of these mistakes compiles. */
-export function declareMistakes(): void {
+// The type check fails if one of these mistakes compiles.
+{
   const route = routeOf({ listeners: ["pico"], parameters: {} });
   const responses = { 200: { description: "", schema: t.Object({ count: t.Integer() }) } };
   const about = { method: "GET", path: "/_sys/count", summary: "", description: "", responses } as const;

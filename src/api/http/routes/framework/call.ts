@@ -2,10 +2,10 @@
 import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
 import { type JsonObject, parseObject } from "../../../../wire/json-object.ts";
 import { readValue } from "../../../../wire/schemas/read-value.ts";
+import type { StreamProtocol } from "../../pipeline/stream-protocol.ts";
 import type { Exchange, ResponseHeaders } from "../../server/exchange.ts";
 import { suspendIdleTimer } from "../../server/listener.ts";
 import { NO_STORE } from "../../server/response.ts";
-import type { TopicProtocol } from "../../topics/topic-protocol.ts";
 import { type QuerySpec, type QueryValues, readQuery } from "./parameters.ts";
 
 /** What the declarations say about a request. */
@@ -19,11 +19,11 @@ interface Expectations<Query, Body> {
 export type FieldReader<Value> = <Name extends keyof Value & string>(name: Name) => Value[Name];
 
 export class Call<Params, Query extends QuerySpec = QuerySpec, Body extends TSchema = TSchema> {
-  readonly context: TopicProtocol["context"];
+  readonly context: StreamProtocol["context"];
 
   /** `root` is the decoded path in front of the route's own. It is empty unless the family's `locate` returns one. */
   constructor(
-    readonly protocol: TopicProtocol,
+    readonly protocol: StreamProtocol,
     readonly exchange: Exchange,
     readonly root: string,
     readonly params: Params,
@@ -67,7 +67,7 @@ export class Call<Params, Query extends QuerySpec = QuerySpec, Body extends TSch
 }
 
 export function jsonResponse(
-  protocol: TopicProtocol,
+  protocol: StreamProtocol,
   exchange: Exchange,
   status: number,
   document: unknown,

@@ -1,12 +1,12 @@
 import type { ListenerKind } from "../../../services/ownership/router.ts";
 import type { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../../wire/header-names.ts";
 import type { LiveReads } from "../live/live-reads.ts";
-import type { ProtocolContext } from "../pipeline/context.ts";
-import type { OwnerRouting } from "../pipeline/owner-routing.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import type { Body } from "../server/response.ts";
+import type { ProtocolContext } from "./context.ts";
+import type { OwnerRouting } from "./owner-routing.ts";
 
-export interface TopicProtocol {
+export interface StreamProtocol {
   readonly context: ProtocolContext & { readonly liveReads: LiveReads };
   readonly listener: ListenerKind;
   readonly names: typeof PICO_HEADERS | typeof DURABLE_STREAMS_HEADERS;

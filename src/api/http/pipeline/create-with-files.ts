@@ -5,11 +5,11 @@ import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { FILE_FORMATS } from "../../../metadata/commands/file-commands.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import type { Exchange } from "../server/exchange.ts";
-import type { TopicProtocol } from "./topic-protocol.ts";
+import type { StreamProtocol } from "./stream-protocol.ts";
 
 /** Calls `create`, and then turns the export on if the request asks for it. A repeated request completes one that failed in between. */
 export async function createWithFiles(
-  { context, names }: TopicProtocol,
+  { context, names }: StreamProtocol,
   { headers }: Exchange,
   name: string,
   create: () => MaybePromise<Response>,
