@@ -9,7 +9,7 @@
  */
 import { parseArgs } from "node:util";
 import { HASH_SPACE, hashKey } from "../../src/lib/key-hash.ts";
-import type { SegmentLayout } from "../../src/services/topics/topic-service.ts";
+import type { SegmentLayout } from "../../src/wire/schemas/topic-layout.ts";
 import { fetchJson, LocalCluster } from "../lib/local-cluster.ts";
 import { renderTable } from "../lib/report.ts";
 import { percentile } from "../lib/statistics.ts";

@@ -1,9 +1,9 @@
 /** The requests that the topic benchmarks send. None is retried: each throws unless it succeeds. */
 import type { NewRecord } from "../../src/engine/records/record.ts";
 import type { Scaling } from "../../src/metadata/commands/topic-commands.ts";
-import type { SegmentLayout, TopicLayout } from "../../src/services/topics/topic-service.ts";
 import { PICO_BINARY_BATCH_TYPE } from "../../src/wire/header-names.ts";
 import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../src/wire/pico-binary-batch.ts";
+import type { SegmentLayout, TopicLayout } from "../../src/wire/schemas/topic-layout.ts";
 import { fetchJson } from "../lib/local-cluster.ts";
 
 const RECORD_BYTES = 100;

@@ -1,4 +1,7 @@
 /** Parses the JSON documents of the routes under `/_groups`. Every function throws `malformed_answer`. */
+
+import type { Assignment as AssignmentSchema, Group, Offsets } from "../../wire/schemas/groups.ts";
+import type { Document } from "../../wire/schemas/parts.ts";
 import { malformed } from "../core/stream-error.ts";
 import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
 
@@ -12,15 +15,8 @@ export interface GroupDescription {
   readonly units: readonly GroupUnit[];
 }
 
-export interface GroupMember {
-  readonly memberId: string;
-  readonly instanceId: string | null;
-  readonly clientId: string;
-  /** The names of streams and topics. */
-  readonly subscription: readonly string[];
-  /** The member's units. */
-  readonly assignment: readonly string[];
-}
+/** `subscription` has the names of streams and topics, and `assignment` the member's units. */
+export type GroupMember = Document<typeof Group>["members"][number];
 
 export interface GroupUnit {
   /** For example `/logs`, `/orders?partition=1` or `/orders?segment=3`. */
@@ -39,26 +35,11 @@ export interface GroupUnit {
   readonly blockedBy: readonly string[];
 }
 
-export interface GroupOffset {
-  /** The sequence number of the next record to read. */
-  readonly position: number;
-  readonly metadata: string | null;
-}
+/** `position` is the sequence number of the next record to read. */
+export type GroupOffset = Document<typeof Offsets>["offsets"][string];
 
-export interface AssignedUnit {
-  readonly unit: string;
-  /** Distinguishes the unit from a later one with the same name. */
-  readonly id: number;
-  /** Null if the group has committed nothing. */
-  readonly position: number | null;
-  /** The number of records that were trimmed between the committed position and `position`. */
-  readonly skipped: number;
-}
-
-export interface Assignment {
-  readonly revision: number;
-  readonly units: readonly AssignedUnit[];
-}
+export type Assignment = Pick<Document<typeof AssignmentSchema>, "revision" | "units">;
+export type AssignedUnit = Assignment["units"][number];
 
 /** Identifies a member in its requests. */
 export interface MemberClaim {

@@ -4,6 +4,7 @@
  *
  * `listener` is the listener that received the request. Owners are reached at their listener of the same kind.
  */
+
 import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
@@ -12,10 +13,10 @@ import type { PicoError } from "../../lib/errors.ts";
 import type { ImportProducer } from "../../lib/import-producer.ts";
 import type { HashRange } from "../../lib/key-hash.ts";
 import type { Retention, RetentionChange } from "../../metadata/commands/retention.ts";
-import type { ReshapeAction, Scaling } from "../../metadata/commands/topic-commands.ts";
-import type { AppendRates } from "../../metadata/membership/heartbeat-traffic.ts";
+import type { Scaling } from "../../metadata/commands/topic-commands.ts";
 import type { SegmentEntry } from "../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
+import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import type { ListenerKind, RouteElsewhere } from "../ownership/router.ts";
 import type { LastPosition, SincePosition } from "../streams/read-position.ts";
 import type { AppendResult, PayloadTerms } from "../streams/stream-service.ts";
@@ -107,54 +108,6 @@ export interface TopicPage {
   readonly isEnd: boolean;
   /** For `wait`, if the page is up to date: the tails of the segments that can still grow. */
   readonly tails: readonly { readonly streamId: number; readonly from: number }[];
-}
-
-/** The document at `/_sys/topics/{name}`. A plain stream is described as one partition. */
-export interface TopicLayout {
-  readonly name: string;
-  readonly id: number;
-  readonly kind: "elastic" | "partitioned" | "stream";
-  readonly version: number;
-  readonly closed: boolean;
-  readonly minSegments: number | null;
-  readonly maxSegments: number | null;
-  /** The number of older sealed segments that are not listed. */
-  readonly omittedSegments: number;
-  /** By ascending id. */
-  readonly segments: readonly SegmentLayout[];
-  /** Newest first. */
-  readonly decisions: readonly DecisionLayout[];
-}
-
-export interface SegmentLayout {
-  readonly id: number;
-  readonly state: "active" | "sealed";
-  /** Null unless the topic is elastic. */
-  readonly lo: number | null;
-  readonly hi: number | null;
-  readonly parents: readonly number[];
-  readonly children: readonly number[];
-  /** A node id, or null while the segment is unowned. */
-  readonly owner: number | null;
-  /** The owner's listener, or null if clients should not go there themselves. */
-  readonly address: string | null;
-  /** Null if the segment is sealed or its owner's load is unknown. */
-  readonly load: AppendRates | null;
-  readonly startSeq: number;
-  readonly finalSeq: number | null;
-  readonly createdAtMs: number;
-  readonly sealedAtMs: number | null;
-  /** Why its parents were split or merged. */
-  readonly reason: string | null;
-}
-
-export interface DecisionLayout {
-  readonly atMs: number;
-  readonly action: ReshapeAction;
-  readonly outcome: "done" | "skipped";
-  readonly segments: readonly number[];
-  readonly children: readonly number[];
-  readonly reason: string;
 }
 
 export interface TopicService {

@@ -1,5 +1,5 @@
 /** Building blocks of the schemas of JSON documents. They import TypeBox directly: Elysia's own `t.Integer` also accepts strings. */
-import { type TNumber, type TSchema, Type as t } from "@sinclair/typebox";
+import { type Static, type TNumber, type TSchema, Type as t } from "@sinclair/typebox";
 import { NODE_ID_MAX, NODE_ID_MIN, TRAFFIC_WINDOW_MS } from "../../lib/limits.ts";
 
 export const Count = (description: string) => t.Integer({ minimum: 0, description });
@@ -25,3 +25,8 @@ export function OneOf<const Value extends string>(values: readonly Value[], desc
 export function Rate(what: string): TNumber {
   return t.Number({ minimum: 0, description: `${what} per second, over the last ${TRAFFIC_WINDOW_MS / 1000} s` });
 }
+
+/** The type of the values of a schema, read-only at every depth. */
+export type Document<Schema extends TSchema> = DeepReadonly<Static<Schema>>;
+
+type DeepReadonly<Value> = Value extends object ? { readonly [Key in keyof Value]: DeepReadonly<Value[Key]> } : Value;

@@ -1,15 +1,14 @@
-/** The bodies of the requests and responses under `/_groups`. Unknown fields of a request are ignored. */
+/** The schemas of the requests under `/_groups`, whose unknown fields are ignored, and the functions that build the responses. */
 
-import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
+import { type TSchema, Type as t } from "@sinclair/typebox";
 import { GROUP_NAME_BYTES_MAX, GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN, OFFSET_METADATA_BYTES_MAX } from "../../../lib/limits.ts";
 import { isIdentifier } from "../../../services/groups/group-access.ts";
 import type { GroupDescription, Assignment as MemberAssignment } from "../../../services/groups/group-service.ts";
-import { Count, Nullable, OneOf } from "../../../wire/schemas/parts.ts";
+import type { Assignment, Group } from "../../../wire/schemas/groups.ts";
+import type { Document } from "../../../wire/schemas/parts.ts";
+import { Nullable } from "../../../wire/schemas/parts.ts";
 import { Expecting } from "../../../wire/schemas/read-value.ts";
-import type { Document } from "./framework/route.ts";
 
-const Text = (description: string) => t.String({ description });
-const Texts = (description: string) => t.Array(t.String(), { description });
 const Whole = (description: string) => t.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
 /** In a request, null means the same as an absent member. */
 const Optional = <Schema extends TSchema>(schema: Schema) => t.Optional(Nullable(schema, "is the same as absent"));
@@ -19,15 +18,13 @@ const Identifier = (description: string) =>
   Optional(
     Expecting(IDENTIFIER, t.String({ maxLength: GROUP_NAME_BYTES_MAX, description }), (value) => value === "" || isIdentifier(value)),
   );
-const MemberId = (description: string) => Optional(Expecting("the id that a join returned", Text(description)));
+const MemberId = (description: string) => Optional(Expecting("the id that a join returned", t.String({ description })));
 /** A token with an automatic prefix may leave out the slash, so `GroupAccess` checks the name. */
 const StreamName = Expecting("a stream or topic name", t.String({ pattern: "^/" }), (value) => typeof value === "string");
 
 export const SESSION_MS_DEFAULT = 30_000;
 
-const Unit = Text("The URL that reads the unit, such as `/logs`, `/orders?partition=1` or `/orders?segment=3`");
 export const InstanceId = Identifier("The `instanceId` that the member joined with");
-const Position = Nullable(Count("The sequence of the next record to read"), "if nothing is committed");
 
 export const Join = t.Object(
   {
@@ -49,28 +46,6 @@ export const Join = t.Object(
     incremental: Optional(t.Boolean({ description: "Whether the member keeps reading during a rebalance, and reports its units" })),
   },
   { $id: "GroupJoin" },
-);
-
-const assignmentFields = {
-  generation: Count("Sent with the member's heartbeats and commits"),
-  assignment: t.Array(Unit, { description: "The units that the member reads" }),
-  revision: Count("Increases when the member's assignment changes"),
-  units: t.Array(
-    t.Object({
-      unit: Unit,
-      id: Count("Identifies the unit's stream. It changes if the stream is created again"),
-      position: Position,
-      skipped: Count("Records that were trimmed before the group read them"),
-    }),
-    { description: "Where the member starts to read each unit" },
-  ),
-};
-
-export const Assignment = t.Object(assignmentFields, { $id: "GroupAssignment" });
-
-export const Joined = t.Object(
-  { memberId: Text("The member's id"), ...assignmentFields, members: Texts("The ids of all members") },
-  { $id: "GroupJoined" },
 );
 
 export const Heartbeat = t.Object(
@@ -113,67 +88,11 @@ export const Commit = t.Object(
   { $id: "GroupCommit" },
 );
 
-export const Offsets = t.Object(
-  {
-    offsets: t.Record(
-      t.String(),
-      t.Object({
-        position: Count("The sequence of the next record to read"),
-        metadata: Nullable(Text("As committed"), "if there is none"),
-      }),
-      { description: "By unit" },
-    ),
-  },
-  { $id: "GroupOffsets" },
-);
-
-const NO_OWNER = "if the unit's owner does not respond";
-
-export const Group = t.Object(
-  {
-    group: Text("The group's name"),
-    state: OneOf(
-      ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable"],
-      "Whether it has members, and whether they are sharing out its units",
-    ),
-    generation: Count("Increases with each rebalance"),
-    kind: t.Optional(t.Literal("kafka", { description: "Present if the group's members are Kafka clients, or its last one was" })),
-    protocolType: t.Optional(Text("`consumer`, or the type of a Kafka group. Absent for an HTTP group without members")),
-    members: t.Array(
-      t.Object({
-        memberId: Text("The member's id"),
-        instanceId: Nullable(Text("Its stable name"), "if it has none"),
-        clientId: Text("Its label"),
-        subscription: Texts("The names that it subscribes to"),
-        assignment: Texts("The units that it reads"),
-      }),
-    ),
-    units: t.Array(
-      t.Object({
-        unit: Unit,
-        memberId: Nullable(Text("The member that holds it"), "if none does"),
-        position: Position,
-        nextSeq: Nullable(Count("The unit's tail"), NO_OWNER),
-        lag: Nullable(Count("Records that the group has not committed"), NO_OWNER),
-        beyondTail: t.Optional(Count("Present if the position is beyond the tail: the new records that the group would skip")),
-        blockedBy: Texts("The parents that must be finished before it is assigned"),
-      }),
-      { description: "The unfinished units of everything that the group subscribes to or has committed for" },
-    ),
-  },
-  { $id: "Group" },
-);
-
-export const GroupList = t.Object(
-  { items: Texts("Names of groups, in byte order"), next: t.Optional(Text("The `cursor` of the next page; absent on the last")) },
-  { $id: "GroupList" },
-);
-
 /** Returns a stream, topic or unit as the client names it. */
 type ShowName = (name: string) => string;
 
 /** `units` adds what a member needs to start reading, so that it does not have to fetch the offsets. */
-export function assignmentDocument({ generation, revision, units }: MemberAssignment, show: ShowName): Document<Static<typeof Assignment>> {
+export function assignmentDocument({ generation, revision, units }: MemberAssignment, show: ShowName): Document<typeof Assignment> {
   return {
     generation,
     assignment: units.map(({ unit }) => show(unit)),
@@ -182,7 +101,7 @@ export function assignmentDocument({ generation, revision, units }: MemberAssign
   };
 }
 
-export function groupDocument(group: string, description: GroupDescription, show: ShowName): Document<Static<typeof Group>> {
+export function groupDocument(group: string, description: GroupDescription, show: ShowName): Document<typeof Group> {
   const { kind, state, generation, protocolType, members, units } = description;
   return {
     group,

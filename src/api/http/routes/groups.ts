@@ -6,6 +6,7 @@ import { GroupAccess, requireConsume } from "../../../services/groups/group-acce
 import { type GroupService, groupStreamName } from "../../../services/groups/group-service.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
+import { Assignment, Group, GroupList, Joined, Offsets } from "../../../wire/schemas/groups.ts";
 import { Expecting, readValue } from "../../../wire/schemas/read-value.ts";
 import { reservedSegmentOf } from "../../../wire/stream-name.ts";
 import type { Exchange } from "../server/exchange.ts";
@@ -13,20 +14,7 @@ import type { Call } from "./framework/call.ts";
 import { failure, invalid, Offset, REDIRECT, RETRY_AFTER } from "./framework/operation-spec.ts";
 import { decodeSegment, listDocument, listQuery, parseNameSegment, readListPage } from "./framework/parameters.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
-import {
-  Assignment,
-  assignmentDocument,
-  Commit,
-  Group,
-  GroupList,
-  groupDocument,
-  Heartbeat,
-  InstanceId,
-  Join,
-  Joined,
-  Offsets,
-  SESSION_MS_DEFAULT,
-} from "./group-documents.ts";
+import { assignmentDocument, Commit, groupDocument, Heartbeat, InstanceId, Join, SESSION_MS_DEFAULT } from "./group-documents.ts";
 
 const MEMBER_ID = "0b6f3c1e-52a7-4d09-8c44-7e1a9d2b5f30";
 const ASSIGNMENT = { generation: 1, assignment: ["/jobs"], revision: 1, units: [{ unit: "/jobs", id: 7, position: 2, skipped: 0 }] };

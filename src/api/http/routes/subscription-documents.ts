@@ -1,6 +1,6 @@
 /** The bodies of the requests and responses under `/__ds`, errors included. Unknown fields of a request are ignored. */
 
-import { type Static, Type as t } from "@sinclair/typebox";
+import { Type as t } from "@sinclair/typebox";
 import {
   STREAM_NAME_BYTES_MAX,
   SUBSCRIPTION_ID_BYTES_MAX,
@@ -13,9 +13,10 @@ import type { SigningKey, SubscriptionDescription } from "../../../services/subs
 import { toRejection } from "../../../wire/error-table.ts";
 import { isText } from "../../../wire/json-object.ts";
 import { formatTimestamp } from "../../../wire/rfc3339.ts";
+import type { Document } from "../../../wire/schemas/parts.ts";
 import { Count, Nullable } from "../../../wire/schemas/parts.ts";
 import { Expecting, Omissible } from "../../../wire/schemas/read-value.ts";
-import type { Document, ErrorFormat } from "./framework/route.ts";
+import type { ErrorFormat } from "./framework/route.ts";
 
 const TEXT_BYTES_MAX = 4096;
 
@@ -163,7 +164,7 @@ export function subscriptionDocument(
   { config, createdAtMs, failure, links }: SubscriptionDescription,
   baseUrl: string,
   signingKey: () => SigningKey,
-): Document<Static<typeof Subscription>> {
+): Document<typeof Subscription> {
   const { root, id, delivery } = config;
   const signing = () => ({ alg: "ed25519" as const, kid: signingKey().kid, jwks_url: `${controlUrl(baseUrl, root)}/jwks.json` });
   return {

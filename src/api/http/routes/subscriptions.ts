@@ -11,6 +11,7 @@ import {
   type SubscriptionName,
   subscriptionStreamName,
 } from "../../../services/subscriptions/subscription-service.ts";
+import type { Document } from "../../../wire/schemas/parts.ts";
 import { parseStreamName, SUBSCRIPTIONS_PATH } from "../../../wire/stream-name.ts";
 import type { Check } from "../access/permissions.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
@@ -18,7 +19,7 @@ import { type Exchange, reachedAt } from "../server/exchange.ts";
 import type { Call } from "./framework/call.ts";
 import { failure, REDIRECT, RETRY_AFTER } from "./framework/operation-spec.ts";
 import { listDocument, listQuery, parseNameSegment, readListPage } from "./framework/parameters.ts";
-import { type Document, type Route, type RouteFamily, routeOf } from "./framework/route.ts";
+import { type Route, type RouteFamily, routeOf } from "./framework/route.ts";
 import {
   Acknowledged,
   Acks,
@@ -145,7 +146,7 @@ function baseUrlOf({ context, exchange }: SubscriptionCall): string | null {
   return advertised?.startsWith(`${reached}/`) ? advertised : reached;
 }
 
-function documentOf(call: SubscriptionCall, description: SubscriptionDescription): Document<Static<typeof Subscription>> {
+function documentOf(call: SubscriptionCall, description: SubscriptionDescription): Document<typeof Subscription> {
   const { subscriptions, settings } = call.context;
   const baseUrl = baseUrlOf(call) ?? settings.advertisedUrls.durableStreams ?? "";
   return subscriptionDocument(description, baseUrl, () => subscriptions.signingKey());

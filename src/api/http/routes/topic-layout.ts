@@ -1,88 +1,24 @@
 /** `GET` and `POST /_sys/topics/{name}`, in both protocols: show and change a topic's layout. */
 
-import { type Static, Type as t } from "@sinclair/typebox";
+import { Type as t } from "@sinclair/typebox";
 import { PicoError } from "../../../lib/errors.ts";
-import type { TopicLayout } from "../../../services/topics/topic-service.ts";
 import type { JsonObject } from "../../../wire/json-object.ts";
-import { Count, NodeId, Nullable, OneOf, Rate, Timestamp } from "../../../wire/schemas/parts.ts";
 import { Expecting, readValue } from "../../../wire/schemas/read-value.ts";
+import type { TopicLayout } from "../../../wire/schemas/topic-layout.ts";
+import { Layout, SegmentId } from "../../../wire/schemas/topic-layout.ts";
 import { onStream } from "../access/permissions.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { failure, GONE, invalid, JSON_TOO_LARGE, NOT_FOUND } from "./framework/operation-spec.ts";
 import { type QueryValues, readQuery, STREAM_NAME } from "./framework/parameters.ts";
-import { type Document, type RouteFamily, routeOf } from "./framework/route.ts";
+import { type RouteFamily, routeOf } from "./framework/route.ts";
 
-const NOT_ELASTIC = "unless the topic is elastic";
-const SegmentId = t.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
-const SegmentIds = (description: string) => t.Array(SegmentId, { description });
-
-const Segment = t.Object(
-  {
-    id: Count("Counts up from 0 and is never reused. For a partition, its number"),
-    state: OneOf(["active", "sealed"], "A segment is sealed when it is split or merged. Its records stay readable"),
-    lo: Nullable(Count("First key hash of the segment's range"), NOT_ELASTIC),
-    hi: Nullable(Count("First key hash after the range, at most 2^32"), NOT_ELASTIC),
-    parents: SegmentIds("The segments that it continues. They may have been removed"),
-    children: SegmentIds("The segments that continue it; empty while it is active"),
-    owner: Nullable(NodeId("Id of the owner"), "while the segment is unowned"),
-    address: Nullable(t.String({ description: "URL of the owner's listener" }), "if there is no live owner, or nodes proxy requests"),
-    load: Nullable(
-      t.Object({ recordsPerSec: Rate("Records appended"), bytesPerSec: Rate("Bytes appended") }, { description: "Recent appends" }),
-      "if the segment is sealed, or its owner has sent no recent report",
-    ),
-    startSeq: Count("The trim point: the first position that can still be read"),
-    finalSeq: Nullable(Count("The position after its last record"), "while it is active"),
-    createdAtMs: Timestamp("When it was created"),
-    sealedAtMs: Nullable(Timestamp("When it was sealed"), "while it is active"),
-    reason: Nullable(t.String({ description: "Why its parents were split or merged" }), "if it has no parents"),
-  },
-  { $id: "TopicSegment" },
-);
-
-const Decision = t.Object(
-  {
-    atMs: Timestamp("When it was made"),
-    action: OneOf(["split", "merge"], "What was requested"),
-    outcome: OneOf(["done", "skipped"], "Whether the layout changed"),
-    segments: SegmentIds("The segment to split, or the two to merge"),
-    children: SegmentIds("The new segments; empty if it was skipped"),
-    reason: t.String({ description: "Why it was done or skipped" }),
-  },
-  { $id: "TopicDecision" },
-);
-
-const ImportProducer = t.Object({
-  id: t.String({ description: "A producer id that starts with `pico-import-`" }),
-  epoch: Count("The producer's epoch"),
-  lastSeq: Count("The highest sequence that any segment has accepted"),
-  lastUsedMs: Timestamp("When that request was accepted"),
-});
-
-const Layout = t.Object(
-  {
-    name: t.String({ description: "Name as stored, not percent-encoded" }),
-    id: Count("Never reused; a topic that is recreated under the same name gets a new id"),
-    kind: OneOf(["elastic", "partitioned", "stream"], "A plain stream is described as one partition"),
-    version: Count("Increases with each split, merge and growth; 0 for a plain stream"),
-    closed: t.Boolean({ description: "Closed for appends" }),
-    minSegments: Nullable(Count("Merges stop at this many active segments"), NOT_ELASTIC),
-    maxSegments: Nullable(Count("Splits stop at this many active segments"), NOT_ELASTIC),
-    omittedSegments: Count("Older sealed segments that are not listed"),
-    segments: t.Array(Segment, { description: "The active and the newest sealed segments, by ascending id" }),
-    decisions: t.Array(Decision, { description: "The latest splits and merges, including skipped ones, newest first" }),
-    imports: t.Optional(
-      Nullable(t.Array(ImportProducer, { description: "Only with `imports=true`" }), "if an owner is too old to list them"),
-    ),
-  },
-  { $id: "TopicLayout" },
-);
-
-const Split = t.Object({ split: Expecting("the id of a segment", SegmentId) }, { additionalProperties: false });
+const ChosenId = Expecting("the id of a segment", SegmentId);
+const Split = t.Object({ split: ChosenId }, { additionalProperties: false });
 const Merge = t.Object(
   {
     merge: Expecting(
       "a list of two different segment ids, such as [4, 5]",
-      t.Array(SegmentId, { minItems: 2, maxItems: 2, uniqueItems: true }),
+      t.Array(ChosenId, { minItems: 2, maxItems: 2, uniqueItems: true }),
     ),
   },
   { additionalProperties: false },
@@ -184,7 +120,7 @@ async function layoutOf(
   { context: { topics }, listener }: StreamProtocol,
   name: string,
   { state, imports }: QueryValues<typeof QUERY>,
-): Promise<Document<Static<typeof Layout>>> {
+): Promise<TopicLayout> {
   const layout = await topics.describe(name, listener, state === "active");
   return imports ? { ...layout, imports: await topics.importsOf(name, listener) } : layout;
 }

@@ -4,8 +4,8 @@ import type { AppendRates, TrafficReport } from "../../../metadata/membership/he
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
+import type { SegmentLayout, TopicLayout } from "../../../wire/schemas/topic-layout.ts";
 import type { ListenerKind } from "../../ownership/router.ts";
-import type { SegmentLayout, TopicLayout } from "../topic-service.ts";
 
 /** The sealed segments that a layout lists. */
 const SEALED_LISTED_MAX = 1000;

@@ -12,6 +12,7 @@ import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-v
 import type { TrafficReport } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import { segmentName, segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import type { TopicLayout } from "../../../wire/schemas/topic-layout.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import type { PeerChannel } from "../../ownership/peer-channel.ts";
 import type { ListenerKind, Router, RoutingMode } from "../../ownership/router.ts";
@@ -25,7 +26,7 @@ import { TopicReader } from "../read/reader.ts";
 import { TopicWaits } from "../read/waits.ts";
 import { Dispatcher } from "../segments/dispatcher.ts";
 import { LocalSegments } from "../segments/local-segments.ts";
-import type { StreamChange, TopicLayout, TopicService } from "../topic-service.ts";
+import type { StreamChange, TopicService } from "../topic-service.ts";
 import { ViewWatch } from "../view-watch.ts";
 import { TopicAppender } from "./appender.ts";
 import { findImportProducers } from "./import-producers.ts";

@@ -1,5 +1,5 @@
 /** The plain HTTP requests that tests send to one topic, through any node. */
-import type { TopicLayout } from "../../../../src/services/topics/topic-service.ts";
+import type { TopicLayout } from "../../../../src/wire/schemas/topic-layout.ts";
 import { ClusterClient } from "../cluster-client.ts";
 import type { HttpRequest, HttpResponse } from "../http-connection.ts";
 import { describe } from "../stream-requests.ts";

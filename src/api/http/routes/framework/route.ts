@@ -2,9 +2,11 @@
  * The declaration of a route. Dispatch, the permission check, the preflight, validation and the OpenAPI document all read it.
  * `../table.ts` lists the families of routes. The paths of streams are not routes; they have a faster path of their own.
  */
-import type { Static, TSchema } from "@sinclair/typebox";
+
+import type { TSchema } from "@sinclair/typebox";
 import type { MaybePromise } from "../../../../lib/async/maybe-promise.ts";
 import type { ListenerKind } from "../../../../services/ownership/router.ts";
+import type { Document } from "../../../../wire/schemas/parts.ts";
 import type { Rule } from "../../access/permissions.ts";
 import type { ProtocolContext } from "../../pipeline/context.ts";
 import type { Exchange } from "../../server/exchange.ts";
@@ -91,10 +93,7 @@ export interface Route<
   handle(call: Call<Params, NoInfer<Query>, NoInfer<Body>>): MaybePromise<Result<NoInfer<R>>>;
 }
 
-/** A value of a schema's type that may be read-only at any depth. */
-export type Document<Value> = Value extends object ? { readonly [Key in keyof Value]: Document<Value[Key]> } : Value;
-
-type DocumentOf<Spec> = Spec extends { readonly schema: infer Schema extends TSchema } ? Document<Static<Schema>> : never;
+type DocumentOf<Spec> = Spec extends { readonly schema: infer Schema extends TSchema } ? Document<Schema> : never;
 // biome-ignore lint/suspicious/noConfusingVoidType: a handler for a 204 returns what its service returns, which is void
 type Result<R extends Responses> = Response | DocumentOf<R[200]> | DocumentOf<R[201]> | (204 extends keyof R ? void : never);
 

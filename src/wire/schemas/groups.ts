@@ -1,0 +1,87 @@
+/** The responses of the routes under `/_groups`. The routes and the client take their types from them. */
+import { Type as t } from "@sinclair/typebox";
+import { Count, Nullable, OneOf } from "./parts.ts";
+
+const Text = (description: string) => t.String({ description });
+const Texts = (description: string) => t.Array(t.String(), { description });
+
+const Unit = Text("The URL that reads the unit, such as `/logs`, `/orders?partition=1` or `/orders?segment=3`");
+const Position = Nullable(Count("The sequence of the next record to read"), "if nothing is committed");
+
+const assignmentFields = {
+  generation: Count("Sent with the member's heartbeats and commits"),
+  assignment: t.Array(Unit, { description: "The units that the member reads" }),
+  revision: Count("Increases when the member's assignment changes"),
+  units: t.Array(
+    t.Object({
+      unit: Unit,
+      id: Count("Identifies the unit's stream. It changes if the stream is created again"),
+      position: Position,
+      skipped: Count("Records that were trimmed before the group read them"),
+    }),
+    { description: "Where the member starts to read each unit" },
+  ),
+};
+
+export const Assignment = t.Object(assignmentFields, { $id: "GroupAssignment" });
+
+export const Joined = t.Object(
+  { memberId: Text("The member's id"), ...assignmentFields, members: Texts("The ids of all members") },
+  { $id: "GroupJoined" },
+);
+
+export const Offsets = t.Object(
+  {
+    offsets: t.Record(
+      t.String(),
+      t.Object({
+        position: Count("The sequence of the next record to read"),
+        metadata: Nullable(Text("As committed"), "if there is none"),
+      }),
+      { description: "By unit" },
+    ),
+  },
+  { $id: "GroupOffsets" },
+);
+
+const NO_OWNER = "if the unit's owner does not respond";
+
+export const Group = t.Object(
+  {
+    group: Text("The group's name"),
+    state: OneOf(
+      ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable"],
+      "Whether it has members, and whether they are sharing out its units",
+    ),
+    generation: Count("Increases with each rebalance"),
+    kind: t.Optional(t.Literal("kafka", { description: "Present if the group's members are Kafka clients, or its last one was" })),
+    protocolType: t.Optional(Text("`consumer`, or the type of a Kafka group. Absent for an HTTP group without members")),
+    members: t.Array(
+      t.Object({
+        memberId: Text("The member's id"),
+        instanceId: Nullable(Text("Its stable name"), "if it has none"),
+        clientId: Text("Its label"),
+        subscription: Texts("The names that it subscribes to"),
+        assignment: Texts("The units that it reads"),
+      }),
+    ),
+    units: t.Array(
+      t.Object({
+        unit: Unit,
+        memberId: Nullable(Text("The member that holds it"), "if none does"),
+        position: Position,
+        nextSeq: Nullable(Count("The unit's tail"), NO_OWNER),
+        lag: Nullable(Count("Records that the group has not committed"), NO_OWNER),
+        beyondTail: t.Optional(Count("Present if the position is beyond the tail: the new records that the group would skip")),
+        blockedBy: Texts("The parents that must be finished before it is assigned"),
+      }),
+      { description: "The unfinished units of everything that the group subscribes to or has committed for" },
+    ),
+  },
+  { $id: "Group" },
+);
+
+export const GroupList = t.Object(
+  { items: Texts("Names of groups, in byte order"), next: t.Optional(Text("The `cursor` of the next page; absent on the last")) },
+  { $id: "GroupList" },
+);
