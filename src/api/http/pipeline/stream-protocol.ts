@@ -1,3 +1,4 @@
+/** What the code that both protocols share, such as topics and the table of routes, needs to know about one of them. */
 import type { ListenerKind } from "../../../services/ownership/router.ts";
 import type { DURABLE_STREAMS_HEADERS, PICO_HEADERS } from "../../../wire/header-names.ts";
 import type { LiveReads } from "../live/live-reads.ts";
