@@ -22,16 +22,9 @@ const STEP_ITEMS = 256;
 /**
  * Decodes the records of an append; the batch may be empty. The records share memory with `body`. Throws `bad_request` with the
  * byte position for a wrong version, an invalid length, a header name that is not UTF-8, or trailing bytes.
+ *
+ * The steps are for the work queue. The client library includes this file, so it must not import the queue.
  */
-export function decodePicoBinaryBatch(body: Uint8Array): NewRecord[] {
-  const steps = picoBinaryBatchSteps(body);
-  for (;;) {
-    const next = steps.next();
-    if (next.done) return next.value;
-  }
-}
-
-/** The same in steps, for the work queue. The client library includes this file, so it must not import the queue. */
 export function* picoBinaryBatchSteps(body: Uint8Array): Generator<undefined, NewRecord[], void> {
   const reader = new ByteReader(body, 0, body.length, "binary batch");
   try {

@@ -4,12 +4,12 @@ import { ByteWriter } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
 import { BATCH_HEADERS_MAX } from "../../src/lib/limits.ts";
 import {
-  decodePicoBinaryBatch,
   encodePicoBinaryAppend,
   encodePicoBinaryHeader,
   encodePicoBinaryRecord,
   picoBinaryBatchSteps,
 } from "../../src/wire/pico-binary-batch.ts";
+import { decodePicoBinaryBatch } from "../support/pico-batches.ts";
 
 const text = (value: string) => new TextEncoder().encode(value);
 const hex = (value: string) => Uint8Array.fromHex(value.replaceAll(/\s/g, ""));

@@ -8,7 +8,7 @@ import { COMPRESSIONS } from "../../../src/api/kafka/records/compression.ts";
 import { encodeFetchBatch } from "../../../src/api/kafka/records/fetch-batch.ts";
 import { decodeConsumerMessage } from "../../../src/api/kafka/wire/consumer-protocol.ts";
 import { FrameSplitter } from "../../../src/api/kafka/wire/frame-splitter.ts";
-import { decodeRequest, encodeRequest } from "../../../src/api/kafka/wire/frames.ts";
+import { decodeRequest } from "../../../src/api/kafka/wire/frames.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import { KIB } from "../../../src/lib/limits.ts";
@@ -25,6 +25,7 @@ import {
   unpackRecords,
   withPayload,
 } from "./support/batches.ts";
+import { encodeRequest } from "./support/client-frames.ts";
 import { golden, goldenBytes } from "./support/golden.ts";
 import { rejectionOf } from "./support/rejection.ts";
 

@@ -3,7 +3,8 @@ import { expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { hashKey, partitionOf } from "../../../src/lib/key-hash.ts";
-import { decodePicoBinaryBatch, encodePicoBinaryAppend } from "../../../src/wire/pico-binary-batch.ts";
+import { encodePicoBinaryAppend } from "../../../src/wire/pico-binary-batch.ts";
+import { decodePicoBinaryBatch } from "../../support/pico-batches.ts";
 import { bodiesByKey, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(120_000);

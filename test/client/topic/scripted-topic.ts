@@ -2,7 +2,7 @@
 import { type Fetch, PicoClient, type PicoTopic } from "../../../src/client/index.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
 import { HASH_SPACE } from "../../../src/lib/key-hash.ts";
-import { decodePicoBinaryBatch } from "../../../src/wire/pico-binary-batch.ts";
+import { decodePicoBinaryBatch } from "../../support/pico-batches.ts";
 import { InstantClock, instantSeams } from "../instant-clock.ts";
 
 export const ENDPOINT = "http://endpoint.test";

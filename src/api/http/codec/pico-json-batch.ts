@@ -5,7 +5,7 @@
 
 import { isUtf8 } from "node:buffer";
 import type { NewRecord, RecordHeader, StoredRecord } from "../../../engine/records/record.ts";
-import { runInline, type Steps } from "../../../lib/async/work-queue.ts";
+import type { Steps } from "../../../lib/async/work-queue.ts";
 import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { decodeClaimCheck, type PayloadReference, TICKET_PREFIX, withFileName } from "../../../lib/claim-check.ts";
 import { PicoError } from "../../../lib/errors.ts";
@@ -22,12 +22,7 @@ const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
 const VALUES_MAX = 2 + 8 * BATCH_RECORDS_MAX + 4 * BATCH_HEADERS_MAX;
 const HEADERS_FORM = '[{"name":"t","value":"ab"}]';
 
-/** Decodes a batch body, which must have at least one record. Throws `bad_request` naming the invalid field. */
-export function decodePicoJsonBatch(body: Uint8Array): NewRecord[] {
-  return runInline(picoJsonBatchSteps(body));
-}
-
-/** The same in steps, for the work queue. */
+/** Decodes a batch body in steps, for the work queue. It must have at least one record. Throws `bad_request` naming the invalid field. */
 export function* picoJsonBatchSteps(body: Uint8Array): Steps<NewRecord[]> {
   const arrays = yield* findMemberArrays(body, VALUES_MAX);
   const batch = yield* parseOutline(body, arrays);

@@ -4,12 +4,12 @@
  *
  * Decoded `bytes` and `records` fields share memory with the frame. Copy any that you retain.
  */
-import { APIS, type ApiName, announcedVersions, servedApi } from "./apis.ts";
+import { type ApiName, announcedVersions, servedApi } from "./apis.ts";
 import { ERROR_CODES } from "./errors.ts";
 import { messageCodec } from "./message-codec.ts";
 import type { Messages } from "./messages.ts";
 import { WireReader } from "./reader.ts";
-import type { Decoded, Sparse } from "./schema.ts";
+import type { Sparse } from "./schema.ts";
 import { WireWriter } from "./writer.ts";
 
 export type RequestBody<Api extends ApiName> = Messages[`${Api}Request`];
@@ -63,44 +63,18 @@ export function encodeApiVersionsRefusal(correlationId: number): Uint8Array[] {
   return encodeResponse({ api: "ApiVersions", version: 0, correlationId }, body);
 }
 
-export function encodeRequest<Api extends ApiName>(
-  { api, version, correlationId }: RequestHead<Api>,
-  clientId: string | null,
-  body: NoInfer<Sparse<RequestBody<Api>>>,
-): Uint8Array[] {
-  const codec = messageCodec<`${Api}Request`>(`${api}Request`, version);
-  const writer = startFrame();
-  const header = { requestApiKey: APIS[api].key, requestApiVersion: version, correlationId, clientId };
-  messageCodec("RequestHeader", codec.isFlexible ? 2 : 1).write(writer, header);
-  codec.write(writer, body);
-  return endFrame(writer);
-}
-
-/** Throws `KafkaError` unless the frame is exactly one response to this request. */
-export function decodeResponse<Api extends ApiName>(request: RequestHead<Api>, frame: Uint8Array): Decoded<ResponseBody<Api>> {
-  const codec = messageCodec<`${Api}Response`>(`${request.api}Response`, request.version);
-  const reader = new WireReader(frame);
-  const { correlationId } = responseHeaderCodec(request.api, codec.isFlexible).read(reader);
-  if (correlationId !== request.correlationId) {
-    throw reader.malformed(`expected correlation id ${request.correlationId}, found ${correlationId}`);
-  }
-  const body = codec.read(reader);
-  if (reader.at < reader.end) throw reader.malformed("unexpected bytes after the response");
-  return body;
-}
-
 /** A client reads the ApiVersions response before it knows what the server supports, so that header never changes. */
-function responseHeaderCodec(api: ApiName, isFlexible: boolean) {
+export function responseHeaderCodec(api: ApiName, isFlexible: boolean) {
   return messageCodec("ResponseHeader", isFlexible && api !== "ApiVersions" ? 1 : 0);
 }
 
-function startFrame(): WireWriter {
+export function startFrame(): WireWriter {
   const writer = new WireWriter();
   writer.u32(0);
   return writer;
 }
 
-function endFrame(writer: WireWriter): Uint8Array[] {
+export function endFrame(writer: WireWriter): Uint8Array[] {
   writer.patchU32(0, writer.totalBytes - 4);
   return writer.chunks();
 }

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "bun:test";
 import { JsonText } from "../../../../src/api/http/codec/json-text.ts";
-import { decodePicoJsonBatch } from "../../../../src/api/http/codec/pico-json-batch.ts";
 import { packPicoBinaryBatch, packPicoJsonBatch } from "../../../../src/api/http/codec/pico-packed-batch.ts";
 import type { PackedRecords } from "../../../../src/engine/records/packed-records.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
@@ -9,7 +8,8 @@ import { RecordBatchView } from "../../../../src/engine/records/record-batch-vie
 import { runInline } from "../../../../src/lib/async/work-queue.ts";
 import { ByteWriter, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { BATCH_RECORDS_MAX } from "../../../../src/lib/limits.ts";
-import { decodePicoBinaryBatch, encodePicoBinaryAppend } from "../../../../src/wire/pico-binary-batch.ts";
+import { encodePicoBinaryAppend } from "../../../../src/wire/pico-binary-batch.ts";
+import { decodePicoBinaryBatch, decodePicoJsonBatch } from "../../../support/pico-batches.ts";
 
 interface TextRecord {
   readonly key?: string;

@@ -3,10 +3,11 @@ import type { Call, Handlers } from "../../../../src/api/kafka/handler.ts";
 import { AUTHENTICATION_MS_MAX, CONNECTIONS_MAX, IDLE_MS_MAX, PIPELINE_DEPTH_MAX, STALL_MS_MAX } from "../../../../src/api/kafka/limits.ts";
 import { NOTICE_INTERVAL_MS } from "../../../../src/api/kafka/notices.ts";
 import { ERROR_CODES, KafkaError } from "../../../../src/api/kafka/wire/errors.ts";
-import { decodeResponse, type ResponseBody } from "../../../../src/api/kafka/wire/frames.ts";
+import type { ResponseBody } from "../../../../src/api/kafka/wire/frames.ts";
 import { concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { KIB, MIB } from "../../../../src/lib/limits.ts";
 import { quiet } from "../../../support/manual-clock.ts";
+import { decodeResponse } from "../support/client-frames.ts";
 import { FRAME_BYTES_MAX, fakeListener, frameOf } from "./fake-listener.ts";
 
 const DONE = { responses: [] };

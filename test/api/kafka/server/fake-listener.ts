@@ -9,12 +9,13 @@ import type { Accept, Bind, ClientSocket, SocketEvents } from "../../../../src/a
 import { KafkaStats } from "../../../../src/api/kafka/server/stats.ts";
 import type { ApiName } from "../../../../src/api/kafka/wire/apis.ts";
 import { FrameSplitter } from "../../../../src/api/kafka/wire/frame-splitter.ts";
-import { encodeRequest, type RequestBody } from "../../../../src/api/kafka/wire/frames.ts";
+import type { RequestBody } from "../../../../src/api/kafka/wire/frames.ts";
 import type { Sparse } from "../../../../src/api/kafka/wire/schema.ts";
 import { concatBytes } from "../../../../src/lib/bytes.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { noted } from "../../../support/noted-log.ts";
+import { encodeRequest } from "../support/client-frames.ts";
 
 export const FRAME_BYTES_MAX = 4 * MIB;
 

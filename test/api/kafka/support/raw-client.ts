@@ -3,9 +3,10 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import type { ApiName } from "../../../../src/api/kafka/wire/apis.ts";
 import { FrameSplitter } from "../../../../src/api/kafka/wire/frame-splitter.ts";
-import { decodeResponse, encodeRequest, type RequestBody, type ResponseBody } from "../../../../src/api/kafka/wire/frames.ts";
+import type { RequestBody, ResponseBody } from "../../../../src/api/kafka/wire/frames.ts";
 import type { Decoded, Sparse } from "../../../../src/api/kafka/wire/schema.ts";
 import { concatBytes } from "../../../../src/lib/bytes.ts";
+import { decodeResponse, encodeRequest } from "./client-frames.ts";
 
 const RESPONSE_BYTES_MAX = 256 * 1024 * 1024;
 

@@ -1,14 +1,9 @@
 import { describe, expect, test } from "bun:test";
 import { announcedVersions } from "../../../../src/api/kafka/wire/apis.ts";
-import {
-  decodeRequest,
-  decodeResponse,
-  encodeApiVersionsRefusal,
-  encodeRequest,
-  encodeResponse,
-} from "../../../../src/api/kafka/wire/frames.ts";
+import { decodeRequest, encodeApiVersionsRefusal, encodeResponse } from "../../../../src/api/kafka/wire/frames.ts";
 import { FRAME_ELEMENTS_MAX } from "../../../../src/api/kafka/wire/reader.ts";
 import { concatBytes } from "../../../../src/lib/bytes.ts";
+import { decodeResponse, encodeRequest } from "../support/client-frames.ts";
 import { rejectionOf } from "../support/rejection.ts";
 
 const frameOf = (chunks: readonly Uint8Array[]): Uint8Array => concatBytes(chunks).subarray(4);

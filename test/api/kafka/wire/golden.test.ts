@@ -3,8 +3,9 @@ import { expect, test } from "bun:test";
 import { API_NAMES, APIS } from "../../../../src/api/kafka/wire/apis.ts";
 import { decodeConsumerMessage, encodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
-import { decodeRequest, decodeResponse, encodeRequest, encodeResponse } from "../../../../src/api/kafka/wire/frames.ts";
+import { decodeRequest, encodeResponse } from "../../../../src/api/kafka/wire/frames.ts";
 import { concatBytes } from "../../../../src/lib/bytes.ts";
+import { decodeResponse, encodeRequest } from "../support/client-frames.ts";
 import { type GoldenMessage, golden } from "../support/golden.ts";
 
 function samplesOf(name: string, minVersion: number, maxVersion: number): GoldenMessage[] {
