@@ -108,7 +108,7 @@ function convertStruct(message: string, typeName: string, sources: readonly Sour
       ...(nullable !== null && { nullableFrom: nullable[0] }),
       ...(source.tag !== undefined && { tag: source.tag }),
       ...(fallback !== undefined && { default: fallback }),
-      ...(source.flexibleVersions === "none" && { neverMerge: true }),
+      ...(source.flexibleVersions === "none" && { neverCompact: true }),
     };
     const structName = element.includes(api) ? element : message + element;
     const type = source.fields === undefined ? (element as Primitive) : convertStruct(message, structName, source.fields, versions);
