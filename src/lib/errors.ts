@@ -85,6 +85,11 @@ export function closedAt(tail: number): PicoError {
   return new PicoError("closed", `the stream is closed at ${tail} and accepts no more records`, { tail });
 }
 
+/** Builds the error for a request whose body cannot be accepted. */
+export function invalidBody(message: string): PicoError {
+  return new PicoError("bad_request", message, { what: "body" });
+}
+
 export function isPicoError(error: unknown, code?: ErrorCode): error is PicoError {
   return error instanceof PicoError && (code === undefined || error.code === code);
 }

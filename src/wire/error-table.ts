@@ -2,7 +2,7 @@
  * Maps every error code to its HTTP status and wire code. The wire codes belong to the Pico protocol and are never renamed.
  * `docs/reference/errors.md` explains them.
  */
-import { type ErrorCode, type ErrorDetails, isPicoError, PicoError } from "../lib/errors.ts";
+import { type ErrorCode, type ErrorDetails, invalidBody, isPicoError } from "../lib/errors.ts";
 
 export interface WireError {
   readonly status: number;
@@ -75,8 +75,7 @@ export interface Rejection extends WireError {
 
 /** Converts any thrown value to its wire form. Anything other than a `PicoError` becomes `internal`. */
 export function toRejection(error: unknown): Rejection {
-  if (isAbortedUpload(error))
-    return toRejection(new PicoError("bad_request", "the upload ended early; nothing was stored", { what: "body" }));
+  if (isAbortedUpload(error)) return toRejection(invalidBody("the upload ended early; nothing was stored"));
   if (!isPicoError(error)) return { ...WIRE_ERRORS.internal, errorCode: "internal", message: GENERIC_MESSAGES[500] ?? "", details: {} };
   const wire = WIRE_ERRORS[error.code];
   const message = wire.isMessageExposed ? error.message : (GENERIC_MESSAGES[wire.status] ?? "");

@@ -1,12 +1,11 @@
 /** Reads the JSON objects in the bodies of requests. */
 import { decodeUtf8 } from "../lib/bytes.ts";
-import { PicoError } from "../lib/errors.ts";
+import { invalidBody, PicoError } from "../lib/errors.ts";
+import { isObject, type JsonObject, tryParseJson } from "../lib/json-value.ts";
 import { KIB } from "../lib/limits.ts";
 import { quoteInput } from "./quote-input.ts";
 
 const BODY_BYTES_MAX = 16 * KIB;
-
-export type JsonObject = Readonly<Record<string, unknown>>;
 
 /** Throws `bad_request`, showing `example`. The content type is ignored, so that `curl -d` works. */
 export function parseObject(body: Uint8Array, example: string, bytesMax = BODY_BYTES_MAX): JsonObject {
@@ -16,23 +15,10 @@ export function parseObject(body: Uint8Array, example: string, bytesMax = BODY_B
     });
   }
   const text = decodeUtf8(body);
-  if (text === null) throw new PicoError("bad_request", `the body is not UTF-8; send JSON such as ${example}`, { what: "body" });
-  const value = parseJson(text);
+  if (text === null) throw invalidBody(`the body is not UTF-8; send JSON such as ${example}`);
+  const value = tryParseJson(text);
   if (isObject(value)) return value;
-  throw new PicoError("bad_request", `the body must be a JSON object such as ${example}; it is ${quoteInput(text)}`, { what: "body" });
-}
-
-/** Returns undefined if the text is not JSON. */
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
-}
-
-export function isObject(value: unknown): value is JsonObject {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
+  throw invalidBody(`the body must be a JSON object such as ${example}; it is ${quoteInput(text)}`);
 }
 
 export function isWholeNumber(value: unknown, min = 0, max = Number.MAX_SAFE_INTEGER): value is number {

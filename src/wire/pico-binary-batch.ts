@@ -11,7 +11,7 @@
  */
 import type { NewRecord, RecordHeader, StoredRecord } from "../engine/records/record.ts";
 import { ByteReader, ByteWriter, decodeUtf8, utf8Encoder } from "../lib/bytes.ts";
-import { isPicoError, PicoError } from "../lib/errors.ts";
+import { invalidBody, isPicoError } from "../lib/errors.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../lib/limits.ts";
 
 export const PICO_BINARY_VERSION = 1;
@@ -30,7 +30,7 @@ export function* picoBinaryBatchSteps(body: Uint8Array): Generator<undefined, Ne
   try {
     return yield* decodeRecords(reader);
   } catch (error) {
-    if (isPicoError(error, "corrupt")) throw badRequest(error.message);
+    if (isPicoError(error, "corrupt")) throw invalidBody(error.message);
     throw error;
   }
 }
@@ -84,7 +84,7 @@ export function decodePicoBinaryPage(body: Uint8Array): StoredRecord[] {
   const reader = new ByteReader(body, 0, body.length, "binary page");
   const version = reader.u8();
   if (version !== PICO_BINARY_VERSION)
-    throw badRequest(`binary page: version ${version} at byte 0, only ${PICO_BINARY_VERSION} is supported`);
+    throw invalidBody(`binary page: version ${version} at byte 0, only ${PICO_BINARY_VERSION} is supported`);
   const count = reader.u32();
   const records: StoredRecord[] = [];
   for (let i = 0; i < count; i++) {
@@ -101,9 +101,9 @@ export function decodePicoBinaryPage(body: Uint8Array): StoredRecord[] {
 function* decodeRecords(reader: ByteReader): Generator<undefined, NewRecord[], void> {
   const version = reader.u8();
   if (version !== PICO_BINARY_VERSION)
-    throw badRequest(`binary batch: version ${version} at byte 0, only ${PICO_BINARY_VERSION} is supported`);
+    throw invalidBody(`binary batch: version ${version} at byte 0, only ${PICO_BINARY_VERSION} is supported`);
   const count = reader.u32();
-  if (count > BATCH_RECORDS_MAX) throw badRequest(`binary batch: ${count} records, the limit is ${BATCH_RECORDS_MAX} per request`);
+  if (count > BATCH_RECORDS_MAX) throw invalidBody(`binary batch: ${count} records, the limit is ${BATCH_RECORDS_MAX} per request`);
   const records: NewRecord[] = [];
   let headerCount = 0;
   let stepEnd = STEP_ITEMS;
@@ -111,7 +111,7 @@ function* decodeRecords(reader: ByteReader): Generator<undefined, NewRecord[], v
     const record = { key: readNullable(reader), headers: readHeaders(reader), body: readNullable(reader) };
     headerCount += record.headers.length;
     if (headerCount > BATCH_HEADERS_MAX) {
-      throw badRequest(`binary batch: more than ${BATCH_HEADERS_MAX} headers, the limit per request; send fewer records at a time`);
+      throw invalidBody(`binary batch: more than ${BATCH_HEADERS_MAX} headers, the limit per request; send fewer records at a time`);
     }
     records.push(record);
     if (records.length + headerCount < stepEnd) continue;
@@ -126,13 +126,13 @@ function readHeaders(reader: ByteReader): RecordHeader[] {
   const at = reader.at;
   const count = reader.u32();
   if (count > RECORD_HEADERS_MAX) {
-    throw badRequest(`binary batch: ${count} headers at byte ${at}, the limit is ${RECORD_HEADERS_MAX} per record`);
+    throw invalidBody(`binary batch: ${count} headers at byte ${at}, the limit is ${RECORD_HEADERS_MAX} per record`);
   }
   const headers: RecordHeader[] = [];
   for (let i = 0; i < count; i++) {
     const nameAt = reader.at;
     const name = decodeUtf8(reader.bytes(reader.u32()));
-    if (name === null) throw badRequest(`binary batch: the header name at byte ${nameAt} is not UTF-8`);
+    if (name === null) throw invalidBody(`binary batch: the header name at byte ${nameAt} is not UTF-8`);
     headers.push({ name, value: readNullable(reader) });
   }
   return headers;
@@ -141,7 +141,7 @@ function readHeaders(reader: ByteReader): RecordHeader[] {
 function readNullable(reader: ByteReader): Uint8Array | null {
   const at = reader.at;
   const length = reader.i32();
-  if (length < -1) throw badRequest(`binary batch: invalid length ${length} at byte ${at}`);
+  if (length < -1) throw invalidBody(`binary batch: invalid length ${length} at byte ${at}`);
   return length === -1 ? null : reader.bytes(length);
 }
 
@@ -160,8 +160,4 @@ function writeRecord(out: ByteWriter, record: NewRecord): void {
 function writeNullable(out: ByteWriter, bytes: Uint8Array | null): void {
   out.i32(bytes?.length ?? -1);
   if (bytes !== null) out.bytes(bytes);
-}
-
-function badRequest(message: string): PicoError {
-  return new PicoError("bad_request", message, { what: "body" });
 }

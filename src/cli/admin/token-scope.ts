@@ -1,9 +1,9 @@
 /** The scope of `pico admin tokens issue`: built from flags, or read as JSON. */
 import fs from "node:fs/promises";
 import { resolve } from "node:path";
-import { isObject } from "../../client/core/values.ts";
 import { AUDIENCES, type Audience, OPERATION_GROUPS, type OperationGroup, PERMISSIONS, type ScopeInput } from "../../lib/auth/scope.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
+import { isObject } from "../../lib/json-value.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import { parsePrefix, readStreamPrefixes, readWords } from "../connection/scope-flags.ts";
 import type { CommandCall } from "../framework/command-definition.ts";

@@ -1,6 +1,6 @@
 /** Takes a record's key from a field of its JSON value. */
-import { isObject } from "../../client/core/values.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
+import { isObject } from "../../lib/json-value.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import { InvalidInput } from "./invalid-input.ts";
 

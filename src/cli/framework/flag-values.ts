@@ -146,7 +146,7 @@ export function parseListenAddress(given: RawValue): ListenAddress {
 
 /** Parses the URL of a server to call. */
 export function parseEndpoint(given: RawValue): string {
-  const url = parseUrl(given.text);
+  const url = URL.parse(given.text);
   const isAddress = url !== null && /^https?:\/\//i.test(given.text) && url.username + url.password === "" && !/[?#\s]/.test(given.text);
   if (!isAddress) throw invalidFlagAddress(given, "is not a server URL; use http://HOST:PORT or https://HOST");
   return given.text;
@@ -155,7 +155,7 @@ export function parseEndpoint(given: RawValue): string {
 /** Parses an `http` or `https` URL to which a stream name can be appended. */
 export function parseAdvertisedUrl(given: RawValue): string {
   const remedy = "cannot be advertised; use http://HOST:PORT or https://HOST, with an optional path and no trailing slash";
-  const url = parseUrl(given.text);
+  const url = URL.parse(given.text);
   if (url === null || !/^https?:\/\//.test(given.text) || url.username + url.password !== "" || /[?#\s]|\/$/.test(given.text)) {
     throw invalidFlagAddress(given, remedy);
   }
@@ -165,7 +165,7 @@ export function parseAdvertisedUrl(given: RawValue): string {
 /** Parses `*`, or an origin as browsers send it: `https://app.example.com`. */
 export function parseOrigin(given: RawValue): string {
   if (given.text === "*") return "*";
-  const url = parseUrl(given.text);
+  const url = URL.parse(given.text);
   const origin = url === null || url.origin === "null" ? null : url.origin;
   if (origin === null || given.text.replace(/\/$/, "").toLowerCase() !== origin) {
     throw invalidFlagAddress(given, "is not an origin; use SCHEME://HOST[:PORT], for example https://app.example.com, or * for all");
@@ -189,8 +189,4 @@ export function assertBindAllowed(flag: string, listen: ListenAddress, isRemoteA
       "add --auth required, or --insecure-allow-remote if the network is trusted, or listen on 127.0.0.1",
     { flag, isStartup: true },
   );
-}
-
-function parseUrl(text: string): URL | null {
-  return URL.canParse(text) ? new URL(text) : null;
 }

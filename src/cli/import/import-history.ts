@@ -1,12 +1,13 @@
 /** What a stream remembers of earlier imports: their producers. */
 import { isStreamError, malformed } from "../../client/core/stream-error.ts";
 import { pathOf, withQuery } from "../../client/core/stream-path.ts";
-import { isObject, parseJson } from "../../client/core/values.ts";
+import { parseJson } from "../../client/core/values.ts";
 import type { Transport } from "../../client/http/transport.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import { assert } from "../../lib/assert.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
 import type { ImportProducer } from "../../lib/import-producer.ts";
+import { isObject } from "../../lib/json-value.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 
 export interface ImportHistory {

@@ -1,4 +1,6 @@
 /** Reads the JSON values of responses, for both protocol clients. */
+
+import { isObject, type JsonObject } from "../../lib/json-value.ts";
 import { malformed } from "./stream-error.ts";
 
 export function parseJson(text: string): unknown {
@@ -9,17 +11,19 @@ export function parseJson(text: string): unknown {
   }
 }
 
-export function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
-}
-
-export function readInteger(item: Readonly<Record<string, unknown>>, name: string): number {
+export function readInteger(item: JsonObject, name: string): number {
   const value = item[name];
   if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0) return value;
   throw malformed(`${name} is not a non-negative integer below 2^53`);
 }
 
 /** Like `readInteger`, but returns null for a member that is null or absent. */
-export function readOptionalInteger(item: Readonly<Record<string, unknown>>, name: string): number | null {
+export function readOptionalInteger(item: JsonObject, name: string): number | null {
   return (item[name] ?? null) === null ? null : readInteger(item, name);
+}
+
+export function readObjects(item: JsonObject, name: string): readonly JsonObject[] {
+  const list = item[name];
+  if (Array.isArray(list) && list.every(isObject)) return list;
+  throw malformed(`${name} is not an array of objects`);
 }

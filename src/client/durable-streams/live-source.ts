@@ -1,5 +1,6 @@
 /** Plain, long-poll and SSE reads (Durable Streams protocol, sections 5.6 to 5.8). Each call makes one attempt. */
 import { EMPTY_BYTES, utf8Decoder } from "../../lib/bytes.ts";
+import { isObject } from "../../lib/json-value.ts";
 import { OCTET_STREAM } from "../../lib/mime.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../wire/header-names.ts";
 import { decodeBase64 } from "../core/base64.ts";
@@ -7,7 +8,7 @@ import { malformed } from "../core/stream-error.ts";
 import type { From } from "../core/stream-handle.ts";
 import type { StreamIdentity } from "../core/stream-identity.ts";
 import { withQuery } from "../core/stream-path.ts";
-import { isObject, parseJson } from "../core/values.ts";
+import { parseJson } from "../core/values.ts";
 import { readFlag, requireText } from "../http/headers.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";

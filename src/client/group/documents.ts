@@ -1,9 +1,10 @@
 /** Parses the JSON documents of the routes under `/_groups`. Every function throws `malformed_answer`. */
 
+import { isObject, type JsonObject } from "../../lib/json-value.ts";
 import type { Assignment as AssignmentSchema, Group, Offsets } from "../../wire/schemas/groups.ts";
 import type { Document } from "../../wire/schemas/parts.ts";
 import { malformed } from "../core/stream-error.ts";
-import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
+import { parseJson, readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
 
 export interface GroupDescription {
   readonly name: string;
@@ -46,8 +47,6 @@ export interface MemberClaim {
   readonly memberId: string;
   readonly generation: number;
 }
-
-type JsonObject = Readonly<Record<string, unknown>>;
 
 export function readDocument(body: Uint8Array): JsonObject {
   const document = parseJson(new TextDecoder().decode(body));
@@ -121,10 +120,4 @@ function readTexts(item: JsonObject, name: string): readonly string[] {
   const list = item[name] ?? [];
   if (Array.isArray(list) && list.every((value) => typeof value === "string")) return list;
   throw malformed(`${name} is not an array of strings`);
-}
-
-function readObjects(item: JsonObject, name: string): readonly JsonObject[] {
-  const list = item[name];
-  if (Array.isArray(list) && list.every(isObject)) return list;
-  throw malformed(`${name} is not an array of objects`);
 }

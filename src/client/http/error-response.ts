@@ -1,7 +1,7 @@
 /** Error handling shared by both protocols: chooses the code and decides whether to retry. */
 
+import { isObject } from "../../lib/json-value.ts";
 import { StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/stream-error.ts";
-import { isObject } from "../core/values.ts";
 import { type ErrorResponse, isRead } from "./transport.ts";
 
 /** Fallback codes for responses that carry only a status. */

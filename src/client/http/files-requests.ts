@@ -1,8 +1,10 @@
 /** The requests that concern only a stream's or topic's files, the same in both protocols. */
+
+import { isObject } from "../../lib/json-value.ts";
 import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
-import { isObject, parseJson } from "../core/values.ts";
+import { parseJson } from "../core/values.ts";
 import { readFilesSettings } from "./setting-fields.ts";
 import { getSettings, requestSettings } from "./stream-settings.ts";
 import type { Transport } from "./transport.ts";

@@ -1,9 +1,11 @@
 /** Checks the fields of a stream's settings, in requests and in responses. */
+
+import { isObject } from "../../lib/json-value.ts";
 import { byName, describeType, isNumberType, isValid, type Setting, type SettingValue } from "../../wire/setting.ts";
 import { FILES_SETTINGS, SETTINGS, STREAM_SETTINGS } from "../../wire/stream-settings.ts";
 import type { FilesSettings } from "../core/files.ts";
 import { malformed, StreamError } from "../core/stream-error.ts";
-import { isObject, readInteger } from "../core/values.ts";
+import { readInteger } from "../core/values.ts";
 
 export type SettingsDocument = Readonly<Record<string, unknown>>;
 

@@ -1,10 +1,11 @@
 /** `POST /_sys/sign`, the same in both protocols: short-lived tokens for web pages. */
 
+import { isObject } from "../../lib/json-value.ts";
 import { toBytes } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
 import { normalizeName, pathOf, withQuery } from "../core/stream-path.ts";
-import { isObject, parseJson, readInteger } from "../core/values.ts";
+import { parseJson, readInteger } from "../core/values.ts";
 import { parseAddress, type Transport } from "./transport.ts";
 
 export type StreamOperation = "read" | "head" | "list" | "create" | "append" | "trim" | "close" | "delete";

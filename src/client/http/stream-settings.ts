@@ -1,5 +1,6 @@
 /** The headers of settings, and `/_streams/{name}`. Both are the same in both protocols, except for the header names. */
 import { utf8Encoder } from "../../lib/bytes.ts";
+import { isObject } from "../../lib/json-value.ts";
 import { type ProtocolHeaders, settingHeader } from "../../wire/header-names.ts";
 import { byName, isNumberType } from "../../wire/setting.ts";
 import { COMMON_SETTINGS, type CommonValues, HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
@@ -7,7 +8,7 @@ import type { FilesCreateOptions } from "../core/files.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { ContentTypeSetting, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
 import { assertWholeStream } from "../core/stream-path.ts";
-import { isObject, parseJson } from "../core/values.ts";
+import { parseJson } from "../core/values.ts";
 import { readNumber, topicError } from "./headers.ts";
 import { checkSetting, readFilesSettings, readSetting, type SettingsDocument } from "./setting-fields.ts";
 import type { HttpRequest, HttpResponse, Transport } from "./transport.ts";

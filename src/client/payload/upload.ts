@@ -1,11 +1,12 @@
 /** Reserves a payload and uploads its bytes, to the object store or to the node, whichever the reservation names. */
 import { PAYLOADS_PATH } from "../../lib/claim-check.ts";
+import { isObject } from "../../lib/json-value.ts";
 import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../wire/header-names.ts";
 import { Deadline } from "../core/deadline.ts";
 import { globalUpload, IS_BROWSER } from "../core/environment.ts";
 import { toBytes } from "../core/input.ts";
 import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
-import { isObject, parseJson } from "../core/values.ts";
+import { parseJson } from "../core/values.ts";
 import { discard, readBodyPrefix } from "../http/response-body.ts";
 import { describeFailure, type HttpRequest, type Transport } from "../http/transport.ts";
 import { withoutUrlSecrets } from "../http/url-secrets.ts";

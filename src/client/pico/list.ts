@@ -1,10 +1,12 @@
 /** Parses the Pico protocol's list of streams. */
+
+import { isObject } from "../../lib/json-value.ts";
 import { parseTimestamp } from "../../wire/rfc3339.ts";
 import { byName, isNumberType, listField } from "../../wire/setting.ts";
 import { HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { Retention } from "../core/stream-handle.ts";
-import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
+import { parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
 import { shapeOf, type TopicShape } from "../topic/settings.ts";
 
 export interface PicoListItem extends Retention {

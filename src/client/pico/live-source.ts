@@ -1,12 +1,13 @@
 /** Plain, long-poll and SSE reads over the Pico protocol. Each call makes one attempt. */
 
 import { utf8Decoder } from "../../lib/bytes.ts";
+import { isObject } from "../../lib/json-value.ts";
 import { PICO_HEADERS as NAMES } from "../../wire/header-names.ts";
 import { isStreamError, malformed } from "../core/stream-error.ts";
 import type { From } from "../core/stream-handle.ts";
 import type { StreamIdentity } from "../core/stream-identity.ts";
 import { withQuery } from "../core/stream-path.ts";
-import { isObject, parseJson, readInteger } from "../core/values.ts";
+import { parseJson, readInteger } from "../core/values.ts";
 import { readFlag, requireNumber } from "../http/headers.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";

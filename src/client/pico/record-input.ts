@@ -1,5 +1,6 @@
 /** Pico records as programs write them. Each function keeps all of its input, or throws `bad_request` with the remedy. */
 import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
+import { isObject } from "../../lib/json-value.ts";
 import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
 import {
   type BytesInput,
@@ -16,7 +17,6 @@ import {
 } from "../core/input.ts";
 import { encodeJson, listOfValues } from "../core/json-input.ts";
 import { StreamError } from "../core/stream-error.ts";
-import { isObject } from "../core/values.ts";
 
 export interface PicoHeaderInput {
   readonly name: string;

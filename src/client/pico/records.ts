@@ -2,10 +2,11 @@
 
 import type { StoredRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
+import { isObject } from "../../lib/json-value.ts";
 import { decodePicoBinaryPage } from "../../wire/pico-binary-batch.ts";
 import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";
-import { isObject, parseJson, readInteger } from "../core/values.ts";
+import { parseJson, readInteger } from "../core/values.ts";
 import type { PayloadReference } from "../payload/download.ts";
 
 export interface PicoHeader {

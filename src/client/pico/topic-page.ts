@@ -3,9 +3,10 @@
  * id before each record's sequence number.
  */
 import { ByteReader, utf8Decoder } from "../../lib/bytes.ts";
+import { isObject } from "../../lib/json-value.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { Page } from "../core/stream-handle.ts";
-import { isObject, parseJson, readInteger } from "../core/values.ts";
+import { parseJson, readInteger } from "../core/values.ts";
 import { type PicoHeader, PicoRecord, readJsonRecord } from "./records.ts";
 
 const BINARY_VERSION = 2;

@@ -1,9 +1,11 @@
 /** An append to a topic over the Pico protocol: the request, its response, and where each record went. */
+
+import { isObject } from "../../lib/json-value.ts";
 import { type HashRange, partitionOf } from "../../lib/key-hash.ts";
 import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../wire/header-names.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { ProducerStamp } from "../core/stream-handle.ts";
-import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
+import { parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
 import { readFlag, readNumber, requireNumber } from "../http/headers.ts";
 import type { HttpResponse } from "../http/transport.ts";
 

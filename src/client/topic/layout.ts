@@ -1,7 +1,9 @@
 /** The document of `/_sys/topics/{name}`: a topic's segments, their owners and the latest decisions. */
+
+import { isObject, type JsonObject } from "../../lib/json-value.ts";
 import type { DecisionLayout, SegmentLayout } from "../../wire/schemas/topic-layout.ts";
 import { malformed } from "../core/stream-error.ts";
-import { isObject, parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
+import { parseJson, readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
 import type { TopicKind } from "./settings.ts";
 
 export interface TopicLayout {
@@ -32,8 +34,6 @@ export interface TopicSegment extends Omit<SegmentLayout, "startSeq" | "createdA
 
 /** A split or a merge that was done or skipped. */
 export type TopicDecision = DecisionLayout;
-
-type JsonObject = Readonly<Record<string, unknown>>;
 
 /** Throws `malformed_answer`. */
 export function readLayout(body: Uint8Array): TopicLayout {
@@ -88,12 +88,6 @@ function readChoice<const Choice extends string>(item: JsonObject, name: string,
   const choice = choices.find((candidate) => candidate === item[name]);
   if (choice === undefined) throw malformed(`invalid ${name} ${JSON.stringify(item[name])}: expected one of ${choices.join(", ")}`);
   return choice;
-}
-
-function readObjects(item: JsonObject, name: string): readonly JsonObject[] {
-  const list = item[name];
-  if (Array.isArray(list) && list.every(isObject)) return list;
-  throw malformed(`${name} is not an array of objects`);
 }
 
 function readIds(item: JsonObject, name: string): readonly number[] {

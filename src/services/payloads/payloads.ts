@@ -6,7 +6,7 @@ import type { ObjectStore, Presigner } from "../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { encodeClaimCheck } from "../../lib/claim-check.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import { invalidBody, isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { BATCH_PAYLOADS_MAX, PAYLOAD_TRANSFERS_MAX } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { scopeExists } from "../../metadata/apply/payload.ts";
@@ -143,7 +143,7 @@ export class Payloads implements PayloadService {
     const count = sent.filter(({ ticket }) => ticket !== undefined).length;
     if (count > BATCH_PAYLOADS_MAX) {
       const message = `the batch has ${count} payloads, the limit is ${BATCH_PAYLOADS_MAX} per request; send fewer at a time`;
-      throw new PicoError("bad_request", message, { what: "body" });
+      throw invalidBody(message);
     }
     const key = await this.#loadTicketKey();
     const tickets = new Map<string, Ticket>();

@@ -5,7 +5,8 @@
 import { KindGuard, type Static, type TSchema, Type as t } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
 import { PicoError } from "../../lib/errors.ts";
-import { invalidMember, isObject, isWholeNumber } from "../json-object.ts";
+import { isObject } from "../../lib/json-value.ts";
+import { invalidMember, isWholeNumber } from "../json-object.ts";
 import { quoteInput } from "../quote-input.ts";
 
 /** A symbol, so that the OpenAPI document leaves it out. */

@@ -6,7 +6,7 @@ import { isUtf8 } from "node:buffer";
 import { type PackedRecords, RecordPacker } from "../../../engine/records/packed-records.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import { PicoError } from "../../../lib/errors.ts";
+import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import { KIB } from "../../../lib/limits.ts";
 import { JsonText } from "./json-text.ts";
 
@@ -114,8 +114,8 @@ export function* isJsonValue(bytes: Uint8Array): Steps<boolean> {
 /** Where the JSON text starts: after the byte order mark, if there is one. Throws `bad_request` unless the body is UTF-8. */
 function startOfJson(body: Uint8Array): number {
   const encoding = wideEncodingOf(body);
-  if (encoding !== null) throw badRequest(`body is ${encoding}, but JSON must be UTF-8; convert it with iconv -f ${encoding} -t UTF-8`);
-  if (!isUtf8(body)) throw badRequest("body is not UTF-8, as JSON must be; convert it from its encoding, such as Latin-1, to UTF-8");
+  if (encoding !== null) throw invalidBody(`body is ${encoding}, but JSON must be UTF-8; convert it with iconv -f ${encoding} -t UTF-8`);
+  if (!isUtf8(body)) throw invalidBody("body is not UTF-8, as JSON must be; convert it from its encoding, such as Latin-1, to UTF-8");
   return BYTE_ORDER_MARK.every((byte, at) => body[at] === byte) ? BYTE_ORDER_MARK.length : 0;
 }
 
@@ -202,7 +202,7 @@ class JsonScanner {
         this.#expected = "colon";
         at = this.#scanString(at + 1, stop);
       } else if (++this.#valueCount > valuesMax) {
-        throw badRequest(`body has more than ${valuesMax} JSON values, the most that a batch can need; remove unknown members`);
+        throw invalidBody(`body has more than ${valuesMax} JSON values, the most that a batch can need; remove unknown members`);
       } else if (byte === OPEN_BRACE || byte === OPEN_BRACKET) {
         this.#enter(byte === OPEN_BRACE);
         if (depth + 1 === arrayDepth && byte === OPEN_BRACKET) onArrayMark(at);
@@ -295,12 +295,8 @@ function isHexDigit(byte = 0): boolean {
 }
 
 function unexpected(body: Uint8Array, at: number): PicoError {
-  if (at >= body.length) return badRequest("body is not JSON: it ends too early");
+  if (at >= body.length) return invalidBody("body is not JSON: it ends too early");
   const byte = body[at] ?? 0;
   const shown = byte > SPACE && byte < 0x7f ? JSON.stringify(String.fromCharCode(byte)) : `0x${byte.toString(16).padStart(2, "0")}`;
-  return badRequest(`body is not JSON: unexpected ${shown} at byte ${at}`);
-}
-
-function badRequest(message: string): PicoError {
-  return new PicoError("bad_request", message, { what: "body" });
+  return invalidBody(`body is not JSON: unexpected ${shown} at byte ${at}`);
 }

@@ -8,8 +8,9 @@ import type { NewRecord, RecordHeader, StoredRecord } from "../../../engine/reco
 import type { Steps } from "../../../lib/async/work-queue.ts";
 import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { decodeClaimCheck, type PayloadReference, TICKET_PREFIX, withFileName } from "../../../lib/claim-check.ts";
-import { PicoError } from "../../../lib/errors.ts";
+import { invalidBody } from "../../../lib/errors.ts";
 import { FILE_NAME_BYTES_MAX, FILE_NAME_HEADER } from "../../../lib/file-name.ts";
+import { isObject } from "../../../lib/json-value.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../../../lib/limits.ts";
 import { BYTE_ORDER_MARK, findMemberArrays } from "./json-split.ts";
 import { checkBatchMembers, checkHeaderMembers, checkRecordMembers } from "./pico-json-members.ts";
@@ -27,7 +28,7 @@ export function* picoJsonBatchSteps(body: Uint8Array): Steps<NewRecord[]> {
   const arrays = yield* findMemberArrays(body, VALUES_MAX);
   const batch = yield* parseOutline(body, arrays);
   const cuts = isObject(batch) && Array.isArray(batch.records) ? arrays[Number(batch.records[0])] : undefined;
-  if (!isObject(batch) || cuts === undefined) throw badRequest("batch must be an object with a list named records");
+  if (!isObject(batch) || cuts === undefined) throw invalidBody("batch must be an object with a list named records");
   checkBatchMembers(batch);
   const records: NewRecord[] = [];
   let headerCount = 0;
@@ -35,18 +36,18 @@ export function* picoJsonBatchSteps(body: Uint8Array): Steps<NewRecord[]> {
     const values = JSON.parse(`[${utf8Decoder.decode(body.subarray((cuts[chunk - 1] ?? 0) + 1, cuts[chunk]))}]`) as unknown[];
     for (const value of values) {
       if (records.length === BATCH_RECORDS_MAX) {
-        throw badRequest(`records holds more than ${BATCH_RECORDS_MAX} records, the limit per request; send fewer at a time`);
+        throw invalidBody(`records holds more than ${BATCH_RECORDS_MAX} records, the limit per request; send fewer at a time`);
       }
       const record = decodeRecord(value, records.length);
       records.push(record);
       headerCount += record.headers.length;
     }
     if (headerCount > BATCH_HEADERS_MAX) {
-      throw badRequest(`records holds more than ${BATCH_HEADERS_MAX} headers, the limit per request; send fewer records at a time`);
+      throw invalidBody(`records holds more than ${BATCH_HEADERS_MAX} headers, the limit per request; send fewer records at a time`);
     }
     yield;
   }
-  if (records.length === 0) throw badRequest("records is empty, at least one record is needed");
+  if (records.length === 0) throw invalidBody("records is empty, at least one record is needed");
   return records;
 }
 
@@ -91,11 +92,11 @@ function referenceOf(claimCheck: Uint8Array, headers: readonly RecordHeader[]): 
 
 function decodeRecord(value: unknown, index: number): NewRecord & { readonly ticket?: string } {
   const at = `records[${index}]`;
-  if (!isObject(value)) throw badRequest(`${at} is not an object`);
+  if (!isObject(value)) throw invalidBody(`${at} is not an object`);
   // Any other value is an unknown member, as is the `payload` of a record that was read.
   if (typeof value.payload === "string" && value.payload.startsWith(TICKET_PREFIX)) {
     const record = decodeRecord({ body: null, ...value, payload: null }, index);
-    if (record.body !== null) throw badRequest(`${at} has both a body and a payload; send only one`);
+    if (record.body !== null) throw invalidBody(`${at} has both a body and a payload; send only one`);
     return { ...record, ticket: value.payload };
   }
   checkRecordMembers(value, at);
@@ -108,14 +109,14 @@ function decodeRecord(value: unknown, index: number): NewRecord & { readonly tic
 
 function decodeHeaders(value: unknown, at: string): RecordHeader[] {
   if (value === undefined || value === null) return [];
-  if (!Array.isArray(value)) throw badRequest(`${at}.headers must be a list: ${HEADERS_FORM}`);
+  if (!Array.isArray(value)) throw invalidBody(`${at}.headers must be a list: ${HEADERS_FORM}`);
   if (value.length > RECORD_HEADERS_MAX) {
-    throw badRequest(`${at}.headers holds ${value.length} headers, the limit is ${RECORD_HEADERS_MAX} per record`);
+    throw invalidBody(`${at}.headers holds ${value.length} headers, the limit is ${RECORD_HEADERS_MAX} per record`);
   }
   return value.map((header: unknown, index) => {
     const path = `${at}.headers[${index}]`;
-    if (!isObject(header) || typeof header.name !== "string") throw badRequest(`${path}.name must be a string, as in ${HEADERS_FORM}`);
-    if (!header.name.isWellFormed()) throw badRequest(`${path}.name contains an unpaired surrogate`);
+    if (!isObject(header) || typeof header.name !== "string") throw invalidBody(`${path}.name must be a string, as in ${HEADERS_FORM}`);
+    if (!header.name.isWellFormed()) throw invalidBody(`${path}.name contains an unpaired surrogate`);
     checkHeaderMembers(header, path);
     return { name: header.name, value: decodeBytes(header.value, header.value_b64, `${path}.value`) };
   });
@@ -124,12 +125,12 @@ function decodeHeaders(value: unknown, at: string): RecordHeader[] {
 /** The base64 field takes precedence over the text field. Returns null if both are absent or null. */
 function decodeBytes(text: unknown, base64: unknown, at: string): Uint8Array | null {
   if (base64 !== undefined && base64 !== null) {
-    if (typeof base64 !== "string") throw badRequest(`${at}_b64 is not a string`);
+    if (typeof base64 !== "string") throw invalidBody(`${at}_b64 is not a string`);
     return decodeBase64(base64, at);
   }
   if (text === undefined || text === null) return null;
-  if (typeof text !== "string") throw badRequest(`${at} is not a string; put binary data in ${at}_b64`);
-  if (!text.isWellFormed()) throw badRequest(`${at} contains an unpaired surrogate, which cannot be encoded as UTF-8`);
+  if (typeof text !== "string") throw invalidBody(`${at} is not a string; put binary data in ${at}_b64`);
+  if (!text.isWellFormed()) throw invalidBody(`${at} contains an unpaired surrogate, which cannot be encoded as UTF-8`);
   return utf8Encoder.encode(text);
 }
 
@@ -140,7 +141,7 @@ function decodeBase64(text: string, at: string): Uint8Array {
   } catch {
     // Wrong padding or stray bits are rejected below, like an invalid character.
   }
-  throw badRequest(`${at}_b64 is not base64 in the standard alphabet with padding`);
+  throw invalidBody(`${at}_b64 is not base64 in the standard alphabet with padding`);
 }
 
 function encodeHeader(header: RecordHeader): string {
@@ -151,12 +152,4 @@ function encodeBytes(name: string, bytes: Uint8Array | null): string {
   if (bytes === null) return `"${name}":null`;
   // Validate first: a decoder exception costs ten times the rest of the work, and a page may have 65,536 binary records.
   return isUtf8(bytes) ? `"${name}":${JSON.stringify(utf8Decoder.decode(bytes))}` : `"${name}_b64":"${bytes.toBase64()}"`;
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
-}
-
-function badRequest(message: string): PicoError {
-  return new PicoError("bad_request", message, { what: "body" });
 }

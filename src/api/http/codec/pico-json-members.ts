@@ -2,10 +2,9 @@
  * Finds members of a Pico JSON batch that were meant as data and would be dropped. Other unknown members are ignored, and so
  * is any member whose value is null.
  */
-import { PicoError } from "../../../lib/errors.ts";
+import { invalidBody, type PicoError } from "../../../lib/errors.ts";
+import type { JsonObject } from "../../../lib/json-value.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
-
-type JsonObject = Readonly<Record<string, unknown>>;
 
 const RECORD_DATA = ["key", "key_b64", "headers", "body", "body_b64"];
 /** A record read from a page also has `seq` and its times. */
@@ -69,7 +68,5 @@ function missing(member: string): string {
 }
 
 function unknown(at: string, name: string, remedy: string): PicoError {
-  return new PicoError("bad_request", `${at} has the unknown member ${quoteInput(name)}, which would be dropped; ${remedy}`, {
-    what: "body",
-  });
+  return invalidBody(`${at} has the unknown member ${quoteInput(name)}, which would be dropped; ${remedy}`);
 }

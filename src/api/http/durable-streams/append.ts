@@ -4,7 +4,7 @@ import type { NewRecord } from "../../../engine/records/record.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { parseBody } from "../../../lib/async/work-queue.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
-import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { invalidBody, isPicoError, PicoError } from "../../../lib/errors.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
 import type { AppendRequest, AppendResult } from "../../../services/streams/stream-service.ts";
@@ -60,7 +60,7 @@ function submit(context: DurableStreamsContext, request: UndecodedAppend, record
 }
 
 export function emptyArray(): PicoError {
-  return new PicoError("bad_request", "body is an empty array: nothing to append", { what: "body" });
+  return invalidBody("body is an empty array: nothing to append");
 }
 
 /** A new producer's second batch can overtake its first. The official clients retry a gap, but drop a batch that gets 400. */
@@ -79,7 +79,7 @@ export function readAppendRequest(headers: HeaderRecord, name: string, body: Uin
   const contentType = headers["content-type"];
   const hasBody = body.length > 0;
   if (!hasBody && !close) {
-    throw new PicoError("bad_request", "body is empty; send data, or Stream-Closed: true to close the stream", { what: "body" });
+    throw invalidBody("body is empty; send data, or Stream-Closed: true to close the stream");
   }
   if (hasBody && (contentType === undefined || contentType === "")) {
     throw new PicoError("bad_request", "header Content-Type is missing", { what: "content-type" });

@@ -4,7 +4,7 @@ import { PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { parseBody, type Steps, type WorkQueue } from "../../../lib/async/work-queue.ts";
-import { PicoError } from "../../../lib/errors.ts";
+import { invalidBody } from "../../../lib/errors.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { mimeOf } from "../../../lib/mime.ts";
 import type { SentRecord } from "../../../services/payloads/payload-service.ts";
@@ -65,7 +65,7 @@ function decodeWith<Records>(
 ): Promise<Records> | Records | readonly SentRecord[] {
   const ticket = headers[PICO_HEADERS.payload];
   if (ticket !== undefined && ticket !== "") {
-    if (body.length > 0) throw new PicoError("bad_request", "body must be empty with Pico-Payload", { what: "body" });
+    if (body.length > 0) throw invalidBody("body must be empty with Pico-Payload");
     return [{ key: keyOf(headers), headers: NO_HEADERS, body: null, ticket }];
   }
   if (body.length === 0) return [];
@@ -103,7 +103,7 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
 
 function submit(context: PicoContext, exchange: Exchange, request: UndecodedAppend, records: SentRecords): Promise<AppendResult> {
   if (records.length === 0 && !request.close) {
-    throw new PicoError("bad_request", "body holds no record; send one, or Pico-Closed: true to close the stream", { what: "body" });
+    throw invalidBody("body holds no record; send one, or Pico-Closed: true to close the stream");
   }
   return !(records instanceof PackedRecords) && hasTickets(records)
     ? submitWithPayloads(context, exchange, request, records)
@@ -147,7 +147,7 @@ function appendResponse(exchange: Exchange, producer: AppendRequest["producer"],
 
 function trim(context: PicoContext, exchange: Exchange, name: string, offset: bigint, body: Uint8Array): Promise<Response> {
   exchange.operation = "trim";
-  if (body.length > 0) throw new PicoError("bad_request", "body must be empty with Pico-Trim-Seq", { what: "body" });
+  if (body.length > 0) throw invalidBody("body must be empty with Pico-Trim-Seq");
   return context.service
     .trim(name, offset, preconditionOf(exchange.headers))
     .then(({ startOffset }) => picoResponse(exchange, 200, null, { "cache-control": NO_STORE, "Pico-Start-Seq": String(startOffset) }));

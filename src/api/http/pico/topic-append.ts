@@ -1,6 +1,6 @@
 /** `POST /{topic}`: appends records by key, and closes the topic. */
 
-import { PicoError } from "../../../lib/errors.ts";
+import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import { mimeOf } from "../../../lib/mime.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { StoredPart } from "../../../services/topics/topic-service.ts";
@@ -30,7 +30,7 @@ export async function appendToPicoTopic(protocol: StreamProtocol, exchange: Exch
   const close = isFlagSet(headers[PICO_HEADERS.closed]);
   const records = await decodePicoBody(work, headers, body);
   if (records.length === 0 && !close) {
-    throw new PicoError("bad_request", "body holds no record; send one, or Pico-Closed: true to close the topic", { what: "body" });
+    throw invalidBody("body holds no record; send one, or Pico-Closed: true to close the topic");
   }
   if (records.length === 0 && producer !== null) {
     const reason = "each segment fences producers by itself, so none can check this one";

@@ -2,7 +2,7 @@
 
 import { Type as t } from "@sinclair/typebox";
 import { PAYLOADS_PATH } from "../../../lib/claim-check.ts";
-import { PicoError } from "../../../lib/errors.ts";
+import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import { attachmentOf, FILE_NAME_BYTES_MAX } from "../../../lib/file-name.ts";
 import { PAYLOAD_BYTES_MAX, PAYLOAD_CONTENT_TYPE_BYTES_MAX } from "../../../lib/limits.ts";
 import { hasMediaTypeSyntax } from "../../../lib/mime.ts";
@@ -136,7 +136,7 @@ const reserve = route({
     checkStreamName(stream);
     if (size > PAYLOAD_BYTES_MAX) {
       const message = `the payload has ${size} bytes, the limit is ${PAYLOAD_BYTES_MAX}; split it into several`;
-      throw new PicoError("bad_request", message, { what: "body" });
+      throw invalidBody(message);
     }
     const name = absoluteName(exchange, stream);
     exchange.grant?.require("append", name);

@@ -5,7 +5,7 @@
 
 import { Type as t } from "@sinclair/typebox";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
-import { PicoError } from "../../../lib/errors.ts";
+import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import { FILES_INTERVAL_MS_DEFAULT } from "../../../lib/limits.ts";
 import type { StreamSettings } from "../../../metadata/commands/command.ts";
 import type { Scaling } from "../../../metadata/commands/topic-commands.ts";
@@ -230,5 +230,5 @@ function unknownField(field: string): PicoError {
   const elastic = SCALING_SETTINGS.map(({ name }) => name);
   const others = [...COMMON_SETTINGS, ...FILES_SETTINGS].map(({ name }) => name);
   const known = `contentType, ${others.join(", ")} and partitions can be changed, and for an elastic topic ${elastic.join(", ")}`;
-  return new PicoError("bad_request", `unknown member ${quoteInput(field)}; ${known}`, { what: "body" });
+  return invalidBody(`unknown member ${quoteInput(field)}; ${known}`);
 }

@@ -2,6 +2,7 @@
 
 import type { Static } from "@sinclair/typebox";
 import { PicoError } from "../../../lib/errors.ts";
+import type { JsonObject } from "../../../lib/json-value.ts";
 import { SUBSCRIPTION_LEASE_MS_DEFAULT } from "../../../lib/limits.ts";
 import {
   type Ack,
@@ -10,7 +11,6 @@ import {
   type SubscriptionConfig,
   type SubscriptionName,
 } from "../../../services/subscriptions/subscription-service.ts";
-import type { JsonObject } from "../../../wire/json-object.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { parseStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts";

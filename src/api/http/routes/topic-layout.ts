@@ -1,8 +1,8 @@
 /** `GET` and `POST /_sys/topics/{name}`, in both protocols: show and change a topic's layout. */
 
 import { Type as t } from "@sinclair/typebox";
-import { PicoError } from "../../../lib/errors.ts";
-import type { JsonObject } from "../../../wire/json-object.ts";
+import { invalidBody } from "../../../lib/errors.ts";
+import type { JsonObject } from "../../../lib/json-value.ts";
 import { Expecting, readValue } from "../../../wire/schemas/read-value.ts";
 import type { TopicLayout } from "../../../wire/schemas/topic-layout.ts";
 import { Layout, SegmentId } from "../../../wire/schemas/topic-layout.ts";
@@ -113,7 +113,7 @@ function readReshape(body: JsonObject): readonly number[] {
   const fields = Object.keys(body).join();
   if (fields === "split") return [readValue(Split, body, "the body").split];
   if (fields === "merge") return readValue(Merge, body, "the body").merge;
-  throw new PicoError("bad_request", 'the body must have exactly one member, as in {"split": 3} or {"merge": [4, 5]}', { what: "body" });
+  throw invalidBody('the body must have exactly one member, as in {"split": 3} or {"merge": [4, 5]}');
 }
 
 async function layoutOf(

@@ -57,7 +57,7 @@ export const ALLOWED_WITHOUT_CORS: OriginCheckResult = { isAllowed: true, allowO
 const HOST_NOT_ALLOWED: OriginCheckResult = { isAllowed: false, reason: "host is not allowed; add it with --allowed-host" };
 
 export function makeOriginPolicy(settings: OriginSettings): OriginPolicy {
-  const advertised = settings.advertisedUrls.map(parseUrl).filter((url) => url !== null);
+  const advertised = settings.advertisedUrls.map((url) => URL.parse(url)).filter((url) => url !== null);
   return {
     isEveryOriginAllowed: settings.corsOrigins.includes("*"),
     origins: new Set([...settings.corsOrigins.map(normalizeOrigin), ...advertised.map((url) => url.origin)]),
@@ -93,13 +93,13 @@ export function checkOrigin(policy: OriginPolicy, claim: OriginInfo): OriginChec
 export function isEmbeddingAllowed(policy: OriginPolicy, referer: string | undefined, hasToken: boolean): boolean {
   if (policy.embedding === undefined) return false;
   if (policy.isEveryOriginAllowed || (hasToken && policy.embedding.isAuthRequired)) return true;
-  const origin = referer === undefined ? undefined : parseUrl(referer)?.origin;
+  const origin = referer === undefined ? undefined : URL.parse(referer)?.origin;
   return origin !== undefined && origin !== "null" && isOriginAllowed(policy, origin);
 }
 
 function isOriginAllowed(policy: OriginPolicy, origin: string): boolean {
   if (policy.origins.has(origin.toLowerCase())) return true;
-  const url = parseUrl(origin);
+  const url = URL.parse(origin);
   if (url === null || (url.protocol !== "http:" && url.protocol !== "https:")) return false;
   return url.origin === origin.toLowerCase() && isLoopbackHost(hostOf(url.host));
 }
@@ -132,10 +132,6 @@ function hostOf(authority: string): string {
 
 /** An operator may write a trailing slash or a default port. */
 function normalizeOrigin(origin: string): string {
-  const url = parseUrl(origin);
+  const url = URL.parse(origin);
   return url === null || url.origin === "null" ? origin.toLowerCase() : url.origin;
-}
-
-function parseUrl(text: string): URL | null {
-  return URL.canParse(text) ? new URL(text) : null;
 }

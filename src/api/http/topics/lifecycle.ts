@@ -1,7 +1,7 @@
 /** `PUT`, `HEAD` and `DELETE` of a topic, in both protocols. */
 
 import { Type } from "@sinclair/typebox";
-import { PicoError } from "../../../lib/errors.ts";
+import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { ContentTypeField, isFlagSet } from "../../../wire/field-schemas.ts";
 import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS, PICO_HEADERS, settingHeader } from "../../../wire/header-names.ts";
@@ -52,7 +52,7 @@ function rejectStreamFeatures({ names }: StreamProtocol, headers: HeaderRecord, 
   if (headers[DURABLE_STREAMS_HEADERS.forkedFrom]) throw reject(DURABLE_STREAMS_HEADERS.forkedFrom, "only a plain stream can be a fork");
   if (isFlagSet(headers[names.closed])) throw reject(names.closed, "create the topic first, then close it with POST");
   if (headers[PICO_HEADERS.payload]) throw reject(PICO_HEADERS.payload, "create the topic first, then reserve and append the payload");
-  if (body.length > 0) throw new PicoError("bad_request", "a topic is created empty; send its records with POST", { what: "body" });
+  if (body.length > 0) throw invalidBody("a topic is created empty; send its records with POST");
 }
 
 async function headOfTopic(protocol: StreamProtocol, exchange: Exchange, name: string): Promise<Response> {

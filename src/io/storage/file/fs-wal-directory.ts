@@ -14,7 +14,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/limits.ts";
 import { isKeySegment } from "../object-key.ts";
 import { durableMkdir, syncDirectory } from "./durable-mkdir.ts";
-import { errnoOf, fileError } from "./errors.ts";
+import { errnoOf, fileError, withFileErrors } from "./errors.ts";
 import { ProcessLock } from "./process-lock.ts";
 import type { WalDirectory, WalFile } from "./wal-directory.ts";
 
@@ -37,7 +37,7 @@ export class FsWalDirectory implements WalDirectory {
 
   async lock(): Promise<void> {
     assert(this.#lock === null, "the directory is not already locked by this instance");
-    await mapErrors("lock", this.path, async () => {
+    await withFileErrors("lock", this.path, async () => {
       await durableMkdir(this.path);
       this.#lock = ProcessLock.acquire(join(this.path, LOCK_NAME));
       try {
@@ -55,7 +55,7 @@ export class FsWalDirectory implements WalDirectory {
   }
 
   async list(): Promise<readonly string[]> {
-    const entries = await mapErrors("list", this.path, () => fsPromises.readdir(this.path, { withFileTypes: true }));
+    const entries = await withFileErrors("list", this.path, () => fsPromises.readdir(this.path, { withFileTypes: true }));
     return entries
       .filter((entry) => entry.isFile() && !entry.name.startsWith(RESERVED_PREFIX))
       .map((entry) => entry.name)
@@ -66,7 +66,7 @@ export class FsWalDirectory implements WalDirectory {
     assert(Number.isSafeInteger(sizeBytes) && sizeBytes >= 0, "the file size is a non-negative integer");
     const path = this.#pathOf("create", name);
     const incomplete = join(this.path, INCOMPLETE_PREFIX + name);
-    return mapErrors("create", path, async () => {
+    return withFileErrors("create", path, async () => {
       await this.#checkFreeSpace(sizeBytes);
       const handle = await fsPromises.open(incomplete, "w+");
       try {
@@ -87,7 +87,7 @@ export class FsWalDirectory implements WalDirectory {
 
   async open(name: string): Promise<WalFile> {
     const path = this.#pathOf("open", name);
-    return mapErrors("open", path, async () => {
+    return withFileErrors("open", path, async () => {
       const handle = await fsPromises.open(path, "r+");
       try {
         return new FsWalFile(name, path, (await handle.stat()).size, handle);
@@ -100,7 +100,7 @@ export class FsWalDirectory implements WalDirectory {
 
   async remove(name: string): Promise<void> {
     const path = this.#pathOf("remove", name);
-    await mapErrors("remove", path, async () => {
+    await withFileErrors("remove", path, async () => {
       try {
         await fsPromises.unlink(path);
       } catch (error) {
@@ -205,7 +205,7 @@ class FsWalFile implements WalFile {
     if (this.#isClosed) return;
     this.#isClosed = true;
     await Promise.allSettled([...this.#reads, this.#lastSync]);
-    await mapErrors("close", this.#path, () => this.#handle.close());
+    await withFileErrors("close", this.#path, () => this.#handle.close());
   }
 
   async #syncAfter(previous: Promise<void> | null): Promise<void> {
@@ -260,12 +260,4 @@ function skipBytes(parts: readonly Uint8Array[], count: number): Uint8Array[] {
     index += 1;
   }
   return parts.slice(index).map((part, i) => (i === 0 ? part.subarray(toSkip) : part));
-}
-
-async function mapErrors<T>(operation: string, path: string, work: () => Promise<T>): Promise<T> {
-  try {
-    return await work();
-  } catch (error) {
-    throw fileError(operation, path, null, error);
-  }
 }

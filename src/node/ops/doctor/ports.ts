@@ -4,6 +4,7 @@ import { Type as t } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
 import { errnoOf } from "../../../io/storage/file/errors.ts";
 import { messageOf } from "../../../lib/errors.ts";
+import { tryParseJson } from "../../../lib/json-value.ts";
 import { ClusterResponse } from "../../admin/schemas/cluster.ts";
 import { isAutomaticNodeId } from "../../config/node-id.ts";
 import { formatListenAddress, type KafkaListenerSettings, type ListenAddress, type Settings } from "../../config/settings.ts";
@@ -35,7 +36,7 @@ const NodeIdentity = t.Pick(ClusterResponse, ["clusterIdentity", "nodeId", "node
  */
 export async function isNodeOf({ admin, nodeId, isNodeIdAutomatic }: Settings, clusterIdentity: string | null): Promise<boolean | null> {
   const reply = admin === null ? null : await probe(admin.listen, "GET", "/admin/cluster");
-  const identity = reply === null ? null : parseJson(reply.text);
+  const identity = reply === null ? null : tryParseJson(reply.text);
   if (!Value.Check(NodeIdentity, identity) || identity.clusterIdentity === null || clusterIdentity === null) return null;
   if (identity.clusterIdentity !== clusterIdentity) return false;
   if (isNodeIdAutomatic !== true) return identity.nodeId === nodeId;
@@ -154,14 +155,6 @@ async function request(url: string, method: string): Promise<Reply | null> {
       signal: AbortSignal.timeout(PROBE_TIMEOUT_MS),
     });
     return { response, text: await response.text() };
-  } catch {
-    return null;
-  }
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
   } catch {
     return null;
   }

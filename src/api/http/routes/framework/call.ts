@@ -1,6 +1,7 @@
 /** What a route's handler gets. The query and the body are checked when it asks for them, so it can report other errors first. */
 import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
-import { type JsonObject, parseObject } from "../../../../wire/json-object.ts";
+import type { JsonObject } from "../../../../lib/json-value.ts";
+import { parseObject } from "../../../../wire/json-object.ts";
 import { readValue } from "../../../../wire/schemas/read-value.ts";
 import type { StreamProtocol } from "../../pipeline/stream-protocol.ts";
 import type { Exchange, ResponseHeaders } from "../../server/exchange.ts";
