@@ -1,4 +1,6 @@
 /** Recognises text that is not UTF-8, and converts the encodings that `pico append --encoding` accepts. */
+
+import { LINE_FEED } from "../../lib/ascii.ts";
 import { concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 
 export const INPUT_ENCODINGS = ["utf-8", "utf-16le", "utf-16be", "windows-1252"] as const;
@@ -16,7 +18,6 @@ const WIDE_ENCODINGS = [
   { encoding: "utf-16be", unitBytes: 2, isLittleEndian: false },
 ] as const;
 const BYTE_ORDER_MARK = 0xfeff;
-const LINE_FEED = 0x0a;
 /** Tab, line feed, form feed, carriage return and escape. */
 const TEXT_CONTROLS = [0x09, LINE_FEED, 0x0c, 0x0d, 0x1b];
 /** The alphabets from Latin to Greek Extended lie below this. Read as UTF-8, their high bytes would be control characters. */

@@ -1,5 +1,6 @@
 /** Turns the input of `pico append` into numbered lines of valid UTF-8. Holds at most one unfinished line. */
 import { isUtf8 } from "node:buffer";
+import { LINE_FEED } from "../../lib/ascii.ts";
 import { concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { REQUEST_BYTES_DEFAULT } from "../../lib/limits.ts";
@@ -17,7 +18,6 @@ import { LineSplitter, LineTooLong } from "./line-splitter.ts";
 
 /** The longest accepted line: the largest record that a server with default settings accepts. */
 export const CLI_LINE_BYTES_MAX = REQUEST_BYTES_DEFAULT;
-const LINE_FEED = 0x0a;
 /** Bytes shown on each side of the first one that is not ASCII. */
 const EXCERPT_BYTES = 20;
 

@@ -4,11 +4,11 @@
  *
  * A value on one line is kept byte for byte. A value on several loses the white space between its tokens, so that it prints as one line.
  */
+
+import { BACKSLASH, QUOTE } from "../../lib/ascii.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
 import { type InputRemedy, InvalidInput } from "./invalid-input.ts";
 
-const QUOTE = 0x22;
-const BACKSLASH = 0x5c;
 const LITERAL = /^(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
 const ESCAPE = /^(?:["\\/bfnrt]|u[\da-fA-F]{4})/;
 const PUNCTUATION = new Set([..."{}[]:,"].map((character) => character.charCodeAt(0)));

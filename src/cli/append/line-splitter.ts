@@ -1,8 +1,7 @@
 /** Splits chunks of input into lines, without their `\n` or `\r\n`. The last line may lack one. Buffers at most one unfinished line. */
-import { concatBytes } from "../../lib/bytes.ts";
 
-const LINE_FEED = 0x0a;
-const CARRIAGE_RETURN = 0x0d;
+import { CARRIAGE_RETURN, LINE_FEED } from "../../lib/ascii.ts";
+import { concatBytes } from "../../lib/bytes.ts";
 
 /** A line exceeds the limit. `split` has yielded all the lines before it. */
 export class LineTooLong extends Error {

@@ -9,6 +9,7 @@ import { queryOf } from "../../client/core/stream-path.ts";
 import { readFlag, requireText } from "../../client/http/headers.ts";
 import type { HttpResponse } from "../../client/http/transport.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
+import { QUOTE } from "../../lib/ascii.ts";
 import { ByteReader, utf8Encoder } from "../../lib/bytes.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_BINARY_BATCH_TYPE, PICO_HEADERS } from "../../wire/header-names.ts";
@@ -34,7 +35,6 @@ export interface Wire {
 }
 
 const BYTES_TYPE = "application/octet-stream";
-const QUOTE = 0x22;
 
 export function createWire(settings: BenchSettings, records: RecordSource): Wire {
   return settings.client.protocol === "pico" ? picoWire(settings, records) : durableStreamsWire(settings);

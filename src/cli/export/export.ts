@@ -3,6 +3,7 @@ import { join, resolve } from "node:path";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
 import { PicoStream } from "../../client/pico/stream.ts";
+import { CLOSE_BRACE, OPEN_BRACE } from "../../lib/ascii.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { isDefaultType } from "../../lib/mime.ts";
@@ -24,9 +25,6 @@ import { checkOutsideFilesRoot } from "./files-root.ts";
 import { RANGE_FLAGS, readRange, streamPages, topicPages } from "./record-range.ts";
 import { SegmentFiles } from "./segment-files.ts";
 import { StagedFiles } from "./staged-files.ts";
-
-const OPENING_BRACE = 0x7b;
-const CLOSING_BRACE = 0x7d;
 
 export const EXPORT_COMMAND: CommandDefinition = {
   name: "export",
@@ -99,7 +97,7 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
       if (isInterrupted) break;
       await files.add(page.records);
       hasPayloads ||= page.records.some(({ payload }) => payload !== undefined);
-      hasJson ||= page.records.some(({ body }) => body?.[0] === OPENING_BRACE && body.at(-1) === CLOSING_BRACE);
+      hasJson ||= page.records.some(({ body }) => body?.[0] === OPEN_BRACE && body.at(-1) === CLOSE_BRACE);
       continuation = page.continuation;
       progress.show(() => `${formatCount(files.recordCount, "record")} read, ${formatBytes(files.sizeBytes)} written`);
     }

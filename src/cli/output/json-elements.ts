@@ -1,8 +1,6 @@
 /** Splits a page of a Durable Streams JSON stream into its values. Parsing and printing them again would round large numbers. */
+import { BACKSLASH, COMMA, QUOTE } from "../../lib/ascii.ts";
 
-const QUOTE = 0x22;
-const COMMA = 0x2c;
-const BACKSLASH = 0x5c;
 const OPENING_BRACKETS = [0x5b, 0x7b];
 const CLOSING_BRACKETS = [0x5d, 0x7d];
 

@@ -1,10 +1,8 @@
 /** Builds and checks the Durable Streams request bodies of JSON streams. */
+
+import { CLOSE_BRACKET, COMMA, OPEN_BRACKET } from "../../lib/ascii.ts";
 import { mimeOf } from "../../lib/mime.ts";
 import { StreamError } from "../core/stream-error.ts";
-
-const OPEN = 0x5b;
-const COMMA = 0x2c;
-const CLOSE = 0x5d;
 
 /** Joins JSON texts into an array. The server stores each element as a record (Durable Streams protocol, section 9.1). */
 export function joinJson(texts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
@@ -12,11 +10,11 @@ export function joinJson(texts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> 
   const array = new Uint8Array(size);
   let at = 0;
   for (const bytes of texts) {
-    array[at] = at === 0 ? OPEN : COMMA;
+    array[at] = at === 0 ? OPEN_BRACKET : COMMA;
     array.set(bytes, at + 1);
     at += bytes.length + 1;
   }
-  array[at] = CLOSE;
+  array[at] = CLOSE_BRACKET;
   return array;
 }
 

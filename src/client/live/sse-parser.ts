@@ -2,6 +2,8 @@
  * A parser for server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html). Event data stays in bytes, so
  * records that are not valid UTF-8 arrive unchanged.
  */
+
+import { CARRIAGE_RETURN, COLON, LINE_FEED, SPACE } from "../../lib/ascii.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
 import { MIB } from "../../lib/limits.ts";
 import { StreamError } from "../core/stream-error.ts";
@@ -16,11 +18,7 @@ export interface SseEvent {
   readonly data: Uint8Array;
 }
 
-const LF = 0x0a;
-const CR = 0x0d;
-const COLON = 0x3a;
 const DATA = [0x64, 0x61, 0x74, 0x61] as const;
-const SPACE = 0x20;
 /** A buffer that grew beyond this size is released instead of reused. */
 const REUSED_BUFFER_BYTES_MAX = 1024 * 1024;
 
@@ -38,14 +36,14 @@ export class SseParser {
   /** Consumes a chunk and returns the events that it completes. Throws `unsupported` if an event exceeds the limit. */
   push(chunk: Uint8Array): SseEvent[] {
     const events: SseEvent[] = [];
-    let lineStart = this.#isAfterCr && chunk[0] === LF ? 1 : 0;
+    let lineStart = this.#isAfterCr && chunk[0] === LINE_FEED ? 1 : 0;
     if (chunk.length > 0) this.#isAfterCr = false;
     for (let at = lineStart; at < chunk.length; at++) {
       const byte = chunk[at];
-      if (byte !== LF && byte !== CR) continue;
+      if (byte !== LINE_FEED && byte !== CARRIAGE_RETURN) continue;
       this.#endLine(chunk, lineStart, at, events);
-      if (byte === CR && chunk[at + 1] === LF) at += 1;
-      else if (byte === CR && at + 1 === chunk.length) this.#isAfterCr = true;
+      if (byte === CARRIAGE_RETURN && chunk[at + 1] === LINE_FEED) at += 1;
+      else if (byte === CARRIAGE_RETURN && at + 1 === chunk.length) this.#isAfterCr = true;
       lineStart = at + 1;
     }
     this.#grow(this.#line, chunk, lineStart, chunk.length);
@@ -70,7 +68,7 @@ export class SseParser {
   }
 
   #takeData(bytes: Uint8Array, from: number, to: number): void {
-    if (this.#dataLines > 0) this.#data.u8(LF);
+    if (this.#dataLines > 0) this.#data.u8(LINE_FEED);
     this.#grow(this.#data, bytes, from < to && bytes[from] === SPACE ? from + 1 : from, to);
     this.#dataLines += 1;
   }

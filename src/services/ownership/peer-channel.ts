@@ -4,6 +4,8 @@
  *
  * A new message type needs a feature (`features.ts`), because an older node does not know it.
  */
+
+import { OPEN_BRACE } from "../../lib/ascii.ts";
 import { assert } from "../../lib/assert.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
@@ -22,7 +24,6 @@ const FORMAT = { encode: encodePeerMessage, decode: decodePeerMessage };
 
 /** Nodes without the feature `peerMessageTypes` use the format only for this type, which they do not name. Other types are bare JSON. */
 const UNNAMED_TYPE = "segments";
-const OPENING_BRACE = 0x7b;
 const BARE_JSON: typeof FORMAT = {
   encode: (message) => utf8Encoder.encode(JSON.stringify(message)),
   decode: (bytes) => JSON.parse(utf8Decoder.decode(bytes)),
@@ -68,7 +69,7 @@ export class PeerChannel {
 
   /** Handles a message from another node, and returns the reply. */
   async serve(bytes: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-    const format = bytes[0] === OPENING_BRACE ? BARE_JSON : FORMAT;
+    const format = bytes[0] === OPEN_BRACE ? BARE_JSON : FORMAT;
     const { type = UNNAMED_TYPE, ...request } = format.decode<{ readonly type?: string }>(bytes);
     const handler = this.#handlers.get(type);
     if (handler === undefined) throw new PicoError("incompatible", `another node sent a message of type ${type}; upgrade PicoMQ`, { type });

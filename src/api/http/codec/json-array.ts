@@ -9,6 +9,7 @@
  *     anything else            a JSON string that holds the record's text
  */
 
+import { isJsonWhiteSpace } from "../../../lib/ascii.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import type { ReadPage } from "../../../services/streams/stream-service.ts";
@@ -38,7 +39,7 @@ export class JsonArrayEncoder {
 
   *#add(parts: Uint8Array[], body: Uint8Array | null): Steps<void> {
     const text = body === null ? NULL_JSON : withoutByteOrderMark(body);
-    if (text.every(isWhiteSpace)) return;
+    if (text.every(isJsonWhiteSpace)) return;
     parts.push(this.#isStarted ? COMMA : ARRAY_START);
     this.#isStarted = true;
     if (yield* isJsonValue(text)) parts.push(text);
@@ -49,8 +50,4 @@ export class JsonArrayEncoder {
 
 function withoutByteOrderMark(bytes: Uint8Array): Uint8Array {
   return BYTE_ORDER_MARK.every((byte, at) => bytes[at] === byte) ? bytes.subarray(BYTE_ORDER_MARK.length) : bytes;
-}
-
-function isWhiteSpace(byte: number): boolean {
-  return byte === 0x20 || byte === 0x0a || byte === 0x0d || byte === 0x09;
 }

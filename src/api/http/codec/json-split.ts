@@ -4,6 +4,7 @@
  */
 import { isUtf8 } from "node:buffer";
 import { type PackedRecords, RecordPacker } from "../../../engine/records/packed-records.ts";
+import { BACKSLASH, CLOSE_BRACE, CLOSE_BRACKET, COLON, COMMA, OPEN_BRACE, OPEN_BRACKET, QUOTE, SPACE } from "../../../lib/ascii.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { invalidBody, PicoError } from "../../../lib/errors.ts";
@@ -14,21 +15,12 @@ import { JsonText } from "./json-text.ts";
 const STEP_BYTES = 4 * KIB;
 export const BYTE_ORDER_MARK = [0xef, 0xbb, 0xbf];
 
-const SPACE = 0x20;
-const QUOTE = 0x22;
 const PLUS = 0x2b;
-const COMMA = 0x2c;
 const MINUS = 0x2d;
 const POINT = 0x2e;
 const ZERO = 0x30;
-const COLON = 0x3a;
-const OPEN_BRACKET = 0x5b;
-const BACKSLASH = 0x5c;
-const CLOSE_BRACKET = 0x5d;
 const SMALL_E = 0x65;
 const SMALL_U = 0x75;
-const OPEN_BRACE = 0x7b;
-const CLOSE_BRACE = 0x7d;
 
 /** Tab, line feed, carriage return, space. */
 const WHITE_SPACE: ReadonlySet<number> = new Set([0x09, 0x0a, 0x0d, SPACE]);

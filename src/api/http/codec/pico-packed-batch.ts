@@ -5,6 +5,7 @@
 import { isUtf8 } from "node:buffer";
 import { type PackedRecords, RecordPacker } from "../../../engine/records/packed-records.ts";
 import { readU32 } from "../../../engine/records/record-batch-view.ts";
+import { BACKSLASH, CLOSE_BRACE, CLOSE_BRACKET, COLON, COMMA, OPEN_BRACE, OPEN_BRACKET, QUOTE } from "../../../lib/ascii.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { BATCH_RECORDS_MAX, KIB } from "../../../lib/limits.ts";
@@ -64,14 +65,6 @@ export function* packPicoJsonBatch(body: Uint8Array): Steps<PackedRecords | null
   }
 }
 
-const QUOTE = 0x22;
-const COMMA = 0x2c;
-const COLON = 0x3a;
-const OPEN_BRACKET = 0x5b;
-const BACKSLASH = 0x5c;
-const CLOSE_BRACKET = 0x5d;
-const OPEN_BRACE = 0x7b;
-const CLOSE_BRACE = 0x7d;
 const RECORDS_NAME = utf8Encoder.encode('"records"');
 const KEY_NAME = utf8Encoder.encode('"key"');
 const BODY_NAME = utf8Encoder.encode('"body"');

@@ -5,15 +5,14 @@
  * Every line starts with a field name, so a payload of only line breaks grows to six times its size. Lines are therefore
  * written byte by byte: any per-line overhead could be paid millions of times for one record.
  */
+
+import { CARRIAGE_RETURN, LINE_FEED, SPACE } from "../../../lib/ascii.ts";
 import { ByteWriter, utf8Encoder } from "../../../lib/bytes.ts";
 import { type Chunks, splitBytes } from "./chunks.ts";
 
 /** An empty comment, which keeps proxies and idle timers from closing a quiet stream. */
 export const SSE_COMMENT = utf8Encoder.encode(":\n\n");
 
-const LF = 0x0a;
-const CR = 0x0d;
-const SPACE = 0x20;
 const NEXT_LINE = utf8Encoder.encode("\ndata:");
 const END = utf8Encoder.encode("\n\n");
 /** Space reserved for the parts of an event other than its payload. */
@@ -47,10 +46,10 @@ export function* sseEventChunksIdLast(name: string, id: string, payload: Chunks)
 
 function* dataLines(payload: Chunks): Chunks {
   const lines = new ByteWriter(0);
-  let before = LF;
+  let before = LINE_FEED;
   for (const part of payload) {
     for (const chunk of splitBytes(part)) {
-      const isVerbatim = (chunk[0] !== SPACE || !isLineEnd(before)) && !chunk.includes(LF) && !chunk.includes(CR);
+      const isVerbatim = (chunk[0] !== SPACE || !isLineEnd(before)) && !chunk.includes(LINE_FEED) && !chunk.includes(CARRIAGE_RETURN);
       if (!isVerbatim) writeLines(lines, chunk, before);
       before = chunk.at(-1) ?? before;
       yield isVerbatim ? chunk : lines.copy();
@@ -64,7 +63,7 @@ function encodeHead(name: string, id: string | null): Uint8Array {
 }
 
 function isLineEnd(byte: number): boolean {
-  return byte === LF || byte === CR;
+  return byte === LINE_FEED || byte === CARRIAGE_RETURN;
 }
 
 /** Overwrites `out` with the lines of `chunk`. Parsers drop one space after the colon, so a leading space is doubled. */
@@ -78,16 +77,16 @@ function writeLines(out: ByteWriter, chunk: Uint8Array, byteBefore: number): voi
     const byte = chunk[at] ?? 0;
     if (byte > SPACE) {
       buffer[end++] = byte;
-    } else if (byte === CR || (byte === LF && before !== CR)) {
+    } else if (byte === CARRIAGE_RETURN || (byte === LINE_FEED && before !== CARRIAGE_RETURN)) {
       // Unrolled, because a loop takes twice as long.
-      buffer[end] = LF;
+      buffer[end] = LINE_FEED;
       buffer[end + 1] = 0x64;
       buffer[end + 2] = 0x61;
       buffer[end + 3] = 0x74;
       buffer[end + 4] = 0x61;
       buffer[end + 5] = 0x3a;
       end += NEXT_LINE.length;
-    } else if (byte !== LF) {
+    } else if (byte !== LINE_FEED) {
       if (byte === SPACE && isLineEnd(before)) buffer[end++] = SPACE;
       buffer[end++] = byte;
     }

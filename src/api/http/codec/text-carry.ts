@@ -6,12 +6,12 @@
  * character that it has not sent yet, or a CR that it has already sent as a line break. The carry is part of the reader's offset,
  * so the next request continues at the exact byte, on any node and in any read mode.
  */
+
+import { CARRIAGE_RETURN, LINE_FEED } from "../../../lib/ascii.ts";
 import { concatBytes, EMPTY_BYTES } from "../../../lib/bytes.ts";
 
-const LF = 0x0a;
-const CR = 0x0d;
 const CARRY_BYTES_MAX = 3;
-const SENT_CR = Uint8Array.of(CR);
+const SENT_CR = Uint8Array.of(CARRIAGE_RETURN);
 
 /** The bytes to send, and the carry for the next page. An empty carry means none. */
 export interface CarriedText {
@@ -34,7 +34,7 @@ export function resumeBytes(carry: Uint8Array, parts: readonly Uint8Array[]): Ca
   if (!isSentCr(carry)) return { parts: [carry, ...parts], carry: EMPTY_BYTES };
   const [first, ...rest] = parts.filter((part) => part.length > 0);
   if (first === undefined) return { parts: [], carry };
-  return { parts: [first[0] === LF ? first.subarray(1) : first, ...rest], carry: EMPTY_BYTES };
+  return { parts: [first[0] === LINE_FEED ? first.subarray(1) : first, ...rest], carry: EMPTY_BYTES };
 }
 
 /** Continues after `carry` in an event. Holds back an incomplete last character, unless the stream ends with it. */
@@ -43,7 +43,7 @@ export function resumeText(carry: Uint8Array, parts: readonly Uint8Array[], isEn
   if (isEnd) return { parts: resumed.parts, carry: EMPTY_BYTES };
   const last = lastBytes(resumed.parts);
   if (last.length === 0) return resumed;
-  if (last.at(-1) === CR) return { parts: resumed.parts, carry: SENT_CR };
+  if (last.at(-1) === CARRIAGE_RETURN) return { parts: resumed.parts, carry: SENT_CR };
   const held = incompleteSuffix(last);
   return { parts: withoutLastBytes(resumed.parts, held.length), carry: held };
 }
@@ -54,7 +54,7 @@ export function startsInsideCharacter(parts: readonly Uint8Array[]): boolean {
 }
 
 function isSentCr(carry: Uint8Array): boolean {
-  return carry.length === 1 && carry[0] === CR;
+  return carry.length === 1 && carry[0] === CARRIAGE_RETURN;
 }
 
 function isContinuation(byte: number): boolean {

@@ -1,5 +1,6 @@
 /** Spark's CSV differs from everyone else's: by default it has no header, and it escapes a quote with a backslash. */
 import { basename } from "node:path";
+import { BACKSLASH } from "../../../lib/ascii.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { InputFile } from "../input/input-file.ts";
 import { InvalidFile } from "../input/invalid-file.ts";
@@ -9,7 +10,6 @@ import { type CsvDialect, csvRows } from "./csv-rows.ts";
 
 /** The UUID is the same for all files of one write. */
 const SPARK_NAME = /^part-\d+-(?:tid-\d+-)?([\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12})/;
-const BACKSLASH = 0x5c;
 
 function sparkJobOf({ name, isLegacy }: ReadContext): string | undefined {
   return isLegacy ? undefined : SPARK_NAME.exec(basename(name))?.[1];

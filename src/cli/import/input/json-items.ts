@@ -1,16 +1,20 @@
 /** Walks the elements of a JSON array, or the members of an object, in a file of any size. It checks only quotes and nesting. */
+
+import {
+  BACKSLASH,
+  CLOSE_BRACE,
+  CLOSE_BRACKET,
+  COLON,
+  COMMA,
+  isJsonWhiteSpace,
+  OPEN_BRACE,
+  OPEN_BRACKET,
+  QUOTE,
+} from "../../../lib/ascii.ts";
 import { KIB } from "../../../lib/limits.ts";
 import type { InputFile } from "./input-file.ts";
 
 const CHUNK_BYTES = 64 * KIB;
-const QUOTE = 0x22;
-const BACKSLASH = 0x5c;
-const COMMA = 0x2c;
-const COLON = 0x3a;
-export const OPENING_BRACKET = 0x5b;
-export const OPENING_BRACE = 0x7b;
-const CLOSING_BRACKET = 0x5d;
-const CLOSING_BRACE = 0x7d;
 
 /** Positions in the file, without the white space around the item. */
 export interface JsonItem {
@@ -40,7 +44,7 @@ export class JsonItems {
     this.#file = file;
     this.#chunk = file.read(position, CHUNK_BYTES);
     this.#chunkStart = position;
-    this.#isObject = this.#chunk[0] === OPENING_BRACE;
+    this.#isObject = this.#chunk[0] === OPEN_BRACE;
   }
 
   /** The position of the first byte that has not been looked at. */
@@ -60,13 +64,13 @@ export class JsonItems {
       if (isInString) {
         isInString = isEscaped || byte !== QUOTE;
         isEscaped = !isEscaped && byte === BACKSLASH;
-      } else if (isWhiteSpace(byte)) {
+      } else if (isJsonWhiteSpace(byte)) {
         this.hasLineBreak ||= byte === 0x0a || byte === 0x0d;
         continue;
-      } else if (depth === 0 && (byte === COMMA || byte === CLOSING_BRACKET || byte === CLOSING_BRACE)) {
+      } else if (depth === 0 && (byte === COMMA || byte === CLOSE_BRACKET || byte === CLOSE_BRACE)) {
         this.#at++;
         this.#isEnded = byte !== COMMA;
-        this.isClosed = byte === (this.#isObject ? CLOSING_BRACE : CLOSING_BRACKET);
+        this.isClosed = byte === (this.#isObject ? CLOSE_BRACE : CLOSE_BRACKET);
         const isEmpty = this.#isFirst && this.#isEnded && start < 0;
         this.#isFirst = false;
         return isEmpty ? null : { start, valueStart, end, firstByte };
@@ -75,8 +79,8 @@ export class JsonItems {
         if (isInName) isInName = byte !== COLON;
         else if (valueStart < 0) [valueStart, firstByte] = [this.position, byte];
         isInString = byte === QUOTE;
-        if (byte === OPENING_BRACKET || byte === OPENING_BRACE) depth++;
-        else if (byte === CLOSING_BRACKET || byte === CLOSING_BRACE) depth--;
+        if (byte === OPEN_BRACKET || byte === OPEN_BRACE) depth++;
+        else if (byte === CLOSE_BRACKET || byte === CLOSE_BRACE) depth--;
       }
       end = this.#chunkStart + this.#at + 1;
     }
@@ -101,12 +105,8 @@ export class JsonItems {
 /** Returns the position of the first byte from `position` on that is not white space or a byte order mark, or null if there is none. */
 export function findToken(file: InputFile, position: number): number | null {
   for (let from = position; from < file.sizeBytes; from += CHUNK_BYTES) {
-    const at = file.read(from, CHUNK_BYTES).findIndex((byte) => !isWhiteSpace(byte));
+    const at = file.read(from, CHUNK_BYTES).findIndex((byte) => !isJsonWhiteSpace(byte));
     if (at >= 0) return file.read(from + at, 3).toHex() === "efbbbf" ? findToken(file, from + at + 3) : from + at;
   }
   return null;
-}
-
-function isWhiteSpace(byte: number): boolean {
-  return byte === 0x20 || byte === 0x0a || byte === 0x0d || byte === 0x09;
 }

@@ -3,6 +3,7 @@
  * default. Whether a file is such a table shows only at its end, so it is scanned once before the first row.
  */
 import { isUtf8 } from "node:buffer";
+import { OPEN_BRACE, OPEN_BRACKET } from "../../../lib/ascii.ts";
 import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
@@ -11,7 +12,7 @@ import { decodeWindows1252 } from "../../append/input-encoding.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/input-lines.ts";
 import type { InputFile } from "./input-file.ts";
 import { InvalidFile } from "./invalid-file.ts";
-import { findToken, type JsonItem, JsonItems, OPENING_BRACE, OPENING_BRACKET } from "./json-items.ts";
+import { findToken, type JsonItem, JsonItems } from "./json-items.ts";
 import type { ReadContext, RowPosition } from "./reader.ts";
 
 /** A string, or white space outside of one. */
@@ -32,9 +33,9 @@ export function readJsonTable(file: InputFile, context: ReadContext): Iterable<J
   const start = findToken(file, 0);
   if (start === null) return null;
   const [opening] = file.read(start, 1);
-  if (opening === OPENING_BRACKET) return readArray(file, start, context);
+  if (opening === OPEN_BRACKET) return readArray(file, start, context);
   const isLines = context.options.format !== null || /\.(?:jsonl|ndjson)(?:\.\w+)?$/i.test(context.name);
-  return opening === OPENING_BRACE && !isLines && !context.isLegacy ? readColumns(file, start, context) : null;
+  return opening === OPEN_BRACE && !isLines && !context.isLegacy ? readColumns(file, start, context) : null;
 }
 
 /** A file that fails the scan is left to the reader of lines, which takes it as one value or names the error, unless it is too large. */
@@ -47,7 +48,7 @@ function readArray(file: InputFile, start: number, context: ReadContext): Iterab
   let count = 0;
   for (let item = items.next(); item !== null; item = items.next()) {
     count += 1;
-    if (item.firstByte !== OPENING_BRACE) return notATable(`its element ${count} is not an object; correct or remove it`);
+    if (item.firstByte !== OPEN_BRACE) return notATable(`its element ${count} is not an object; correct or remove it`);
   }
   if (!items.isClosed) return notATable(`it is cut off or malformed after ${formatCount(count, "element")}; copy or save the file again`);
   if (findToken(file, items.position) !== null) return notATable("more follows it; put each array into a file of its own");
@@ -75,7 +76,7 @@ function readColumns(file: InputFile, start: number, context: ReadContext): Iter
   const members = new JsonItems(file, start);
   const columns: Column[] = [];
   for (let item = members.next(); item !== null; item = members.next()) {
-    if (item.firstByte !== OPENING_BRACE || columns.length === COLUMNS_MAX) return null;
+    if (item.firstByte !== OPEN_BRACE || columns.length === COLUMNS_MAX) return null;
     const name = members.read(item.start, item.valueStart);
     if (!isUtf8(name) || !isJson(`{${utf8Decoder.decode(name)}0}`)) return null;
     columns.push({ name: compact(utf8Decoder.decode(name)), start: item.valueStart });

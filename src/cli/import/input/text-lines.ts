@@ -1,4 +1,6 @@
 /** Reads a text file as lines of UTF-8, whatever its line endings, and also if it is UTF-16. */
+
+import { CARRIAGE_RETURN, LINE_FEED } from "../../../lib/ascii.ts";
 import { KIB } from "../../../lib/limits.ts";
 import { detectWideEncoding, ENCODING_SAMPLE_BYTES, type InputEncoding } from "../../append/input-encoding.ts";
 import { InputLines } from "../../append/input-lines.ts";
@@ -6,8 +8,6 @@ import type { InputFile } from "./input-file.ts";
 import type { ReadContext } from "./reader.ts";
 
 const CHUNK_BYTES = 64 * KIB;
-const LINE_FEED = 0x0a;
-const CARRIAGE_RETURN = 0x0d;
 
 /** Yields every line, without its ending and without a byte order mark, which concatenated files have on any line. */
 export function* textLines(file: InputFile, context: ReadContext): Generator<Uint8Array, void, undefined> {
