@@ -1,7 +1,6 @@
 /** A stream over Durable Streams: bytes, or JSON values, at opaque offsets. */
 import { concatBytes } from "../../lib/bytes.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../wire/header-names.ts";
-import { formatTimestamp } from "../../wire/rfc3339.ts";
 import type { FilesStatus } from "../core/files.ts";
 import { type BytesInput, initialBody, rejectDataInOptions, toBytes } from "../core/input.ts";
 import { encodeJson, listOfValues } from "../core/json-input.ts";
@@ -25,15 +24,9 @@ import { StreamIdentity } from "../core/stream-identity.ts";
 import { assertWholeStream, normalizeName, type PartSelector, partPathOf, pathOf } from "../core/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
-import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireText } from "../http/headers.ts";
-import {
-  checkSettingsApplied,
-  getSettings,
-  patchSettings,
-  readSettingHeaders,
-  settingHeaders,
-  toStreamSettings,
-} from "../http/stream-settings.ts";
+import { convertedHeadError, readFlag, readNumber, requireText } from "../http/headers.ts";
+import { createHeaders, readStateHeaders } from "../http/stream-headers.ts";
+import { checkSettingsApplied, getSettings, patchSettings, toStreamSettings } from "../http/stream-settings.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
@@ -134,10 +127,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
       path: this.#path,
       headers: {
         "content-type": contentType,
-        [NAMES.ttl]: options.ttlSeconds?.toString(),
-        [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatTimestamp(options.expiresAt.getTime()),
-        ...settingHeaders(NAMES, options),
-        [NAMES.closed]: options.close === true ? "true" : undefined,
+        ...createHeaders(NAMES, options),
         [NAMES.forkedFrom]: fork === undefined ? undefined : this.#transport.prefix + pathOf(normalizeName(fork.from)),
         [NAMES.forkOffset]: fork?.offset,
         [NAMES.forkSubOffset]: fork?.subOffset?.toString(),
@@ -388,10 +378,7 @@ function readState({ headers }: HttpResponse): StreamState<string> {
   return {
     contentType: headers.get("content-type") ?? "application/octet-stream",
     tail: requireText(headers, NAMES.nextOffset),
-    isClosed: readFlag(headers, NAMES.closed),
-    ttlSeconds: readSeconds(headers, NAMES.ttl),
-    expiresAtMs: readInstant(headers, NAMES.expiresAt),
-    ...readSettingHeaders(NAMES, headers),
+    ...readStateHeaders(NAMES, headers),
   };
 }
 

@@ -3,7 +3,6 @@
 import type { NewRecord } from "../../engine/records/record.ts";
 import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../wire/header-names.ts";
 import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
-import { formatTimestamp } from "../../wire/rfc3339.ts";
 import type { FilesStatus } from "../core/files.ts";
 import { initialBody } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
@@ -25,15 +24,9 @@ import { StreamIdentity } from "../core/stream-identity.ts";
 import { assertWholeStream, type PartSelector, partPathOf } from "../core/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
-import { convertedHeadError, readFlag, readInstant, readNumber, readSeconds, requireNumber } from "../http/headers.ts";
-import {
-  checkSettingsApplied,
-  getSettings,
-  patchSettings,
-  readSettingHeaders,
-  settingHeaders,
-  toStreamSettings,
-} from "../http/stream-settings.ts";
+import { convertedHeadError, readFlag, readNumber, requireNumber } from "../http/headers.ts";
+import { createHeaders, readStateHeaders } from "../http/stream-headers.ts";
+import { checkSettingsApplied, getSettings, patchSettings, toStreamSettings } from "../http/stream-settings.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import type { PayloadSource } from "../payload/source.ts";
@@ -137,10 +130,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
       path: this.#path,
       headers: {
         "content-type": options.contentType ?? "application/octet-stream",
-        [NAMES.ttl]: options.ttlSeconds?.toString(),
-        [NAMES.expiresAt]: options.expiresAt === undefined ? undefined : formatTimestamp(options.expiresAt.getTime()),
-        ...settingHeaders(NAMES, options),
-        [NAMES.closed]: options.close === true ? "true" : undefined,
+        ...createHeaders(NAMES, options),
       },
       body: initialBody(options),
       isRepeatable: true,
@@ -392,10 +382,7 @@ function readState({ headers }: HttpResponse): PicoStreamState {
     contentType: headers.get("content-type") ?? "application/octet-stream",
     start: readNumber(headers, NAMES.startSeq) ?? 0,
     tail: requireNumber(headers, NAMES.nextSeq),
-    isClosed: readFlag(headers, NAMES.closed),
-    ttlSeconds: readSeconds(headers, NAMES.ttl),
-    expiresAtMs: readInstant(headers, NAMES.expiresAt),
-    ...readSettingHeaders(NAMES, headers),
+    ...readStateHeaders(NAMES, headers),
   };
 }
 

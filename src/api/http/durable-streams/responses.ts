@@ -9,7 +9,7 @@ import { preflightHeaders } from "../routes/preflight.ts";
 import { allowedMethods } from "../routes/table.ts";
 import { padOffset } from "../server/etag.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
-import { addCorsHeaders, type Body, buildAck, buildResponse, NO_STORE } from "../server/response.ts";
+import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../server/response.ts";
 
 const SETTING_HEADERS = settingHeaderList(DURABLE_STREAMS_HEADERS);
 const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Files, Stream-Seq, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read, Stream-Partitions, Stream-Segments`;
@@ -24,9 +24,7 @@ export function durableStreamsAck(exchange: Exchange, status: 200 | 204): Respon
 }
 
 export function durableStreamsRedirect(exchange: Exchange, location: string): Response {
-  const head: ResponseHeaders = { location, "cache-control": NO_STORE };
-  addCorsHeaders(exchange, head, EXPOSED_HEADERS);
-  return new Response(null, { status: 307, headers: head });
+  return buildRedirect(exchange, location, EXPOSED_HEADERS);
 }
 
 export function durableStreamsOptions(exchange: Exchange): Response {

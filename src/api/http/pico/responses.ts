@@ -9,7 +9,7 @@ import { addSettingHeaders, settingHeaderList } from "../pipeline/setting-header
 import { preflightHeaders } from "../routes/preflight.ts";
 import { allowedMethods, findRoute } from "../routes/table.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
-import { addCorsHeaders, type Body, buildAck, buildResponse, NO_STORE } from "../server/response.ts";
+import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../server/response.ts";
 
 const SETTING_HEADERS = settingHeaderList(PICO_HEADERS);
 const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Files, Pico-Key, Pico-Payload, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read, Pico-Partitions, Pico-Segments`;
@@ -24,9 +24,7 @@ export function picoAck(exchange: Exchange): Response {
 }
 
 export function picoRedirect(exchange: Exchange, location: string): Response {
-  const head: ResponseHeaders = { location, "cache-control": NO_STORE };
-  addCorsHeaders(exchange, head, EXPOSED_HEADERS);
-  return new Response(null, { status: 307, headers: head });
+  return buildRedirect(exchange, location, EXPOSED_HEADERS);
 }
 
 export function picoOptions(exchange: Exchange): Response {

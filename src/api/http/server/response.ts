@@ -44,6 +44,13 @@ export function buildAck(exchange: Exchange, status: 200 | 204, exposed: string)
   return buildResponse(exchange, status, null, { "cache-control": NO_STORE }, exposed);
 }
 
+/** Builds the redirect to another node, which is never cached. */
+export function buildRedirect(exchange: Exchange, location: string, exposed: string): Response {
+  const head: ResponseHeaders = { location, "cache-control": NO_STORE };
+  addCorsHeaders(exchange, head, exposed);
+  return new Response(null, { status: 307, headers: head });
+}
+
 /** A shared cache must not store what only some tokens may read. */
 function keepPrivate(head: ResponseHeaders): void {
   const caching = head["cache-control"];
@@ -62,7 +69,7 @@ function sizeOf(body: Body): number {
 }
 
 /** Allows the requesting page to read the response and the headers listed in `exposed`. */
-export function addCorsHeaders(exchange: Exchange, head: ResponseHeaders, exposed: string): void {
+function addCorsHeaders(exchange: Exchange, head: ResponseHeaders, exposed: string): void {
   if (exchange.allowOrigin === null) return;
   head["access-control-allow-origin"] = exchange.allowOrigin;
   head["access-control-expose-headers"] = exposed;
