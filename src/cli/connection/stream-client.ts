@@ -1,5 +1,5 @@
 /** The stream operations that the CLI needs, independent of the protocol. */
-import type { CreateOptions, Retention, StartSearch } from "../../client/core/stream-handle.ts";
+import type { CreateOptions, StartSearch, StreamState } from "../../client/core/stream-handle.ts";
 import type { PicoHeaderInput } from "../../client/pico/record-input.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
 import type { RawValue } from "../framework/flag-values.ts";
@@ -37,13 +37,9 @@ export interface DataChunk {
 }
 
 /** Positions are numbers over the Pico protocol and strings over Durable Streams. */
-export interface StreamInfo extends Retention {
+export interface StreamInfo extends Omit<StreamState<unknown>, "tail"> {
   readonly start: number | string;
   readonly next: number | string;
-  readonly ttlSeconds: number | null;
-  readonly expiresAtMs: number | null;
-  readonly isClosed: boolean;
-  readonly contentType: string;
 }
 
 export interface LineOptions {

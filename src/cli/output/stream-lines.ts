@@ -1,5 +1,6 @@
 /** What `pico head`, `pico ls` and `pico topic` print about a stream. */
-import type { Retention } from "../../client/core/stream-handle.ts";
+
+import type { StreamState } from "../../client/core/stream-handle.ts";
 import type { TopicShape } from "../../client/topic/settings.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatTimestamp } from "../../wire/rfc3339.ts";
@@ -9,14 +10,10 @@ import type { ProgramProcess } from "../framework/program-process.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";
 
 /** A position is null if the responding node does not know it. */
-export interface StreamSummary extends Retention {
+export interface StreamSummary extends Omit<StreamState<unknown>, "tail"> {
   readonly name: string;
   readonly start: number | string | null;
   readonly next: number | string | null;
-  readonly isClosed: boolean;
-  readonly contentType: string;
-  readonly ttlSeconds: number | null;
-  readonly expiresAtMs: number | null;
   /** Absent for a plain stream. */
   readonly topic?: TopicShape;
 }

@@ -9,15 +9,13 @@
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { type Settings, schemeOf } from "../../node/config/settings.ts";
 import type { RunningNode, StartNode } from "../../node/node.ts";
-import type { ServeProcess } from "../framework/program-process.ts";
+import { EXIT_CODE_INTERRUPTED, type ServeProcess } from "../framework/program-process.ts";
 
 /**
  * Signals within this window count as one. A script runner may forward a Ctrl-C that the terminal has already sent to the whole
  * process group, and the duplicates arrive within milliseconds.
  */
 const DUPLICATE_SIGNAL_MS = 100;
-/** The shell's exit code for a process ended by SIGINT. */
-const EXIT_CODE_INTERRUPTED = 130;
 
 /** Resolves with exit code 0 after a graceful stop. Rejects if the node fails to start, fails while running, or fails to stop. */
 export async function serve(settings: Settings, log: Logger, start: StartNode, self: ServeProcess): Promise<number> {

@@ -20,18 +20,10 @@ import type { RetentionStats } from "../../../services/streams/retention/trimmer
 import type { StreamStats } from "../../../services/streams/stats/stream-stats.ts";
 import type { SubscriptionStats } from "../../../services/subscriptions/subscriptions.ts";
 import type { ReshapeStats } from "../../../services/topics/service/segment-worker.ts";
+import type { Cache } from "../schemas/activity.ts";
 import type { GroupSamples } from "./group-sampler.ts";
 
-export interface CacheStats {
-  /** Bytes cached, including overhead. `bytesMax` is the limit. */
-  readonly bytes: number;
-  readonly bytesMax: number;
-  readonly entries: number;
-  /** Hits, misses and evictions are counted since startup. */
-  readonly hits: number;
-  readonly misses: number;
-  readonly evictions: number;
-}
+export type CacheStats = Readonly<typeof Cache.static>;
 
 /** The topics of the whole cluster. Partitions count as active segments. */
 export interface TopicCounts {

@@ -25,7 +25,7 @@ const Sample = t.Object({
   eventLoopDelayMs: t.Number({ minimum: 0, description: "Longest delay of a timer, in ms" }),
 });
 
-const Cache = t.Object({
+export const Cache = t.Object({
   bytes: Count("Bytes cached, including overhead"),
   bytesMax: Count("Limit on the cached bytes that are also in the store"),
   entries: Count("Entries cached"),

@@ -13,24 +13,17 @@ import { ProcessLock } from "../../../io/storage/file/process-lock.ts";
 import { formatS3Location, type S3Config } from "../../../io/storage/s3/transport/config.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { openStoresOnly } from "../../backends/open.ts";
 import type { StateLocations } from "../../config/settings.ts";
-import type { RestoreProgress } from "./options.ts";
+import type { RestoreOptions } from "./options.ts";
 import { type RestoreReport, restoreDatabase } from "./restore.ts";
 
 /** How long a restore retries an unresponsive bucket. An attempt in flight at the deadline is allowed to finish. */
 const RESTORE_WAIT_MS = 60_000;
 
-export interface RestoreToFileOptions {
+export interface RestoreToFileOptions extends Omit<RestoreOptions, "store" | "wal" | "openDatabase" | "clusterId"> {
   readonly locations: StateLocations;
-  readonly nodeId: number;
-  readonly isForced: boolean;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Logger;
-  readonly onProgress: (progress: RestoreProgress) => void;
 }
 
 /** The suffixes of a SQLite database file and its companion files. */
