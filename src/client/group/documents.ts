@@ -1,8 +1,6 @@
 /** Parses the JSON documents of the routes under `/_groups`. Every function throws `malformed_answer`. */
 
 import { isObject, type JsonObject } from "../../lib/json-value.ts";
-import type { Assignment as AssignmentSchema, Group, Offsets } from "../../wire/schemas/groups.ts";
-import type { Document } from "../../wire/schemas/parts.ts";
 import { malformed } from "../core/stream-error.ts";
 import { parseJson, readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
 
@@ -16,8 +14,15 @@ export interface GroupDescription {
   readonly units: readonly GroupUnit[];
 }
 
-/** `subscription` has the names of streams and topics, and `assignment` the member's units. */
-export type GroupMember = Document<typeof Group>["members"][number];
+export interface GroupMember {
+  readonly memberId: string;
+  readonly instanceId: string | null;
+  readonly clientId: string;
+  /** The names of streams and topics. */
+  readonly subscription: readonly string[];
+  /** The member's units. */
+  readonly assignment: readonly string[];
+}
 
 export interface GroupUnit {
   /** For example `/logs`, `/orders?partition=1` or `/orders?segment=3`. */
@@ -36,11 +41,26 @@ export interface GroupUnit {
   readonly blockedBy: readonly string[];
 }
 
-/** `position` is the sequence number of the next record to read. */
-export type GroupOffset = Document<typeof Offsets>["offsets"][string];
+export interface GroupOffset {
+  /** The sequence number of the next record to read. */
+  readonly position: number;
+  readonly metadata: string | null;
+}
 
-export type Assignment = Pick<Document<typeof AssignmentSchema>, "revision" | "units">;
-export type AssignedUnit = Assignment["units"][number];
+export interface AssignedUnit {
+  readonly unit: string;
+  /** Distinguishes the unit from a later one with the same name. */
+  readonly id: number;
+  /** Null if the group has committed nothing. */
+  readonly position: number | null;
+  /** The number of records that were trimmed between the committed position and `position`. */
+  readonly skipped: number;
+}
+
+export interface Assignment {
+  readonly revision: number;
+  readonly units: readonly AssignedUnit[];
+}
 
 /** Identifies a member in its requests. */
 export interface MemberClaim {

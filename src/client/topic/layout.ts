@@ -1,7 +1,6 @@
 /** The document of `/_sys/topics/{name}`: a topic's segments, their owners and the latest decisions. */
 
 import { isObject, type JsonObject } from "../../lib/json-value.ts";
-import type { DecisionLayout, SegmentLayout } from "../../wire/schemas/topic-layout.ts";
 import { malformed } from "../core/stream-error.ts";
 import { parseJson, readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
 import type { TopicKind } from "./settings.ts";
@@ -25,15 +24,40 @@ export interface TopicLayout {
   readonly decisions: readonly TopicDecision[];
 }
 
-/** A segment or partition. It holds the keys whose 32-bit hash is in `[lo, hi)`. Once it is sealed, its children continue its keys. */
-export interface TopicSegment extends Omit<SegmentLayout, "startSeq" | "createdAtMs"> {
+export interface TopicSegment {
+  readonly id: number;
+  /** A sealed segment takes no appends; its children continue its keys. */
+  readonly state: "active" | "sealed";
+  /** The segment holds the keys whose 32-bit hash is in `[lo, hi)`. Null for a partition. */
+  readonly lo: number | null;
+  readonly hi: number | null;
+  readonly parents: readonly number[];
+  readonly children: readonly number[];
+  /** The id of the node that serves the segment, or null if there is none at the moment. */
+  readonly owner: number | null;
+  /** The owner's URL. Null if there is no owner, or if nodes proxy requests instead of redirecting them. */
+  readonly address: string | null;
+  /** Recent appends, or null if unknown. */
+  readonly load: { readonly recordsPerSec: number; readonly bytesPerSec: number } | null;
   /** The first readable sequence number. */
   readonly startSeq: number | null;
+  /** The sequence number after the last record of a sealed segment. */
+  readonly finalSeq: number | null;
   readonly createdAtMs: number | null;
+  readonly sealedAtMs: number | null;
+  /** Why the split or merge that created the segment happened. */
+  readonly reason: string | null;
 }
 
-/** A split or a merge that was done or skipped. */
-export type TopicDecision = DecisionLayout;
+export interface TopicDecision {
+  readonly atMs: number;
+  readonly action: "split" | "merge";
+  readonly outcome: "done" | "skipped";
+  readonly segments: readonly number[];
+  /** Empty if the action was skipped. */
+  readonly children: readonly number[];
+  readonly reason: string;
+}
 
 /** Throws `malformed_answer`. */
 export function readLayout(body: Uint8Array): TopicLayout {

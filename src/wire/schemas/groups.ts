@@ -1,4 +1,4 @@
-/** The responses of the routes under `/_groups`. The routes and the client take their types from them. */
+/** The responses of the routes under `/_groups`. The routes take their types from them. */
 import { Type as t } from "@sinclair/typebox";
 import { Count, Nullable, OneOf } from "./parts.ts";
 

@@ -1,4 +1,4 @@
-/** The document at `/_sys/topics/{name}`. The service, the route and the client take their types from it. */
+/** The document at `/_sys/topics/{name}`. The service and the route take their types from it. */
 import { Type as t } from "@sinclair/typebox";
 import { Count, type Document, NodeId, Nullable, OneOf, Rate, Timestamp } from "./parts.ts";
 
