@@ -93,6 +93,8 @@ export class Cluster implements Entrance {
     const [only] = this.nodes;
     if (this.#options.cluster === null) return only?.serving() ?? null;
     const known = this.#servers.get(name);
+    // The time to resume after a step-down is checked, and must not depend on how often a client happens to try the node that has left.
+    if (known !== undefined && !known.isUp && this.store.cutHosts.has(known.nodeId)) this.#servers.delete(name);
     const isKnown = known !== undefined && (isSticky === true || this.#prng.chance(KNOWN_NODE_CHANCE));
     return (isKnown ? known : this.#prng.pick(this.nodes)).serving();
   }
