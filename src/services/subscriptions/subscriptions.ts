@@ -190,6 +190,8 @@ export class Subscriptions implements SubscriptionService {
   async acknowledge(name: SubscriptionName, claim: WakeClaim, acks: readonly Ack[], isDone: boolean): Promise<boolean> {
     const runner = await this.#require(name);
     const tokenWakeId = this.#keys.readToken(runner.log.streamId, claim.token);
+    // A subscription that has just moved here does not know its tails yet, and would report that no wake follows.
+    if (isDone && !runner.links.hasWork) await settlesWithin(this.deps.clock, runner.lookup.whenAttempted(), CLAIM_CATCH_UP_MS);
     const ahead = runner.links.streamsAhead(acks);
     if (ahead.length > 0) runner.noteTails(await this.#cursorsAtTails(ahead));
     return runner.acknowledge(claim, tokenWakeId, acks, isDone);

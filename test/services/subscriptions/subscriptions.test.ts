@@ -1,5 +1,5 @@
 /** The timing of wakes, leases and retries, and what survives a restart, on a manual clock. */
-import { afterEach, expect, test } from "bun:test";
+import { afterEach, expect, spyOn, test } from "bun:test";
 import { subscriptionStreamName, type WebhookResponse } from "../../../src/services/subscriptions/subscription-service.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
@@ -245,4 +245,18 @@ test("a late ack of a deleted stream does not pass to a new stream that a retry 
   const ack = stage.core.subscriptions.acknowledge(NAME, { wakeId, generation, token }, [{ unit: "/a", position: 1 }], true);
   await expect(settled(ack)).rejects.toMatchObject({ details: { subscriptionCode: "FENCED" } });
   expect((await stage.describe()).links).toMatchObject([{ position: 0, tail: 1 }]);
+});
+
+test("a worker that ends its wake just after a move is told that another one follows", async () => {
+  const stage = await setUp(ACCEPTED);
+  const topics = Object.getPrototypeOf(stage.core.topics);
+  const { tailsOf } = topics;
+  using _slowOwners = spyOn(topics, "tailsOf").mockImplementation(async function (...args) {
+    await new Promise((resolve) => stage.clock.schedule(100, resolve));
+    return tailsOf.apply(this, args);
+  });
+  await stage.restart();
+  const hasNext = stage.callBack(stage.calls[0].wake, true);
+  await stage.clock.advance(200);
+  expect(await hasNext).toBe(true);
 });
