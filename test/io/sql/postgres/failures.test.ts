@@ -64,6 +64,8 @@ async function insertUntilKnown(store: PostgresStore, insert: BatchInsert): Prom
       throw new Error(`batch ${insert.batch} belongs to another proposer`);
     } catch (error) {
       if (!isPicoError(error, "unknown_outcome") && !isPicoError(error, "database_failed")) throw error;
+      // A test that has timed out has closed its stores.
+      if (error.message.includes("the database is closed")) throw error;
     }
   }
 }
@@ -135,7 +137,8 @@ describeOnPostgres("Postgres failures", (server) => {
             await admin`SELECT pg_terminate_backend(${pid})`;
             kills += 1;
           }
-          await Bun.sleep(15);
+          // The pause grows, so that inserts get through even on a machine where each takes longer than the first pause.
+          await Bun.sleep(15 + kills);
         }
         return kills;
       })();
