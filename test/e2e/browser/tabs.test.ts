@@ -41,7 +41,8 @@ describeInBrowser("tabs", () => {
   test(
     "eight live tails all load and receive every record, with at most three event streams",
     async () => {
-      const context = await dashboard.newContext();
+      // A headless browser would draw the animation of all eight tabs, in software, and leave little CPU time for loading the next.
+      const context = await dashboard.newContext({ reducedMotion: "reduce" });
       const pages: Page[] = [];
       while (pages.length < TABS) pages.push(await dashboard.open("#/streams/shared?view=live", context));
       for (const page of pages) await page.getByText(/^Live/).first().waitFor();
