@@ -38,6 +38,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   remove_node: applyRemoveNode,
   reserve_ids: applyReserveIds,
   enable_kafka: () => done(),
+  enable_compression: () => done(),
   hold_removal: applyGcHold,
   raise_ids: applyRaiseIds,
   create_stream: applyCreate,

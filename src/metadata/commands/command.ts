@@ -135,6 +135,8 @@ export const COMMANDS = {
   raise_ids: { number: 8, feature: "restore", fields: { nextStreamId: varint, nextObjectId: varint } },
   /** Has no effect but its version, which keeps out the nodes that cannot read Kafka's records. */
   enable_kafka: { number: 9, feature: "kafka", fields: {} },
+  /** Likewise keeps out the nodes that cannot read wrapped batches and compressed blocks. */
+  enable_compression: { number: 10, feature: "compression", fields: {} },
 
   // Streams.
   create_stream: {

@@ -123,6 +123,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "issue_token", token: { id: "é", verifier: "ab", scope: {} as Scope, issuedBy: "r" } }, "7002c3a9026162027b7d0172"],
   [{ type: "revoke_token", id: "é", verifier: "ab" }, "7102c3a9026162"],
   [{ type: "enable_kafka" }, "09"],
+  [{ type: "enable_compression" }, "0a"],
   [{ type: "set_content_type", scopeId: 7, contentType: "t" }, "1d070174"],
 ];
 
