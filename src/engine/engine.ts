@@ -63,6 +63,8 @@ export interface EngineSettings {
   readonly segmentBytes: number;
   /** How long an idle WAL waits for more entries. Saves store requests, but delays a single append. */
   readonly lingerMs: number;
+  /** The budget of WAL writes. @default 0, no budget */
+  readonly walWritesPerSecond?: number | undefined;
   /** Entry bytes that trigger an upload. */
   readonly uploadBytes: number;
   /** Segment count that triggers an upload; 0 disables the trigger. Bounds the number of segments that a replay lists. */
@@ -218,6 +220,7 @@ export class Engine {
       random,
       segmentBytes: settings.segmentBytes,
       lingerMs: settings.lingerMs,
+      writesPerSecond: settings.walWritesPerSecond,
       fenceableMs: entry.failoverTimeoutMs,
       lastHeartbeat: () => metadata.lastHeartbeat,
       onDurable: (segment) => appender.noteDurable(segment),

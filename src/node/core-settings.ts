@@ -17,6 +17,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     backlogBytesMax: parameters.backlogBytesMax,
     segmentBytes: parameters.batchBytesMax,
     lingerMs: parameters.lingerMs,
+    walWritesPerSecond: settings.walWritesPerSecond,
     uploadBytes: settings.uploadBytes,
     uploadSegments: settings.wal.kind === "local" ? 0 : UPLOAD_SEGMENTS_DEFAULT,
     uploadIntervalMs: settings.uploadIntervalMs ?? 0,

@@ -169,6 +169,7 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
       UPLOAD_BYTES_DEFAULT,
     ),
     defineFlag("--wal-upload-interval-ms", "MS", "upload the WAL at this age; 0 disables uploads by age", UPLOAD_INTERVAL_MS_DEFAULT),
+    defineFlag("--wal-writes-per-sec", "N", "write the WAL at most this often, for a lower bill but slower appends; 0 is no limit", 0),
   ]),
 
   ...flagGroup("Maintenance and shutdown:", [

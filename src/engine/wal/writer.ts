@@ -8,8 +8,8 @@
  * ```
  *
  * An idle writer seals a segment at the end of the event loop turn in which its first entry arrived, and writes it
- * immediately. While all of the store's slots are busy, the next segment accumulates entries. Latency is therefore one
- * store round trip under light load, and batches grow naturally under heavy load.
+ * immediately. While all of the store's slots are busy, or the pacer holds it back (`write-pacer.ts`), the next segment
+ * accumulates entries. Latency is therefore one store round trip under light load, and batches grow naturally under heavy load.
  *
  * Clients that are acknowledged together tend to append again together. So after a segment with n > 1 entries, the next
  * one waits for n more entries, but at most twice as long as the previous write took. This saves requests, which cost
@@ -45,6 +45,7 @@ import { describeSegment, encodeSegmentHeader, SEGMENT_HEADER_BYTES } from "./se
 import { putSegment } from "./segment-put.ts";
 import { StaleAckGuard, type StaleAckGuardOptions } from "./stale-ack-guard.ts";
 import type { WalStore } from "./wal-store.ts";
+import { LARGE_SEGMENT_BYTES, WritePacer } from "./write-pacer.ts";
 
 /** Maximum group-commit delay: how long a segment waits for the clients that the previous segment acknowledged. */
 export const COMMIT_DELAY_MS_MAX = 5;
@@ -57,6 +58,8 @@ export interface WalWriterOptions extends StaleAckGuardOptions {
   readonly segmentBytes?: number;
   /** How long an idle WAL collects before it writes; 0 writes at the end of the turn. */
   readonly lingerMs?: number;
+  /** The budget of segment writes. Full segments and fence checks may exceed it. @default 0, no budget */
+  readonly writesPerSecond?: number | undefined;
   /** Called when the segment and all earlier ones are durable. Must not throw. */
   readonly onDurable: (segment: WalSegment) => void;
   /** Called when a segment write failed and will be retried. Must not throw. */
@@ -129,6 +132,9 @@ export class WalWriter {
   #notFencedAt = NEVER_SENT;
   #sealIsDue = false;
   #commitDelay: CommitDelay | null = null;
+  readonly #pacer: WritePacer;
+  /** Set while the pacer holds the open segment back. */
+  #paceTimer: Timer | null = null;
   #waiters: DurableWaiter[] = [];
   #probe: Promise<void> | null = null;
   #isStopping = false;
@@ -138,6 +144,7 @@ export class WalWriter {
     this.#options = options;
     this.#segmentBytes = options.segmentBytes ?? SEGMENT_BYTES_DEFAULT;
     this.#lingerMs = options.lingerMs ?? 0;
+    this.#pacer = new WritePacer(options.store.kind === "object", options.writesPerSecond ?? 0);
     this.#staleAckGuard = new StaleAckGuard(options);
   }
 
@@ -272,7 +279,8 @@ export class WalWriter {
   #sealSoon(): void {
     if (this.#commitDelay !== null && this.#open.entryCount < this.#commitDelay.entryCount) return;
     if (this.#sealIsDue || !this.#canSendNow()) return;
-    if (this.#lingerMs > 0) {
+    if (this.#paceTimer !== null && this.#open.length < LARGE_SEGMENT_BYTES) return;
+    if (this.#lingerMs > 0 && this.#paceTimer === null) {
       this.#delayCommit(this.#lingerMs, Number.POSITIVE_INFINITY);
     } else {
       this.#cancelCommitDelay();
@@ -284,8 +292,26 @@ export class WalWriter {
   readonly #sealNow = (): void => {
     this.#sealIsDue = false;
     this.#cancelCommitDelay();
-    if (this.#failure === null && this.#open.hasEntries && this.#canSendNow()) this.#sealOpen();
+    if (this.#failure === null && this.#open.hasEntries && this.#canSendNow()) this.#sealWhenPaced();
   };
+
+  #sealWhenPaced(): void {
+    const { clock } = this.#options;
+    const waitMs = this.#pacer.waitMs(clock.monotonicMs(), this.#open.length, this.#inFlight);
+    this.#cancelPaceTimer();
+    if (waitMs < TIMER_MS) this.#sealOpen();
+    else this.#paceTimer = clock.schedule(waitMs, this.#endPace);
+  }
+
+  readonly #endPace = (): void => {
+    this.#paceTimer = null;
+    if (!this.#sealIsDue) this.#sealNow();
+  };
+
+  #cancelPaceTimer(): void {
+    this.#paceTimer?.cancel();
+    this.#paceTimer = null;
+  }
 
   /** Starts a group-commit delay. If one is running, updates its entry count without extending its timer. */
   #delayCommit(timeMs: number, entryCount: number): void {
@@ -302,6 +328,7 @@ export class WalWriter {
     const { segment, entryCount } = this.#open.seal();
     this.#sealedNumber = segment.number;
     this.#cancelCommitDelay();
+    this.#cancelPaceTimer();
     const flight = { segment, entryCount, sentAt: NEVER_SENT, isSettled: false, next: Promise.withResolvers<void>() };
     this.#flights.push(flight);
     this.#send();
@@ -324,6 +351,7 @@ export class WalWriter {
     try {
       const { segment, next } = flight;
       flight.sentAt = readClocks(this.#options.clock);
+      this.#pacer.noteSent(flight.sentAt.monotonicMs);
       // The await ensures that no outcome, not even a failure, is reported before the append that sealed the segment returns.
       const outcome = await this.#put(segment, next.promise);
       if (this.#failure !== null) return;
@@ -360,14 +388,18 @@ export class WalWriter {
     this.#settledCount += 1;
     this.#settledBytes += flight.segment.length;
     this.#flushes.record(flushMs);
+    this.#pacer.noteConfirmed(flushMs);
     if (this.#failure !== null) return;
     this.#send();
     if (this.#sealIsDue || !this.#canSendNow()) return;
-    if (this.#options.store.kind !== "local" && this.#lingerMs === 0 && ackedCount > 1 && flushMs >= TIMER_MS) {
+    // On a slow bucket, two clients would otherwise take turns, and each would wait for the other's write as well as its own.
+    const expectsMore = ackedCount > 1 || (ackedCount === 1 && this.#pacer.isSlow && this.#open.hasEntries);
+    if (this.#options.store.kind !== "local" && this.#lingerMs === 0 && expectsMore && flushMs >= TIMER_MS) {
+      this.#cancelPaceTimer();
       this.#delayCommit(Math.min(2 * flushMs, COMMIT_DELAY_MS_MAX), this.#open.entryCount + ackedCount);
     } else if (this.#commitDelay === null && this.#open.hasEntries) {
       // The entries that accumulated while all slots were busy have waited long enough.
-      this.#sealOpen();
+      this.#sealWhenPaced();
     }
   }
 
@@ -439,6 +471,7 @@ export class WalWriter {
     this.#failure = failure;
     this.#stopRetries.abort();
     this.#cancelCommitDelay();
+    this.#cancelPaceTimer();
     this.#open.fail();
     for (const { segment, next } of this.#flights) {
       if (segment.state !== "durable") segment.state = "failed";
