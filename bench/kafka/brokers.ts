@@ -55,7 +55,7 @@ async function startKafka(directory: string, syncs: boolean): Promise<Server> {
   return { ...broker, description: `Apache Kafka ${KAFKA_VERSION}, one replica, ${settings}` };
 }
 
-export async function createTopic({ id, port }: Broker, name: string, numPartitions: number): Promise<void> {
+export async function createTopic({ id, port }: Pick<Broker, "id" | "port">, name: string, numPartitions: number): Promise<void> {
   using client = await RawKafkaClient.connect(port);
   const { topics } = await client.request("CreateTopics", 7, {
     topics: [{ name, numPartitions, replicationFactor: 1 }],

@@ -45,6 +45,34 @@ export async function produce(port: number, { topic, recordBytes, records, warmU
   return { recordsPerSec, records: total, clientCpuSeconds: run.cpuSeconds };
 }
 
+export interface JsonLoad extends Omit<Load, "recordBytes"> {
+  /** Each record is a line of this file, chosen at random. */
+  readonly eventsFile: string;
+  readonly codec: string;
+  /** Records per second, or -1 for no limit. */
+  readonly rate: number;
+}
+
+export async function produceJson(port: number, load: JsonLoad): Promise<Throughput & Latency> {
+  const records = load.warmUpRecords + load.records;
+  const flags = [
+    "--num-records",
+    records,
+    "--warmup-records",
+    load.warmUpRecords,
+    "--payload-file",
+    load.eventsFile,
+    "--throughput",
+    load.rate,
+  ];
+  const run = await runTool("ProducerPerformance", port, load.topic, [...flags, "--command-property", `compression.type=${load.codec}`]);
+  run.numbers(new RegExp(`^${records} records sent, .* 99\\.9th`, "m"));
+  const [recordsPerSec = 0, meanMs = 0, p50Ms = 0, p99Ms = 0] = run.numbers(
+    /steady state records sent, ([\d.]+) records\/sec .* ([\d.]+) ms avg latency, .* (\d+) ms 50th, .* (\d+) ms 99th/,
+  );
+  return { recordsPerSec, records, clientCpuSeconds: run.cpuSeconds, meanMs, p50Ms, p99Ms };
+}
+
 /** Reads from the start of the topic in a new group. The rate leaves out the time to join it. */
 export async function consume(port: number, topic: string, records: number): Promise<Throughput> {
   const run = await runTool("ConsumerPerformance", port, topic, [
