@@ -30,6 +30,7 @@ const FOLDER_ORDER: readonly string[] = [
   "metadata",
   "metadata/mirror",
   "engine/records",
+  "engine/kafka-batch",
   "engine/wal",
   "engine/wal/stores",
   "engine/log-cache",

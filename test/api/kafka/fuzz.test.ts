@@ -3,12 +3,12 @@
  * `PICO_FUZZ_SEEDS=1000` runs more seeds, and `PICO_FUZZ_FROM` names the first.
  */
 import { describe, expect, test } from "bun:test";
-import { RECORDS_AT, TIMESTAMP_MS_MAX } from "../../../src/api/kafka/records/batch-format.ts";
-import { COMPRESSIONS } from "../../../src/api/kafka/records/compression.ts";
 import { encodeFetchBatch } from "../../../src/api/kafka/records/fetch-batch.ts";
 import { decodeConsumerMessage } from "../../../src/api/kafka/wire/consumer-protocol.ts";
 import { FrameSplitter } from "../../../src/api/kafka/wire/frame-splitter.ts";
 import { decodeRequest } from "../../../src/api/kafka/wire/frames.ts";
+import { RECORDS_AT, TIMESTAMP_MS_MAX } from "../../../src/engine/kafka-batch/batch-format.ts";
+import { COMPRESSIONS } from "../../../src/engine/kafka-batch/compression.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import { KIB } from "../../../src/lib/limits.ts";

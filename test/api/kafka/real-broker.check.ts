@@ -4,9 +4,9 @@
  *   bun test ./test/kafka/real-broker.check.ts
  */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { COMPRESSIONS } from "../../../src/api/kafka/records/compression.ts";
 import { APIS } from "../../../src/api/kafka/wire/apis.ts";
 import { ERROR_CODES } from "../../../src/api/kafka/wire/errors.ts";
+import { COMPRESSIONS } from "../../../src/engine/kafka-batch/compression.ts";
 import { buildBatch, readFetchedRecords, TIMESTAMP_MS, textRecord } from "./support/batches.ts";
 import { type KafkaBroker, startKafkaBroker } from "./support/broker.ts";
 import { invalidBatches } from "./support/invalid-batches.ts";

@@ -1,12 +1,12 @@
 /** One partition of a Fetch request: the batches read so far, and where the next read starts. */
 
+import { RECORDS_AT } from "../../../engine/kafka-batch/batch-format.ts";
 import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { KIB } from "../../../lib/limits.ts";
 import type { ReadPage, StreamInfo } from "../../../services/streams/stream-service.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { unknownTopic } from "../partitions.ts";
-import { RECORDS_AT } from "../records/batch-format.ts";
 import { countOf, encodeFetchBatch } from "../records/fetch-batch.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
 import type { PreparedBatches } from "./prepared-batches.ts";

@@ -2,6 +2,8 @@
  * Produce and InitProducerId. The batches of a request are submitted in order without waiting for the WAL, and the connection's
  * next request starts once all have their offsets. So they share WAL writes, and each partition gets them in the order sent.
  */
+
+import { BackgroundDecompressor } from "../../../engine/kafka-batch/compression.ts";
 import type { PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
@@ -12,7 +14,6 @@ import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { SubmittedAppend } from "../../../services/streams/stream-service.ts";
 import { type FailureReporter, toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
-import { BackgroundDecompressor } from "../records/compression.ts";
 import {
   BATCH_LIMITS_DEFAULT,
   decodeProduceBatch,

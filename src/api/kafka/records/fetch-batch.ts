@@ -2,10 +2,7 @@
  * Encodes stored records as one uncompressed Kafka batch, straight from their stored bytes. A first pass measures the records, so
  * that the second writes them into a buffer of the exact size.
  */
-import type { PageSlice } from "../../../engine/read/page-builder.ts";
-import { REFERENCE_MARK, type RecordCursor, readU32 } from "../../../engine/records/record-batch-view.ts";
-import { assert } from "../../../lib/assert.ts";
-import { ByteReader, EMPTY_BYTES } from "../../../lib/bytes.ts";
+
 import {
   ATTRIBUTES_AT,
   BASE_TIMESTAMP_AT,
@@ -19,7 +16,11 @@ import {
   MAX_TIMESTAMP_AT,
   PRODUCER_ID_AT,
   RECORDS_AT,
-} from "./batch-format.ts";
+} from "../../../engine/kafka-batch/batch-format.ts";
+import type { PageSlice } from "../../../engine/read/page-builder.ts";
+import { REFERENCE_MARK, type RecordCursor, readU32 } from "../../../engine/records/record-batch-view.ts";
+import { assert } from "../../../lib/assert.ts";
+import { ByteReader, EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { crc32c } from "./crc32c.ts";
 
 export interface FetchBatchOptions {

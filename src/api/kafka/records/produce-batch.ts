@@ -1,8 +1,6 @@
 /** Validates the record batch of one partition in a Produce request, and converts it to the records of an append. */
-import type { PackedRecords } from "../../../engine/records/packed-records.ts";
-import type { Job } from "../../../lib/async/work-queue.ts";
-import { MIB } from "../../../lib/limits.ts";
-import { KafkaError } from "../wire/errors.ts";
+
+import { BatchError, tooLarge } from "../../../engine/kafka-batch/batch-errors.ts";
 import {
   ATTRIBUTES_AT,
   BASE_SEQUENCE_AT,
@@ -20,10 +18,14 @@ import {
   PRODUCER_ID_AT,
   RECORDS_AT,
   TRANSACTIONAL_FLAG,
-} from "./batch-format.ts";
-import { type BackgroundDecompressor, COMPRESSIONS, type Compression, decompress } from "./compression.ts";
+} from "../../../engine/kafka-batch/batch-format.ts";
+import { type BackgroundDecompressor, COMPRESSIONS, type Compression, decompress } from "../../../engine/kafka-batch/compression.ts";
+import { packRecords } from "../../../engine/kafka-batch/record-packing.ts";
+import type { PackedRecords } from "../../../engine/records/packed-records.ts";
+import type { Job } from "../../../lib/async/work-queue.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { KafkaError } from "../wire/errors.ts";
 import { crc32c } from "./crc32c.ts";
-import { packRecords, tooLarge } from "./record-packing.ts";
 
 export interface BatchLimits {
   /** The batch as it was sent. */
@@ -65,6 +67,19 @@ export function* decodeProduceBatch(
   batch: Uint8Array | null,
   produceVersion: number,
   limits = BATCH_LIMITS_DEFAULT,
+  background?: BackgroundDecompressor,
+): Job<ProduceBatch> {
+  try {
+    return yield* decode(batch, produceVersion, limits, background);
+  } catch (error) {
+    throw error instanceof BatchError ? new KafkaError(error.errorName, error.message, error.cause) : error;
+  }
+}
+
+function* decode(
+  batch: Uint8Array | null,
+  produceVersion: number,
+  limits: BatchLimits,
   background?: BackgroundDecompressor,
 ): Job<ProduceBatch> {
   if (batch === null || batch.length <= MAGIC_AT) throw invalid("the partition has no record batch");

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { COMPRESSIONS } from "../../../../src/api/kafka/records/compression.ts";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
+import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { KAFKA_REQUEST_PARTITIONS_MAX, MIB } from "../../../../src/lib/limits.ts";

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
-import { COMPRESSIONS } from "../../../../src/api/kafka/records/compression.ts";
 import { crc32c } from "../../../../src/api/kafka/records/crc32c.ts";
 import { encodeFetchBatch } from "../../../../src/api/kafka/records/fetch-batch.ts";
 import { PRODUCE_RECORDS_MAX } from "../../../../src/api/kafka/records/produce-batch.ts";
+import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { BATCH_HEADERS_MAX, RECORD_HEADERS_MAX } from "../../../../src/lib/limits.ts";
 import { buildBatch, createTimesOf, decodeNow, readFetchedRecords, storeRecords, textRecord, unpackRecords } from "../support/batches.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { RECORDS_AT } from "../../../../src/api/kafka/records/batch-format.ts";
+import { RECORDS_AT } from "../../../../src/engine/kafka-batch/batch-format.ts";
 import { concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
 import { compress, decompressNow, lz4Frame } from "../support/batches.ts";

@@ -1,8 +1,6 @@
 /** Builds and reads Kafka record batches for tests. */
 import { gzipSync, zstdCompressSync } from "node:zlib";
 import { snappyCompressor } from "hysnappy";
-import * as format from "../../../../src/api/kafka/records/batch-format.ts";
-import { COMPRESSIONS, type Compression, decompress } from "../../../../src/api/kafka/records/compression.ts";
 import { crc32c } from "../../../../src/api/kafka/records/crc32c.ts";
 import { encodeFetchBatch } from "../../../../src/api/kafka/records/fetch-batch.ts";
 import {
@@ -11,6 +9,8 @@ import {
   decodeProduceBatch,
   type ProduceBatch,
 } from "../../../../src/api/kafka/records/produce-batch.ts";
+import * as format from "../../../../src/engine/kafka-batch/batch-format.ts";
+import { COMPRESSIONS, type Compression, decompress } from "../../../../src/engine/kafka-batch/compression.ts";
 import type { PageSlice } from "../../../../src/engine/read/page-builder.ts";
 import { type NewRecords, PackedBatch, PackedRecords } from "../../../../src/engine/records/packed-records.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";

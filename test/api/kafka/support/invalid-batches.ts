@@ -1,6 +1,7 @@
 /** Batches that a Produce request must reject, each with our error. `real-broker.check.ts` compares them with Kafka's. */
-import * as format from "../../../../src/api/kafka/records/batch-format.ts";
+
 import type { KafkaErrorName } from "../../../../src/api/kafka/wire/errors.ts";
+import * as format from "../../../../src/engine/kafka-batch/batch-format.ts";
 import { concatBytes } from "../../../../src/lib/bytes.ts";
 import { buildBatch, compress, editBatch, textRecord, withPayload } from "./batches.ts";
 

@@ -1,6 +1,6 @@
 /** Real Kafka clients and Kafka's own tools against `dist/pico`. Needs kcat, Node, Python 3, Go, Java and Maven. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import type { Compression } from "../../../../src/api/kafka/records/compression.ts";
+import type { Compression } from "../../../../src/engine/kafka-batch/compression.ts";
 import { GroupClient } from "../../../api/kafka/groups/group-client.ts";
 import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
 import { EventReader } from "../../../support/event-stream.ts";

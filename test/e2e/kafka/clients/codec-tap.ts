@@ -1,11 +1,11 @@
 /** A relay in front of a Kafka listener that notes how producers compress. Some silently fall back to no compression. */
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
-import { ATTRIBUTES_AT } from "../../../../src/api/kafka/records/batch-format.ts";
-import { COMPRESSIONS } from "../../../../src/api/kafka/records/compression.ts";
 import { APIS } from "../../../../src/api/kafka/wire/apis.ts";
 import { FrameSplitter } from "../../../../src/api/kafka/wire/frame-splitter.ts";
 import { decodeRequest, type KafkaRequest } from "../../../../src/api/kafka/wire/frames.ts";
+import { ATTRIBUTES_AT } from "../../../../src/engine/kafka-batch/batch-format.ts";
+import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
 
 const FRAME_BYTES_MAX = 2 ** 24;
 const CODEC_MASK = 7;

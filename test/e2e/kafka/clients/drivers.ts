@@ -3,7 +3,7 @@
  * consumed as JSON. Clients keep their default settings, except that a group without offsets starts at the earliest record.
  */
 import { join } from "node:path";
-import type { Compression } from "../../../../src/api/kafka/records/compression.ts";
+import type { Compression } from "../../../../src/engine/kafka-batch/compression.ts";
 import { installGoDriver, installPythonDriver } from "../../interop/clients/install.ts";
 
 export const COMMAND_MS_MAX = 180_000;

@@ -1,7 +1,7 @@
 /** A sequence of requests about the records of one topic. */
 
-import { COMPRESSIONS } from "../../../../src/api/kafka/records/compression.ts";
 import type { BatchProducer } from "../../../../src/api/kafka/records/produce-batch.ts";
+import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import { buildBatch, readFetchedRecords, TIMESTAMP_MS } from "../../../api/kafka/support/batches.ts";
 import { invalidBatches } from "../../../api/kafka/support/invalid-batches.ts";

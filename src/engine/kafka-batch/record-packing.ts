@@ -1,16 +1,17 @@
 /** Checks the uncompressed records of a Kafka batch, and converts them to our stored form in one pass, with no object per record. */
-import { BATCH_BYTES_TARGET, PackedBatch, PackedRecords, RECORD_FRAMING_BYTES } from "../../../engine/records/packed-records.ts";
-import type { Steps } from "../../../lib/async/work-queue.ts";
-import { ByteWriter } from "../../../lib/bytes.ts";
-import { BATCH_HEADERS_MAX } from "../../../lib/limits.ts";
-import { KafkaError } from "../wire/errors.ts";
+
+import type { Steps } from "../../lib/async/work-queue.ts";
+import { ByteWriter } from "../../lib/bytes.ts";
+import { BATCH_HEADERS_MAX } from "../../lib/limits.ts";
+import { BATCH_BYTES_TARGET, PackedBatch, PackedRecords, RECORD_FRAMING_BYTES } from "../records/packed-records.ts";
+import { BatchError, tooLarge } from "./batch-errors.ts";
 import { TIMESTAMP_MS_MAX } from "./batch-format.ts";
 import { RecordScanner } from "./record-scanner.ts";
 
 /** Shared by all batches, because each step finishes with it before it yields. Replaced if a large key or header has grown it. */
 let scratch = new ByteWriter(2 * BATCH_BYTES_TARGET);
 
-/** Overwrites `bytes`, which the result shares. Yields after each stored batch but the last. Throws `KafkaError`. */
+/** Overwrites `bytes`, which the result shares. Yields after each stored batch but the last. Throws `BatchError`. */
 export function* packRecords(bytes: Uint8Array, count: number, baseTimestampMs: number): Steps<PackedRecords> {
   if (Math.abs(baseTimestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(baseTimestampMs);
   const packer = new BatchPacker(bytes, baseTimestampMs);
@@ -21,7 +22,7 @@ export function* packRecords(bytes: Uint8Array, count: number, baseTimestampMs: 
     left -= batch.length;
     if (left > 0) yield;
   }
-  if (!packer.isAtEnd) throw new KafkaError("INVALID_RECORD", `the record batch holds more than the ${count} records that it counts`);
+  if (!packer.isAtEnd) throw new BatchError("INVALID_RECORD", `the record batch holds more than the ${count} records that it counts`);
   return new PackedRecords(batches, packer.extraBytes);
 }
 
@@ -96,10 +97,6 @@ class BatchPacker {
   }
 }
 
-export function tooLarge(amount: string, limit: number): KafkaError {
-  return new KafkaError("MESSAGE_TOO_LARGE", `the record batch has ${amount}, the limit is ${limit}; send smaller batches`);
-}
-
-function timestampOutOfRange(timestampMs: number): KafkaError {
-  return new KafkaError("INVALID_TIMESTAMP", `the timestamp ${timestampMs} is out of range; use milliseconds since 1970`);
+function timestampOutOfRange(timestampMs: number): BatchError {
+  return new BatchError("INVALID_TIMESTAMP", `the timestamp ${timestampMs} is out of range; use milliseconds since 1970`);
 }

@@ -1,9 +1,9 @@
 /** Decompresses the records of a batch, up to a limit, without blocking the event loop for long. */
 import { promisify } from "node:util";
 import { gunzip, gunzipSync, zstdDecompress, zstdDecompressSync } from "node:zlib";
-import { type Job, waitFor } from "../../../lib/async/work-queue.ts";
-import { KIB } from "../../../lib/limits.ts";
-import { expandsTooFar, undecodable } from "./decompression-errors.ts";
+import { type Job, waitFor } from "../../lib/async/work-queue.ts";
+import { KIB } from "../../lib/limits.ts";
+import { expandsTooFar, undecodable } from "./batch-errors.ts";
 import { decompressLz4 } from "./lz4.ts";
 import { decompressSnappy } from "./snappy.ts";
 
@@ -36,7 +36,7 @@ export class BackgroundDecompressor {
 }
 
 /**
- * Returns new memory, or throws `KafkaError`. `bytesMax` must be at least 1. A truncated zstd frame gives short output instead of
+ * Returns new memory, or throws `BatchError`. `bytesMax` must be at least 1. A truncated zstd frame gives short output instead of
  * an error, so the caller must check that the records are complete. Without `background`, the job never waits.
  */
 export function* decompress(

@@ -2,10 +2,10 @@
  * Reads the LZ4 frame format. The libraries on npm either have no limit on the output or accept truncated input.
  */
 
-import type { Steps } from "../../../lib/async/work-queue.ts";
-import { ByteWriter } from "../../../lib/bytes.ts";
-import { decodeLz4Block } from "../../../lib/lz4-block.ts";
-import { expandsTooFar, undecodable } from "./decompression-errors.ts";
+import type { Steps } from "../../lib/async/work-queue.ts";
+import { ByteWriter } from "../../lib/bytes.ts";
+import { decodeLz4Block } from "../../lib/lz4-block.ts";
+import { expandsTooFar, undecodable } from "./batch-errors.ts";
 
 const FRAME_MAGIC = 0x184d2204;
 const VERSION_MASK = 0xc0;

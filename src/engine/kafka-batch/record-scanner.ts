@@ -4,9 +4,9 @@
  * Invariant: after `next` returns, the key, the value and the headers lie within the record, and the record within the bytes.
  */
 import { isUtf8 } from "node:buffer";
-import type { ByteWriter } from "../../../lib/bytes.ts";
-import { RECORD_HEADERS_MAX } from "../../../lib/limits.ts";
-import { KafkaError } from "../wire/errors.ts";
+import type { ByteWriter } from "../../lib/bytes.ts";
+import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
+import { BatchError } from "./batch-errors.ts";
 
 /** Up to this length, a loop is faster than creating a view to copy from. */
 const SHORT_COPY_BYTES = 48;
@@ -143,7 +143,7 @@ export class RecordScanner {
     throw this.#invalid(`a varint is longer than ${VARINT_BYTES_MAX} bytes`);
   }
 
-  #invalid(problem: string): KafkaError {
-    return new KafkaError("INVALID_RECORD", `record ${this.#index} of the batch is invalid: ${problem}`);
+  #invalid(problem: string): BatchError {
+    return new BatchError("INVALID_RECORD", `record ${this.#index} of the batch is invalid: ${problem}`);
   }
 }

@@ -1,9 +1,9 @@
 /** Snappy in both forms that producers send: one raw block, or the framing of Java's xerial library. */
 import { snappyUncompressor } from "hysnappy";
-import { readU32 } from "../../../engine/records/record-batch-view.ts";
-import type { Steps } from "../../../lib/async/work-queue.ts";
-import { concatBytes, EMPTY_BYTES } from "../../../lib/bytes.ts";
-import { expandsTooFar, undecodable } from "./decompression-errors.ts";
+import type { Steps } from "../../lib/async/work-queue.ts";
+import { concatBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
+import { readU32 } from "../records/record-batch-view.ts";
+import { expandsTooFar, undecodable } from "./batch-errors.ts";
 
 /** Two int32 versions follow the magic. Then come the blocks, each preceded by its length as an int32. */
 const XERIAL_MAGIC = [0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00];
