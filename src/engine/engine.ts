@@ -129,7 +129,7 @@ export class Engine {
   constructor(deps: EngineDeps) {
     this.#deps = deps;
     this.cache = new LogCache(deps.settings.logCacheBytes);
-    this.#reader = new StreamReader(this.cache, deps.metadata, deps.readers);
+    this.#reader = new StreamReader(this.cache, deps.metadata, deps.readers, () => new Promise((resolve) => deps.clock.soon(resolve)));
     const { clock, log, metadata, wal, deleteGuard, isCleaner, settings } = deps;
     const sizeReaders = deps.readers.withCache(new BlockCache(SIZE_SEARCH_CACHE_BYTES));
     this.#sizeSearch = new SizeSearch(new StreamReader(this.cache, metadata, sizeReaders), sizeReaders, clock);
@@ -348,7 +348,7 @@ export class Engine {
     this.#appender.append(log, tail, append, completion);
   }
 
-  /** Reads a page of a stream. Returns synchronously if the log cache holds the page. */
+  /** Reads a page of a stream. Usually returns synchronously if the log cache holds the page. */
   read(entry: StreamEntry, bounds: PageBounds): PageBuilder | Promise<PageBuilder> {
     return this.#reader.read(entry, bounds);
   }
@@ -379,11 +379,12 @@ export class Engine {
 
   /** Returns the timestamp, in Unix ms, of the record at `offset`, which must be readable. */
   async timestampAt(entry: StreamEntry, offset: number): Promise<number> {
-    return (await this.timesAt(entry, offset)).timestampMs;
+    const { batch } = await this.#reader.locate(entry, offset);
+    return batch.wrapped === null ? batch.cursorAt(offset).timestampMs : batch.baseTimestampMs;
   }
 
   async timesAt(entry: StreamEntry, offset: number): Promise<Pick<RecordCursor, "timestampMs" | "maxCreateTimeMs">> {
-    const { batch } = await this.#reader.locate(entry, offset);
+    const { batch } = await this.#reader.locateUnwrapped(entry, offset);
     return batch.cursorAt(offset);
   }
 

@@ -1,10 +1,11 @@
 import { describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { unwrapBatch } from "../../src/engine/kafka-batch/wrapping.ts";
 import { decodeFooter } from "../../src/engine/objects/format.ts";
 import type { ReadableObject } from "../../src/engine/read/object-reader.ts";
 import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
-import { decodeTailState } from "../../src/engine/records/tail-state-format.ts";
+import { decodeTailState, emptyTailState } from "../../src/engine/records/tail-state-format.ts";
 import { decodeWalEntries } from "../../src/engine/wal/entry.ts";
 import { ByteReader } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
@@ -20,7 +21,7 @@ import {
   GOLDEN_TIMESTAMP_MS,
   goldenFiles,
 } from "./golden/write-records.ts";
-import { ReadOnlyStore, readersOf } from "./objects/data-object-fixtures.ts";
+import { buildObjects, ReadOnlyStore, readersOf } from "./objects/data-object-fixtures.ts";
 import { readable, stored } from "./records/record-fixtures.ts";
 
 const directory = join(import.meta.dir, "golden");
@@ -90,6 +91,19 @@ test("golden entries from Kafka decode to what was written, and only their objec
   expect(cursors.map((cursor) => cursor?.maxCreateTimeMs)).toEqual(Array(3).fill(GOLDEN_TIMESTAMP_MS + 5));
   expect(cursors[1]?.record()).toMatchObject({ key: Uint8Array.of(0x6b), body: Uint8Array.of(0x62) });
   expect(["kafka", "level-0"].map((name) => decodeFooter(golden(`data-object-${name}`), name).footer.version)).toEqual([3, 1]);
+});
+
+test("a golden wrapped batch unwraps to its records, and its object needs version 4", () => {
+  const batches = [...decodeWalEntries(golden("wal-entries-wrapped"), "entries")].flatMap(({ batch }) => batch ?? []);
+  expect(batches.map(({ wrapped }) => wrapped)).toEqual([
+    { earlierMaxCreateTimeMs: 6, maxCreateTimeMs: 7, sizeBytes: 3, decompressedBytes: 17 },
+  ]);
+  expect(batches.flatMap(unwrapBatch).flatMap((batch) => [...batch.records()])).toEqual([
+    { offset: 300, timestampMs: GOLDEN_TIMESTAMP_MS, eventTimeMs: 7, key: null, headers: [], body: Uint8Array.of(0x61) },
+    { offset: 301, timestampMs: GOLDEN_TIMESTAMP_MS, eventTimeMs: 5, key: Uint8Array.of(0x6b), headers: [], body: Uint8Array.of(0x62) },
+  ]);
+  const objects = buildObjects([{ streamId: 1, tail: emptyTailState(302), batches }]);
+  expect(objects.map(({ bytes }) => decodeFooter(bytes, "object").footer.version)).toEqual([4]);
 });
 
 describe("golden data objects", () => {

@@ -65,3 +65,8 @@ export function* decompressLz4(input: Uint8Array, bytesMax: number): Steps<Uint8
   if (at < input.length) throw undecodable("lz4", "bytes follow the frame");
   return content;
 }
+
+/** Whether the blocks of a valid frame are independent, which the Java client requires. */
+export function isPortableLz4(input: Uint8Array): boolean {
+  return ((input[4] ?? 0) & INDEPENDENT_BLOCKS_FLAG) !== 0;
+}

@@ -3,10 +3,13 @@
 import type { Steps } from "../../lib/async/work-queue.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
 import { BATCH_HEADERS_MAX } from "../../lib/limits.ts";
-import { BATCH_BYTES_TARGET, PackedBatch, PackedRecords, RECORD_FRAMING_BYTES } from "../records/packed-records.ts";
+import { BATCH_BYTES_TARGET, type CreateTimes, PackedBatch, PackedRecords, RECORD_FRAMING_BYTES } from "../records/packed-records.ts";
 import { BatchError, tooLarge } from "./batch-errors.ts";
 import { TIMESTAMP_MS_MAX } from "./batch-format.ts";
 import { RecordScanner } from "./record-scanner.ts";
+
+/** Records and headers together. */
+const SURVEYED_FIELDS_PER_STEP = 2048;
 
 /** Shared by all batches, because each step finishes with it before it yields. Replaced if a large key or header has grown it. */
 let scratch = new ByteWriter(2 * BATCH_BYTES_TARGET);
@@ -22,8 +25,54 @@ export function* packRecords(bytes: Uint8Array, count: number, baseTimestampMs: 
     left -= batch.length;
     if (left > 0) yield;
   }
-  if (!packer.isAtEnd) throw new BatchError("INVALID_RECORD", `the record batch holds more than the ${count} records that it counts`);
+  if (!packer.isAtEnd) throw uncounted(count);
   return new PackedRecords(batches, packer.extraBytes);
+}
+
+export interface RecordsSurvey {
+  readonly createTimes: CreateTimes;
+  /** Key, body and header bytes. */
+  readonly sizeBytes: number;
+}
+
+/** Makes the checks of `packRecords`, but changes and copies nothing. Returns null if the records are not canonical. */
+export function* surveyRecords(bytes: Uint8Array, count: number, baseTimestampMs: number): Steps<RecordsSurvey | null> {
+  if (Math.abs(baseTimestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(baseTimestampMs);
+  const scanner = new RecordScanner(bytes);
+  const totals: Totals = { firstDelta: 0, maxDelta: 0, sizeBytes: 0, headerCount: 0 };
+  for (let done = surveySome(scanner, totals, 0, count, baseTimestampMs); done < count; ) {
+    yield;
+    done = surveySome(scanner, totals, done, count, baseTimestampMs);
+  }
+  if (scanner.at < bytes.length) throw uncounted(count);
+  const createTimes = { firstMs: baseTimestampMs + totals.firstDelta, maxMs: baseTimestampMs + totals.maxDelta };
+  return scanner.isCanonical ? { createTimes, sizeBytes: totals.sizeBytes } : null;
+}
+
+interface Totals {
+  firstDelta: number;
+  maxDelta: number;
+  sizeBytes: number;
+  headerCount: number;
+}
+
+/** Checks one step's worth of the records from index `from` on, and returns the next index. */
+function surveySome(scanner: RecordScanner, totals: Totals, from: number, count: number, baseTimestampMs: number): number {
+  let index = from;
+  for (let fields = 0; index < count && fields < SURVEYED_FIELDS_PER_STEP; index++) {
+    scanner.next();
+    const { timestampDelta, headerCount } = scanner;
+    if (Math.abs(baseTimestampMs + timestampDelta) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(baseTimestampMs + timestampDelta);
+    if (index === 0) totals.firstDelta = timestampDelta;
+    if (index === 0 || timestampDelta > totals.maxDelta) totals.maxDelta = timestampDelta;
+    totals.sizeBytes += Math.max(0, scanner.keyLength) + Math.max(0, scanner.valueLength);
+    fields += 1 + headerCount;
+    if (headerCount === 0) continue;
+    totals.headerCount += headerCount;
+    if (totals.headerCount > BATCH_HEADERS_MAX) throw tooLarge(`${totals.headerCount} headers`, BATCH_HEADERS_MAX);
+    totals.sizeBytes += scanner.measureHeaders();
+  }
+  return index;
 }
 
 /** Moves the values together at the start of the bytes. The writes stay behind the scanner. */
@@ -95,6 +144,10 @@ class BatchPacker {
     if (this.#headerCount > BATCH_HEADERS_MAX) throw tooLarge(`${this.#headerCount} headers`, BATCH_HEADERS_MAX);
     this.extraBytes += this.#scanner.writeExtras(meta);
   }
+}
+
+function uncounted(count: number): BatchError {
+  return new BatchError("INVALID_RECORD", `the record batch holds more than the ${count} records that it counts`);
 }
 
 function timestampOutOfRange(timestampMs: number): BatchError {

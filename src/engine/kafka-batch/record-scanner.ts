@@ -23,6 +23,8 @@ export class RecordScanner {
   /** -1 for a null value. */
   valueLength = 0;
   headerCount = 0;
+  /** False once a record has had something that we tolerate, but that a consumer would misread or reject. */
+  isCanonical = true;
   #headersStart = 0;
   #index = -1;
   #start = 0;
@@ -39,8 +41,8 @@ export class RecordScanner {
     if (length < 0 || end > this.bytes.length) throw this.#invalid(`its length of ${length} bytes does not fit the batch`);
     this.at += 1;
     this.timestampDelta = this.#varint();
-    // The offset delta is not needed, because the server assigns consecutive offsets.
-    this.#varint();
+    // The server assigns consecutive offsets, whatever the deltas are.
+    if (this.#varint() !== this.#index) this.isCanonical = false;
     this.keyLength = this.#length(end);
     this.keyStart = this.#skip(this.keyLength);
     this.valueLength = this.#length(end);
@@ -73,6 +75,22 @@ export class RecordScanner {
       const valueLength = this.#length(end);
       out.varint(valueLength + 1);
       sizeBytes += this.#copy(out, this.#skip(valueLength), valueLength);
+    }
+    return sizeBytes;
+  }
+
+  /** Returns the size of the headers without framing. Throws if a name is not UTF-8. */
+  measureHeaders(): number {
+    const end = this.at;
+    let sizeBytes = 0;
+    this.at = this.#headersStart;
+    for (let index = 0; index < this.headerCount; index++) {
+      const nameLength = this.#length(end);
+      const nameStart = this.#skip(nameLength);
+      this.#checkName(nameStart, nameStart + nameLength);
+      const valueLength = this.#length(end);
+      this.#skip(valueLength);
+      sizeBytes += nameLength + Math.max(0, valueLength);
     }
     return sizeBytes;
   }
@@ -118,7 +136,9 @@ export class RecordScanner {
   #length(end: number): number {
     const length = this.#varint();
     if (length > end - this.at) throw this.#invalid(`a field of ${length} bytes does not fit the record`);
-    return length < 0 ? -1 : length;
+    if (length >= -1) return length;
+    this.isCanonical = false;
+    return -1;
   }
 
   /** Inexact beyond 2^52, which every caller rejects or ignores. Bytes past the end read as zero, and `next` notices the overrun. */
@@ -138,6 +158,7 @@ export class RecordScanner {
     for (let i = 4, scale = 2 ** 27; i < VARINT_BYTES_MAX; i++, scale *= 0x80) {
       const byte = this.bytes[this.at++] ?? 0;
       magnitude += (byte & 0x7f) * scale;
+      if (byte === 0) this.isCanonical = false;
       if (byte < 0x80) return low28Bits & 1 ? -magnitude - 1 : magnitude;
     }
     throw this.#invalid(`a varint is longer than ${VARINT_BYTES_MAX} bytes`);

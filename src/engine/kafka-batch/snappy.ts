@@ -27,6 +27,13 @@ export function* decompressSnappy(input: Uint8Array, bytesMax: number): Steps<Ui
   return parts.length > 1 ? concatBytes(parts) : (parts[0] ?? EMPTY_BYTES);
 }
 
+/** Whether valid input is one raw block, or one stream whose versions are both 1. */
+export function isPortableSnappy(input: Uint8Array): boolean {
+  if (!hasXerialHeader(input, 0)) return true;
+  const streamBytes = xerialBlocks(input).reduce((sum, block) => sum + 4 + block.length, XERIAL_HEADER_BYTES);
+  return streamBytes === input.length && readU32(input, 8) === 1 && readU32(input, 12) === 1;
+}
+
 function hasXerialHeader(input: Uint8Array, at: number): boolean {
   return input.length - at >= XERIAL_HEADER_BYTES && XERIAL_MAGIC.every((byte, index) => input[at + index] === byte);
 }

@@ -43,7 +43,7 @@ import type { RecordPosition } from "../../metadata/commands/command.ts";
 import { readU32, readU64 } from "../records/record-batch-view.ts";
 
 export const DATA_OBJECT_MAGIC = "PICODATA";
-const DATA_OBJECT_VERSION_MAX = 3;
+const DATA_OBJECT_VERSION_MAX = 4;
 const FOOTER_MAGIC = 0x5049434f;
 
 export const DIRECTORY_ENTRY_BYTES = 12;

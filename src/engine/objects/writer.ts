@@ -14,7 +14,7 @@
  *   record is stored. This is how readers find the newest state (`object-index.ts`).
  * - An object is at most `OBJECT_BYTES_TARGET` long, unless a single record or tail state is longer. Space for a tail
  *   state is reserved from the start of its stream.
- * - A block is at most `BLOCK_BYTES_TARGET` long, unless it holds a single record or tail state.
+ * - A block is at most `BLOCK_BYTES_TARGET` long, unless it holds a single record, wrapped batch or tail state.
  * - The object id is assigned last, by `seal`, so no ids need to be reserved before the number of objects is known.
  */
 import { assert } from "../../lib/assert.ts";
@@ -23,7 +23,7 @@ import { checksum64 } from "../../lib/checksum.ts";
 import { KIB, OBJECT_BYTES_TARGET, OFFSET_MAX } from "../../lib/limits.ts";
 import type { ObjectSummary, RecordPosition } from "../../metadata/commands/command.ts";
 import { mergeRecordBatches } from "../records/record-batch.ts";
-import { BATCH_HEADER_BYTES, type RecordBatchView, RecordCursor } from "../records/record-batch-view.ts";
+import { BATCH_HEADER_BYTES, type RecordBatchView, RecordCursor, TIME_PREFIX_BYTES } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
 import { encodeTailState } from "../records/tail-state-format.ts";
 import { BlockSectionWriter } from "./block-section-writer.ts";
@@ -101,8 +101,6 @@ export class DataObjectDraft {
 
 /** How much a merge can lengthen a batch, by rewriting its first timestamp, or its first create time, as a delta. */
 const TIMESTAMP_GROWTH_BYTES = 7;
-/** The running maximum and the first create time, at the start of a meta section. */
-const TIME_PREFIX_BYTES = 16;
 /** Upper bound for the footer (without the cluster id), the filter's fixed part and other overhead. */
 const OBJECT_FIXED_BYTES = 256;
 const FILTER_BYTES_PER_STREAM = 2;
@@ -122,7 +120,7 @@ const SPLIT_RECORD_WORK_BYTES = 128;
 
 /** What `add` costs for a batch, in bytes of a work slice. Tiny records cost far more than their size suggests. */
 export function workBytesOf(batch: RecordBatchView): number {
-  if (isCopied(batch, BLOCK_BYTES_TARGET)) return batch.byteLength;
+  if (batch.wrapped !== null || isCopied(batch, BLOCK_BYTES_TARGET)) return batch.byteLength;
   return batch.byteLength + batch.count * (batch.byteLength < BLOCK_BYTES_TARGET / 2 ? MERGED_RECORD_WORK_BYTES : SPLIT_RECORD_WORK_BYTES);
 }
 
@@ -132,7 +130,8 @@ function isCopied({ byteLength }: RecordBatchView, blockBytes: number): boolean 
   );
 }
 
-function objectVersionOf({ timeFlags, mayHaveReferences }: RecordBatchView): number {
+function objectVersionOf({ timeFlags, mayHaveReferences, wrapped }: RecordBatchView): number {
+  if (wrapped !== null) return 4;
   return timeFlags !== 0 ? 3 : mayHaveReferences ? 2 : 1;
 }
 
@@ -255,7 +254,8 @@ export class DataObjectWriter {
     assert(!stream.isWhole || batch.endOffset <= (stream.tail?.nextOffset ?? 0), "the tail state covers the records");
     stream.offset = batch.endOffset;
     const isRetainedWhole = batch.baseOffset >= retained.start && batch.endOffset <= retained.end;
-    if (isRetainedWhole && isCopied(batch, this.#blockBytesTarget)) {
+    // A wrapped batch cannot be cut, so it stays whole until none of its records is retained.
+    if (batch.wrapped !== null || (isRetainedWhole && isCopied(batch, this.#blockBytesTarget))) {
       this.#copy(stream, batch);
       return;
     }

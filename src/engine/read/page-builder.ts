@@ -4,9 +4,11 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { PAGE_FRAMING_BYTES_MAX } from "../../lib/limits.ts";
+import type { Compression } from "../kafka-batch/compression.ts";
+import { compressionOf } from "../kafka-batch/wrapping.ts";
 import type { RecordBatchView } from "../records/record-batch-view.ts";
 
-/** Consecutive records `[from, to)` of one stored batch. */
+/** Consecutive records `[from, to)` of one batch. It is wrapped only if the reader asked for that, and then the slice is all of it. */
 export interface PageSlice {
   readonly batch: RecordBatchView;
   readonly from: number;
@@ -19,6 +21,10 @@ export class PageBuilder {
   next: number;
   /** No further record fits, or the end is reached. */
   isFull: boolean;
+  /** Key, body and header bytes of the records. */
+  sizeBytes = 0;
+  /** Bytes that were decompressed for the page since its reader last gave up the event loop. */
+  unwrappedBytes = 0;
   #recordsLeft: number;
   #bytesLeft: number;
   #framingLeft = PAGE_FRAMING_BYTES_MAX;
@@ -31,6 +37,8 @@ export class PageBuilder {
     recordsMax: number,
     /** The first record is taken even if it is larger. */
     bytesMax: number,
+    /** See `PageBounds`. */
+    private readonly wrappedCodecs: readonly Compression[] = [],
   ) {
     this.next = from;
     this.#recordsLeft = recordsMax === 0 ? Number.POSITIVE_INFINITY : recordsMax;
@@ -48,7 +56,27 @@ export class PageBuilder {
     return PAGE_FRAMING_BYTES_MAX - this.#framingLeft;
   }
 
-  /** Adds as many records as fit from a batch that contains the offset `next`. Offsets from `limit` on belong to another stream. */
+  /**
+   * Adds a wrapped batch as it is, or ends the page before it. Returns false if it has to be unwrapped, because the reader lacks its
+   * codec or gets only a part of it.
+   */
+  takeWrapped(batch: RecordBatchView, limit: number): boolean {
+    const isWhole = batch.baseOffset === this.next && batch.endOffset <= Math.min(limit, this.end);
+    if (batch.wrapped === null || !isWhole || !this.wrappedCodecs.includes(compressionOf(batch))) return false;
+    const bytes = batch.end - batch.bodiesStart;
+    if (bytes > this.#bytesLeft && this.slices.length > 0) {
+      this.isFull = true;
+      return true;
+    }
+    this.slices.push({ batch, from: this.next, to: batch.endOffset });
+    this.next = batch.endOffset;
+    this.#bytesLeft -= bytes;
+    this.sizeBytes += batch.wrapped.sizeBytes;
+    this.isFull = this.next >= this.end || this.#bytesLeft <= 0;
+    return true;
+  }
+
+  /** Adds as many records as fit from a native batch that contains the offset `next`. Offsets from `limit` on belong to another stream. */
   take(batch: RecordBatchView, limit = this.end): void {
     assert(batch.baseOffset <= this.next && this.next < batch.endOffset, "the batch holds the next record of the page");
     const from = this.next;
@@ -60,9 +88,24 @@ export class PageBuilder {
       this.next = fit.endOffset;
       this.#recordsLeft -= fit.endOffset - from;
       this.#bytesLeft -= fit.sizeBytes;
+      this.sizeBytes += fit.sizeBytes;
       this.#framingLeft -= fit.framingBytes;
     }
     const hasCapacity = this.#recordsLeft > 0 && this.#bytesLeft > 0 && this.#framingLeft > 0;
     this.isFull = this.next < last || this.next >= this.end || !hasCapacity;
+  }
+}
+
+/** A page of one record, which leaves its batch as it is stored. */
+export class BatchLocator extends PageBuilder {
+  constructor(offset: number) {
+    super(offset, offset + 1, 1, 1);
+  }
+
+  override takeWrapped(batch: RecordBatchView): boolean {
+    this.slices.push({ batch, from: this.next, to: this.end });
+    this.next = this.end;
+    this.isFull = true;
+    return true;
   }
 }

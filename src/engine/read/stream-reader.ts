@@ -6,6 +6,8 @@
  * been merged since the view was read, so the reader catches up with the command log and searches again before it reports
  * corruption.
  *
+ * Wrapped batches become native ones here, unless the caller accepts them.
+ *
  * For a sequential reader, the next page is prefetched while the current one is encoded and sent. No read waits for a prefetch
  * to start, and its outcome never changes a page.
  */
@@ -13,16 +15,19 @@
 import { assert } from "../../lib/assert.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { KIB } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry, StreamEntry } from "../../metadata/state/entries.ts";
+import type { Compression } from "../kafka-batch/compression.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
 import type { RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
 import { OBJECT_READS_MAX } from "./limits.ts";
 import { ObjectRangeCache } from "./object-range-cache.ts";
 import type { ObjectReader } from "./object-reader.ts";
-import { PageBuilder } from "./page-builder.ts";
+import { BatchLocator, PageBuilder } from "./page-builder.ts";
 import { ReadAheadTracker, SequentialRead } from "./read-ahead-tracker.ts";
+import { UnwrapCache } from "./unwrap-cache.ts";
 
 /** The size of the object range cache, at about 200 bytes per entry. */
 const OBJECT_RANGES_MAX = 65_536;
@@ -33,6 +38,9 @@ const SEQUENTIAL_READS_MAX = 16_384;
 /** How many times to search the view's objects before a record counts as lost. */
 const SEARCHES_MAX = 3;
 
+/** A read gives up the event loop after unwrapping this much, which takes about a millisecond. */
+const UNWRAPPED_BYTES_PER_TURN = 256 * KIB;
+
 export interface PageBounds {
   /** First offset wanted; at or above the trim point. */
   readonly from: number;
@@ -41,9 +49,14 @@ export interface PageBounds {
   /** 0 means no limit. */
   readonly recordsMax: number;
   readonly bytesMax: number;
+  /**
+   * Whole wrapped batches with these codecs are returned as they are. Each counts as the bytes that its producer sent, and not
+   * towards `recordsMax`. @default none
+   */
+  readonly wrappedCodecs?: readonly Compression[] | undefined;
 }
 
-/** The stored batch that holds a record. */
+/** The batch that holds a record. */
 export interface LocatedBatch {
   readonly batch: RecordBatchView;
   /** Where the batch's records stop belonging to the stream. A fork may share only the first part of a batch of its source. */
@@ -71,6 +84,7 @@ interface Source {
 export class StreamReader {
   readonly #ranges = new ObjectRangeCache(OBJECT_RANGES_MAX);
   readonly #sequentialReads = new ReadAheadTracker(SEQUENTIAL_READS_MAX);
+  readonly #unwrapped = new UnwrapCache();
   /** The number of prefetches being planned. */
   #prefetchPlanCount = 0;
 
@@ -78,28 +92,41 @@ export class StreamReader {
     private readonly cache: LogCache,
     private readonly metadata: Metadata,
     private readonly objects: ObjectReader,
+    /** Resolves in a later turn of the event loop. */
+    private readonly nextTurn: () => Promise<void> = async () => {},
   ) {}
 
-  /** Reads one page. Synchronous if the whole page is in the log cache. */
+  /** Reads one page. Synchronous if the whole page is in the log cache and little has to be unwrapped. */
   read(entry: StreamEntry, bounds: PageBounds): PageBuilder | Promise<PageBuilder> {
-    const page = new PageBuilder(bounds.from, bounds.end, bounds.recordsMax, bounds.bytesMax);
+    const page = new PageBuilder(bounds.from, bounds.end, bounds.recordsMax, bounds.bytesMax, bounds.wrappedCodecs);
     this.#takeCached({ streamId: entry.streamId, end: bounds.end, above: null }, page);
     if (page.isFull) {
       this.cache.hitCount += 1;
       return page;
     }
-    this.cache.missCount += 1;
+    if (page.unwrappedBytes >= UNWRAPPED_BYTES_PER_TURN) this.cache.hitCount += 1;
+    else this.cache.missCount += 1;
     return this.#readStored(entry, page, bounds);
   }
 
-  /** Finds the batch with the record at `offset`, which must be readable. Reads no further block and never causes a prefetch. */
+  /** Finds the stored batch with the record at `offset`, which must be readable. Reads no further block and never causes a prefetch. */
   async locate(entry: StreamEntry, offset: number): Promise<LocatedBatch> {
     const { streamId, end } = this.#originOf(entry, offset);
-    const page = new PageBuilder(offset, offset + 1, 1, 1);
+    const page = new BatchLocator(offset);
     const source = await this.#fill(entry, page);
     const batch = page.slices[0]?.batch;
     assert(batch !== undefined, "a page begins with the requested record");
     return { batch, end: Math.min(end, batch.endOffset), streamId, object: source?.object ?? null };
+  }
+
+  /** Like `locate`, but the batch is never wrapped. */
+  async locateUnwrapped(entry: StreamEntry, offset: number): Promise<LocatedBatch> {
+    const located = await this.locate(entry, offset);
+    if (located.batch.wrapped === null) return located;
+    const batches = this.#unwrapped.find(located.streamId, located.batch) ?? this.#unwrapped.add(located.streamId, located.batch);
+    const batch = batches.find(({ endOffset }) => endOffset > offset);
+    assert(batch !== undefined, "unwrapping keeps every record");
+    return { ...located, batch, end: Math.min(located.end, batch.endOffset) };
   }
 
   /** Returns the stream's first offset in the log cache, or null if the cache has none. */
@@ -136,9 +163,29 @@ export class StreamReader {
     if (log === undefined) return;
     for (let at = this.cache.findBatch(log, page.next); at < log.batchCount && !page.isFull && page.next < origin.end; at++) {
       const batch = this.cache.batch(log, at);
-      if (page.next < batch.baseOffset) return;
-      page.take(batch, origin.end);
+      if (page.next < batch.baseOffset || page.unwrappedBytes >= UNWRAPPED_BYTES_PER_TURN) return;
+      this.#take(origin, page, batch);
     }
+  }
+
+  /** Adds the records that fit from a stored batch that contains `page.next`. */
+  #take({ streamId, end }: Origin, page: PageBuilder, stored: RecordBatchView): void {
+    if (stored.wrapped === null) {
+      page.take(stored, end);
+      return;
+    }
+    if (page.takeWrapped(stored, end)) return;
+    const cached = this.#unwrapped.find(streamId, stored);
+    if (cached === undefined) page.unwrappedBytes += stored.wrapped.decompressedBytes;
+    for (const batch of cached ?? this.#unwrapped.add(streamId, stored)) {
+      if (page.isFull || page.next >= end) return;
+      if (batch.endOffset > page.next) page.take(batch, end);
+    }
+  }
+
+  async #pause(page: PageBuilder): Promise<void> {
+    await this.nextTurn();
+    page.unwrappedBytes = 0;
   }
 
   async #readStored(entry: StreamEntry, page: PageBuilder, { from, bytesMax }: PageBounds): Promise<PageBuilder> {
@@ -159,6 +206,7 @@ export class StreamReader {
     let lastSource: Source | null = null;
     let origin = this.#originOf(entry, page.next);
     while (!page.isFull) {
+      if (page.unwrappedBytes >= UNWRAPPED_BYTES_PER_TURN) await this.#pause(page);
       const before = page.next;
       while (origin.above !== null && before >= origin.end) origin = origin.above;
       this.#takeCached(origin, page);
@@ -257,7 +305,8 @@ export class StreamReader {
     this.#ranges.noteHolder(objectId, streamId);
     for (const batch of batches) {
       if (page.isFull || batch.baseOffset > page.next || page.next >= origin.end) break;
-      if (batch.endOffset > page.next) page.take(batch, origin.end);
+      if (page.unwrappedBytes >= UNWRAPPED_BYTES_PER_TURN) await this.#pause(page);
+      if (batch.endOffset > page.next) this.#take(origin, page, batch);
     }
     return "taken";
   }

@@ -3,7 +3,7 @@
  * Those from HTTP have a body and no headers, and those from Kafka have create times. Packed records are never routed by key,
  * so keyed records for a topic must not be packed.
  */
-import { ByteWriter } from "../../lib/bytes.ts";
+import { ByteWriter, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { KIB } from "../../lib/limits.ts";
 import type { NewRecord } from "./record.ts";
 
@@ -41,6 +41,20 @@ export class PackedBatch {
   ) {}
 }
 
+/** A checked Kafka batch that is stored as it arrived. `bodies` is the whole of it. */
+export class WrappedBatch extends PackedBatch {
+  constructor(
+    length: number,
+    kafkaBytes: Uint8Array,
+    override readonly createTimes: CreateTimes,
+    /** Key, body and header bytes. */
+    readonly sizeBytes: number,
+    readonly decompressedBytes: number,
+  ) {
+    super(length, EMPTY_BYTES, kafkaBytes, false, createTimes);
+  }
+}
+
 export class PackedRecords {
   /** Number of records. */
   readonly length: number;
@@ -57,6 +71,14 @@ export class PackedRecords {
     this.length = batches.reduce((sum, batch) => sum + batch.length, 0);
     this.bodyBytes = batches.reduce((sum, batch) => sum + batch.bodies.length, 0);
     this.metaBytes = batches.reduce((sum, batch) => sum + batch.meta.length, 0);
+  }
+
+  /** Key, body and header bytes. */
+  get sizeBytes(): number {
+    return this.batches.reduce(
+      (sum, batch) => sum + (batch instanceof WrappedBatch ? batch.sizeBytes : batch.bodies.length),
+      this.extraBytes,
+    );
   }
 }
 

@@ -4,7 +4,8 @@
  *
  *     at  0  u32  byte length of the whole batch, this field included
  *     at  4  u8   flags: bit 0 = plain (no keys, no headers, no null bodies), bit 1 = may have payload references,
- *                 bit 2 = has a running maximum, bit 3 = has create times (only with bit 2)
+ *                 bit 2 = has a running maximum, bit 3 = has create times (only with bit 2),
+ *                 bit 5 = wrapped (only with bits 2 and 3, and no other)
  *     at  5  u64  base offset: of the first record
  *     at 13  u32  count of records, at least 1
  *     at 17  u64  timestamp of the first record, ms since 1970
@@ -25,13 +26,21 @@
  * A record's create time is the timestamp that a Kafka producer gave it, and otherwise its append time. Without bit 2, no earlier
  * record has a create time above the batch's first timestamp. So the running maximum of create times is known at every record.
  *
+ * A wrapped batch holds a Kafka record batch, compressed or not, in place of the bodies. Its records share one timestamp, and have no
+ * items in the meta section, so only `kafka-batch/wrapping.ts` can read them. The meta section is:
+ *
+ *                   varint  the highest create time of the stream's earlier records, at least 0
+ *                   signed  the highest create time of its own records
+ *                   varint  their key, body and header bytes
+ *                   varint  their byte length in Kafka's format, after decompression
+ *
  * Invariants: whatever the bytes are, a view never reads outside its batch, and iteration ends because each record takes
  * at least two bytes of the meta section. Malformed bytes throw `corrupt`; the enclosing checksum detects other corruption.
  *
  * Returned values share memory with the source bytes and keep them alive. Copy anything that you retain.
  */
 import { assert } from "../../lib/assert.ts";
-import { decodeUtf8 } from "../../lib/bytes.ts";
+import { ByteReader, decodeUtf8 } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { RecordHeader, StoredRecord } from "./record.ts";
@@ -45,6 +54,9 @@ export const BATCH_FLAG_RUNNING_MAX = 4;
 /** Only set together with `BATCH_FLAG_RUNNING_MAX`. */
 export const BATCH_FLAG_CREATE_TIMES = 8;
 export const BATCH_TIME_FLAGS = BATCH_FLAG_RUNNING_MAX | BATCH_FLAG_CREATE_TIMES;
+export const BATCH_FLAGS_WRAPPED = 32 | BATCH_TIME_FLAGS;
+/** The most that the running maximum and the first create time take at the start of a meta section. */
+export const TIME_PREFIX_BYTES = 16;
 /** Added to the header count of a payload reference. No version has ever stored a record with this many headers. */
 export const REFERENCE_MARK = 512;
 /** Minimum size of one record in the meta section. */
@@ -58,6 +70,15 @@ export interface PageFit {
   readonly sizeBytes: number;
   /** Their framing overhead in the batch: at least two bytes per record and per header. */
   readonly framingBytes: number;
+}
+
+/** What is known of the records of a wrapped batch without decoding them. */
+export interface WrappedSummary {
+  readonly earlierMaxCreateTimeMs: number;
+  readonly maxCreateTimeMs: number;
+  /** Key, body and header bytes. */
+  readonly sizeBytes: number;
+  readonly decompressedBytes: number;
 }
 
 export class RecordBatchView {
@@ -79,6 +100,8 @@ export class RecordBatchView {
   readonly metaStart: number;
   /** Position of the first body in `bytes`; the bodies reach to the end of the batch. */
   readonly bodiesStart: number;
+  /** Null unless the batch is wrapped. Then it has no cursor, and none of the methods that read records may be called. */
+  readonly wrapped: WrappedSummary | null;
 
   /** Throws `corrupt` unless a complete batch begins at `start`. */
   constructor(
@@ -98,14 +121,17 @@ export class RecordBatchView {
     this.timeFlags = flags & BATCH_TIME_FLAGS;
     this.metaStart = start + BATCH_HEADER_BYTES;
     this.bodiesStart = this.metaStart + metaBytes;
-    if (flags - this.timeFlags > BATCH_FLAG_REFERENCES || this.timeFlags === BATCH_FLAG_CREATE_TIMES) {
+    const isWrapped = flags === BATCH_FLAGS_WRAPPED;
+    if (!isWrapped && (flags - this.timeFlags > BATCH_FLAG_REFERENCES || this.timeFlags === BATCH_FLAG_CREATE_TIMES)) {
       throw corrupt(start, `its flags are ${flags}`);
     }
     if (this.byteLength > bytes.length - start) throw corrupt(start, "it extends past the end of the buffer");
     if (this.byteLength < BATCH_HEADER_BYTES + metaBytes) throw corrupt(start, "its meta section is longer than the batch");
-    if (this.count < 1 || metaBytes < this.count * META_BYTES_MIN) throw corrupt(start, "its count does not fit its meta section");
+    if (this.count < 1 || (!isWrapped && metaBytes < this.count * META_BYTES_MIN))
+      throw corrupt(start, "its count does not fit its meta section");
     if (this.baseOffset + this.count > OFFSET_MAX) throw corrupt(start, "its offsets are beyond 2^53");
     if (this.baseTimestampMs > Number.MAX_SAFE_INTEGER) throw corrupt(start, "its timestamp is beyond 2^53");
+    this.wrapped = isWrapped ? readSummary(new ByteReader(bytes, this.metaStart, this.bodiesStart, "a wrapped batch")) : null;
   }
 
   /** First offset after the batch. */
@@ -172,6 +198,7 @@ export class RecordBatchView {
 
   /** Where the body of the record at `offset` begins in `bytes`, or the batch's end for its end offset. */
   bodyPosition(offset: number): number {
+    assert(this.wrapped === null, "a batch is unwrapped before its bodies are read");
     if (offset === this.baseOffset) return this.bodiesStart;
     if (offset === this.endOffset) return this.end;
     return this.cursorAt(offset).bodyStart;
@@ -202,6 +229,7 @@ export class RecordCursor {
   #createTimeMs = 0;
 
   constructor(readonly batch: RecordBatchView) {
+    assert(batch.wrapped === null, "a batch is unwrapped before its records are read");
     this.offset = batch.baseOffset - 1;
     this.timestampMs = batch.baseTimestampMs;
     this.bodyStart = batch.bodiesStart;
@@ -341,6 +369,13 @@ export class RecordCursor {
     }
     throw corrupt(this.batch.start, "a varint in its meta section is truncated or beyond 2^53");
   }
+}
+
+function readSummary(meta: ByteReader): WrappedSummary {
+  const earlierMaxCreateTimeMs = meta.varint();
+  const zigzag = meta.varint();
+  const maxCreateTimeMs = zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2;
+  return { earlierMaxCreateTimeMs, maxCreateTimeMs, sizeBytes: meta.varint(), decompressedBytes: meta.varint() };
 }
 
 const NO_HEADERS: readonly RecordHeader[] = [];

@@ -4,12 +4,13 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { type ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
-import type { PackedBatch } from "./packed-records.ts";
+import type { PackedBatch, WrappedBatch } from "./packed-records.ts";
 import type { NewRecord } from "./record.ts";
 import {
   BATCH_FLAG_PLAIN,
   BATCH_FLAG_REFERENCES,
   BATCH_FLAG_RUNNING_MAX,
+  BATCH_FLAGS_WRAPPED,
   BATCH_HEADER_BYTES,
   BATCH_META_LENGTH_AT,
   BATCH_TIME_FLAGS,
@@ -69,6 +70,24 @@ export function encodePackedBatch(out: ByteWriter, baseOffset: number, timestamp
   if (timeFlags !== 0) out.varint(earlierMaxMs);
   if (createTimes !== null) out.signedVarint(createTimes.firstMs);
   out.bytes(batch.meta);
+  endMeta(out, start);
+  out.bytes(batch.bodies);
+  endBatch(out, start);
+}
+
+/** Writes a wrapped batch, which ends with Kafka's bytes. */
+export function encodeWrappedBatch(
+  out: ByteWriter,
+  baseOffset: number,
+  timestampMs: number,
+  batch: WrappedBatch,
+  earlierMaxMs: number,
+): void {
+  const start = startBatch(out, BATCH_FLAGS_WRAPPED, baseOffset, batch.length, timestampMs);
+  out.varint(earlierMaxMs);
+  out.signedVarint(batch.createTimes.maxMs);
+  out.varint(batch.sizeBytes);
+  out.varint(batch.decompressedBytes);
   endMeta(out, start);
   out.bytes(batch.bodies);
   endBatch(out, start);

@@ -23,7 +23,7 @@ export interface CreateTimeQuery {
   readonly pause: () => Promise<void>;
 }
 
-type Reader = Pick<StreamReader, "locate" | "firstCachedOffset" | "read">;
+type Reader = Pick<StreamReader, "locate" | "locateUnwrapped" | "firstCachedOffset" | "read">;
 
 /** Searches from the trim point to `end`, which must be durable. Throws what a read throws, except for `offset_gone`. */
 export async function searchByCreateTime(
@@ -35,8 +35,8 @@ export async function searchByCreateTime(
   if (entry.startOffset >= end) return null;
   try {
     const { time, pause } = query;
-    const timeMs = time === "highest" ? (await reader.locate(entry, end - 1)).batch.cursorAt(end - 1).maxCreateTimeMs : time;
-    let { offset: from } = await searchByTime(reader, entry, end, timeMs, (cursor) => cursor.maxCreateTimeMs);
+    const timeMs = time === "highest" ? (await reader.locateUnwrapped(entry, end - 1)).batch.cursorAt(end - 1).maxCreateTimeMs : time;
+    let { offset: from } = await searchByTime(reader, entry, end, timeMs, "maxCreateTimeMs");
     let highest: CreateTimePosition | null = null;
     // The first record nearly always matches, so the first page has no other.
     for (let bytesMax = 1; from < end; bytesMax = WORK_SLICE_BYTES) {

@@ -7,6 +7,8 @@
  * was read, minus a margin. So the count is normally up to 3 % too low, which keeps more. It is too high only if those records
  * have much more framing than their neighbours (two bytes per header), and never exceeds what they take in the store.
  *
+ * A wrapped batch counts as the bytes that its producer sent, as in Kafka, and the result is never in the middle of one.
+ *
  * Sizes do not change when records are uploaded or merged, so the search remembers what it measured. The next search of the
  * stream measures only the new records and those around its result.
  */
@@ -127,6 +129,10 @@ export class SizeSearch {
 
 /** Counts the batch's records from `from` up to those already counted, or only as many of the last ones as are missing. */
 function countRecords(tally: Tally, batch: RecordBatchView, from: number): void {
+  if (batch.wrapped !== null) {
+    tally.add(from, Math.floor(((batch.end - batch.bodiesStart) * (tally.offset - from)) / batch.count));
+    return;
+  }
   const noLimit = Number.POSITIVE_INFINITY;
   let bytes = batch.fit(from, tally.offset - from, noLimit, noLimit, true).sizeBytes;
   const cursor = batch.cursorAt(from);
@@ -139,6 +145,8 @@ function countRecords(tally: Tally, batch: RecordBatchView, from: number): void 
 
 /** Returns the stored size and the framing of the batch's average record. */
 function averagesOf(batch: RecordBatchView): { readonly storedBytes: number; readonly framingBytes: number } {
+  const { byteLength, count, bodiesStart, start } = batch;
+  if (batch.wrapped !== null) return { storedBytes: byteLength / count, framingBytes: (bodiesStart - start) / count };
   let storedBytes = 0;
   let sizeBytes = 0;
   for (const cursor = new RecordCursor(batch); cursor.next(); ) {

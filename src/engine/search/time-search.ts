@@ -14,12 +14,10 @@ export interface TimePosition {
   readonly timestampMs: number | null;
 }
 
-type Reader = Pick<StreamReader, "locate" | "firstCachedOffset">;
+type Reader = Pick<StreamReader, "locate" | "locateUnwrapped" | "firstCachedOffset">;
 
-/** A time that never decreases within a stream. */
-type TimeOf = (cursor: RecordCursor) => number;
-
-const appendTimeOf: TimeOf = (cursor) => cursor.timestampMs;
+/** The times that never decrease within a stream. */
+type OrderedTime = keyof Pick<RecordCursor, "timestampMs" | "maxCreateTimeMs">;
 
 /** Searches the offsets from the trim point to `end`, which must be durable. Throws what a read throws, except for `offset_gone`. */
 export async function searchByTime(
@@ -27,18 +25,18 @@ export async function searchByTime(
   entry: StreamEntry,
   end: number,
   timestampMs: number,
-  timeOf = appendTimeOf,
+  time: OrderedTime = "timestampMs",
 ): Promise<TimePosition> {
   try {
-    return await bisect(reader, entry, end, timestampMs, timeOf);
+    return await bisect(reader, entry, end, timestampMs, time);
   } catch (error) {
     const startOffset = isPicoError(error, "offset_gone") ? error.details.start : undefined;
     if (typeof startOffset !== "number") throw error;
-    return searchByTime(reader, { ...entry, startOffset }, end, timestampMs, timeOf);
+    return searchByTime(reader, { ...entry, startOffset }, end, timestampMs, time);
   }
 }
 
-async function bisect(reader: Reader, entry: StreamEntry, end: number, timestampMs: number, timeOf: TimeOf): Promise<TimePosition> {
+async function bisect(reader: Reader, entry: StreamEntry, end: number, timestampMs: number, time: OrderedTime): Promise<TimePosition> {
   // Records below `low` are too old. `found` is the lowest record known not to be.
   let low = entry.startOffset;
   let found: TimePosition = { offset: Math.max(low, end), timestampMs: null };
@@ -47,10 +45,11 @@ async function bisect(reader: Reader, entry: StreamEntry, end: number, timestamp
   while (low < found.offset) {
     const offset = shortcuts.shift() ?? low + Math.floor((found.offset - low) / 2);
     if (offset < low || offset >= found.offset) continue;
-    const located = await reader.locate(entry, offset);
+    let located = await reader.locate(entry, offset);
+    if (time === "maxCreateTimeMs" && reachesInside(located, timestampMs)) located = await reader.locateUnwrapped(entry, offset);
     const from = Math.max(low, located.batch.baseOffset);
     const to = Math.min(found.offset, located.end);
-    const match = firstAtOrAfter(located, from, to, timestampMs, timeOf);
+    const match = firstAtOrAfter(located, from, to, timestampMs, time);
     if (match === null) low = to;
     else if (match.offset > from) return match;
     else found = match;
@@ -58,10 +57,20 @@ async function bisect(reader: Reader, entry: StreamEntry, end: number, timestamp
   return found;
 }
 
-function firstAtOrAfter({ batch }: LocatedBatch, from: number, to: number, timestampMs: number, timeOf: TimeOf): TimePosition | null {
+/** Whether the batch is wrapped, and the running maximum first reaches the time at one of its records. */
+function reachesInside({ batch: { wrapped } }: LocatedBatch, timestampMs: number): boolean {
+  return wrapped !== null && wrapped.earlierMaxCreateTimeMs < timestampMs && wrapped.maxCreateTimeMs >= timestampMs;
+}
+
+/** For a wrapped batch, whose records all match or all do not, a maximum of create times may be too low. */
+function firstAtOrAfter({ batch }: LocatedBatch, from: number, to: number, timestampMs: number, time: OrderedTime): TimePosition | null {
+  if (batch.wrapped !== null) {
+    const foundMs = time === "timestampMs" ? batch.baseTimestampMs : batch.wrapped.earlierMaxCreateTimeMs;
+    return foundMs >= timestampMs ? { offset: from, timestampMs: foundMs } : null;
+  }
   const cursor = batch.cursorAt(from);
   do {
-    if (timeOf(cursor) >= timestampMs) return { offset: cursor.offset, timestampMs: timeOf(cursor) };
+    if (cursor[time] >= timestampMs) return { offset: cursor.offset, timestampMs: cursor[time] };
   } while (cursor.next() && cursor.offset < to);
   return null;
 }

@@ -6,7 +6,14 @@
 
 import type { ByteWriter } from "../../lib/bytes.ts";
 import type { KafkaStamp } from "../records/kafka-producers.ts";
-import { BATCH_BYTES_TARGET, type NewRecords, PackedBatch, PackedRecords, RECORD_FRAMING_BYTES } from "../records/packed-records.ts";
+import {
+  BATCH_BYTES_TARGET,
+  type NewRecords,
+  PackedBatch,
+  PackedRecords,
+  RECORD_FRAMING_BYTES,
+  WrappedBatch,
+} from "../records/packed-records.ts";
 import type { NewRecord } from "../records/record.ts";
 import { isPlainRecord } from "../records/record-batch.ts";
 import type { TailFold } from "../records/tail-fold.ts";
@@ -32,6 +39,7 @@ export interface StreamAppend {
 /** The lowest version of a WAL segment that can hold the append. */
 export function segmentVersionOf(append: StreamAppend, tail: TailFold): number {
   const { records } = append;
+  if (records instanceof PackedRecords && records.batches.some((batch) => batch instanceof WrappedBatch)) return 5;
   const hasCreateTimes = records instanceof PackedRecords && records.batches.some((batch) => batch.createTimes !== null);
   if (hasCreateTimes || append.kafkaStamp !== undefined || tail.maxCreateTimeMs > append.timestampMs) return 4;
   if (append.hasReferences === true) return 3;

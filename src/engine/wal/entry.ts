@@ -24,8 +24,9 @@
 import { assert } from "../../lib/assert.ts";
 import { ByteReader, type ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { wrapBatch } from "../kafka-batch/wrapping.ts";
 import { decodeKafkaStamp, encodeKafkaStamp, type KafkaStamp } from "../records/kafka-producers.ts";
-import { PackedBatch } from "../records/packed-records.ts";
+import { PackedBatch, WrappedBatch } from "../records/packed-records.ts";
 import type { NewRecord } from "../records/record.ts";
 import { encodePackedBatch, encodeRecordBatch, encodeSingleBody } from "../records/record-batch.ts";
 import { RecordBatchView, readU32 } from "../records/record-batch-view.ts";
@@ -111,6 +112,7 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
   if (kafkaStamp !== undefined) encodeKafkaStamp(out, kafkaStamp);
   const batchStart = records === null ? -1 : out.length;
   if (records instanceof Uint8Array) encodeSingleBody(out, nextOffset - 1, timestampMs, records);
+  else if (records instanceof WrappedBatch) wrapBatch(out, nextOffset - records.length, timestampMs, records, earlierMaxMs);
   else if (records instanceof PackedBatch) encodePackedBatch(out, nextOffset - records.length, timestampMs, records, earlierMaxMs);
   else if (records !== null) encodeRecordBatch(out, nextOffset - records.length, timestampMs, records, earlierMaxMs);
   out.patchU32(start, out.length - start);

@@ -11,6 +11,7 @@
  */
 
 import type { PageSlice } from "../../engine/read/page-builder.ts";
+import type { PageBounds } from "../../engine/read/stream-reader.ts";
 import type { KafkaStamp } from "../../engine/records/kafka-producers.ts";
 import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
@@ -157,6 +158,8 @@ export interface ReadRequest {
   readonly recordsMax: number;
   /** At most this many bytes (key + body + headers), but at least one record; 1 to `PAGE_BYTES_MAX`. */
   readonly bytesMax: number;
+  /** For readers that pass Kafka's batches on without decoding them. Readers share a page only if they give the same array. */
+  readonly wrappedCodecs?: PageBounds["wrappedCodecs"];
 }
 
 /**

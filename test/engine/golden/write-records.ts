@@ -6,7 +6,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { decodeFooter } from "../../../src/engine/objects/format.ts";
-import { PackedBatch } from "../../../src/engine/records/packed-records.ts";
+import { PackedBatch, WrappedBatch } from "../../../src/engine/records/packed-records.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { emptyTailState, encodeTailState } from "../../../src/engine/records/tail-state-format.ts";
@@ -104,6 +104,15 @@ function kafkaFiles(): Record<string, Uint8Array> {
   return { "wal-entries-kafka": entries, "data-object-kafka": object.bytes };
 }
 
+/** An uncompressed Kafka batch: "a" at the create time 7, and "b" with the key "k" at 5. */
+const KAFKA_BATCH = Uint8Array.fromHex("000000000000000000000042ffffffff02d453d51a00000000000100000000000000070000000000000007ffffffffffffffffffffffffffff000000020e0000000102610010000302026b026200");
+
+function wrappedFiles(): Record<string, Uint8Array> {
+  const head = { ...KAFKA_HEAD, changeNumber: 42, nextOffset: 302, maxCreateTimeMs: 7 };
+  const entries = written((out) => encodeWalEntry(out, head, new WrappedBatch(2, KAFKA_BATCH, { firstMs: 7, maxMs: 7 }, 3, 17), 6));
+  return { "wal-entries-wrapped": entries };
+}
+
 function written(write: (out: ByteWriter) => void): Uint8Array {
   const out = new ByteWriter();
   write(out);
@@ -126,7 +135,7 @@ function flipped(bytes: Uint8Array, at: number): Uint8Array {
 function newerObject(bytes: Uint8Array): Uint8Array {
   const copy = bytes.slice();
   const view = new DataView(copy.buffer);
-  view.setUint16(copy.length - 14, 4);
+  view.setUint16(copy.length - 14, 5);
   const { length } = copy;
   view.setBigUint64(length - 8, checksum64(copy.subarray(length - view.getUint16(length - 16), length - 8)));
   return copy;
@@ -148,6 +157,7 @@ export function goldenFiles(): Record<string, Uint8Array> {
   const { footer } = decodeFooter(object, "golden object");
   return {
     ...kafkaFiles(),
+    ...wrappedFiles(),
     "record-batch-plain": plain,
     "record-batch-with-keys-headers-and-nulls": batchOf(300, GOLDEN_TIMESTAMP_MS, GOLDEN_FULL).bytes,
     "record-batch-cut-in-header": plain.slice(0, 28),

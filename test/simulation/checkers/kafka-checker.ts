@@ -49,6 +49,23 @@ export class KafkaChecker {
     }
   }
 
+  /** `records` are all that a fork has from `startOffset` to `end`. */
+  checkFork(startOffset: number, end: number, records: readonly ReadRecord[]): void {
+    this.world.check(records.length === end - startOffset, () => `a fork has ${records.length} records from ${startOffset} to ${end}`);
+    for (const [label, offset] of this.#acknowledged) {
+      const found = offset < startOffset || offset >= end ? label : records[offset - startOffset]?.label;
+      this.world.check(found === label, () => `Kafka record ${label} was acknowledged at offset ${offset}, where a fork has ${found}`);
+    }
+  }
+
+  /** A Kafka consumer must get what an HTTP reader gets. */
+  checkFetched(records: readonly ReadRecord[], fetched: readonly ReadRecord[]): void {
+    const [read, consumed] = [records, fetched].map((list) =>
+      list.map((each) => `${each.offset} ${each.label} ${each.createTimeMs}`).join(),
+    );
+    this.world.check(read === consumed, () => `a Kafka consumer got ${consumed}, but an HTTP reader ${read}`);
+  }
+
   checkSearch(records: readonly ReadRecord[], time: number | "highest", found: CreateTimePosition | null): void {
     const timeMs = time === "highest" ? Math.max(...records.map(({ createTimeMs }) => createTimeMs)) : time;
     const expected = records.find(({ createTimeMs }) => createTimeMs >= timeMs)?.offset;

@@ -1,8 +1,12 @@
 /** The part of a run that concerns Kafka producers: their actors, and reading their stream back. */
 
+import { encodeFetchPage } from "../../../src/api/kafka/records/fetch-page.ts";
+import { COMPRESSIONS } from "../../../src/engine/kafka-batch/compression.ts";
+import { compressionOf } from "../../../src/engine/kafka-batch/wrapping.ts";
 import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
 import type { ReadPage, ReadRequest, StreamService } from "../../../src/services/streams/stream-service.ts";
+import { readFetchedRecords } from "../../api/kafka/support/batches.ts";
 import { KafkaProducer } from "../actors/kafka/kafka-producer.ts";
 import { KAFKA_STREAM, type KafkaStage } from "../actors/kafka/kafka-stage.ts";
 import { KafkaStreamKeeper } from "../actors/kafka/kafka-stream-keeper.ts";
@@ -27,7 +31,7 @@ export class KafkaScenario {
     private readonly options: SimulationOptions,
   ) {
     const { stage, client } = deps;
-    this.#shared = { stage, client, checker: new KafkaChecker(stage.world), isCreated: false, appendTimeMs: 0 };
+    this.#shared = { stage, client, checker: new KafkaChecker(stage.world), isCreated: false, forks: [], appendTimeMs: 0 };
     this.#prng = stage.world.prng.branch("kafka");
   }
 
@@ -45,36 +49,59 @@ export class KafkaScenario {
   }
 
   async readBack(): Promise<void> {
-    const { checker, isCreated } = this.#shared;
+    const { checker, isCreated, forks } = this.#shared;
     if (!isCreated) return;
-    const records: ReadRecord[] = [];
-    let page: ReadPage | null = null;
-    while (page?.isUpToDate !== true) {
-      const request: ReadRequest = { name: KAFKA_STREAM, from: page?.next ?? "start", recordsMax: 0, bytesMax: 100_000 };
-      page = await this.#ask((service) => service.read(request));
-      records.push(...recordsOf(page));
-    }
-    checker.checkRecords(page.next - records.length, records);
+    await this.#readStream(KAFKA_STREAM, ({ next }, records) => checker.checkRecords(next - records.length, records));
+    for (const name of forks)
+      await this.#readStream(name, ({ info }, records) => checker.checkFork(info.startOffset, info.nextOffset, records));
+  }
+
+  /** Gives `check` the records and the last page, and compares them with what consumers and searches find. */
+  async #readStream(name: string, check: (page: ReadPage, records: readonly ReadRecord[]) => void): Promise<void> {
+    const { checker } = this.#shared;
+    const { page, records } = await this.#readAll(name, undefined, recordsOf);
+    check(page, records);
     // A late request may have appended or trimmed since.
-    const isUnchanged = async ({ info }: ReadPage) => {
-      const { startOffset, nextOffset } = await this.#ask((service) => service.head(KAFKA_STREAM));
-      return nextOffset === info.nextOffset && startOffset === nextOffset - records.length;
+    const isUnchanged = async () => {
+      const { startOffset, nextOffset } = await this.#ask(name, (service) => service.head(name));
+      return nextOffset === page.info.nextOffset && startOffset === nextOffset - records.length;
     };
+    const fetched = await this.#readAll(name, COMPRESSIONS, (each) => this.#fetchedOf(each));
+    if (await isUnchanged()) checker.checkFetched(records, fetched.records);
     const times = records.length === 0 ? [] : Array.from({ length: SEARCHES }, () => Math.max(0, this.#prng.pick(records).createTimeMs));
     for (const time of [...times, "highest" as const]) {
-      const found = await this.#ask((service) => service.findByCreateTime(KAFKA_STREAM, { time, pause: async () => {} }));
-      if (await isUnchanged(page)) checker.checkSearch(records, time, found);
+      const found = await this.#ask(name, (service) => service.findByCreateTime(name, { time, pause: async () => {} }));
+      if (await isUnchanged()) checker.checkSearch(records, time, found);
     }
   }
 
-  async #ask<T>(operate: (service: StreamService) => MaybePromise<T>): Promise<T> {
+  async #readAll(name: string, wrappedCodecs: ReadRequest["wrappedCodecs"], decode: (page: ReadPage) => Iterable<ReadRecord>) {
+    const records: ReadRecord[] = [];
+    let page: ReadPage | null = null;
+    while (page?.isUpToDate !== true) {
+      const bytesMax = this.#prng.between(3000, 100_000);
+      const request: ReadRequest = { name, from: page?.next ?? "start", recordsMax: 0, bytesMax, wrappedCodecs };
+      page = await this.#ask(name, (service) => service.read(request));
+      records.push(...decode(page));
+    }
+    return { page, records };
+  }
+
+  #fetchedOf({ slices }: ReadPage): ReadRecord[] {
+    const { trace } = this.deps.stage.world;
+    for (const { batch } of slices) if (batch.wrapped !== null) trace.count(`kafka batch wrapped, ${compressionOf(batch)}`);
+    const fetched = encodeFetchPage(slices, Number.POSITIVE_INFINITY).batches.flatMap(readFetchedRecords);
+    return fetched.map(({ offset, timestampMs, body }) => ({ offset, createTimeMs: timestampMs, label: labelOf(body) }));
+  }
+
+  async #ask<T>(name: string, operate: (service: StreamService) => MaybePromise<T>): Promise<T> {
     const { client, stage } = this.deps;
     for (let failures = 0; failures < FAILED_REQUESTS_MAX; failures++) {
-      const response = await client.ask("kafka check", { name: KAFKA_STREAM, detail: "" }, operate, REQUEST_TIMEOUT_MS);
+      const response = await client.ask("kafka check", { name, detail: "" }, operate, REQUEST_TIMEOUT_MS);
       if (response.kind === "value") return response.value;
       await stage.world.scheduler.sleep(500, "ask again");
     }
-    throw stage.world.failed(`${KAFKA_STREAM} does not respond, though all faults have ended`);
+    throw stage.world.failed(`${name} does not respond, though all faults have ended`);
   }
 }
 
@@ -82,7 +109,11 @@ function* recordsOf({ slices }: ReadPage): Generator<ReadRecord> {
   for (const { batch, from, to } of slices) {
     const cursor = batch.cursorAt(from);
     do {
-      yield { offset: cursor.offset, createTimeMs: cursor.createTimeMs, label: utf8Decoder.decode(cursor.body() ?? undefined).trim() };
+      yield { offset: cursor.offset, createTimeMs: cursor.createTimeMs, label: labelOf(cursor.body()) };
     } while (cursor.offset + 1 < to && cursor.next());
   }
+}
+
+function labelOf(body: Uint8Array | null): string {
+  return utf8Decoder.decode(body ?? undefined).split(" ")[0] ?? "";
 }

@@ -94,6 +94,7 @@ const COMMON_KINDS: readonly string[] = [
   "payload swept without a record",
   "payload append rejected expired_ticket",
   "kafka retry recognised",
+  ...["none", "gzip", "snappy", "lz4", "zstd"].map((codec) => `kafka batch wrapped, ${codec}`),
   "files flushed",
   "file of a fork",
   "file of a sealed segment",

@@ -159,7 +159,7 @@ export function sortByName(entries: readonly ConfigEntry[]): ConfigEntry[] {
 export function describeTopicConfigs(stored: Partial<StoredSections>): ConfigEntry[] {
   return sortByName([
     defaultConfig("cleanup.policy", "delete", "list", "Topics are never compacted."),
-    defaultConfig("compression.type", "uncompressed", "string", "Producers may use any codec. Consumers get uncompressed batches."),
+    defaultConfig("compression.type", "producer", "string", "Batches keep the producer's codec, unless they are very small or large."),
     defaultConfig("max.message.bytes", MESSAGE_BYTES_MAX, "int", "The largest batch, as sent."),
     defaultConfig("message.timestamp.type", "CreateTime", "string", "Consumers get the producer's timestamp."),
     defaultConfig("min.insync.replicas", 1, "int", "Every write is durable before it is acknowledged."),

@@ -8,9 +8,10 @@ import { randomBelow } from "../../../lib/random.ts";
 import type { Waiter } from "../../../services/streams/stream-service.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { FETCH_WAIT_MS_MAX } from "../limits.ts";
+import { readableCodecs } from "../records/fetch-page.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
-import type { RequestBody, ResponseBody } from "../wire/frames.ts";
-import { PartitionFetch } from "./partition-fetch.ts";
+import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
+import { PartitionFetch, type PreparedPage } from "./partition-fetch.ts";
 import type { PreparedBatches } from "./prepared-batches.ts";
 import { checkPartitionCount } from "./request-size.ts";
 
@@ -20,16 +21,17 @@ const PARTITIONS_PER_TURN = 128;
 
 export async function fetch(
   context: KafkaContext,
-  prepared: PreparedBatches,
-  request: RequestBody<"Fetch">,
+  prepared: PreparedBatches<PreparedPage>,
+  { version, body: request }: KafkaRequest<"Fetch">,
   call: Call,
 ): Promise<ResponseBody<"Fetch">> {
   // Epoch 0 asks for a new session and -1 for none. Any other continues one.
   if (request.sessionEpoch > 0) return { errorCode: ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND, responses: [] };
   checkPartitionCount(request.topics, (topic) => topic.partitions);
+  const codecs = readableCodecs(version, call.namesSoftware);
   const topics = request.topics.map(({ topic, partitions }) => ({
     topic,
-    partitions: partitions.map((partition) => new PartitionFetch(context, prepared, topic, partition)),
+    partitions: partitions.map((partition) => new PartitionFetch(context, prepared, codecs, topic, partition)),
   }));
   const all = topics.flatMap(({ partitions }) => partitions);
   await gather(context, request, call, all);

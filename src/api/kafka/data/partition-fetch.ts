@@ -1,13 +1,14 @@
 /** One partition of a Fetch request: the batches read so far, and where the next read starts. */
 
 import { RECORDS_AT } from "../../../engine/kafka-batch/batch-format.ts";
+import type { Compression } from "../../../engine/kafka-batch/compression.ts";
 import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { KIB } from "../../../lib/limits.ts";
 import type { ReadPage, StreamInfo } from "../../../services/streams/stream-service.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { unknownTopic } from "../partitions.ts";
-import { countOf, encodeFetchBatch } from "../records/fetch-batch.ts";
+import { encodeFetchPage, type FetchPage } from "../records/fetch-page.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
 import type { PreparedBatches } from "./prepared-batches.ts";
 
@@ -22,7 +23,12 @@ const INLINE_RECORDS_MAX = 1000;
 const PREPARED_BYTES_MIN = 64 * KIB;
 
 /** Consumers at the same position get the same page from the stream's session, so it is encoded once. */
-const encodedPages = new WeakMap<ReadPage, Uint8Array>();
+const encodedPages = new WeakMap<ReadPage, FetchPage>();
+
+export interface PreparedPage extends FetchPage {
+  /** Those of the consumer that it was prepared for. */
+  readonly codecs: readonly Compression[];
+}
 
 type FetchPartition = RequestBody<"Fetch">["topics"][number]["partitions"][number];
 type PartitionResponse = ResponseBody<"Fetch">["responses"][number]["partitions"][number];
@@ -41,7 +47,8 @@ export class PartitionFetch {
 
   constructor(
     private readonly context: KafkaContext,
-    private readonly prepared: PreparedBatches,
+    private readonly prepared: PreparedBatches<PreparedPage>,
+    private readonly codecs: readonly Compression[],
     private readonly topic: string,
     readonly request: FetchPartition,
   ) {
@@ -59,7 +66,7 @@ export class PartitionFetch {
     }
   }
 
-  /** Adds a batch of at most `bytesMax` bytes. With `takesFirst`, it has at least one record, however large. */
+  /** Adds batches of at most `bytesMax` bytes. With `takesFirst`, they have at least one record or wrapped batch, however large. */
   async read(call: Call, bytesMax: number, takesFirst: boolean): Promise<void> {
     const { info, offset } = this;
     if (info === null || this.errorCode !== null) return;
@@ -69,31 +76,32 @@ export class PartitionFetch {
       return;
     }
     const preparing = offset < info.startOffset ? undefined : this.prepared.find(info.streamId, offset);
-    const batch = preparing === undefined ? null : await preparing;
-    if (batch !== null && batch.length > limit && batch.length <= this.request.partitionMaxBytes && !takesFirst) {
-      // The response has no room left, so the batch stays for the next fetch.
+    const page = preparing === undefined ? null : await preparing;
+    if (page !== null && page.sizeBytes > limit && page.sizeBytes <= this.request.partitionMaxBytes && !takesFirst) {
+      // The response has no room left, so the page stays for the next fetch.
       this.isFull = true;
       return;
     }
     if (preparing !== undefined) this.prepared.remove(info.streamId, offset);
-    // The batch may be newer than the watermarks.
-    if (batch !== null && batch.length <= limit && offset + countOf(batch) <= info.nextOffset) this.#add(batch, info);
+    // The page may be newer than the watermarks.
+    if (page?.codecs === this.codecs && page.sizeBytes <= limit && offset + page.recordCount <= info.nextOffset) this.#add(page, info);
     else await this.#readPage(call, info, limit, takesFirst);
   }
 
   /** If the consumer is catching up, starts to encode the batch that it will ask for next. */
   prepareNext(call: Call): void {
-    const { context, prepared, info, offset, request } = this;
+    const { context, prepared, codecs, info, offset, request } = this;
     if (info === null || this.errorCode !== null || !this.isFull || this.sizeBytes < PREPARED_BYTES_MIN) return;
     const limit = Math.min(request.partitionMaxBytes, context.responses.shareBytes);
-    const next = new PartitionFetch(context, prepared, this.topic, { ...request, fetchOffset: offset });
+    const next = new PartitionFetch(context, prepared, codecs, this.topic, { ...request, fetchOffset: offset });
     next.info = info;
     prepared.prepare(info.streamId, offset, limit, async () => {
       // The response goes first.
       await takeTurn(context.work);
       await next.open(call);
       if (next.errorCode === null) await next.#readPage(call, info, limit, false);
-      return next.#batches[0] ?? null;
+      const { sizeBytes } = next;
+      return next.#batches.length === 0 ? null : { batches: next.#batches, sizeBytes, recordCount: next.offset - offset, codecs };
     });
   }
 
@@ -101,27 +109,28 @@ export class PartitionFetch {
     const { streams, work } = this.context;
     const { offset } = this;
     try {
-      const page = await streams.read({ name: info.name, from: offset, ...pageLimitsOf(limit) });
+      const page = await streams.read({ name: info.name, from: offset, ...pageLimitsOf(limit), wrappedCodecs: this.codecs });
       this.#update(page.info);
       if (page.next === offset) return;
       this.isFull = true;
-      if (page.sizeBytes > limit && !takesFirst) return;
-      if (page.sizeBytes > limit) call.reserveResponse(page.sizeBytes);
-      const isLarge = page.sizeBytes > INLINE_BYTES_MAX || page.next - offset > INLINE_RECORDS_MAX;
+      const { wrappedBytes, nativeBytes, nativeRecords } = measure(page);
+      if (wrappedBytes + nativeBytes > limit && !takesFirst) return;
+      if (wrappedBytes + nativeBytes > limit) call.reserveResponse(wrappedBytes + nativeBytes);
+      const isLarge = nativeBytes > INLINE_BYTES_MAX || nativeRecords > INLINE_RECORDS_MAX;
       if (isLarge && !encodedPages.has(page)) await takeTurn(work);
-      const batch = encodedPages.get(page) ?? encodeFetchBatch(page.slices, { bytesMax: limit });
-      encodedPages.set(page, batch);
-      if (batch.length > limit && !takesFirst) return;
-      this.#add(batch, page.info);
+      const encoded = encodedPages.get(page) ?? encodeFetchPage(page.slices, limit);
+      encodedPages.set(page, encoded);
+      if (encoded.sizeBytes > limit && !takesFirst) return;
+      this.#add(encoded, page.info);
     } catch (error) {
       this.fail(error);
     }
   }
 
-  #add(batch: Uint8Array, { nextOffset }: StreamInfo): void {
-    this.#batches.push(batch);
-    this.sizeBytes += batch.length;
-    this.offset += countOf(batch);
+  #add({ batches, sizeBytes, recordCount }: FetchPage, { nextOffset }: StreamInfo): void {
+    for (const batch of batches) this.#batches.push(batch);
+    this.sizeBytes += sizeBytes;
+    this.offset += recordCount;
     this.isFull = this.offset < nextOffset;
   }
 
@@ -153,6 +162,18 @@ export class PartitionFetch {
     if (this.info !== null && this.info.streamId !== info.streamId) throw unknownTopic(this.topic);
     this.info = info;
   }
+}
+
+/** Splits a page into the wrapped batches, which are sent as they are, and the records that have to be encoded. */
+function measure(page: ReadPage): { readonly wrappedBytes: number; readonly nativeBytes: number; readonly nativeRecords: number } {
+  const sizes = { wrappedBytes: 0, nativeBytes: page.sizeBytes, nativeRecords: page.next - page.from };
+  for (const { batch } of page.slices) {
+    if (batch.wrapped === null) continue;
+    sizes.wrappedBytes += batch.end - batch.bodiesStart;
+    sizes.nativeBytes -= batch.wrapped.sizeBytes;
+    sizes.nativeRecords -= batch.count;
+  }
+  return sizes;
 }
 
 /** Chosen so that the whole page nearly always fits. The next fetch then starts where the page ended, which keeps prefetching on. */

@@ -10,20 +10,20 @@ export const PREPARED_BYTES_MAX = 32 * MIB;
 /** A consumer that takes longer is slow enough that encoding does not hold it up. */
 export const PREPARED_MS_MAX = 2000;
 
-interface Entry {
-  readonly batch: Promise<Uint8Array | null>;
+interface Entry<Batches> {
+  readonly batch: Promise<Batches | null>;
   readonly bytes: number;
   readonly expiry: Timer;
 }
 
-export class PreparedBatches {
-  readonly #entries = new Map<string, Entry>();
+export class PreparedBatches<Batches> {
+  readonly #entries = new Map<string, Entry<Batches>>();
   #bytes = 0;
 
   constructor(private readonly clock: Clock) {}
 
   /** Calls `encode` unless the batch exists or there is no room. It never rejects, and returns at most `bytes` bytes or null. */
-  prepare(streamId: number, offset: number, bytes: number, encode: () => Promise<Uint8Array | null>): void {
+  prepare(streamId: number, offset: number, bytes: number, encode: () => Promise<Batches | null>): void {
     const key = keyOf(streamId, offset);
     if (this.#entries.has(key) || this.#bytes + bytes > PREPARED_BYTES_MAX) return;
     const batch = encode();
@@ -33,7 +33,7 @@ export class PreparedBatches {
     this.#entries.set(key, { batch, bytes, expiry });
   }
 
-  find(streamId: number, offset: number): Promise<Uint8Array | null> | undefined {
+  find(streamId: number, offset: number): Promise<Batches | null> | undefined {
     return this.#entries.get(keyOf(streamId, offset))?.batch;
   }
 

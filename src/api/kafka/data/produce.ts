@@ -1,15 +1,17 @@
 /**
- * Produce and InitProducerId. The batches of a request are submitted in order without waiting for the WAL, and the connection's
- * next request starts once all have their offsets. So they share WAL writes, and each partition gets them in the order sent.
+ * Produce and InitProducerId. The batches of a request are checked first, and then submitted in order in one turn of the event loop,
+ * without waiting for the WAL. The connection's next request starts once all have their offsets. So a request takes at most one WAL
+ * write, and each partition gets its batches in the order sent.
  */
 
 import { BackgroundDecompressor } from "../../../engine/kafka-batch/compression.ts";
-import type { PackedRecords } from "../../../engine/records/packed-records.ts";
+import { type PackedRecords, WrappedBatch } from "../../../engine/records/packed-records.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
-import type { Job } from "../../../lib/async/work-queue.ts";
+import { type Job, runInline, type Steps } from "../../../lib/async/work-queue.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { KAFKA_TIMESTAMP_AHEAD_MS_MAX, KIB, REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
+import { KAFKA_TIMESTAMP_AHEAD_MS_MAX, KIB, MIB, REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
+import { CompressionGate } from "../../../metadata/log/compression-gate.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { SubmittedAppend } from "../../../services/streams/stream-service.ts";
 import { type FailureReporter, toKafkaError } from "../error-mapping.ts";
@@ -18,6 +20,7 @@ import {
   BATCH_LIMITS_DEFAULT,
   decodeProduceBatch,
   isCompressed,
+  isWorthWrapping,
   type ProduceBatch,
   peekProducer,
   peekRecordCount,
@@ -28,8 +31,10 @@ import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts"
 import { RejectedBatches, type SentBatch } from "./rejected-batches.ts";
 import { checkPartitionCount } from "./request-size.ts";
 
-/** Uncompressed bytes per request that are decoded at once. The rest goes through the work queue. */
+/** A request of at most this size without compression is decoded at once. Others go through the work queue. */
 const INLINE_BYTES_MAX = 128 * KIB;
+/** The converted records that all requests together hold until their submission. Beyond it, a request submits what it has so far. */
+const HELD_BYTES_MAX = 32 * MIB;
 
 type PartitionResponse = ResponseBody<"Produce">["responses"][number]["partitionResponses"][number];
 
@@ -41,13 +46,31 @@ type ProduceCall = Pick<Call, "grant" | "startNext">;
 interface Progress {
   readonly request: ProduceRequest;
   readonly call: ProduceCall;
-  inlineBytesLeft: number;
   decompressedBytesLeft: number;
   /** By stream id, the submissions that wait for their stream to open. They never reject. */
   readonly waiting: Map<number, Promise<unknown>>;
 }
 
-/** Wrapped, so that awaiting a submission does not await the response. */
+/** The batch of one partition. */
+interface Part {
+  readonly topic: string;
+  readonly partition: number;
+  readonly bytes: Uint8Array | null;
+}
+
+interface FailedPart extends Part {
+  readonly error: unknown;
+}
+
+interface ResolvedPart extends Part {
+  readonly entry: StreamEntry;
+}
+
+interface DecodedPart extends ResolvedPart {
+  readonly batch: ProduceBatch;
+}
+
+/** An object, so that awaiting a submission does not await the response. */
 interface Submission {
   readonly response: MaybePromise<PartitionResponse>;
 }
@@ -55,9 +78,12 @@ interface Submission {
 export class Producing {
   readonly #rejected: RejectedBatches;
   readonly #background = new BackgroundDecompressor();
+  readonly #compression: CompressionGate;
+  #heldBytes = 0;
 
   constructor(private readonly context: ProduceContext) {
     this.#rejected = new RejectedBatches(context.clock);
+    this.#compression = new CompressionGate(context.metadata);
   }
 
   async produce(request: ProduceRequest, call: ProduceCall): Promise<ResponseBody<"Produce"> | null> {
@@ -66,14 +92,16 @@ export class Producing {
     const progress: Progress = {
       request,
       call,
-      inlineBytesLeft: INLINE_BYTES_MAX,
       decompressedBytesLeft: REQUEST_BYTES_MAX,
       waiting: new Map(),
     };
-    const submitted: Submission[] = [];
-    for (const { name, partitionData } of topicData) {
-      for (const { index, records } of partitionData) submitted.push(await this.#submit(progress, name, index, records));
+    const parts: (ResolvedPart | FailedPart)[] = [];
+    for (const { name: topic, partitionData } of topicData) {
+      for (const { index, records } of partitionData)
+        parts.push(await this.#resolve(progress, { topic, partition: index, bytes: records }));
     }
+    const submitted: Submission[] = [];
+    while (submitted.length < parts.length) await this.#submitSome(progress, parts.slice(submitted.length), submitted);
     if (progress.waiting.size > 0) await Promise.all(progress.waiting.values());
     call.startNext();
     const results: PartitionResponse[] = [];
@@ -92,23 +120,80 @@ export class Producing {
     return null;
   }
 
+  /** Never rejects. */
+  async #resolve({ request, call }: Progress, part: Part): Promise<ResolvedPart | FailedPart> {
+    const { partitions } = this.context;
+    try {
+      checkOptions(request.body);
+      const resolved = partitions.resolve(part.topic, part.partition, call.grant, "append");
+      const entry = resolved instanceof Promise ? await resolved : resolved;
+      // Batches are converted until the gate is open.
+      if (isWorthWrapping(part.bytes)) void this.#compression.open();
+      const opening = partitions.enableFormats(entry.name);
+      if (opening !== null) await opening;
+      return { ...part, entry };
+    } catch (error) {
+      return { ...part, error };
+    }
+  }
+
+  /** Adds to `submitted`. Separate from `produce`, which would keep the records in memory until they are durable. */
+  async #submitSome(progress: Progress, parts: readonly (ResolvedPart | FailedPart)[], submitted: Submission[]): Promise<void> {
+    const job = this.#decodeSome(progress, parts);
+    const cost = parts.reduce((sum, { bytes }) => sum + (isCompressed(bytes) ? Number.POSITIVE_INFINITY : (bytes?.length ?? 0)), 0);
+    // Without compression, the job never waits.
+    const decoded =
+      cost <= INLINE_BYTES_MAX ? runInline(job as Steps<(DecodedPart | FailedPart)[]>) : await this.context.work.run("parse", job);
+    for (const part of decoded) {
+      submitted.push(await this.#submit(progress, part));
+      if ("batch" in part) this.#heldBytes -= heldBytesOf(part.batch);
+    }
+  }
+
+  /** Decodes at least the first part, and normally all. Never throws. */
+  *#decodeSome(progress: Progress, parts: readonly (ResolvedPart | FailedPart)[]): Job<(DecodedPart | FailedPart)[]> {
+    const decoded: (DecodedPart | FailedPart)[] = [];
+    for (const part of parts) {
+      if (decoded.length > 0) {
+        if (this.#heldBytes > HELD_BYTES_MAX) break;
+        yield;
+      }
+      try {
+        decoded.push("error" in part ? part : { ...part, batch: yield* this.#decode(progress, part.bytes) });
+      } catch (error) {
+        decoded.push({ ...part, error });
+      }
+    }
+    return decoded;
+  }
+
+  /** A compressed batch that fails is charged the most that it can have cost. The first batch always fits, so retries make progress. */
+  *#decode(progress: Progress, bytes: Uint8Array | null): Job<ProduceBatch> {
+    const chargedBytes = isCompressed(bytes) ? BATCH_LIMITS_DEFAULT.decompressedBytesMax : 0;
+    if (chargedBytes > 0 && progress.decompressedBytesLeft <= 0) {
+      throw new KafkaError("REQUEST_TIMED_OUT", `the request decompresses to more than ${REQUEST_BYTES_MAX} bytes; send this batch again`);
+    }
+    progress.decompressedBytesLeft -= chargedBytes;
+    const options = { background: this.#background, mayWrap: this.#compression.isOpen };
+    const batch = yield* decodeProduceBatch(bytes, progress.request.version, BATCH_LIMITS_DEFAULT, options);
+    if (chargedBytes > 0) progress.decompressedBytesLeft += chargedBytes - batch.decompressedBytes;
+    this.#heldBytes += heldBytesOf(batch);
+    return batch;
+  }
+
   /** Never rejects. Does not wait for a stream to open, so that the streams of a request open concurrently. */
-  async #submit(progress: Progress, topic: string, partition: number, bytes: Uint8Array | null): Promise<Submission> {
-    const producer = peekProducer(bytes);
+  async #submit(progress: Progress, part: DecodedPart | FailedPart): Promise<Submission> {
+    const { topic, partition } = part;
+    const producer = peekProducer(part.bytes);
     const sent = producer === null ? null : { topic, partition, producer };
-    const recordCount = peekRecordCount(bytes);
+    const recordCount = peekRecordCount(part.bytes);
     const refuse = (error: unknown): Submission => {
       if (sent !== null) this.#noteRejected(sent, progress.call, isAbandoned(error, recordCount));
       return { response: this.#failure(topic, partition, error) };
     };
+    if ("error" in part) return refuse(part.error);
     try {
-      checkOptions(progress.request.body);
-      const resolved = this.context.partitions.resolve(topic, partition, progress.call.grant, "append");
-      const entry = resolved instanceof Promise ? await resolved : resolved;
-      const opening = this.context.partitions.enableFormats(entry.name);
-      if (opening !== null) await opening;
-      const decoded = this.#decode(progress, bytes);
-      const batch = decoded instanceof Promise ? await decoded : decoded;
+      const { entry, batch } = part;
       const earlier = progress.waiting.get(entry.streamId);
       if (earlier !== undefined) await earlier;
       const appended = this.#append(entry, batch, sent, progress.request.version);
@@ -154,29 +239,6 @@ export class Producing {
     return { index, errorCode, errorMessage, baseOffset: -1 };
   }
 
-  #decode(progress: Progress, bytes: Uint8Array | null): MaybePromise<ProduceBatch> {
-    const job = decodeProduceBatch(bytes, progress.request.version, BATCH_LIMITS_DEFAULT, this.#background);
-    if (isCompressed(bytes)) return this.#decodeCompressed(progress, job);
-    progress.inlineBytesLeft -= bytes?.length ?? 0;
-    if (progress.inlineBytesLeft < 0) return this.context.work.run("parse", job);
-    // Without compression, the job never waits.
-    for (;;) {
-      const step = job.next();
-      if (step.done) return step.value;
-    }
-  }
-
-  /** A batch that fails is charged the most that it can have cost. The first batch always fits, so retries make progress. */
-  async #decodeCompressed(progress: Progress, job: Job<ProduceBatch>): Promise<ProduceBatch> {
-    if (progress.decompressedBytesLeft <= 0) {
-      throw new KafkaError("REQUEST_TIMED_OUT", `the request decompresses to more than ${REQUEST_BYTES_MAX} bytes; send this batch again`);
-    }
-    progress.decompressedBytesLeft -= BATCH_LIMITS_DEFAULT.decompressedBytesMax;
-    const batch = await this.context.work.run("parse", job);
-    progress.decompressedBytesLeft += BATCH_LIMITS_DEFAULT.decompressedBytesMax - batch.decompressedBytes;
-    return batch;
-  }
-
   #append(
     { name, streamId }: StreamEntry,
     { records }: ProduceBatch,
@@ -190,6 +252,11 @@ export class Producing {
     const ifUnknown = this.#rejected.mayBeFirst(sent, streamId, version) ? "accept" : "retry";
     return streams.submit({ ...request, kafka: { stamp: { ...sent.producer, recordCount: records.length }, ifUnknown } });
   }
+}
+
+/** A wrapped batch takes no memory beside its request. */
+function heldBytesOf({ records, decompressedBytes }: ProduceBatch): number {
+  return records.batches[0] instanceof WrappedBatch ? 0 : decompressedBytes;
 }
 
 /** Whether no client sends these records again. The Java client splits a batch that is too large, unless it has only one record. */

@@ -1,4 +1,4 @@
-/** Validates the record batch of one partition in a Produce request, and converts it to the records of an append. */
+/** Validates the record batch of one partition in a Produce request, and wraps it or converts it to the records of an append. */
 
 import { BatchError, tooLarge } from "../../../engine/kafka-batch/batch-errors.ts";
 import {
@@ -14,18 +14,20 @@ import {
   LENGTH_AT,
   MAGIC,
   MAGIC_AT,
+  MAX_TIMESTAMP_AT,
   PRODUCER_EPOCH_AT,
   PRODUCER_ID_AT,
   RECORDS_AT,
   TRANSACTIONAL_FLAG,
 } from "../../../engine/kafka-batch/batch-format.ts";
 import { type BackgroundDecompressor, COMPRESSIONS, type Compression, decompress } from "../../../engine/kafka-batch/compression.ts";
-import { packRecords } from "../../../engine/kafka-batch/record-packing.ts";
-import type { PackedRecords } from "../../../engine/records/packed-records.ts";
+import { packRecords, type RecordsSurvey, surveyRecords } from "../../../engine/kafka-batch/record-packing.ts";
+import { PackedRecords, WrappedBatch } from "../../../engine/records/packed-records.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/limits.ts";
 import { KafkaError } from "../wire/errors.ts";
 import { crc32c } from "./crc32c.ts";
+import { isPortable } from "./portable-compression.ts";
 
 export interface BatchLimits {
   /** The batch as it was sent. */
@@ -40,6 +42,11 @@ export const BATCH_LIMITS_DEFAULT: BatchLimits = { batchBytesMax: MIB + 12, deco
 /** More than fit in an uncompressed batch of the default size. */
 export const PRODUCE_RECORDS_MAX = 150_000;
 
+/** Smaller batches are converted, so that an upload can merge and compress them together. */
+export const WRAPPED_BYTES_MIN = 4 * KIB;
+/** A batch that decompresses to more is converted, because a reader unwraps a whole batch in one step. */
+export const WRAPPED_DECOMPRESSED_BYTES_MAX = 2 * MIB;
+
 const RECORD_BYTES_MIN = 7;
 const ZSTD_PRODUCE_VERSION_MIN = 7;
 
@@ -51,7 +58,7 @@ export interface BatchProducer {
 }
 
 export interface ProduceBatch {
-  /** At least one, each with its create time. They share no memory with the input. */
+  /** At least one, each with its create time. Only a wrapped batch shares memory with the input. */
   readonly records: PackedRecords;
   /** The array that holds the records' bodies, if nothing else uses it. */
   readonly storage: Uint8Array | null;
@@ -62,15 +69,21 @@ export interface ProduceBatch {
   readonly decompressedBytes: number;
 }
 
+export interface DecodeOptions {
+  readonly background?: BackgroundDecompressor;
+  /** Whether every node can read wrapped batches. @default false */
+  readonly mayWrap?: boolean;
+}
+
 /** Throws `KafkaError` with the error for the partition's response. The input is not changed. The job waits only for `background`. */
 export function* decodeProduceBatch(
   batch: Uint8Array | null,
   produceVersion: number,
   limits = BATCH_LIMITS_DEFAULT,
-  background?: BackgroundDecompressor,
+  options: DecodeOptions = {},
 ): Job<ProduceBatch> {
   try {
-    return yield* decode(batch, produceVersion, limits, background);
+    return yield* decode(batch, produceVersion, limits, options);
   } catch (error) {
     throw error instanceof BatchError ? new KafkaError(error.errorName, error.message, error.cause) : error;
   }
@@ -80,7 +93,7 @@ function* decode(
   batch: Uint8Array | null,
   produceVersion: number,
   limits: BatchLimits,
-  background?: BackgroundDecompressor,
+  { background, mayWrap = false }: DecodeOptions,
 ): Job<ProduceBatch> {
   if (batch === null || batch.length <= MAGIC_AT) throw invalid("the partition has no record batch");
   const header = new DataView(batch.buffer, batch.byteOffset, batch.length);
@@ -91,12 +104,39 @@ function* decode(
   if (producer !== null) checkProducer(producer);
 
   const sent = batch.subarray(RECORDS_AT);
-  const bytes =
-    compression === "none" ? new Uint8Array(sent) : yield* decompress(compression, sent, limits.decompressedBytesMax, background);
-  if (count * RECORD_BYTES_MIN > bytes.length) throw invalid(`the batch counts ${count} records, but they have only ${bytes.length} bytes`);
+  const plain = compression === "none" ? sent : yield* decompress(compression, sent, limits.decompressedBytesMax, background);
+  const decompressedBytes = plain.length;
+  if (count * RECORD_BYTES_MIN > plain.length) throw invalid(`the batch counts ${count} records, but they have only ${plain.length} bytes`);
   if (count > PRODUCE_RECORDS_MAX) throw tooLarge(`${count} records`, PRODUCE_RECORDS_MAX);
-  const records = yield* packRecords(bytes, count, Number(header.getBigInt64(BASE_TIMESTAMP_AT)));
-  return { records, storage: compression === "none" ? bytes : null, producer, compression, decompressedBytes: bytes.length };
+  const baseTimestampMs = Number(header.getBigInt64(BASE_TIMESTAMP_AT));
+  if (mayWrap && isWorthWrapping(batch) && decompressedBytes <= WRAPPED_DECOMPRESSED_BYTES_MAX && isPortable(compression, sent, plain)) {
+    const survey = yield* surveyRecords(plain, count, baseTimestampMs);
+    if (survey !== null) {
+      const wrapped = new WrappedBatch(count, corrected(batch, header, survey), survey.createTimes, survey.sizeBytes, decompressedBytes);
+      return { records: new PackedRecords([wrapped]), storage: null, producer, compression, decompressedBytes };
+    }
+  }
+  const storage = compression === "none" ? new Uint8Array(sent) : null;
+  const records = yield* packRecords(storage ?? plain, count, baseTimestampMs);
+  return { records, storage, producer, compression, decompressedBytes };
+}
+
+/** Judges by the size of a batch that is not checked yet. */
+export function isWorthWrapping(batch: Uint8Array | null): boolean {
+  return batch !== null && batch.length >= WRAPPED_BYTES_MIN;
+}
+
+/** Consumers trust the timestamp type and the highest timestamp. Returns a corrected copy if the producer got one wrong. */
+function corrected(batch: Uint8Array, header: DataView, { createTimes }: RecordsSurvey): Uint8Array {
+  const attributes = header.getInt16(ATTRIBUTES_AT);
+  const maxMs = BigInt(createTimes.maxMs);
+  if ((attributes & ~COMPRESSION_MASK) === 0 && header.getBigInt64(MAX_TIMESTAMP_AT) === maxMs) return batch;
+  const copy = new Uint8Array(batch);
+  const view = new DataView(copy.buffer);
+  view.setInt16(ATTRIBUTES_AT, attributes & COMPRESSION_MASK);
+  view.setBigInt64(MAX_TIMESTAMP_AT, maxMs);
+  view.setUint32(CRC_AT, crc32c(copy.subarray(ATTRIBUTES_AT)));
+  return copy;
 }
 
 /** What the header of a batch that is not checked yet says about its producer. */

@@ -80,6 +80,7 @@ export class Connection implements SocketEvents {
   #sendsResponses = true;
   #isOpen = true;
   #isFinished = false;
+  #namesSoftware = false;
   #isHeld = false;
   #isAdvancing = false;
   #isWoken = false;
@@ -349,7 +350,9 @@ export class Connection implements SocketEvents {
       slot.release = this.#deps.responses.reserve(bytes);
     };
     const signal = WAITING_APIS.has(request.api) && !this.#inbox.beginWait() ? AbortSignal.abort() : this.#waitsEnded.signal;
-    const call: Call = { grant: this.#authentication.grant, clientHost: this.#clientHost, signal, startNext, reserveResponse };
+    if (request.api === "ApiVersions" && request.body.clientSoftwareName !== "") this.#namesSoftware = true;
+    const { grant } = this.#authentication;
+    const call: Call = { grant, clientHost: this.#clientHost, namesSoftware: this.#namesSoftware, signal, startNext, reserveResponse };
     let body: MaybePromise<ResponseBody<ApiName> | null>;
     try {
       body = handler(request, call);

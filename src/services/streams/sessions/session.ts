@@ -67,7 +67,7 @@ export class StreamSession implements AppendState {
   #waiters: WaiterList | null = null;
   #durabilityWaits: DurabilityWait[] = NO_WAITS;
   /** Readers that request the same page share one object, so its encoded form can be shared too. */
-  #lastPage: { readonly page: ReadPage; readonly recordsMax: number; readonly bytesMax: number; readonly tail: number } | null = null;
+  #lastPage: { readonly page: ReadPage; readonly request: ReadRequest; readonly tail: number } | null = null;
 
   constructor(
     /** The stream's entry in the view. Replaced when it changes. */
@@ -336,26 +336,27 @@ export class StreamSession implements AppendState {
     if (typeof request.from === "number" && request.from > durableTail && request.from <= this.tail.nextOffset)
       throw unavailable(`records below offset ${request.from} are still being written`);
     const from = resolvePosition(request.from, this.entry, durableTail);
-    const { recordsMax, bytesMax } = request;
+    const { recordsMax, bytesMax, wrappedCodecs } = request;
     const last = this.#lastPage;
     if (
       last !== null &&
       last.tail === durableTail &&
       last.page.from === from &&
-      last.recordsMax === recordsMax &&
-      last.bytesMax === bytesMax &&
+      last.request.recordsMax === recordsMax &&
+      last.request.bytesMax === bytesMax &&
+      last.request.wrappedCodecs === wrappedCodecs &&
       last.page.info.startOffset === this.entry.startOffset &&
       last.page.info.isClosed === this.#isDurablyClosed
     ) {
       return last.page;
     }
-    const built = this.engine.read(this.entry, { from, end: durableTail, recordsMax, bytesMax });
+    const built = this.engine.read(this.entry, { from, end: durableTail, recordsMax, bytesMax, wrappedCodecs });
     const finish = (ready: PageBuilder) => {
-      const page = this.#page(from, durableTail, ready, bytesMax - ready.bytesLeft);
+      const page = this.#page(from, durableTail, ready);
       // The session has ended, so nothing would release a cached page.
       if (!this.log.isHeld) return page;
-      this.#lastPage = { page, recordsMax, bytesMax, tail: durableTail };
-      this.engine.pageCache.add(this, page.slices, page.sizeBytes + ready.framingBytes * JSON_BYTES_PER_FRAMING_BYTE);
+      this.#lastPage = { page, request, tail: durableTail };
+      this.engine.pageCache.add(this, page.slices, bytesMax - ready.bytesLeft + ready.framingBytes * JSON_BYTES_PER_FRAMING_BYTE);
       return page;
     };
     return built instanceof Promise ? built.then(finish) : finish(built);
@@ -368,10 +369,18 @@ export class StreamSession implements AppendState {
   }
 
   /** `durableTail` is the tail when the read began. The page is not marked as the end if the stream has grown since. */
-  #page(from: number, durableTail: number, built: PageBuilder, sizeBytes: number): ReadPage {
+  #page(from: number, durableTail: number, built: PageBuilder): ReadPage {
     const info = this.info();
     const isUpToDate = built.next >= info.nextOffset && built.next >= durableTail;
-    return { info, from, next: built.next, slices: built.slices, sizeBytes, isUpToDate, isEnd: isUpToDate && info.isClosed };
+    return {
+      info,
+      from,
+      next: built.next,
+      slices: built.slices,
+      sizeBytes: built.sizeBytes,
+      isUpToDate,
+      isEnd: isUpToDate && info.isClosed,
+    };
   }
 }
 

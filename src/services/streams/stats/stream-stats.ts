@@ -50,7 +50,7 @@ export class StreamStats {
 }
 
 export function measureRecords(records: NewRecords): RecordsSize {
-  if (records instanceof PackedRecords) return { count: records.length, bytes: records.bodyBytes + records.extraBytes };
+  if (records instanceof PackedRecords) return { count: records.length, bytes: records.sizeBytes };
   let bytes = 0;
   for (const { key, body, headers } of records) {
     bytes += (key?.length ?? 0) + (body?.length ?? 0);

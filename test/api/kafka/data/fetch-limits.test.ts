@@ -17,7 +17,12 @@ function startListener() {
     log: { error: () => {} },
     responses: new ResponseBudget({ pendingRequests: 1 }),
     partitions: { resolve: () => info, confirmOwnership: () => null },
-    streams: { head: () => info, read: () => ({ info, next: 1, sizeBytes: 200 * MIB }), park: () => true, unpark: () => {} },
+    streams: {
+      head: () => info,
+      read: () => ({ info, from: 0, next: 1, slices: [], sizeBytes: 200 * MIB }),
+      park: () => true,
+      unpark: () => {},
+    },
     work: { run: () => turns[turns.push(Promise.withResolvers()) - 1]?.promise },
   } as unknown as KafkaContext;
   const fetchFrom = async (fetchOffset: number) => {

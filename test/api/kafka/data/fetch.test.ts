@@ -131,7 +131,7 @@ describe("a consumer that is catching up", () => {
   async function startReading(topic: string, letter = "a"): Promise<string[]> {
     await createStream(node, topic);
     const values = Array.from({ length: 12 }, (_, offset) => String(offset).padEnd(RECORD_BYTES, letter));
-    await produce(client, topic, values);
+    for (const value of values) await produce(client, topic, [value]);
     expect((await fetchFrom(client, { topic, offset: 0, bytesMax })).values).toEqual(values.slice(0, 3));
     return values;
   }

@@ -4,7 +4,7 @@ import { ManualClock } from "../../../support/manual-clock.ts";
 
 test("batches are encoded once, and hold their room until they are taken or expire", async () => {
   const clock = new ManualClock();
-  const prepared = new PreparedBatches(clock);
+  const prepared = new PreparedBatches<Uint8Array>(clock);
   const encoded: number[] = [];
   const prepare = (offset: number) =>
     prepared.prepare(1, offset, PREPARED_BYTES_MAX / 2, async () => {

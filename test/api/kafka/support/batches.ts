@@ -11,8 +11,9 @@ import {
 } from "../../../../src/api/kafka/records/produce-batch.ts";
 import * as format from "../../../../src/engine/kafka-batch/batch-format.ts";
 import { COMPRESSIONS, type Compression, decompress } from "../../../../src/engine/kafka-batch/compression.ts";
+import { wrapBatch } from "../../../../src/engine/kafka-batch/wrapping.ts";
 import type { PageSlice } from "../../../../src/engine/read/page-builder.ts";
-import { type NewRecords, PackedBatch, PackedRecords } from "../../../../src/engine/records/packed-records.ts";
+import { type NewRecords, PackedBatch, PackedRecords, WrappedBatch } from "../../../../src/engine/records/packed-records.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import { encodePackedBatch, encodeRecordBatch } from "../../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../../src/engine/records/record-batch-view.ts";
@@ -42,6 +43,18 @@ export function textRecord(value: string, key: string | null = null): NewRecord 
 /** Without a background decompressor, the jobs never wait. */
 export function decodeNow(batch: Uint8Array | null, produceVersion = 12, limits?: BatchLimits): ProduceBatch {
   return runInline(decodeProduceBatch(batch, produceVersion, limits) as Steps<ProduceBatch>);
+}
+
+/** Like `decodeNow`, once the version gate is open. */
+export function decodeOrWrap(batch: Uint8Array | null, produceVersion = 12): ProduceBatch {
+  return runInline(decodeProduceBatch(batch, produceVersion, undefined, { mayWrap: true }) as Steps<ProduceBatch>);
+}
+
+/** The stored form of a batch that qualifies for wrapping. */
+export function storeWrapped(batch: Uint8Array, baseOffset = 0, timestampMs = TIMESTAMP_MS): RecordBatchView {
+  const stored = storeRecords(decodeOrWrap(batch).records, baseOffset, timestampMs)[0]?.batch;
+  if (stored === undefined || stored.wrapped === null) throw new Error("the batch was converted");
+  return stored;
 }
 
 export function decompressNow(codec: Exclude<Compression, "none">, input: Uint8Array, bytesMax: number): Uint8Array {
@@ -78,7 +91,8 @@ export function storeRecords(records: NewRecords, baseOffset = 0, timestampMs = 
   let offset = baseOffset;
   return (records instanceof PackedRecords ? records.batches : [records]).map((part) => {
     const out = new ByteWriter();
-    if ("meta" in part) encodePackedBatch(out, offset, timestampMs, part);
+    if (part instanceof WrappedBatch) wrapBatch(out, offset, timestampMs, part, 0);
+    else if ("meta" in part) encodePackedBatch(out, offset, timestampMs, part);
     else encodeRecordBatch(out, offset, timestampMs, part);
     offset += part.length;
     return { batch: new RecordBatchView(out.written()), from: offset - part.length, to: offset };
@@ -125,7 +139,7 @@ export function readFetchedRecords(bytes: Uint8Array | null): FetchedRecord[] {
     if (size > rest.length) break;
     const baseOffset = Number(rest.readBigInt64BE(0));
     // The checksum does not cover the base offset.
-    const batch = rest.subarray(0, size).fill(0, 0, format.LENGTH_AT);
+    const batch = new Uint8Array(rest.subarray(0, size)).fill(0, 0, format.LENGTH_AT);
     const { records } = decodeNow(batch, 12, { batchBytesMax: size, decompressedBytesMax: 2 ** 28 });
     const timestampsMs = createTimesOf(records);
     fetched.push(unpackRecords(records).map((record, i) => ({ ...record, offset: baseOffset + i, timestampMs: timestampsMs[i] ?? -1 })));

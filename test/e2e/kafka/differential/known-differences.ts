@@ -46,7 +46,6 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
     name: "fewer-configs",
     matches: ({ path, ours, entries }) =>
       (path.endsWith(".configs") && ours === undefined && !/^(retention\.|cleanup\.policy)/.test(entries.at(-1) ?? "")) ||
-      (path.endsWith("configs.value") && ours === "uncompressed") ||
       (path.endsWith("configs.configSource") && ours === DEFAULT_CONFIG_SOURCE),
   },
   {

@@ -1,5 +1,6 @@
 /** An idempotent Kafka producer with up to five batches in flight. It resends them until they are acknowledged, and sometimes after. */
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
+import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
 import { unavailable } from "../../../../src/lib/errors.ts";
 import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
 import { ClientActor } from "../../clients/stage.ts";
@@ -80,8 +81,13 @@ export class KafkaProducer extends ClientActor {
       checker.noteSent(label, timeMs);
       return timeMs;
     });
-    const padding = " ".repeat(prng.chance(0.05) ? 9000 : prng.below(200));
-    const records = labels.map((label) => textRecord(label + padding, prng.chance(0.3) ? "key" : null));
-    return { labels, records: buildBatch(records, { producer, timestampsMs }), isAcknowledged: false };
+    // Random padding keeps a compressed batch large enough to be wrapped.
+    const paddingBytes = prng.chance(0.25) ? Math.ceil(prng.between(4200, 6000) / labels.length) : prng.below(150);
+    const records = labels.map((label) => textRecord(`${label} ${prng.bytes(paddingBytes).toBase64()}`, prng.chance(0.3) ? "key" : null));
+    return {
+      labels,
+      records: buildBatch(records, { producer, timestampsMs, compression: prng.pick(COMPRESSIONS) }),
+      isAcknowledged: false,
+    };
   }
 }

@@ -12,6 +12,8 @@ export interface KafkaStage {
   readonly client: Client;
   readonly checker: KafkaChecker;
   isCreated: boolean;
+  /** The forks of the stream. They get no records of their own. */
+  readonly forks: string[];
   /** The last append time that a client has seen. Create times are drawn around it. */
   appendTimeMs: number;
 }

@@ -1,0 +1,48 @@
+/** Turns a page into the batches of a Fetch response: wrapped batches as they are, and each run of other records as one batch. */
+import type { Compression } from "../../../engine/kafka-batch/compression.ts";
+import { kafkaBytesOf } from "../../../engine/kafka-batch/wrapping.ts";
+import type { PageSlice } from "../../../engine/read/page-builder.ts";
+import { countOf, encodeFetchBatch } from "./fetch-batch.ts";
+
+export interface FetchPage {
+  /** Some share memory with the caches, so they must not be changed. */
+  readonly batches: readonly Uint8Array[];
+  readonly sizeBytes: number;
+  readonly recordCount: number;
+}
+
+/** Leaves out what would exceed `bytesMax`, except for the first record or wrapped batch. */
+export function encodeFetchPage(slices: readonly PageSlice[], bytesMax: number): FetchPage {
+  const batches: Uint8Array[] = [];
+  const from = slices[0]?.from ?? 0;
+  let sizeBytes = 0;
+  let recordCount = 0;
+  for (let at = 0, slice = slices[0]; slice?.from === from + recordCount; slice = slices[at]) {
+    const start = at++;
+    const isWrapped = slice.batch.wrapped !== null;
+    while (!isWrapped && slices[at]?.batch.wrapped === null) at++;
+    const batch = isWrapped ? kafkaBytesOf(slice.batch) : encodeFetchBatch(slices.slice(start, at), { bytesMax: bytesMax - sizeBytes });
+    if (sizeBytes > 0 && sizeBytes + batch.length > bytesMax) break;
+    batches.push(batch);
+    sizeBytes += batch.length;
+    recordCount += countOf(batch);
+  }
+  return { batches, sizeBytes, recordCount };
+}
+
+const ZSTD_FETCH_VERSION_MIN = 10;
+/** Only clients that also name their software use this version. */
+const RECENT_FETCH_VERSION_MIN = 12;
+
+const BASIC_CODECS: readonly Compression[] = ["none", "gzip"];
+const CODECS_BEFORE_ZSTD: readonly Compression[] = [...BASIC_CODECS, "snappy", "lz4"];
+const ALL_CODECS: readonly Compression[] = [...CODECS_BEFORE_ZSTD, "zstd"];
+
+/**
+ * The codecs in which a consumer gets batches as they arrived. It gets the others uncompressed. Libraries that do not name their
+ * software, such as KafkaJS, tend to need a plugin for any codec but gzip.
+ */
+export function readableCodecs(fetchVersion: number, namesSoftware: boolean): readonly Compression[] {
+  if (!namesSoftware && fetchVersion < RECENT_FETCH_VERSION_MIN) return BASIC_CODECS;
+  return fetchVersion < ZSTD_FETCH_VERSION_MIN ? CODECS_BEFORE_ZSTD : ALL_CODECS;
+}

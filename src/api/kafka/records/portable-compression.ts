@@ -1,0 +1,51 @@
+/**
+ * Our decoders accept more than those of some consumers. A batch is served as it arrived only if it has the plain form that
+ * producers' libraries write, because a consumer cannot get past a batch that it fails to decode.
+ */
+import type { Compression } from "../../../engine/kafka-batch/compression.ts";
+import { isPortableLz4 } from "../../../engine/kafka-batch/lz4.ts";
+import { isPortableSnappy } from "../../../engine/kafka-batch/snappy.ts";
+
+const ZSTD_MAGIC = 0xfd2fb528;
+const ZSTD_SINGLE_SEGMENT_FLAG = 0x20;
+const ZSTD_CHECKSUM_FLAG = 0x04;
+const ZSTD_DICTIONARY_MASK = 0x03;
+const ZSTD_BLOCK_HEADER_BYTES = 3;
+const ZSTD_RUN_BLOCK = 1;
+
+/** `input` must have been decompressed to `output` without an error. */
+export function isPortable(compression: Compression, input: Uint8Array, output: Uint8Array): boolean {
+  switch (compression) {
+    case "none":
+      return true;
+    case "gzip":
+      return isOneGzipMember(input, output);
+    case "snappy":
+      return isPortableSnappy(input);
+    case "lz4":
+      return isPortableLz4(input);
+    case "zstd":
+      return isOneZstdFrame(input);
+  }
+}
+
+/** A member ends with the checksum and the length of its own output. */
+function isOneGzipMember(input: Uint8Array, output: Uint8Array): boolean {
+  const trailer = new DataView(input.buffer, input.byteOffset + input.length - 8, 8);
+  return trailer.getUint32(4, true) === output.length && trailer.getUint32(0, true) === Bun.hash.crc32(output);
+}
+
+/** Walks the blocks, because the decoder reports neither a frame that lacks its end nor bytes that follow it. */
+function isOneZstdFrame(input: Uint8Array): boolean {
+  const descriptor = input[4] ?? 0;
+  if (new DataView(input.buffer, input.byteOffset).getUint32(0, true) !== ZSTD_MAGIC || descriptor & ZSTD_DICTIONARY_MASK) return false;
+  const isSingleSegment = (descriptor & ZSTD_SINGLE_SEGMENT_FLAG) !== 0;
+  const contentSizeBytes = descriptor >> 6 === 0 ? Number(isSingleSegment) : 1 << (descriptor >> 6);
+  let at = 5 + Number(!isSingleSegment) + contentSizeBytes;
+  while (at + ZSTD_BLOCK_HEADER_BYTES <= input.length) {
+    const header = (input[at] ?? 0) | ((input[at + 1] ?? 0) << 8) | ((input[at + 2] ?? 0) << 16);
+    at += ZSTD_BLOCK_HEADER_BYTES + (((header >> 1) & 3) === ZSTD_RUN_BLOCK ? 1 : header >> 3);
+    if (header & 1) return at + (descriptor & ZSTD_CHECKSUM_FLAG ? 4 : 0) === input.length;
+  }
+  return false;
+}
