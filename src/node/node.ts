@@ -23,6 +23,7 @@ import { makeOriginPolicy } from "../api/http/server/origin-policy.ts";
 import { RequestBodies } from "../api/http/server/request-body.ts";
 import { WebhookClient } from "../api/http/webhooks/client.ts";
 import { WebhookPolicy } from "../api/http/webhooks/policy.ts";
+import { threadedCodec } from "../engine/objects/block-codec.ts";
 import { findEmbeddedAssets } from "../io/storage/file/embedded-assets.ts";
 import { openTlsSources, type TlsSettings, type TlsSources } from "../io/tls/sources.ts";
 import { WorkQueue } from "../lib/async/work-queue.ts";
@@ -176,7 +177,14 @@ class Node implements RunningNode {
     });
     this.#assertNotStopping();
     const memory = new MemoryGovernor(systemClock, systemHeap, () => this.#core?.streams.cachedBytes ?? 0);
-    const runtime = { clock: systemClock, random: systemRandom, log: this.#log, memory, openBuilder: this.#builders.open };
+    const runtime = {
+      clock: systemClock,
+      random: systemRandom,
+      log: this.#log,
+      memory,
+      codec: threadedCodec,
+      openBuilder: this.#builders.open,
+    };
     const deps = { ...runtime, ...this.#backends, settings: coreSettings(settings), streamStats: this.#metrics.streams };
     const { metadata } = await retryWhileIdTaken(
       this.#log,

@@ -2,7 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { unwrapBatch } from "../../src/engine/kafka-batch/wrapping.ts";
-import { decodeFooter } from "../../src/engine/objects/format.ts";
+import { decodeFooter, isCompressed } from "../../src/engine/objects/format.ts";
 import type { ReadableObject } from "../../src/engine/read/object-reader.ts";
 import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
 import { decodeTailState, emptyTailState } from "../../src/engine/records/tail-state-format.ts";
@@ -21,7 +21,7 @@ import {
   GOLDEN_TIMESTAMP_MS,
   goldenFiles,
 } from "./golden/write-records.ts";
-import { buildObjects, ReadOnlyStore, readersOf } from "./objects/data-object-fixtures.ts";
+import { blocksOf, buildObjects, ReadOnlyStore, readersOf } from "./objects/data-object-fixtures.ts";
 import { readable, stored } from "./records/record-fixtures.ts";
 
 const directory = join(import.meta.dir, "golden");
@@ -44,11 +44,7 @@ test("encoding reproduces every golden file byte for byte", () => {
   const files = goldenFiles();
   for (const [name, bytes] of Object.entries(files)) expect({ name, hex: golden(name).toHex() }).toEqual({ name, hex: bytes.toHex() });
   const present = readdirSync(directory).filter((name) => /^(record-batch|tail-state|wal-entries|data-object)-.*\.bin$/.test(name));
-  expect(present.sort()).toEqual(
-    Object.keys(files)
-      .map((name) => `${name}.bin`)
-      .sort(),
-  );
+  expect(present.sort()).toEqual([...Object.keys(files), "data-object-compressed"].map((name) => `${name}.bin`).sort());
 });
 
 test("golden record batches decode to what was written, and malformed ones are corrupt", async () => {
@@ -135,6 +131,9 @@ describe("golden data objects", () => {
     }));
     expect(await readAll("data-object-level-0")).toEqual(expected);
     expect(await readAll("data-object-level-1", 1, golden("data-object-level-1").length)).toEqual(expected);
+    const compressed = golden("data-object-compressed");
+    expect(new Set(blocksOf(compressed).map(isCompressed))).toEqual(new Set([true, false]));
+    expect(await readAll("data-object-compressed", 0, compressed.length)).toEqual(expected);
   });
 
   test("are corrupt if modified or swapped, and incompatible if newer", async () => {

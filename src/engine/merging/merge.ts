@@ -28,7 +28,7 @@ export interface MergeDeps {
   readonly pace: TimeSlicer;
   /** Called often. Throws to abort the merge. */
   readonly check: () => void;
-  /** Takes the finished objects out of the writer. */
+  /** Lets the writer compress, and takes the finished objects out of it. */
   readonly drain: () => Promise<void>;
 }
 
@@ -87,25 +87,37 @@ async function mergeStream({ scans, writer, pace, check, drain }: MergeDeps, str
   for (;;) {
     const source = lowestOffset(sources, streamId);
     if (source === null) break;
-    if (!source.records.isOpen) await source.records.open();
-    const batch = source.records.batch();
-    if (last !== null && batch.baseOffset < last.endOffset) {
-      const reason = `stream ${streamId} has offset ${batch.baseOffset} in both`;
+    const { records } = source;
+    const offset = records.offset();
+    if (last !== null && offset < last.endOffset) {
+      const reason = `stream ${streamId} has offset ${offset} in both`;
       throw new InconsistentInputs([last.source.entry.objectId, source.entry.objectId], reason);
     }
-    if (batch.baseOffset >= kept.end) break;
-    guard(() => writer.add(batch));
-    last = { source, endOffset: batch.endOffset };
-    source.records.next();
-    if (writer.hasFinished) await drain();
-    const pause = pace.step(workBytesOf(batch));
+    if (offset >= kept.end) break;
+    const block = records.copyableBlock;
+    let workBytes: number;
+    if (block !== null && writer.acceptsBlock(block)) {
+      const stored = await records.takeBlock();
+      guard(() => writer.addBlock(block, stored));
+      last = { source, endOffset: offset + block.recordCount };
+      workBytes = stored.length;
+    } else {
+      if (!records.isOpen) await records.open();
+      const batch = records.batch();
+      guard(() => writer.add(batch));
+      last = { source, endOffset: batch.endOffset };
+      records.next();
+      workBytes = workBytesOf(batch);
+    }
+    if (writer.needsDrain) await drain();
+    const pause = pace.step(workBytes);
     if (pause === null) continue;
     await pause;
     check();
   }
   for (const { records } of sources) if (records.streamId === streamId) await records.skipStream(streamId);
   guard(() => writer.finishStream());
-  if (writer.hasFinished) await drain();
+  if (writer.needsDrain) await drain();
 }
 
 function newestTail(scans: readonly ObjectScan[], streamId: number): TailState | null {

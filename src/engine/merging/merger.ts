@@ -16,8 +16,11 @@ import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { CompressionGate } from "../../metadata/log/compression-gate.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
+import { type BlockCodec, inlineCodec } from "../objects/block-codec.ts";
+import { compressorFor } from "../objects/compression-policy.ts";
 import { ObjectScan } from "../objects/object-scan.ts";
 import { type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
 import { MissingObject, type ScanDeps } from "../objects/scan-source.ts";
@@ -34,6 +37,8 @@ export interface MergerDeps {
   readonly metadata: Metadata;
   readonly store: ObjectStore;
   readonly settings: MergeSettings;
+  /** @default inlineCodec */
+  readonly codec?: BlockCodec | undefined;
   readonly memory?: TrafficMeter | undefined;
   /** Returns false once another node is responsible for merging. */
   readonly isAllowed: () => boolean;
@@ -125,8 +130,9 @@ export class Merger {
 
   /** Returns the dependencies for scanning one object. The dead object scan uses them too. */
   scanDeps(pace: TimeSlicer): ScanDeps {
-    const { store, clusterId } = this.#deps;
+    const { store, clusterId, codec = inlineCodec } = this.#deps;
     return {
+      codec,
       store,
       clusterId,
       idle: (wait) => pace.idle(wait),
@@ -138,7 +144,7 @@ export class Merger {
   }
 
   async #merge(plan: MergePlan, objects: ObjectBatch, signal: AbortSignal): Promise<void> {
-    const { clusterId, clock, metadata, settings } = this.#deps;
+    const { clusterId, clock, metadata, settings, codec } = this.#deps;
     const { objectBytesTarget, blockBytesTarget, leafBytes } = settings;
     const pace = new TimeSlicer(clock, { signal });
     const check = () => {
@@ -158,11 +164,13 @@ export class Merger {
       level,
       bytesExpected,
       allocate: this.#storer.allocate,
+      compressor: await pace.idle(compressorFor(new CompressionGate(metadata), bytesExpected, codec)),
       objectBytesTarget,
       blockBytesTarget,
       leafBytes,
     });
     const drain = async () => {
+      await pace.idle(writer.compress());
       for (let draft = writer.takeFinished(); draft !== null; draft = writer.takeFinished()) {
         check();
         // The plan was based on an estimate of the dead bytes. Check the real size before writing anything.

@@ -6,7 +6,7 @@
 import { assert } from "../../lib/assert.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import { readU32, readU64 } from "../records/record-batch-view.ts";
-import { DIRECTORY_ENTRY_BYTES, type IndexEntry, PART_COUNT_BYTES } from "./format.ts";
+import { DIRECTORY_ENTRY_BYTES, type IndexEntry, isCompressed, PART_COUNT_BYTES } from "./format.ts";
 import { corrupt, type ScanSource } from "./scan-source.ts";
 
 /** One stream's part of a block. */
@@ -107,15 +107,32 @@ export class BlockScan {
     this.#at += 1;
   }
 
-  async #read(): Promise<OpenBlock> {
-    const entry = this.entries[this.#at];
-    assert(entry !== undefined, "a scan is not at its end");
+  /** Consumes the next block, which must be unread, and returns it as it is stored. */
+  async takeStored(): Promise<Uint8Array> {
+    const entry = this.unread;
+    assert(entry !== null, "the block is not read");
+    const stored = await this.#readStored(entry);
+    this.#at += 1;
+    return stored;
+  }
+
+  async #readStored(entry: IndexEntry): Promise<Uint8Array> {
     const { position, length, checksum } = entry;
     if (this.#window === null || this.#at >= this.#window.endAt) this.#window = await this.#readWindow(entry);
     const bytes = this.#window.bytes.subarray(position - this.#window.start, position - this.#window.start + length);
     if (this.#at + 1 >= this.#window.endAt) this.#window = null;
     return this.object.checked(position, position + length, (what) => {
       if (checksum64(bytes) !== checksum) throw corrupt(what, "the checksum does not match");
+      return bytes;
+    });
+  }
+
+  async #read(): Promise<OpenBlock> {
+    const entry = this.entries[this.#at];
+    assert(entry !== undefined, "a scan is not at its end");
+    const stored = await this.#readStored(entry);
+    const bytes = isCompressed(entry) ? await this.object.decompress(entry, stored) : stored;
+    return this.object.checked(entry.position, entry.position + entry.length, (what) => {
       const parts = partsOf(bytes, what);
       if (parts[0]?.streamId !== entry.streamId) throw corrupt(what, "a block's first stream does not match its index entry");
       const following = this.entries[this.#at + 1]?.streamId ?? this.lastStreamId;

@@ -6,7 +6,7 @@ import { ByteReader } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { BloomFilter } from "./bloom-filter.ts";
-import { type DataObjectFooter, decodeFooter, INDEX_ENTRY_BYTES, IndexEntries } from "./format.ts";
+import { type DataObjectFooter, decodeFooter, IndexEntries, indexEntryBytes } from "./format.ts";
 
 /** The identity and size of an object according to the cluster metadata. */
 export interface ObjectIdentity {
@@ -26,10 +26,11 @@ export class DataObjectHead {
   constructor(bytes: Uint8Array, what: string) {
     const { footer } = decodeFooter(bytes, what);
     const { filterLength, recordLeafCount, stateLeafCount } = footer;
+    const entryBytes = indexEntryBytes(footer.version);
     this.footer = footer;
     this.#filter = filterLength === 0 ? null : BloomFilter.decode(new ByteReader(bytes, 0, filterLength, what));
-    this.recordLeaves = new IndexEntries(bytes, filterLength, recordLeafCount);
-    this.stateLeaves = new IndexEntries(bytes, filterLength + recordLeafCount * INDEX_ENTRY_BYTES, stateLeafCount);
+    this.recordLeaves = new IndexEntries(bytes, filterLength, recordLeafCount, entryBytes);
+    this.stateLeaves = new IndexEntries(bytes, filterLength + recordLeafCount * entryBytes, stateLeafCount, entryBytes);
   }
 
   /** False only if the object holds neither records nor the tail state of the stream. */
@@ -50,7 +51,7 @@ export function headStart(bytes: Uint8Array, identity: ObjectIdentity, what: str
     const message = `${what}: holds object ${footer.objectId} of cluster ${footer.clusterId}, not object ${identity.objectId} of ${identity.clusterId}`;
     throw new PicoError("corrupt", message, { where: what });
   }
-  const topLength = (footer.recordLeafCount + footer.stateLeafCount) * INDEX_ENTRY_BYTES;
+  const topLength = (footer.recordLeafCount + footer.stateLeafCount) * indexEntryBytes(footer.version);
   const end = footer.filterPosition + footer.filterLength + footer.topLength + footerLength;
   if (footer.topLength !== topLength || end !== identity.sizeBytes) {
     throw new PicoError("corrupt", `${what}: its sections do not add up to its size of ${identity.sizeBytes} bytes`, { where: what });

@@ -16,6 +16,10 @@
  * An index entry locates the block or leaf that begins at a record position (stream id and offset):
  *
  *     u64 stream id, u64 offset (0 in state blocks), u32 position, u32 length, u64 checksum
+ *     from version 4 on:  u32 logical length, u32 count of records (0 for state blocks and leaves)
+ *
+ * A record block whose logical length differs from its length is compressed: it is stored as one zstd frame, which the checksum
+ * covers. A block of the logical length, directory included, results from decompressing it.
  *
  * The footer:
  *
@@ -30,7 +34,8 @@
  *     u16  length of the footer     u16  version      u32  0x5049434f
  *     u64  checksum of the footer's bytes before this one
  *
- * The version is 2 if a batch may have payload references, and otherwise 1.
+ * An object has the lowest version that can hold it: 4 if it has a compressed block or a wrapped batch, 3 if a batch has time flags,
+ * 2 if one may have payload references, and otherwise 1.
  *
  * Invariants: every byte that a reader trusts is covered by a checksum that it has already read. The footer covers the
  * filter and top index, the top index covers the leaves, and the leaves cover the blocks. The footer names the object and
@@ -43,12 +48,15 @@ import type { RecordPosition } from "../../metadata/commands/command.ts";
 import { readU32, readU64 } from "../records/record-batch-view.ts";
 
 export const DATA_OBJECT_MAGIC = "PICODATA";
+/** The first version with compressed blocks and the longer index entries. */
+export const COMPRESSION_VERSION = 4;
 const DATA_OBJECT_VERSION_MAX = 4;
 const FOOTER_MAGIC = 0x5049434f;
 
 export const DIRECTORY_ENTRY_BYTES = 12;
 export const PART_COUNT_BYTES = 4;
-export const INDEX_ENTRY_BYTES = 32;
+const SHORT_INDEX_ENTRY_BYTES = 32;
+export const INDEX_ENTRY_BYTES_MAX = 40;
 /** Size of the footer length, version, magic and checksum, whose position is the same in every version. */
 const FOOTER_END_BYTES = 16;
 
@@ -60,6 +68,18 @@ export interface IndexEntry extends RecordPosition {
   readonly position: number;
   readonly length: number;
   readonly checksum: bigint;
+  /** The length after decompression. */
+  readonly logicalLength: number;
+  /** The number of records in a record block, or 0 if the object's version does not tell. */
+  readonly recordCount: number;
+}
+
+export function isCompressed({ length, logicalLength }: IndexEntry): boolean {
+  return logicalLength !== length;
+}
+
+export function indexEntryBytes(version: number): number {
+  return version < COMPRESSION_VERSION ? SHORT_INDEX_ENTRY_BYTES : INDEX_ENTRY_BYTES_MAX;
 }
 
 export interface DataObjectFooter {
@@ -78,7 +98,6 @@ export interface DataObjectFooter {
   /** Checksum of the filter and top index together. */
   readonly headChecksum: bigint;
   readonly clusterId: string;
-  /** 1; 2 if a batch may have payload references; 3 if one has time flags. */
   readonly version: number;
 }
 
@@ -149,15 +168,24 @@ export class IndexEntries {
     private readonly bytes: Uint8Array,
     private readonly start: number,
     readonly count: number,
+    private readonly entryBytes: number,
   ) {}
 
-  static ofLeaf(bytes: Uint8Array): IndexEntries {
-    return new IndexEntries(bytes, 0, Math.floor(bytes.length / INDEX_ENTRY_BYTES));
+  static ofLeaf(bytes: Uint8Array, version: number): IndexEntries {
+    const entryBytes = indexEntryBytes(version);
+    return new IndexEntries(bytes, 0, Math.floor(bytes.length / entryBytes), entryBytes);
   }
 
   at(index: number): IndexEntry {
-    const reader = new ByteReader(this.bytes, this.start + index * INDEX_ENTRY_BYTES, this.bytes.length, "index entry");
-    return { streamId: reader.u64(), offset: reader.u64(), position: reader.u32(), length: reader.u32(), checksum: reader.bigU64() };
+    const reader = new ByteReader(this.bytes, this.start + index * this.entryBytes, this.bytes.length, "index entry");
+    const streamId = reader.u64();
+    const offset = reader.u64();
+    const position = reader.u32();
+    const length = reader.u32();
+    const checksum = reader.bigU64();
+    const isShort = this.entryBytes === SHORT_INDEX_ENTRY_BYTES;
+    const logicalLength = isShort ? length : reader.u32();
+    return { streamId, offset, position, length, checksum, logicalLength, recordCount: isShort ? 0 : reader.u32() };
   }
 
   /** Returns the index of the last entry at or below the given record position, or -1 if there is none. */
@@ -166,7 +194,7 @@ export class IndexEntries {
     let high = this.count;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      const at = this.start + middle * INDEX_ENTRY_BYTES;
+      const at = this.start + middle * this.entryBytes;
       const middleId = readU64(this.bytes, at);
       const isAbove = middleId > streamId || (middleId === streamId && readU64(this.bytes, at + 8) > offset);
       if (isAbove) high = middle;
@@ -176,12 +204,15 @@ export class IndexEntries {
   }
 }
 
-export function encodeIndexEntry(out: ByteWriter, entry: IndexEntry): void {
+export function encodeIndexEntry(out: ByteWriter, entry: IndexEntry, version: number): void {
   out.u64(entry.streamId);
   out.u64(entry.offset);
   out.u32(entry.position);
   out.u32(entry.length);
   out.bigU64(entry.checksum);
+  if (version < COMPRESSION_VERSION) return;
+  out.u32(entry.logicalLength);
+  out.u32(entry.recordCount);
 }
 
 /** Finds a stream's part in a block, or returns null if it has none. Throws `corrupt` if the directory is malformed. */

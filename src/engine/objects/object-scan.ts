@@ -50,7 +50,7 @@ export class ObjectScan {
         const bytes = end.subarray(position - from, position - from + length);
         if (position < from || bytes.length !== length || checksum64(bytes) !== checksum)
           throw corrupt(what, "a leaf's checksum does not match");
-        return [...all(IndexEntries.ofLeaf(bytes))];
+        return [...all(IndexEntries.ofLeaf(bytes, footer.version))];
       });
     const recordEntries = [...all(head.recordLeaves)].flatMap(leaf);
     const stateEntries = [...all(head.stateLeaves)].flatMap(leaf);

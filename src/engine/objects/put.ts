@@ -23,7 +23,7 @@ import type { ObjectSummary } from "../../metadata/commands/command.ts";
 import type { Metadata, Proposal } from "../../metadata/log/metadata.ts";
 import { objectKey } from "../../metadata/state/entries.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "./limits.ts";
-import type { DataObjectDraft } from "./writer.ts";
+import type { DataObjectDraft } from "./object-builder.ts";
 
 /** Attempts to create one object before the whole upload or merge starts over. */
 const OBJECT_CREATE_ATTEMPTS_MAX = 5;

@@ -2,6 +2,7 @@
 import { assert } from "../../lib/assert.ts";
 import { RecordBatchView } from "../records/record-batch-view.ts";
 import type { BlockScan } from "./block-scan.ts";
+import { type IndexEntry, isCompressed } from "./format.ts";
 import { corrupt } from "./scan-source.ts";
 
 export class RecordScan {
@@ -62,6 +63,20 @@ export class RecordScan {
     if (batch.end < part.end) return;
     this.#batchAt = 0;
     this.blocks.next();
+  }
+
+  /** The next block, if it is unread and compressed, and the index shows that it holds consecutive records of one stream. */
+  get copyableBlock(): IndexEntry | null {
+    const entry = this.blocks.unread;
+    return entry !== null && isCompressed(entry) && this.blocks.offsetAfterUnread === entry.offset + entry.recordCount ? entry : null;
+  }
+
+  /** Consumes `copyableBlock`, and returns it without decompressing it. */
+  takeBlock(): Promise<Uint8Array> {
+    const entry = this.copyableBlock;
+    assert(entry !== null, "the block can be copied");
+    this.#consumed = { streamId: entry.streamId, offset: entry.offset + entry.recordCount };
+    return this.blocks.takeStored();
   }
 
   /** Skips the stream's batches that lie entirely below `offset`, without reading blocks if possible. */

@@ -9,8 +9,11 @@ import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
+import { type BlockCodec, decompressBlock } from "./block-codec.ts";
+import type { IndexEntry } from "./format.ts";
 
 export interface ScanDeps {
+  readonly codec: BlockCodec;
   readonly store: ObjectStore;
   readonly clusterId: string;
   /** Wraps each wait for the store. */
@@ -55,6 +58,12 @@ export class ScanSource {
     });
   }
 
+  /** Returns the contents of a compressed block whose checksum is verified. */
+  decompress(entry: IndexEntry, frame: Uint8Array): Promise<Uint8Array> {
+    const [start, end] = [entry.position, entry.position + entry.length];
+    return decompressBlock(this.deps.codec, frame, entry, this.#describe(start, end)).catch((error) => this.#throwAt(start, end, error));
+  }
+
   /** Adds the object id to a store error, because a store may fail permanently on one object while serving the others. */
   #throwWithObjectId(error: unknown): never {
     if (!isPicoError(error, "storage_failed")) throw error;
@@ -62,18 +71,21 @@ export class ScanSource {
   }
 
   /** Runs a check on a byte range, and names the object in the message and details of any error. */
-  checked<Result>(
-    start: number,
-    end: number,
-    check: (what: string) => Result,
-    what = `data object ${this.key}, bytes ${start} to ${end}`,
-  ): Result {
+  checked<Result>(start: number, end: number, check: (what: string) => Result, what = this.#describe(start, end)): Result {
     try {
       return check(what);
     } catch (error) {
-      if (!isPicoError(error)) throw error;
-      throw new PicoError(error.code, error.message, { ...error.details, objectKey: this.key, objectId: this.objectId, start, end }, error);
+      return this.#throwAt(start, end, error);
     }
+  }
+
+  #describe(start: number, end: number): string {
+    return `data object ${this.key}, bytes ${start} to ${end}`;
+  }
+
+  #throwAt(start: number, end: number, error: unknown): never {
+    if (!isPicoError(error)) throw error;
+    throw new PicoError(error.code, error.message, { ...error.details, objectKey: this.key, objectId: this.objectId, start, end }, error);
   }
 }
 

@@ -4,8 +4,8 @@
  *     for each stream: startStream (or startPart), add for each of its batches in order, finishStream
  *     finish
  *
- * After each of these calls, `takeFinished` returns the completed objects until it returns null. The writer thus holds one
- * object at a time, and the caller may pause between any two calls.
+ * After each of these calls, if `needsDrain` is set, and after `finish`, the caller awaits `compress`. Then `takeFinished` returns the
+ * completed objects until it returns null. The writer thus holds one object at a time, and the caller may pause between any two calls.
  *
  * Invariants:
  * - The objects cover disjoint, ascending ranges of record positions. A stream may span objects; its tail state, if given,
@@ -13,35 +13,22 @@
  * - The range of an object with a tail state extends at least to the last record that the state covers, wherever that
  *   record is stored. This is how readers find the newest state (`object-index.ts`).
  * - An object is at most `OBJECT_BYTES_TARGET` long, unless a single record or tail state is longer. Space for a tail
- *   state is reserved from the start of its stream.
+ *   state is reserved from the start of its stream. That is its stored length; the target of a block applies before compression.
  * - A block is at most `BLOCK_BYTES_TARGET` long, unless it holds a single record, wrapped batch or tail state.
  * - The object id is assigned last, by `seal`, so no ids need to be reserved before the number of objects is known.
  */
 import { assert } from "../../lib/assert.ts";
-import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
-import { checksum64 } from "../../lib/checksum.ts";
-import { KIB, OBJECT_BYTES_TARGET, OFFSET_MAX } from "../../lib/limits.ts";
-import type { ObjectSummary, RecordPosition } from "../../metadata/commands/command.ts";
+import { ByteWriter } from "../../lib/bytes.ts";
+import { OBJECT_BYTES_TARGET, OFFSET_MAX } from "../../lib/limits.ts";
+import { compressionOf } from "../kafka-batch/wrapping.ts";
 import { mergeRecordBatches } from "../records/record-batch.ts";
 import { BATCH_HEADER_BYTES, type RecordBatchView, RecordCursor, TIME_PREFIX_BYTES } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
 import { encodeTailState } from "../records/tail-state-format.ts";
-import { BlockSectionWriter } from "./block-section-writer.ts";
-import { BloomFilter } from "./bloom-filter.ts";
-import {
-  DATA_OBJECT_MAGIC,
-  type DataObjectFooter,
-  DIRECTORY_ENTRY_BYTES,
-  encodeFooter,
-  encodeIndexEntry,
-  INDEX_ENTRY_BYTES,
-  type IndexEntry,
-  PART_COUNT_BYTES,
-} from "./format.ts";
+import type { BlockCompressor } from "./block-codec.ts";
+import { COMPRESSION_VERSION, DIRECTORY_ENTRY_BYTES, INDEX_ENTRY_BYTES_MAX, type IndexEntry, PART_COUNT_BYTES } from "./format.ts";
 import { BLOCK_BYTES_TARGET, INDEX_LEAF_BYTES } from "./limits.ts";
-
-/** Size limit of a data object's top-level index. */
-const INDEX_TOP_BYTES_MAX = 64 * KIB;
+import { type DataObjectDraft, FILTER_BYTES_PER_STREAM, OBJECT_FIXED_BYTES, ObjectBuilder } from "./object-builder.ts";
 
 export interface DataObjectWriterOptions {
   readonly clusterId: string;
@@ -51,6 +38,8 @@ export interface DataObjectWriterOptions {
   readonly bytesExpected: number;
   /** Returns a buffer of at least this size, with any contents. @default a new one */
   readonly allocate?: (bytes: number) => Uint8Array;
+  /** Only if every live node reads compressed blocks. @default none are compressed */
+  readonly compressor?: BlockCompressor | null;
   /** @default OBJECT_BYTES_TARGET */
   readonly objectBytesTarget?: number;
   /** @default BLOCK_BYTES_TARGET */
@@ -65,45 +54,12 @@ export interface OffsetRange {
   readonly end: number;
 }
 
-/** An object's final bytes and the summary that a commit records. */
-export interface SealedDataObject {
-  /** Exactly the object; shares memory with the draft. */
-  readonly bytes: Uint8Array;
-  readonly summary: ObjectSummary;
-}
-
-/** A complete object that has no id yet. */
-export class DataObjectDraft {
-  constructor(
-    private readonly out: ByteWriter,
-    private readonly footer: Omit<DataObjectFooter, "objectId">,
-    private readonly footerStart = out.length,
-  ) {}
-
-  /** Bytes without the footer. */
-  get byteLength(): number {
-    return this.footerStart;
-  }
-
-  /** The buffer that holds the object. */
-  get buffer(): Uint8Array {
-    return this.out.buffer;
-  }
-
-  seal(objectId: number): SealedDataObject {
-    const { level, streamCount, recordCount, first, last } = this.footer;
-    this.out.length = this.footerStart;
-    encodeFooter(this.out, { ...this.footer, objectId });
-    const bytes = this.out.written();
-    return { bytes, summary: { objectId, level, sizeBytes: bytes.length, streamCount, recordCount, first, last } };
-  }
-}
-
 /** How much a merge can lengthen a batch, by rewriting its first timestamp, or its first create time, as a delta. */
 const TIMESTAMP_GROWTH_BYTES = 7;
-/** Upper bound for the footer (without the cluster id), the filter's fixed part and other overhead. */
-const OBJECT_FIXED_BYTES = 256;
-const FILTER_BYTES_PER_STREAM = 2;
+/** Blocks of this share of an object may wait for the compressor. They count at their full size, so an object may be that much short. */
+const WAITING_SHARE_MAX = 1 / 16;
+/** An object ends once its records take this many times its target before compression. That bounds its index. */
+const EXPANSION_MAX = 16;
 /** Leaves room for directories and the index, since outgrowing a buffer doubles it. */
 const INDEX_ALLOWANCE = 1.01;
 
@@ -131,50 +87,8 @@ function isCopied({ byteLength }: RecordBatchView, blockBytes: number): boolean 
 }
 
 function objectVersionOf({ timeFlags, mayHaveReferences, wrapped }: RecordBatchView): number {
-  if (wrapped !== null) return 4;
+  if (wrapped !== null) return COMPRESSION_VERSION;
   return timeFlags !== 0 ? 3 : mayHaveReferences ? 2 : 1;
-}
-
-/** The object being built. */
-class ObjectInProgress {
-  readonly records: BlockSectionWriter;
-  /** A separate buffer, appended after the record blocks when the object is finished. */
-  readonly states = new BlockSectionWriter(new ByteWriter(4096));
-  readonly streamIds: number[] = [];
-  recordCount = 0;
-  version = 1;
-  first: RecordPosition | null = null;
-  last: RecordPosition | null = null;
-
-  constructor(readonly out: ByteWriter) {
-    out.bytes(utf8Encoder.encode(DATA_OBJECT_MAGIC));
-    this.records = new BlockSectionWriter(out);
-  }
-
-  get isEmpty(): boolean {
-    return this.first === null;
-  }
-
-  extendRange(streamId: number, firstOffset: number, lastOffset: number): void {
-    this.first ??= { streamId, offset: firstOffset };
-    this.last = { streamId, offset: lastOffset };
-    if (this.streamIds.at(-1) !== streamId) this.streamIds.push(streamId);
-  }
-
-  /** Upper bound of the object's length if it were finished now. The open record block counts as full. */
-  bytesBound(blockBytesTarget: number): number {
-    const openBlock = this.records.blockBytes;
-    const blockCount = this.records.entries.length + this.states.entries.length + 2;
-    return (
-      this.out.length +
-      Math.max(0, blockBytesTarget - openBlock) +
-      this.states.out.length +
-      this.states.blockBytes +
-      blockCount * 2 * INDEX_ENTRY_BYTES +
-      this.streamIds.length * FILTER_BYTES_PER_STREAM +
-      OBJECT_FIXED_BYTES
-    );
-  }
 }
 
 /** The stream between `startStream` and `finishStream`. */
@@ -197,8 +111,9 @@ export class DataObjectWriter {
   readonly #blockBytesTarget: number;
   readonly #leafBytes: number;
   readonly #allocate: (bytes: number) => Uint8Array;
+  readonly #compressor: BlockCompressor | null;
   #bytesExpected: number;
-  #object: ObjectInProgress | null = null;
+  #object: ObjectBuilder | null = null;
   #stream: OpenStream | null = null;
   /** The open stream's tail state, encoded. */
   readonly #state = new ByteWriter();
@@ -209,12 +124,13 @@ export class DataObjectWriter {
   #pendingTo = 0;
   /** Upper bound of the pending records' encoded size. */
   #pendingBytes = 0;
-  #finished: DataObjectDraft[] = [];
+  readonly #finished: ObjectBuilder[] = [];
 
   constructor(options: DataObjectWriterOptions) {
     this.#clusterId = options.clusterId;
     this.#level = options.level;
     this.#allocate = options.allocate ?? ((bytes) => new Uint8Array(bytes));
+    this.#compressor = options.compressor ?? null;
     this.#bytesExpected = options.bytesExpected;
     this.#objectBytesTarget = options.objectBytesTarget ?? OBJECT_BYTES_TARGET;
     this.#blockBytesTarget = options.blockBytesTarget ?? BLOCK_BYTES_TARGET;
@@ -274,6 +190,25 @@ export class DataObjectWriter {
     }
   }
 
+  /** True if all records of a block of consecutive ones are retained, and it is too full to gain from being joined with its neighbours. */
+  acceptsBlock({ offset, recordCount, logicalLength }: IndexEntry): boolean {
+    const { retained } = this.#openStream();
+    return offset >= retained.start && offset + recordCount <= retained.end && logicalLength >= this.#blockBytesTarget / 2;
+  }
+
+  /** Adds a block of another object as it is stored there. It must hold only the stream's next records, without gaps. */
+  addBlock(entry: IndexEntry, stored: Uint8Array): void {
+    const stream = this.#openStream();
+    const { streamId, offset, recordCount } = entry;
+    assert(streamId === stream.streamId && offset >= stream.offset, "the blocks of a stream come in order");
+    stream.offset = offset + recordCount;
+    this.#writePending(stream);
+    this.#object?.records.endBlock();
+    const object = this.#makeRoom(stream, stored.length, 0);
+    object.records.copyBlock(entry, stored);
+    object.extendRange(streamId, offset, stream.offset - 1);
+  }
+
   finishStream(): void {
     const stream = this.#openStream();
     this.#writePending(stream);
@@ -297,15 +232,22 @@ export class DataObjectWriter {
     if (this.#object !== null) this.#finishObject(this.#object);
   }
 
-  /** True if `takeFinished` would return an object. */
-  get hasFinished(): boolean {
-    return this.#finished.length > 0;
+  /** True if an object is complete, or if many blocks wait for `compress`. */
+  get needsDrain(): boolean {
+    return this.#finished.length > 0 || (this.#object?.records.waitingBytes ?? 0) > this.#objectBytesTarget * WAITING_SHARE_MAX;
+  }
+
+  /** Waits until the blocks so far are compressed. The writer must not be used meanwhile. */
+  async compress(): Promise<void> {
+    for (const { records } of this.#finished) await records.compress();
+    await this.#object?.records.compress();
   }
 
   /** Returns the next completed object, or null if there is none. */
   takeFinished(): DataObjectDraft | null {
-    const draft = this.#finished.shift() ?? null;
-    if (draft === null && this.#object !== null) this.#preallocate(this.#object);
+    const draft = this.#finished.shift()?.build(this.#clusterId, this.#level, this.#leafBytes) ?? null;
+    if (draft !== null) this.#bytesExpected = Math.max(0, this.#bytesExpected - draft.byteLength);
+    else if (this.#object !== null) this.#preallocate(this.#object);
     return draft;
   }
 
@@ -316,12 +258,13 @@ export class DataObjectWriter {
     object.records.startPart(stream.streamId, batch.baseOffset);
     object.out.bytes(batch.bytes.subarray(batch.start, batch.end));
     object.version = Math.max(object.version, objectVersionOf(batch));
-    object.recordCount += batch.count;
+    object.records.noteRecords(batch.count);
+    if (batch.wrapped !== null) object.records.noteWrapped(batch.byteLength, compressionOf(batch) !== "none");
     object.extendRange(stream.streamId, batch.baseOffset, batch.endOffset - 1);
   }
 
   /** Starts a new block or object unless `bytes` fit. They need `partBytes` more if no records are pending. Returns the open object. */
-  #makeRoom(stream: OpenStream, bytes: number, partBytes: number): ObjectInProgress {
+  #makeRoom(stream: OpenStream, bytes: number, partBytes: number): ObjectBuilder {
     const object = this.#openObject();
     const blockBytes = object.records.blockBytes + this.#pendingBytes;
     if (blockBytes > 0) {
@@ -330,7 +273,10 @@ export class DataObjectWriter {
       object.records.endBlock();
     }
     const beyondBlock = Math.max(0, bytes + partBytes - this.#blockBytesTarget);
-    if (!object.isEmpty && this.#bytesBound(object) + beyondBlock > this.#objectBytesTarget) this.#finishObject(object);
+    const isFull =
+      this.#bytesBound(object) + beyondBlock > this.#objectBytesTarget ||
+      object.records.logicalBytes > this.#objectBytesTarget * EXPANSION_MAX;
+    if (isFull && !object.isEmpty) this.#finishObject(object);
     return this.#openObject();
   }
 
@@ -355,84 +301,38 @@ export class DataObjectWriter {
     object.records.startPart(stream.streamId, this.#pendingFrom);
     mergeRecordBatches(object.out, this.#pending, this.#pendingFrom, this.#pendingTo);
     for (const batch of this.#pending) object.version = Math.max(object.version, objectVersionOf(batch));
-    object.recordCount += this.#pendingTo - this.#pendingFrom;
+    object.records.noteRecords(this.#pendingTo - this.#pendingFrom);
     object.extendRange(stream.streamId, this.#pendingFrom, this.#pendingTo - 1);
     this.#pending = [];
     this.#pendingBytes = 0;
   }
 
-  #finishObject(object: ObjectInProgress): void {
-    const { out, records, states, first, last } = object;
-    assert(first !== null && last !== null, "an object holds a stream");
-    records.endBlock();
-    states.endBlock();
-    const statesStart = out.length;
-    out.bytes(states.out.written());
-    const recordLeaves = this.#writeLeaves(out, records.entries);
-    const stateLeaves = this.#writeLeaves(
-      out,
-      states.entries.map((entry) => ({ ...entry, position: entry.position + statesStart })),
-    );
-    const filterPosition = out.length;
-    if (this.#level === 0) BloomFilter.of(object.streamIds).encode(out);
-    const filterLength = out.length - filterPosition;
-    for (const leaf of recordLeaves) encodeIndexEntry(out, leaf);
-    for (const leaf of stateLeaves) encodeIndexEntry(out, leaf);
-    const topLength = out.length - filterPosition - filterLength;
-    assert(topLength <= INDEX_TOP_BYTES_MAX, "the top index is within its limit");
-    this.#finished.push(
-      new DataObjectDraft(out, {
-        level: this.#level,
-        streamCount: object.streamIds.length,
-        recordCount: object.recordCount,
-        first,
-        last,
-        recordLeafCount: recordLeaves.length,
-        stateLeafCount: stateLeaves.length,
-        filterPosition,
-        filterLength,
-        topLength,
-        headChecksum: checksum64(out.buffer.subarray(filterPosition, out.length)),
-        clusterId: this.#clusterId,
-        version: object.version,
-      }),
-    );
-    this.#bytesExpected = Math.max(0, this.#bytesExpected - out.length);
+  #finishObject(object: ObjectBuilder): void {
+    object.records.endBlock();
+    object.states.endBlock();
+    this.#finished.push(object);
     this.#object = null;
   }
 
-  /** Writes index entries in leaves and returns one entry for each leaf. */
-  #writeLeaves(out: ByteWriter, entries: readonly IndexEntry[]): IndexEntry[] {
-    const entriesPerLeaf = Math.floor(this.#leafBytes / INDEX_ENTRY_BYTES);
-    const leaves: IndexEntry[] = [];
-    for (let from = 0; from < entries.length; from += entriesPerLeaf) {
-      const position = out.length;
-      const [first] = entries.slice(from, from + 1);
-      assert(first !== undefined, "a leaf has an entry");
-      for (const entry of entries.slice(from, from + entriesPerLeaf)) encodeIndexEntry(out, entry);
-      const length = out.length - position;
-      const checksum = checksum64(out.buffer.subarray(position, out.length));
-      leaves.push({ streamId: first.streamId, offset: first.offset, position, length, checksum });
-    }
-    return leaves;
-  }
-
   /** Upper bound of the object's length, including the open stream's tail state. */
-  #bytesBound(object: ObjectInProgress): number {
-    const streamBytes = this.#state.length + DIRECTORY_ENTRY_BYTES * 2 + PART_COUNT_BYTES + 2 * INDEX_ENTRY_BYTES + FILTER_BYTES_PER_STREAM;
+  #bytesBound(object: ObjectBuilder): number {
+    const streamBytes =
+      this.#state.length + DIRECTORY_ENTRY_BYTES * 2 + PART_COUNT_BYTES + 2 * INDEX_ENTRY_BYTES_MAX + FILTER_BYTES_PER_STREAM;
     return object.bytesBound(this.#blockBytesTarget) + streamBytes + this.#clusterId.length * 3;
   }
 
-  #openObject(): ObjectInProgress {
+  #openObject(): ObjectBuilder {
     if (this.#object !== null) return this.#object;
-    this.#object = new ObjectInProgress(new ByteWriter());
+    this.#object = new ObjectBuilder(this.#compressor);
     // Otherwise wait until the caller is done with the finished objects, so that one buffer can serve them all.
-    if (!this.hasFinished) this.#preallocate(this.#object);
+    if (this.#finished.length === 0) this.#preallocate(this.#object);
     return this.#object;
   }
 
-  #preallocate({ out }: ObjectInProgress): void {
-    const bytes = Math.min(Math.ceil(this.#bytesExpected * INDEX_ALLOWANCE), this.#objectBytesTarget) + OBJECT_FIXED_BYTES;
+  #preallocate({ out }: ObjectBuilder): void {
+    // The estimate may count compressed inputs, whose blocks wait at their full size.
+    const waitingBytes = this.#compressor === null ? 0 : Math.min(this.#bytesExpected, this.#objectBytesTarget * WAITING_SHARE_MAX);
+    const bytes = Math.min(Math.ceil(this.#bytesExpected * INDEX_ALLOWANCE + waitingBytes), this.#objectBytesTarget) + OBJECT_FIXED_BYTES;
     if (out.buffer.length < bytes) out.moveTo(this.#allocate(bytes));
   }
 

@@ -1,6 +1,7 @@
 /**
  * Reads streams from data objects: first the head, then an index leaf, then a block. Each goes through the block cache and is
- * verified against the checksum that refers to it, so corrupt bytes are never returned as data.
+ * verified against the checksum that refers to it, so corrupt bytes are never returned as data. The cache holds blocks
+ * decompressed, and all sizes and limits here count them so.
  *
  * Every read returns `object_missing` if the store does not have the object, since the caller's view may be stale. It throws
  * `corrupt` (with the details `objectKey`, `start` and `end`), `incompatible`, or the store's error.
@@ -12,14 +13,16 @@
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { ByteReader, concatBytes } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
+import { type BlockCodec, decompressBlock, inlineCodec } from "../objects/block-codec.ts";
 import { checkHead, DataObjectHead, headStart } from "../objects/footer.ts";
-import { DIRECTORY_ENTRY_BYTES, findPart, IndexEntries, type IndexEntry, PART_COUNT_BYTES } from "../objects/format.ts";
+import { DIRECTORY_ENTRY_BYTES, findPart, IndexEntries, type IndexEntry, isCompressed, PART_COUNT_BYTES } from "../objects/format.ts";
 import { OBJECT_HEAD_READ_BYTES } from "../objects/limits.ts";
 import { BATCH_HEADER_BYTES, RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
@@ -44,7 +47,7 @@ export interface ReadAheadResult {
 export interface BlockSize {
   readonly from: number;
   readonly to: number;
-  /** The records with their framing. */
+  /** The records with their framing, before the block was compressed. */
   readonly storedBytes: number;
 }
 
@@ -71,26 +74,35 @@ interface Target {
 /** Thrown if the store does not have the object. Always caught within this file. */
 class MissingObject extends Error {}
 
+export interface ObjectReaderOptions {
+  /** @default inlineCodec */
+  readonly codec?: BlockCodec | undefined;
+  /** @default LARGE_READS_BYTES_MAX */
+  readonly largeReadsBytesMax?: number | undefined;
+}
+
 export class ObjectReader {
   /** The parsed form of cached heads. Each read of a stream uses an object's head several times. */
   readonly #heads = new WeakMap<Uint8Array, DataObjectHead>();
   readonly #targets = new WeakMap<ReadableObject, Target>();
   /** Limits memory use when hundreds of readers request large records at the same time. */
   readonly #largeReads: Semaphore;
+  readonly #codec: BlockCodec;
 
   constructor(
     private readonly store: ObjectStore,
     private readonly cache: BlockCache,
     private readonly clusterId: string,
     private readonly clock: Clock,
-    largeReadsBytesMax = LARGE_READS_BYTES_MAX,
+    { codec = inlineCodec, largeReadsBytesMax = LARGE_READS_BYTES_MAX }: ObjectReaderOptions = {},
   ) {
+    this.#codec = codec;
     this.#largeReads = new Semaphore(largeReadsBytesMax);
   }
 
   /** Returns a reader of the same store that uses another cache. */
   withCache(cache: BlockCache): ObjectReader {
-    return new ObjectReader(this.store, cache, this.clusterId, this.clock);
+    return new ObjectReader(this.store, cache, this.clusterId, this.clock, { codec: this.#codec });
   }
 
   /** Names the object for error messages, by its key in the store. */
@@ -107,9 +119,10 @@ export class ObjectReader {
   readTailState(object: ReadableObject, streamId: number): Promise<TailState | null | "object_missing"> {
     return orMissing(async () => {
       const target = this.#target(object);
-      const leaf = stateLeafOf(await this.#head(target), streamId);
+      const head = await this.#head(target);
+      const leaf = stateLeafOf(head, streamId);
       if (leaf === null) return null;
-      const entry = stateBlockOf(await this.#block(target, leaf), streamId);
+      const entry = stateBlockOf(head, await this.#block(target, leaf), streamId);
       return tailStateIn(target, entry, await this.#block(target, entry), streamId);
     });
   }
@@ -119,11 +132,12 @@ export class ObjectReader {
     const target = this.#target(object);
     const headBytes = this.cache.get(target.headKey);
     if (headBytes === null) return "not_cached";
-    const leaf = stateLeafOf(this.#headOf(target, headBytes), streamId);
+    const head = this.#headOf(target, headBytes);
+    const leaf = stateLeafOf(head, streamId);
     if (leaf === null) return null;
     const leafBytes = this.cache.get(stateKey(target, leaf));
     if (leafBytes === null) return "not_cached";
-    const entry = stateBlockOf(leafBytes, streamId);
+    const entry = stateBlockOf(head, leafBytes, streamId);
     const block = this.cache.get(stateKey(target, entry));
     return block === null ? "not_cached" : tailStateIn(target, entry, block, streamId);
   }
@@ -164,7 +178,7 @@ export class ObjectReader {
     return orMissing(async () => {
       const target = this.#target(object);
       const { entries } = await this.#findRun(target, await this.#head(target), streamId, from, Number.POSITIVE_INFINITY);
-      return entries.flatMap(({ streamId: firstId, offset, length }, at) => {
+      return entries.flatMap(({ streamId: firstId, offset, logicalLength: length }, at) => {
         const next = entries[at + 1];
         if (firstId !== streamId || offset < from || next === undefined || next.offset > to) return [];
         return { from: offset, to: next.offset, storedBytes: length - BATCH_HEADER_BYTES - DIRECTORY_ENTRY_BYTES - PART_COUNT_BYTES };
@@ -205,7 +219,7 @@ export class ObjectReader {
       0,
       countWhile(wanted, (entry, at) => at === 0 || isNextTo(wanted[at - 1], entry)),
     );
-    const keys = neighbors.map(({ position, length }) => ({ key: blockKey(target, position), length }));
+    const keys = neighbors.map(({ position, logicalLength }) => ({ key: blockKey(target, position), length: logicalLength }));
     const started = this.cache.prefetch(keys, (count) => this.#loadBlocks(target, neighbors.slice(0, count)));
     return neighbors.slice(0, started);
   }
@@ -217,7 +231,7 @@ export class ObjectReader {
     for (let leafAt = firstLeafAt; leafAt < head.recordLeaves.count; leafAt++) {
       const leafEntry = head.recordLeaves.at(leafAt);
       if (leafEntry.streamId > streamId) break;
-      const leaf = IndexEntries.ofLeaf(await this.#block(target, leafEntry));
+      const leaf = IndexEntries.ofLeaf(await this.#block(target, leafEntry), head.footer.version);
       const firstAt = leafAt === firstLeafAt ? Math.max(0, leaf.lastAtOrBelow(streamId, fromOffset)) : 0;
       for (let at = firstAt; at < leaf.count; at++) {
         const entry = leaf.at(at);
@@ -226,7 +240,7 @@ export class ObjectReader {
         if (first !== undefined) {
           if (run.entries.length === 1) run.bytes = usefulBytes(first, entry, streamId, fromOffset);
           if (run.bytes >= bytes) return { ...run, next: entry };
-          run.bytes += entry.length;
+          run.bytes += entry.logicalLength;
         }
         run.entries.push(entry);
       }
@@ -308,35 +322,45 @@ export class ObjectReader {
     }
   }
 
-  /** Reads adjacent blocks with one request and verifies each. */
+  /** Reads adjacent blocks with one request, once there is memory for them. */
   async #loadBlocks(target: Target, entries: readonly IndexEntry[]): Promise<readonly Uint8Array[]> {
     const start = entries[0]?.position ?? 0;
-    const length = lengthOf(entries);
-    const isLarge = length >= LARGE_READ_BYTES_MIN;
-    const bytes = await (isLarge ? this.#readLarge(target, start, start + length) : this.#read(target, start, start + length));
-    return entries.map(({ position, length, checksum }) => {
-      const block = bytes.subarray(position - start, position - start + length);
-      return checked(target, position, position + length, (what) => {
-        if (checksum64(block) !== checksum) throw new PicoError("corrupt", `${what}: the checksum does not match`, { where: what });
-        return block;
-      });
-    });
-  }
-
-  async #readLarge(target: Target, start: number, end: number): Promise<Uint8Array> {
+    const end = entries.reduce((position, { length }) => position + length, start);
+    const bytes = lengthOf(entries);
+    if (bytes < LARGE_READ_BYTES_MIN) return this.#decode(target, entries, await this.#read(target, start, end));
     const timeout = new AbortController();
     const timer = this.clock.schedule(LARGE_READ_WAIT_MS, () => timeout.abort());
-    const isAcquired = await this.#largeReads.acquire(timeout.signal, end - start);
+    const isAcquired = await this.#largeReads.acquire(timeout.signal, bytes);
     timer.cancel();
     if (!isAcquired) {
       const waited = `timed out after ${LARGE_READ_WAIT_MS / 1000} s waiting for other large reads`;
       throw new PicoError("storage_failed", `cannot read data object ${target.key}, bytes ${start} to ${end}: ${waited}`);
     }
     try {
-      return await this.#read(target, start, end);
+      return await this.#decode(target, entries, await this.#read(target, start, end));
     } finally {
-      this.#largeReads.release(end - start);
+      this.#largeReads.release(bytes);
     }
+  }
+
+  /** Verifies the adjacent blocks in `stored`, and decompresses those that are compressed. */
+  async #decode(target: Target, entries: readonly IndexEntry[], stored: Uint8Array): Promise<readonly Uint8Array[]> {
+    const first = entries[0]?.position ?? 0;
+    const slices = new TimeSlicer(this.clock);
+    const blocks: Uint8Array[] = [];
+    for (const entry of entries) {
+      const [start, end] = [entry.position, entry.position + entry.length];
+      const block = stored.subarray(start - first, end - first);
+      const what = describeRange(target, start, end);
+      try {
+        if (checksum64(block) !== entry.checksum) throw new PicoError("corrupt", `${what}: the checksum does not match`, { where: what });
+        blocks.push(isCompressed(entry) ? await decompressBlock(this.#codec, block, entry, what) : block);
+      } catch (error) {
+        throw located(error, target, start, end);
+      }
+      if (isCompressed(entry) && blocks.length < entries.length) await slices.step(entry.logicalLength);
+    }
+    return blocks;
   }
 
   async #read(target: Target, start: number, end: number): Promise<Uint8Array> {
@@ -383,11 +407,19 @@ async function orMissing<Result>(read: () => Promise<Result>): Promise<Result | 
 /** Runs a check on bytes of an object, and adds the object's key and the byte range to any error that it throws. */
 function checked<Result>(target: Target, start: number, end: number, check: (what: string) => Result): Result {
   try {
-    return check(`data object ${target.key}, bytes ${start} to ${end}`);
+    return check(describeRange(target, start, end));
   } catch (error) {
-    if (!isPicoError(error)) throw error;
-    throw new PicoError(error.code, error.message, { ...error.details, objectKey: target.key, start, end }, error.cause);
+    throw located(error, target, start, end);
   }
+}
+
+function describeRange(target: Target, start: number, end: number): string {
+  return `data object ${target.key}, bytes ${start} to ${end}`;
+}
+
+function located(error: unknown, target: Target, start: number, end: number): unknown {
+  if (!isPicoError(error)) return error;
+  return new PicoError(error.code, error.message, { ...error.details, objectKey: target.key, start, end }, error.cause);
 }
 
 /** Returns the index leaf that may lead to the stream's tail state, or null if the object has none. */
@@ -396,8 +428,8 @@ function stateLeafOf(head: DataObjectHead, streamId: number): IndexEntry | null 
   return at < 0 ? null : head.stateLeaves.at(at);
 }
 
-function stateBlockOf(leafBytes: Uint8Array, streamId: number): IndexEntry {
-  const leaf = IndexEntries.ofLeaf(leafBytes);
+function stateBlockOf(head: DataObjectHead, leafBytes: Uint8Array, streamId: number): IndexEntry {
+  const leaf = IndexEntries.ofLeaf(leafBytes, head.footer.version);
   return leaf.at(leaf.lastAtOrBelow(streamId, 0));
 }
 
@@ -411,8 +443,8 @@ function tailStateIn(target: Target, { position, length }: IndexEntry, block: Ui
 /** Estimates the stream's bytes in a block from an offset onwards, using the next block, which starts with the same stream. */
 function usefulBytes(block: IndexEntry, next: IndexEntry, streamId: number, fromOffset: number): number {
   if (block.streamId !== streamId) return 0;
-  if (fromOffset <= block.offset) return block.length;
-  return (block.length * (next.offset - fromOffset)) / (next.offset - block.offset);
+  if (fromOffset <= block.offset) return block.logicalLength;
+  return (block.logicalLength * (next.offset - fromOffset)) / (next.offset - block.offset);
 }
 
 /** Appends the batches of the stream in a block that end above the offset. */
@@ -436,7 +468,7 @@ function collectBatches(
 }
 
 function lengthOf(entries: readonly IndexEntry[]): number {
-  return entries.reduce((sum, { length }) => sum + length, 0);
+  return entries.reduce((sum, { logicalLength }) => sum + logicalLength, 0);
 }
 
 /** Counts the leading items that satisfy the predicate. */

@@ -22,7 +22,7 @@ const MAGIC = utf8Encoder.encode(DATA_OBJECT_MAGIC);
 export async function verifyObject(key: string, identity: ObjectIdentity, read: ReadRange): Promise<void> {
   const what = `data object ${key}`;
   const head = await readHead(what, identity, read);
-  const { filterPosition } = head.footer;
+  const { filterPosition, version } = head.footer;
   const begin = await read(0, Math.min(MAGIC.length, identity.sizeBytes));
   if (!MAGIC.every((byte, at) => begin[at] === byte)) throw corruptRange(what, 0, MAGIC.length, "the magic number is wrong");
   let position = MAGIC.length;
@@ -31,7 +31,7 @@ export async function verifyObject(key: string, identity: ObjectIdentity, read: 
   for (const part of [head.recordLeaves, head.stateLeaves]) {
     for (const entry of entriesOf(part)) {
       leaves.push(entry);
-      const blocks = [...entriesOf(IndexEntries.ofLeaf(await readRun(what, [entry], read)))];
+      const blocks = [...entriesOf(IndexEntries.ofLeaf(await readRun(what, [entry], read), version))];
       position = expectRun(what, position, blocks);
       for (let at = 0; at < blocks.length; ) {
         const run = runFrom(blocks, at);

@@ -25,9 +25,12 @@ import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
+import { CompressionGate } from "../../metadata/log/compression-gate.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type CachedSegment, nextSegmentIndex } from "../log-cache/cached-segment.ts";
 import type { StreamChanges } from "../log-cache/stream-log.ts";
+import type { BlockCodec } from "../objects/block-codec.ts";
+import { compressorFor } from "../objects/compression-policy.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "../objects/limits.ts";
 import { isRetryable, lostRegistration, type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
 import { retainedRangeOf } from "../objects/retained-range.ts";
@@ -57,6 +60,8 @@ export interface UploaderDeps {
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly store: ObjectStore;
+  /** @default inlineCodec */
+  readonly codec?: BlockCodec | undefined;
 }
 
 /** Upload stats for operators. */
@@ -198,9 +203,11 @@ export class Uploader {
 
   /** Returns the streams that the interval closes. */
   async #storeObjects(source: UploadSource, objects: ObjectBatch): Promise<readonly number[]> {
-    const { metadata, clusterId, clock } = this.#deps;
+    const { metadata, clusterId, clock, codec } = this.#deps;
     const { streams } = source;
-    const writer = new DataObjectWriter({ clusterId, level: 0, bytesExpected: bytesOf(source), allocate: this.#storer.allocate });
+    const bytesExpected = bytesOf(source);
+    const compressor = await compressorFor(new CompressionGate(metadata), bytesExpected, codec);
+    const writer = new DataObjectWriter({ clusterId, level: 0, bytesExpected, allocate: this.#storer.allocate, compressor });
     // Appends and reads run between slices.
     const attempt: Attempt = { source, writer, slices: new TimeSlicer(clock, null, true), objects };
     const closedStreams: number[] = [];
@@ -228,17 +235,18 @@ export class Uploader {
       const batch = segments[index]?.batchAt(position);
       assert(batch !== undefined, "a segment of the interval holds the position");
       writer.add(batch);
-      if (writer.hasFinished) await this.#storeFinished(attempt);
+      if (writer.needsDrain) await this.#storeFinished(attempt);
       const pause = slices.step(workBytesOf(batch));
       if (pause !== null) await pause;
     }
     writer.finishStream();
-    if (writer.hasFinished) await this.#storeFinished(attempt);
+    if (writer.needsDrain) await this.#storeFinished(attempt);
     const pause = slices.step(0);
     if (pause !== null) await pause;
   }
 
   async #storeFinished({ writer, objects }: Attempt): Promise<void> {
+    await writer.compress();
     for (let draft = writer.takeFinished(); draft !== null; draft = writer.takeFinished()) await objects.store(draft);
   }
 

@@ -43,7 +43,7 @@ export function createComponents(
   deps: NodeDeps,
   { metadata, stopping, onFatal }: Pick<NodeComponents, "metadata" | "stopping" | "onFatal">,
 ): NodeComponents {
-  const { clock, random, log, sql, store, wal } = deps;
+  const { clock, random, log, sql, store, wal, codec } = deps;
   const settings = deps.settings.isNodeIdAutomatic === true ? { ...deps.settings, nodeId: lowestFreeNodeId(metadata.view) } : deps.settings;
   const { clusterId, isMirrored, mirrorSnapshotLogBytes: snapshotLogBytes } = settings;
   const common = { clusterId, clock, random, log, store, metadata, onFatal };
@@ -54,9 +54,9 @@ export function createComponents(
     ...(mirror === null ? {} : { cover: (index: number) => mirror.cover(index) }),
   });
   const countedStore = new CountedStore(store);
-  const uploader = new Uploader({ ...common, store: countedStore });
+  const uploader = new Uploader({ ...common, store: countedStore, codec });
   const blockCache = new BlockCache(settings.blockCacheBytes);
-  const readers = new ObjectReader(countedStore, blockCache, clusterId, clock);
+  const readers = new ObjectReader(countedStore, blockCache, clusterId, clock, { codec });
   const isCleaner = () => metadata.isLeaseHeld;
   const engine = new Engine({ ...common, wal, readers, uploader, deleteGuard, isCleaner, settings, memory: deps.memory });
   const ids = new StreamIdAllocator(metadata);

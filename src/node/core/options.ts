@@ -2,6 +2,7 @@
 
 import type { EngineSettings } from "../../engine/engine.ts";
 import type { MergeSettings } from "../../engine/merging/settings.ts";
+import type { BlockCodec } from "../../engine/objects/block-codec.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
@@ -62,6 +63,8 @@ export interface NodeDeps extends Backends {
   readonly streamStats?: StreamStats;
   /** @default garbage is left to the runtime */
   readonly memory?: TrafficMeter;
+  /** Compresses the blocks of data objects. @default on this thread */
+  readonly codec?: BlockCodec;
   /** Reaches the owners of topic segments. @default no other node can be reached */
   readonly peers?: PeerTransport;
   /** Where exported files go. @default into memory */

@@ -20,7 +20,19 @@ const GC_INTERVAL_MS = 10_000;
 
 type MaintenanceDeps = Pick<
   NodeContext,
-  "clock" | "random" | "log" | "store" | "wal" | "settings" | "metadata" | "deleteGuard" | "engine" | "memory" | "stopping" | "onFatal"
+  | "clock"
+  | "random"
+  | "log"
+  | "store"
+  | "wal"
+  | "settings"
+  | "metadata"
+  | "deleteGuard"
+  | "engine"
+  | "memory"
+  | "codec"
+  | "stopping"
+  | "onFatal"
 >;
 
 export class StoreMaintenance {
@@ -45,7 +57,7 @@ export class StoreMaintenance {
     const walStore = wal.objects === undefined || wal.objects === store ? null : wal.objects;
     this.scrubber = new Scrubber({ ...common, walStore, referencesOf: (scopeId) => references.of(scopeId, null) });
     const scrubs = new ScrubSchedule({ scrubber: this.scrubber, intervalMs, isLeaseHeld: () => metadata.isLeaseHeld, clock });
-    this.merging = new MergeLoop({ ...common, settings: merging, memory: deps.memory, isAllowed, onFatal });
+    this.merging = new MergeLoop({ ...common, settings: merging, memory: deps.memory, codec: deps.codec, isAllowed, onFatal });
     this.loops = [
       new BackgroundLoop({
         name: "removal",

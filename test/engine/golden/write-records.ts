@@ -13,7 +13,7 @@ import { emptyTailState, encodeTailState } from "../../../src/engine/records/tai
 import { decodeWalEntries, encodeWalEntry, type WalEntryHead } from "../../../src/engine/wal/entry.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
 import { checksum64 } from "../../../src/lib/checksum.ts";
-import { buildObjects, namedStream, type StreamInput } from "../objects/data-object-fixtures.ts";
+import { buildCompressedObjects, buildObjects, namedStream, type StreamInput } from "../objects/data-object-fixtures.ts";
 import { batchOf, plainRecord } from "../records/record-fixtures.ts";
 
 export const GOLDEN_TIMESTAMP_MS = 1_760_000_000_123;
@@ -186,6 +186,17 @@ export function goldenFiles(): Record<string, Uint8Array> {
   };
 }
 
+/** Another release of zstd may compress differently, so tests only read this file. */
+async function compressedObject(): Promise<Uint8Array> {
+  let count = 0;
+  // The first block stays uncompressed.
+  const compressor = { compress: async (block: Uint8Array) => (count++ === 0 ? block : Bun.zstdCompressSync(block)) };
+  const [object] = await buildCompressedObjects(GOLDEN_STREAMS, { blockBytesTarget: 300, leafBytes: 80, compressor });
+  if (object === undefined) throw new Error("no object");
+  return object.bytes;
+}
+
 if (import.meta.main) {
+  writeFileSync(join(import.meta.dir, "data-object-compressed.bin"), await compressedObject());
   for (const [name, bytes] of Object.entries(goldenFiles())) writeFileSync(join(import.meta.dir, `${name}.bin`), bytes);
 }

@@ -4,7 +4,7 @@ import { PREPARED_OBJECT_TTL_MS } from "../../../src/engine/objects/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { quiet } from "../../support/manual-clock.ts";
-import { namedStream } from "../objects/data-object-fixtures.ts";
+import { NO_GAIN_CODEC, namedStream } from "../objects/data-object-fixtures.ts";
 import { MergeBench, named, SMALL } from "./merge-fixture.ts";
 
 const INTERVAL_MS = 1000;
@@ -496,6 +496,7 @@ describe("dead objects", () => {
 
   test("that only seem dead by a wrong estimate are read once and not rewritten", async () => {
     const bench = new MergeBench({ ...NO_MERGES, blockBytesTarget: 4000 });
+    bench.codec = NO_GAIN_CODEC;
     const [many = 0, few = 0, other = 0] = await bench.createMany(3);
     // All three streams share one block, and the trimmed records of the last two are already gone from the object.
     for (const id of [few, other]) await bench.trim(id, 48);
@@ -518,6 +519,7 @@ describe("dead objects", () => {
   test("are found after an earlier rewrite gained nothing, if a large stream is then deleted", async () => {
     const recheckAfterMs = 100_000;
     const bench = new MergeBench({ ...NO_MERGES, blockBytesTarget: 4000, recheckAfterMs });
+    bench.codec = NO_GAIN_CODEC;
     const [large = 0, ...others] = await bench.createMany(121);
     // Five tiny streams share a block with each larger one, so most streams account for few of the bytes.
     const isTiny = (_: number, at: number) => at % 6 > 0;

@@ -5,6 +5,7 @@ import { MergeLoop } from "../../../src/engine/merging/loop.ts";
 import { Merger, type MergerDeps, type PlanResult } from "../../../src/engine/merging/merger.ts";
 import type { MergePlan } from "../../../src/engine/merging/plan.ts";
 import { MERGE_SETTINGS, type MergeSettings } from "../../../src/engine/merging/settings.ts";
+import { inlineCodec } from "../../../src/engine/objects/block-codec.ts";
 import { BlockCache } from "../../../src/engine/read/block-cache.ts";
 import { ObjectReader } from "../../../src/engine/read/object-reader.ts";
 import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
@@ -41,6 +42,7 @@ export class MergeBench {
   readonly aborted = new AbortController();
   readonly fatal: unknown[] = [];
   isAllowed = true;
+  codec = inlineCodec;
   #nextStreamId = this.metadata.register(SELF);
   #committed = 0;
 
@@ -63,6 +65,7 @@ export class MergeBench {
       metadata,
       store,
       settings,
+      codec: this.codec,
       isAllowed: () => this.isAllowed,
     };
   }

@@ -1,6 +1,10 @@
 /** Builds data objects for tests, and a store in which tests can corrupt them and count reads. */
 
-import { DataObjectWriter, type DataObjectWriterOptions, type SealedDataObject } from "../../../src/engine/objects/writer.ts";
+import { type BlockCodec, inlineCodec } from "../../../src/engine/objects/block-codec.ts";
+import { DataObjectHead } from "../../../src/engine/objects/footer.ts";
+import { decodeFooter, IndexEntries, type IndexEntry } from "../../../src/engine/objects/format.ts";
+import type { SealedDataObject } from "../../../src/engine/objects/object-builder.ts";
+import { DataObjectWriter, type DataObjectWriterOptions } from "../../../src/engine/objects/writer.ts";
 import { BlockCache } from "../../../src/engine/read/block-cache.ts";
 import { ObjectReader, type ReadableObject } from "../../../src/engine/read/object-reader.ts";
 import type { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
@@ -42,24 +46,54 @@ export function buildObjects(
 ): SealedDataObject[] {
   const writer = new DataObjectWriter({ clusterId: CLUSTER_ID, level: 0, bytesExpected: 1000, ...options });
   const objects: SealedDataObject[] = [];
-  const takeAll = () => {
-    for (let draft = writer.takeFinished(); draft !== null; draft = writer.takeFinished()) {
-      const { bytes, summary } = draft.seal(firstObjectId + objects.length);
-      objects.push({ bytes: bytes.slice(), summary });
-    }
-  };
+  for (const _ of write(writer, streams)) takeAll(writer, objects, firstObjectId);
+  return objects;
+}
+
+export async function buildCompressedObjects(
+  streams: readonly StreamInput[],
+  options: Partial<DataObjectWriterOptions> = {},
+): Promise<SealedDataObject[]> {
+  const writer = new DataObjectWriter({ clusterId: CLUSTER_ID, level: 0, bytesExpected: 1000, compressor: inlineCodec, ...options });
+  const objects: SealedDataObject[] = [];
+  for (const _ of write(writer, streams)) {
+    await writer.compress();
+    takeAll(writer, objects, 1);
+  }
+  return objects;
+}
+
+/** Yields whenever the writer has to be drained. */
+function* write(writer: DataObjectWriter, streams: readonly StreamInput[]): Generator<void> {
   for (const { streamId, tail, batches, fromOffset = 0 } of streams) {
     writer.startStream(streamId, tail, { start: fromOffset, end: OFFSET_MAX });
     for (const batch of batches) {
       writer.add(batch);
-      takeAll();
+      if (writer.needsDrain) yield;
     }
     writer.finishStream();
-    takeAll();
+    if (writer.needsDrain) yield;
   }
   writer.finish();
-  takeAll();
-  return objects;
+  yield;
+}
+
+function takeAll(writer: DataObjectWriter, objects: SealedDataObject[], firstObjectId: number): void {
+  for (let draft = writer.takeFinished(); draft !== null; draft = writer.takeFinished()) {
+    const { bytes, summary } = draft.seal(firstObjectId + objects.length);
+    objects.push({ bytes: bytes.slice(), summary });
+  }
+}
+
+/** Makes all records incompressible, for tests that depend on the sizes of objects. */
+export const NO_GAIN_CODEC: BlockCodec = { ...inlineCodec, compress: async (block) => block };
+
+/** Returns the index entries of an object's record blocks. */
+export function blocksOf(bytes: Uint8Array): IndexEntry[] {
+  const { filterPosition, version } = decodeFooter(bytes, "object").footer;
+  const all = (entries: IndexEntries) => Array.from({ length: entries.count }, (_, at) => entries.at(at));
+  const leaves = all(new DataObjectHead(bytes.subarray(filterPosition), "object").recordLeaves);
+  return leaves.flatMap(({ position, length }) => all(IndexEntries.ofLeaf(bytes.subarray(position, position + length), version)));
 }
 
 /** A store that supports only reads and records the ranges read. */
@@ -102,5 +136,5 @@ export function readersOf(
   largeReadsBytesMax?: number,
 ): { readonly readers: ObjectReader; readonly cache: BlockCache } {
   const cache = new BlockCache(cacheBytes);
-  return { readers: new ObjectReader(store, cache, CLUSTER_ID, clock, largeReadsBytesMax), cache };
+  return { readers: new ObjectReader(store, cache, CLUSTER_ID, clock, { largeReadsBytesMax }), cache };
 }

@@ -1,5 +1,4 @@
 import { describe, expect, test } from "bun:test";
-import { decodeFooter, IndexEntries } from "../../../src/engine/objects/format.ts";
 import type { DataObjectWriterOptions } from "../../../src/engine/objects/writer.ts";
 import { DataObjectWriter } from "../../../src/engine/objects/writer.ts";
 import type { ReadableObject } from "../../../src/engine/read/object-reader.ts";
@@ -7,7 +6,16 @@ import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
 import type { RecordPosition } from "../../../src/metadata/commands/command.ts";
 import { batchOf, plainRecord, RandomRecords, readable } from "../records/record-fixtures.ts";
-import { bodyName, buildObjects, CLUSTER_ID, namedStream, ReadOnlyStore, readersOf, type StreamInput } from "./data-object-fixtures.ts";
+import {
+  blocksOf,
+  bodyName,
+  buildObjects,
+  CLUSTER_ID,
+  namedStream,
+  ReadOnlyStore,
+  readersOf,
+  type StreamInput,
+} from "./data-object-fixtures.ts";
 
 /** Small blocks, leaves and objects, so that a few records cross every boundary. */
 const SMALL: Partial<DataObjectWriterOptions> = { objectBytesTarget: 6000, blockBytesTarget: 300, leafBytes: 128 };
@@ -116,16 +124,9 @@ describe("data objects", () => {
     for (let bodyBytes = 80; bodyBytes <= 310; bodyBytes++) {
       const streams = [namedStream(1, 0, 1), namedStream(2, 0, 5, bodyBytes), namedStream(3, 0, 40), namedStream(4, 0, 1, bodyBytes)];
       for (const { bytes } of buildObjects(streams, SMALL)) {
-        const { footer } = decodeFooter(bytes, "object");
-        const top = new IndexEntries(bytes.subarray(footer.filterPosition + footer.filterLength), 0, footer.recordLeafCount);
-        for (let leafAt = 0; leafAt < top.count; leafAt++) {
-          const { position, length } = top.at(leafAt);
-          const leaf = IndexEntries.ofLeaf(bytes.subarray(position, position + length));
-          for (let at = 0; at < leaf.count; at++) {
-            const block = leaf.at(at);
-            expect(block.length > 300 && block.length < bodyBytes + 29).toBe(false);
-            if (block.length > 300) expect(block.length).toBeLessThan(bodyBytes + 60);
-          }
+        for (const block of blocksOf(bytes)) {
+          expect(block.length > 300 && block.length < bodyBytes + 29).toBe(false);
+          if (block.length > 300) expect(block.length).toBeLessThan(bodyBytes + 60);
         }
       }
     }

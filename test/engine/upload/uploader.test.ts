@@ -22,7 +22,7 @@ import { SeededRandom } from "../../support/seeded-random.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { bodiesOf } from "../../support/test-node.ts";
 import { CachedWal } from "../log-cache/cached-wal.ts";
-import { bodyName } from "../objects/data-object-fixtures.ts";
+import { bodyName, NO_GAIN_CODEC } from "../objects/data-object-fixtures.ts";
 
 const SELF = { nodeId: 1, nodeEpoch: 1 };
 
@@ -78,6 +78,7 @@ class Harness {
     log: silentLog,
     metadata: this.metadata,
     store: this.store,
+    codec: NO_GAIN_CODEC,
   });
   readonly proposed: Command[] = [];
   #nextStreamId = this.metadata.register(SELF);

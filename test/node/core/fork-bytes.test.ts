@@ -3,6 +3,7 @@ import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
+import { NO_GAIN_CODEC } from "../../engine/objects/data-object-fixtures.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
 import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
@@ -19,7 +20,7 @@ async function startNode() {
   const clock = new ManualClock();
   const store = new MemoryObjectStore(clock);
   const sql = new MemorySqlStore(new MemoryDatabase(clock));
-  const deps = { clock, random: new SeededRandom(1), log: silentLog, sql, store, wal: new ObjectWal(store, "c") };
+  const deps = { clock, random: new SeededRandom(1), log: silentLog, sql, store, wal: new ObjectWal(store, "c"), codec: NO_GAIN_CODEC };
   const core = await settled(NodeCore.open({ ...deps, settings: coreSettings(), incarnationLock: EXCLUSIVE_INCARNATION_LOCK }));
   await settled(core.start(NO_ADDRESSES));
   const bytesStored = async () => {

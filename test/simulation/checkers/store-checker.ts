@@ -5,9 +5,11 @@
 
 import { decodeMarker, parseMarkerKey, type StoreMarker } from "../../../src/engine/gc/markers.ts";
 import { LATE_WRITE_MS } from "../../../src/engine/gc/plan.ts";
+import { COMPRESSION_VERSION, decodeFooter } from "../../../src/engine/objects/format.ts";
 import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
+import { supports } from "../../../src/metadata/commands/features.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import type { MetadataState } from "../../../src/metadata/tables/state.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";
@@ -52,6 +54,8 @@ export class StoreChecker {
   readonly #commits = new Map<string, CommitMark[]>();
   readonly #ends = new Map<string, { readonly index: number; readonly trueMs: number }>();
   readonly #gone = new Set<number>();
+  /** The ids of the data objects with the version that allows compression. */
+  readonly #newObjects = new Set<number>();
   #highest: StoreMarker | null = null;
   /** Objects from commands that a restore lost. They remain in the store as orphans. */
   readonly #lost = new Set<number>();
@@ -133,6 +137,10 @@ export class StoreChecker {
     this.#ends.set(formatRegistration(victim), { index, trueMs: this.world.nowMs });
   }
 
+  noteMerge(inputs: readonly number[]): void {
+    if (new Set(inputs.map((objectId) => this.#newObjects.has(objectId))).size > 1) this.world.trace.count("merge of old and new objects");
+  }
+
   noteRemoved(objectIds: readonly number[]): void {
     for (const objectId of objectIds) this.#gone.add(objectId);
   }
@@ -184,6 +192,7 @@ export class StoreChecker {
 
   #checkCreate(key: string, bytes: Uint8Array): void {
     if (key.startsWith(`${this.clusterId}/payloads/`)) this.payloads?.noteCreate(key);
+    if (key.startsWith(`${this.clusterId}/data/`)) this.#checkVersion(key, bytes);
     const index = parseMarkerKey(this.clusterId, key);
     if (index === null) return;
     const marker = decodeMarker(bytes, this.clusterId, index);
@@ -192,6 +201,15 @@ export class StoreChecker {
     this.world.check(identity === marker.clusterIdentity, () => `${key} belongs to another database`);
     if (this.#highest === null || index > this.#highest.index) this.#highest = marker;
     this.world.trace.count("store marker");
+  }
+
+  #checkVersion(key: string, bytes: Uint8Array): void {
+    const { version, objectId } = decodeFooter(bytes, key).footer;
+    if (version < COMPRESSION_VERSION) return;
+    this.#newObjects.add(objectId);
+    // A write may arrive after a restore has lost the commands that allowed it.
+    const isAllowed = supports(this.state, "compression") || this.#lost.has(objectId);
+    this.world.check(isAllowed, () => `${key} has version ${version}, but older nodes can still register`);
   }
 
   #checkDelete(key: string, bytes: Uint8Array): void {

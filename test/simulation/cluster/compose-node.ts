@@ -11,6 +11,7 @@ import { EXCLUSIVE_INCARNATION_LOCK, NO_INCARNATION_LOCK } from "../../../src/no
 import { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { NodeCoreSettings, NodeDeps } from "../../../src/node/core/options.ts";
 import { ServiceLink } from "../backends/service-link.ts";
+import { simCodec } from "../backends/sim-codec.ts";
 import { SimFileStore } from "../backends/sim-file-store.ts";
 import { SimLocalDirectory } from "../backends/sim-local-directory.ts";
 import { SimObjectStore } from "../backends/sim-object-store.ts";
@@ -68,6 +69,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       peers,
       webhooks,
       secret,
+      codec: simCodec(clock, world.prng.branch(`codec of ${process.name}`), world.trace),
       settings: settingsOf(options, nodeId),
       incarnationLock,
     };

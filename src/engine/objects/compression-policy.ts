@@ -1,0 +1,17 @@
+/** Decides whether an upload or a merge compresses its blocks. */
+import { KIB } from "../../lib/limits.ts";
+import type { CompressionGate } from "../../metadata/log/compression-gate.ts";
+import { type BlockCodec, type BlockCompressor, inlineCodec } from "./block-codec.ts";
+
+/** Opening the gate keeps older nodes out for good, which is not worth it for less than this. */
+const GATE_OPENING_BYTES_MIN = 16 * KIB;
+
+/** Returns the compressor for about `bytes` of records, or null while older nodes may have to read them. May wait for the database. */
+export async function compressorFor(
+  gate: CompressionGate,
+  bytes: number,
+  codec: BlockCodec = inlineCodec,
+): Promise<BlockCompressor | null> {
+  if (bytes >= GATE_OPENING_BYTES_MIN) await gate.open();
+  return gate.isOpen ? codec : null;
+}
