@@ -177,6 +177,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [112, 113],
     [9],
     [29],
+    [10],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;
