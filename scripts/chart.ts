@@ -22,3 +22,25 @@ export async function writeChart(name: string, title: string, height: number, el
   await Bun.write(file, `<svg ${attributes}>\n${all.join("\n")}\n</svg>\n`);
   console.log(file);
 }
+
+export interface Bar {
+  readonly label: string;
+  readonly colour: string;
+  /** Undefined if it was not measured. */
+  readonly value: number | undefined;
+}
+
+export function writeBarChart(name: string, title: string, bars: readonly Bar[]): Promise<void> {
+  const [margin, rowHeight, barHeight, left, valueWidth] = [20, 24, 16, 230, 64];
+  const highest = Math.max(...bars.map(({ value }) => value ?? 0));
+  const rows = bars.flatMap(({ label, colour, value }, at) => {
+    const y = margin + (at + 1) * rowHeight;
+    const length = Math.round(((WIDTH - left - valueWidth) * (value ?? 0)) / highest);
+    return [
+      text(left - 8, y + 12, label, "end"),
+      `<rect x="${left}" y="${y}" width="${length}" height="${barHeight}" fill="${colour}"/>`,
+      text(left + length + 6, y + 12, value?.toLocaleString("en-US", { maximumSignificantDigits: 3 }) ?? "not measured", "start"),
+    ];
+  });
+  return writeChart(name, title, margin + (bars.length + 1.5) * rowHeight, [heading(margin, margin + 12, title), ...rows]);
+}

@@ -152,7 +152,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     // An upload must finish before the backlog is full, or appends have to wait for it.
     uploadBytes: Math.min(uploadBytes, Math.max(1, Math.floor((wal.parameters.backlogBytesMax * 2) / 5))),
     uploadIntervalMs: uploadInterval === 0 ? null : uploadInterval,
-    walWritesPerSecond: values.number("--wal-writes-per-sec", 0, WAL_WRITES_PER_SECOND_MAX) ?? undefined,
+    walWritesPerSecond: values.number("--wal-writes-per-sec", 0, WAL_WRITES_PER_SECOND_MAX) ?? 0,
     scrubIntervalSeconds: values.number("--scrub-interval-sec", 0, SCRUB_INTERVAL_SECONDS_MAX) ?? SCRUB_INTERVAL_SECONDS_DEFAULT,
     shutdownDrainSeconds: values.number("--shutdown-drain-sec", 0, SECONDS_MAX) ?? 0,
     stopTimeoutSeconds: values.number("--stop-timeout-sec", 0, SECONDS_MAX) ?? STOP_TIMEOUT_SECONDS_DEFAULT,

@@ -162,8 +162,8 @@ export interface Settings {
   readonly uploadBytes: number;
   /** An upload starts when the oldest pending entry reaches this age. Null disables this trigger. @default 60000 */
   readonly uploadIntervalMs: number | null;
-  /** The budget of WAL writes. Appends wait for it, so a lower one trades latency for requests. @default no budget */
-  readonly walWritesPerSecond?: number | undefined;
+  /** The budget of WAL writes. Appends wait for it, so a lower one trades latency for requests. @default 0, no budget */
+  readonly walWritesPerSecond?: number;
 
   /**
    * Interval between scheduled scrubs, in which the lease holder compares the store with the metadata; 0 disables them. Each scrub

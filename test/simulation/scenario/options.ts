@@ -85,6 +85,7 @@ export interface SimulationOptions {
   readonly segmentBytes: number;
   readonly backlogBytesMax: number;
   readonly lingerMs: number;
+  readonly walWritesPerSecond?: number;
   readonly logCacheBytes: number;
   readonly blockCacheBytes: number;
   readonly sessionsMax: number;
@@ -159,7 +160,9 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     sessionsMax: prng.pick([1, 3, 1000]),
   };
   // The stand-in peer leaves before a late settling would begin.
-  return { ...drawn, settling: drawn.hasLaggingPeer && drawn.settling === "late" ? "early" : drawn.settling, ...fixed };
+  // About one run in ten has a budget of 15 to 20 writes a second in place of its linger.
+  const budget = drawn.lingerMs >= 15 ? { lingerMs: 0, walWritesPerSecond: drawn.lingerMs } : {};
+  return { ...drawn, ...budget, settling: drawn.hasLaggingPeer && drawn.settling === "late" ? "early" : drawn.settling, ...fixed };
 }
 
 /**
