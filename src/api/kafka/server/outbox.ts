@@ -1,13 +1,17 @@
 /** The responses of a connection that its socket has not accepted yet. */
-import { concatBytes } from "../../../lib/bytes.ts";
 import { KIB } from "../../../lib/limits.ts";
 import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
 import type { ClientSocket } from "./socket.ts";
 
 /** Neighbouring chunks are joined up to this size, because copying them costs less than separate writes. */
-const JOINED_BYTES_MAX = 32 * KIB;
+const JOINED_BYTES_MAX = 256 * KIB;
+/** A chunk of this size is written on its own. */
+const SEPARATE_BYTES_MIN = 64 * KIB;
 /** No request starts while more than this is unsent, so a client that does not read holds about one response. */
 const UNSENT_BYTES_MAX = 64 * KIB;
+
+/** Shared by all connections, because a socket keeps nothing that it is given. New memory for each write would cost more than the copy. */
+const joined = new Uint8Array(JOINED_BYTES_MAX);
 
 export class Outbox {
   #chunks: Uint8Array[] = [];
@@ -51,14 +55,16 @@ export class Outbox {
     let sentBytes = 0;
     for (let at = 0; at < chunks.length; ) {
       const end = endOfRun(chunks, at);
-      const joined = (end === at + 1 ? chunks[at] : undefined) ?? concatBytes(chunks.slice(at, end));
-      const written = Math.max(0, this.socket.write(joined));
+      const run = (end === at + 1 ? chunks[at] : undefined) ?? join(chunks.slice(at, end));
+      const written = Math.max(0, this.socket.write(run));
       sentBytes += written;
-      at = end;
       // A failed write may close the socket, which clears this outbox.
       if (chunks !== this.#chunks) return sentBytes;
-      if (written === joined.length) continue;
-      this.#chunks = [joined.subarray(written), ...chunks.slice(at)];
+      if (written === run.length) {
+        at = end;
+        continue;
+      }
+      this.#chunks = after(chunks.slice(at), written);
       this.#bytes -= sentBytes;
       this.#isBlocked = true;
       return sentBytes;
@@ -77,9 +83,30 @@ export class Outbox {
 }
 
 function endOfRun(chunks: readonly Uint8Array[], from: number): number {
-  let bytes = chunks[from]?.length ?? 0;
-  for (let end = from + 1; ; end++) {
-    bytes += chunks[end]?.length ?? Number.POSITIVE_INFINITY;
-    if (bytes > JOINED_BYTES_MAX) return end;
+  let bytes = 0;
+  for (let end = from; ; end++) {
+    const length = chunks[end]?.length ?? Number.POSITIVE_INFINITY;
+    bytes += length;
+    if (length >= SEPARATE_BYTES_MIN || bytes > JOINED_BYTES_MAX) return Math.max(end, from + 1);
   }
+}
+
+/** The result is valid until the next call. */
+function join(chunks: readonly Uint8Array[]): Uint8Array {
+  let length = 0;
+  for (const chunk of chunks) {
+    joined.set(chunk, length);
+    length += chunk.length;
+  }
+  return joined.subarray(0, length);
+}
+
+/** Returns what follows the first `bytes` of the chunks. */
+function after(chunks: readonly Uint8Array[], bytes: number): Uint8Array[] {
+  let left = bytes;
+  for (const [at, chunk] of chunks.entries()) {
+    if (left < chunk.length) return [chunk.subarray(left), ...chunks.slice(at + 1)];
+    left -= chunk.length;
+  }
+  return [];
 }

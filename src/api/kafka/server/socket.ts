@@ -4,7 +4,7 @@ import type { CertificatePair } from "../../../io/tls/certificate-pair.ts";
 
 export interface ClientSocket {
   readonly remoteAddress: string;
-  /** Returns how many bytes were accepted, or a negative number if it is closed. If some are left, `onDrain` follows. */
+  /** Returns how many bytes were accepted, or a negative number if it is closed. If some are left, `onDrain` follows. Keeps no reference. */
   write(bytes: Uint8Array): number;
   /** Stops reading, so that the client's writes block. Data that was already read may still arrive. */
   pause(): void;
