@@ -5,7 +5,7 @@ import { unwrapBatch } from "../../src/engine/kafka-batch/wrapping.ts";
 import { decodeFooter, isCompressed } from "../../src/engine/objects/format.ts";
 import type { ReadableObject } from "../../src/engine/read/object-reader.ts";
 import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
-import { decodeTailState, emptyTailState } from "../../src/engine/records/tail-state-format.ts";
+import { decodeTailState } from "../../src/engine/records/tail-state-format.ts";
 import { decodeWalEntries } from "../../src/engine/wal/entry.ts";
 import { ByteReader } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
@@ -21,7 +21,7 @@ import {
   GOLDEN_TIMESTAMP_MS,
   goldenFiles,
 } from "./golden/write-records.ts";
-import { blocksOf, buildObjects, ReadOnlyStore, readersOf } from "./objects/data-object-fixtures.ts";
+import { blocksOf, ReadOnlyStore, readersOf } from "./objects/data-object-fixtures.ts";
 import { readable, stored } from "./records/record-fixtures.ts";
 
 const directory = join(import.meta.dir, "golden");
@@ -98,8 +98,7 @@ test("a golden wrapped batch unwraps to its records, and its object needs versio
     { offset: 300, timestampMs: GOLDEN_TIMESTAMP_MS, eventTimeMs: 7, key: null, headers: [], body: Uint8Array.of(0x61) },
     { offset: 301, timestampMs: GOLDEN_TIMESTAMP_MS, eventTimeMs: 5, key: Uint8Array.of(0x6b), headers: [], body: Uint8Array.of(0x62) },
   ]);
-  const objects = buildObjects([{ streamId: 1, tail: emptyTailState(302), batches }]);
-  expect(objects.map(({ bytes }) => decodeFooter(bytes, "object").footer.version)).toEqual([4]);
+  expect(decodeFooter(golden("data-object-wrapped"), "object").footer.version).toBe(4);
 });
 
 describe("golden data objects", () => {

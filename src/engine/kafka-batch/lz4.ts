@@ -4,6 +4,7 @@
 
 import type { Steps } from "../../lib/async/work-queue.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
+import { KIB } from "../../lib/limits.ts";
 import { decodeLz4Block } from "../../lib/lz4-block.ts";
 import { expandsTooFar, undecodable } from "./batch-errors.ts";
 
@@ -19,6 +20,9 @@ const UNSUPPORTED_FLAGS = 0x03;
 const UNCOMPRESSED_BLOCK_FLAG = 0x80000000;
 /** One more byte of a match's length adds at most this much output. */
 const EXPANSION_MAX = 255;
+
+/** Fits a block of the size that producers use. Each step finishes with it before it yields. */
+const scratch = new Uint8Array(64 * KIB);
 
 /** Yields after each block. */
 export function* decompressLz4(input: Uint8Array, bytesMax: number): Steps<Uint8Array> {
@@ -51,9 +55,13 @@ export function* decompressLz4(input: Uint8Array, bytesMax: number): Steps<Uint8
       out.bytes(block);
     } else {
       const room = Math.min(blockBytesMax, block.length * EXPANSION_MAX);
-      out.reserve(room);
-      const end = decodeLz4Block(block, out.buffer, out.length, out.length + room, flags & INDEPENDENT_BLOCKS_FLAG ? out.length : 0);
+      // Most frames have one block, which needs far less than its room.
+      const usesScratch = out.length === 0 && room <= scratch.length;
+      if (!usesScratch) out.reserve(room);
+      const windowStart = flags & INDEPENDENT_BLOCKS_FLAG ? out.length : 0;
+      const end = decodeLz4Block(block, usesScratch ? scratch : out.buffer, out.length, out.length + room, windowStart);
       if (end === null) throw undecodable("lz4", "a block is malformed");
+      if (usesScratch) out.moveTo(scratch.slice(0, end));
       out.length = end;
     }
     if (out.length > bytesMax) throw expandsTooFar(bytesMax);

@@ -3,6 +3,7 @@ import { assert } from "../../lib/assert.ts";
 import { runInline, type Steps } from "../../lib/async/work-queue.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { KIB } from "../../lib/limits.ts";
 import type { PackedRecords, WrappedBatch } from "../records/packed-records.ts";
 import { encodePackedBatch, encodeWrappedBatch } from "../records/record-batch.ts";
 import { BATCH_HEADER_BYTES, RecordBatchView, TIME_PREFIX_BYTES } from "../records/record-batch-view.ts";
@@ -10,6 +11,9 @@ import { BatchError } from "./batch-errors.ts";
 import { ATTRIBUTES_AT, BASE_TIMESTAMP_AT, COMPRESSION_MASK, LEADER_EPOCH_AT, RECORDS_AT } from "./batch-format.ts";
 import { COMPRESSIONS, type Compression, decompress } from "./compression.ts";
 import { packRecords } from "./record-packing.ts";
+
+/** A batch below this size has too few records for its producer to compress them well, and its headers matter. */
+export const SMALL_BATCH_BYTES = 4 * KIB;
 
 const NO_LEADER_EPOCH = -1;
 

@@ -16,6 +16,7 @@ import { COMPRESSED_BLOCK_BYTES_MAX } from "./limits.ts";
 const COMPRESSED_SHARE_MAX = 7 / 8;
 /** Wrapped batches are otherwise served as they are stored, so decompression would multiply the cost of a fetch. */
 const WRAPPED_SHARE_MAX = 1 / 2;
+const SAMPLE_BYTES = 2048;
 const COMPRESSED_BLOCK_BYTES_MIN = 128;
 /** Once this many blocks of a stream in a row have gained too little, only one in as many is tried. */
 const FUTILE_BLOCKS = 8;
@@ -149,7 +150,9 @@ export class BlockSectionWriter {
     if (this.#precompressedBytes > length / 2) return null;
     const isFutile = this.#futile.streamId === streamId && this.#futile.count >= FUTILE_BLOCKS;
     if (isFutile && this.blockCount % FUTILE_BLOCKS !== 0) return null;
-    const bytesMax = length * (this.#wrappedBytes > length / 2 ? WRAPPED_SHARE_MAX : COMPRESSED_SHARE_MAX);
+    const isWrapped = this.#wrappedBytes > length / 2;
+    if (isWrapped && !seemsCompressible(block)) return null;
+    const bytesMax = length * (isWrapped ? WRAPPED_SHARE_MAX : COMPRESSED_SHARE_MAX);
     const judge = (frame: Uint8Array): Uint8Array | null => {
       const isGain = frame.length <= bytesMax;
       this.#futile = { streamId, count: isGain ? 0 : this.#futile.streamId === streamId ? this.#futile.count + 1 : 1 };
@@ -172,4 +175,10 @@ export class BlockSectionWriter {
   #index(entry: WaitingBlock["entry"]): void {
     this.entries.push({ ...entry, checksum: checksum64(this.out.buffer.subarray(entry.position, entry.position + entry.length)) });
   }
+}
+
+/** Judges a block of wrapped batches by a sample, because the results of real attempts arrive too late to spare the next blocks. */
+function seemsCompressible(block: Uint8Array): boolean {
+  const sample = block.subarray(block.length >> 1).subarray(0, SAMPLE_BYTES);
+  return Bun.zstdCompressSync(sample, { level: 1 }).length <= sample.length * WRAPPED_SHARE_MAX;
 }

@@ -20,7 +20,7 @@
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
 import { OBJECT_BYTES_TARGET, OFFSET_MAX } from "../../lib/limits.ts";
-import { compressionOf } from "../kafka-batch/wrapping.ts";
+import { compressionOf, SMALL_BATCH_BYTES } from "../kafka-batch/wrapping.ts";
 import { mergeRecordBatches } from "../records/record-batch.ts";
 import { BATCH_HEADER_BYTES, type RecordBatchView, RecordCursor, TIME_PREFIX_BYTES } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
@@ -259,7 +259,9 @@ export class DataObjectWriter {
     object.out.bytes(batch.bytes.subarray(batch.start, batch.end));
     object.version = Math.max(object.version, objectVersionOf(batch));
     object.records.noteRecords(batch.count);
-    if (batch.wrapped !== null) object.records.noteWrapped(batch.byteLength, compressionOf(batch) !== "none");
+    // Small batches repeat each other, so their block shrinks even if each of them is compressed.
+    if (batch.wrapped !== null && batch.byteLength >= SMALL_BATCH_BYTES)
+      object.records.noteWrapped(batch.byteLength, compressionOf(batch) !== "none");
     object.extendRange(stream.streamId, batch.baseOffset, batch.endOffset - 1);
   }
 

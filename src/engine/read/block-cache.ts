@@ -11,6 +11,7 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
+import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import { READ_AHEAD_BYTES_MAX } from "./limits.ts";
 
 /** The share of the block cache that read-ahead may take. */
@@ -60,7 +61,11 @@ export class BlockCache {
   missCount = 0;
   evictionCount = 0;
 
-  constructor(readonly bytesMax: number) {}
+  constructor(
+    readonly bytesMax: number,
+    /** Told of evictions. A cached block lives so long that only a full collection frees it. */
+    private readonly memory?: TrafficMeter,
+  ) {}
 
   /** The limit on unread prefetched bytes. 0 if the cache is too small for prefetching. */
   get prefetchBytesMax(): number {
@@ -196,6 +201,7 @@ export class BlockCache {
       this.#entries.delete(key);
       this.#forgetPrefetched(key);
     }
+    this.memory?.noteTraffic(group.bytes);
   }
 
   /** Returns a block's share of the prefetch budget once it is read or evicted, or its fetch fails. */

@@ -40,6 +40,8 @@ const SEARCHES_MAX = 3;
 
 /** A read gives up the event loop after unwrapping this much, which takes about a millisecond. */
 const UNWRAPPED_BYTES_PER_TURN = 256 * KIB;
+/** Unwrapping the smallest batch takes about as long as this many bytes. */
+const UNWRAP_OVERHEAD_BYTES = 4 * KIB;
 
 export interface PageBounds {
   /** First offset wanted; at or above the trim point. */
@@ -176,7 +178,7 @@ export class StreamReader {
     }
     if (page.takeWrapped(stored, end)) return;
     const cached = this.#unwrapped.find(streamId, stored);
-    if (cached === undefined) page.unwrappedBytes += stored.wrapped.decompressedBytes;
+    if (cached === undefined) page.unwrappedBytes += UNWRAP_OVERHEAD_BYTES + stored.wrapped.decompressedBytes;
     for (const batch of cached ?? this.#unwrapped.add(streamId, stored)) {
       if (page.isFull || page.next >= end) return;
       if (batch.endOffset > page.next) page.take(batch, end);

@@ -55,7 +55,7 @@ export function createComponents(
   });
   const countedStore = new CountedStore(store);
   const uploader = new Uploader({ ...common, store: countedStore, codec });
-  const blockCache = new BlockCache(settings.blockCacheBytes);
+  const blockCache = new BlockCache(settings.blockCacheBytes, deps.memory);
   const readers = new ObjectReader(countedStore, blockCache, clusterId, clock, { codec });
   const isCleaner = () => metadata.isLeaseHeld;
   const engine = new Engine({ ...common, wal, readers, uploader, deleteGuard, isCleaner, settings, memory: deps.memory });

@@ -110,7 +110,10 @@ const KAFKA_BATCH = Uint8Array.fromHex("000000000000000000000042ffffffff02d453d5
 function wrappedFiles(): Record<string, Uint8Array> {
   const head = { ...KAFKA_HEAD, changeNumber: 42, nextOffset: 302, maxCreateTimeMs: 7 };
   const entries = written((out) => encodeWalEntry(out, head, new WrappedBatch(2, KAFKA_BATCH, { firstMs: 7, maxMs: 7 }, 3, 17), 6));
-  return { "wal-entries-wrapped": entries };
+  const batches = [...decodeWalEntries(entries, "golden entries")].flatMap(({ batch }) => batch ?? []);
+  const [object] = buildObjects([{ streamId: 1, tail: { ...OPEN_TAIL, nextOffset: 302 }, batches }], { level: 0, clusterId: "cluster0" });
+  if (object === undefined) throw new Error("no object");
+  return { "wal-entries-wrapped": entries, "data-object-wrapped": object.bytes };
 }
 
 function written(write: (out: ByteWriter) => void): Uint8Array {

@@ -1,10 +1,13 @@
 /** Wrapped batches in the log cache and in data objects. */
 import { expect, test } from "bun:test";
+import { isCompressed } from "../../../src/engine/objects/format.ts";
 import { UNWRAP_CACHE_BYTES, UnwrapCache } from "../../../src/engine/read/unwrap-cache.ts";
+import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { searchByTime } from "../../../src/engine/search/time-search.ts";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
 import { buildBatch, storeWrapped, textRecord } from "../../api/kafka/support/batches.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
+import { blocksOf, buildCompressedObjects } from "../objects/data-object-fixtures.ts";
 import { SearchFixture } from "../search/search-fixture.ts";
 
 const random = new SeededRandom(3);
@@ -76,4 +79,16 @@ test("the cache of unwrapped batches evicts the least recently read", () => {
   }
   expect(cache.sizeBytes).toBeLessThanOrEqual(UNWRAP_CACHE_BYTES);
   expect([0, 1, 499].map((streamId) => cache.find(streamId, batch) !== undefined)).toEqual([true, false, true]);
+});
+
+test.each([
+  ["large and compressed", false, SENT],
+  ["large and hard to compress", false, buildBatch([textRecord(random.bytes(9000).toBase64())])],
+  ["large and easy to compress", true, buildBatch([textRecord("abc".repeat(3000))])],
+  ["small and compressed", true, buildBatch([textRecord("abc".repeat(300))], { compression: "gzip" })],
+])("a block of wrapped batches that are %s is compressed: %p", async (_, expected, sent) => {
+  const { count } = storeWrapped(sent);
+  const batches = [0, 1, 2, 3].map((at) => storeWrapped(sent, at * count));
+  const objects = await buildCompressedObjects([{ streamId: 1, tail: emptyTailState(4 * count), batches }]);
+  expect(objects.flatMap(({ bytes }) => blocksOf(bytes).map(isCompressed))).toEqual([expected]);
 });

@@ -20,7 +20,7 @@ import {
   BATCH_LIMITS_DEFAULT,
   decodeProduceBatch,
   isCompressed,
-  isWorthWrapping,
+  mayBeWrapped,
   type ProduceBatch,
   peekProducer,
   peekRecordCount,
@@ -128,7 +128,7 @@ export class Producing {
       const resolved = partitions.resolve(part.topic, part.partition, call.grant, "append");
       const entry = resolved instanceof Promise ? await resolved : resolved;
       // Batches are converted until the gate is open.
-      if (isWorthWrapping(part.bytes)) void this.#compression.open();
+      if (mayBeWrapped(part.bytes)) void this.#compression.open();
       const opening = partitions.enableFormats(entry.name);
       if (opening !== null) await opening;
       return { ...part, entry };

@@ -22,9 +22,10 @@ import {
 } from "../../../engine/kafka-batch/batch-format.ts";
 import { type BackgroundDecompressor, COMPRESSIONS, type Compression, decompress } from "../../../engine/kafka-batch/compression.ts";
 import { packRecords, type RecordsSurvey, surveyRecords } from "../../../engine/kafka-batch/record-packing.ts";
+import { SMALL_BATCH_BYTES } from "../../../engine/kafka-batch/wrapping.ts";
 import { PackedRecords, WrappedBatch } from "../../../engine/records/packed-records.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
-import { KIB, MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/limits.ts";
 import { KafkaError } from "../wire/errors.ts";
 import { crc32c } from "./crc32c.ts";
 import { isPortable } from "./portable-compression.ts";
@@ -42,8 +43,6 @@ export const BATCH_LIMITS_DEFAULT: BatchLimits = { batchBytesMax: MIB + 12, deco
 /** More than fit in an uncompressed batch of the default size. */
 export const PRODUCE_RECORDS_MAX = 150_000;
 
-/** Smaller batches are converted, so that an upload can merge and compress them together. */
-export const WRAPPED_BYTES_MIN = 4 * KIB;
 /** A batch that decompresses to more is converted, because a reader unwraps a whole batch in one step. */
 export const WRAPPED_DECOMPRESSED_BYTES_MAX = 2 * MIB;
 
@@ -109,7 +108,7 @@ function* decode(
   if (count * RECORD_BYTES_MIN > plain.length) throw invalid(`the batch counts ${count} records, but they have only ${plain.length} bytes`);
   if (count > PRODUCE_RECORDS_MAX) throw tooLarge(`${count} records`, PRODUCE_RECORDS_MAX);
   const baseTimestampMs = Number(header.getBigInt64(BASE_TIMESTAMP_AT));
-  if (mayWrap && isWorthWrapping(batch) && decompressedBytes <= WRAPPED_DECOMPRESSED_BYTES_MAX && isPortable(compression, sent, plain)) {
+  if (mayWrap && isWorthWrapping(batch.length, decompressedBytes) && isPortable(compression, sent, plain)) {
     const survey = yield* surveyRecords(plain, count, baseTimestampMs);
     if (survey !== null) {
       const wrapped = new WrappedBatch(count, corrected(batch, header, survey), survey.createTimes, survey.sizeBytes, decompressedBytes);
@@ -121,9 +120,14 @@ function* decode(
   return { records, storage, producer, compression, decompressedBytes };
 }
 
-/** Judges by the size of a batch that is not checked yet. */
-export function isWorthWrapping(batch: Uint8Array | null): boolean {
-  return batch !== null && batch.length >= WRAPPED_BYTES_MIN;
+/** Converting lets an upload merge a small batch with its neighbours, which pays unless consumers would then get more bytes. */
+function isWorthWrapping(sentBytes: number, decompressedBytes: number): boolean {
+  return (sentBytes >= SMALL_BATCH_BYTES || decompressedBytes > sentBytes) && decompressedBytes <= WRAPPED_DECOMPRESSED_BYTES_MAX;
+}
+
+/** False if a batch that is not checked yet will be converted in any case. */
+export function mayBeWrapped(batch: Uint8Array | null): boolean {
+  return isCompressed(batch) || (batch?.length ?? 0) >= SMALL_BATCH_BYTES;
 }
 
 /** Consumers trust the timestamp type and the highest timestamp. Returns a corrected copy if the producer got one wrong. */

@@ -50,9 +50,11 @@ function xerial(block: Uint8Array, version = 1): Uint8Array {
   return concatBytes([header, block]);
 }
 
-test("a batch is converted if it is small or expands a lot", () => {
+test("a batch is converted if it is small and compression gains nothing, or if it expands a lot", () => {
   expect(isWrapped(BATCH)).toBe(true);
   expect(isWrapped(buildBatch([SMALL]))).toBe(false);
+  expect(isWrapped(buildBatch([SMALL], { compression: "gzip" }))).toBe(false);
+  expect(isWrapped(buildBatch(Array(20).fill(SMALL), { compression: "gzip" }))).toBe(true);
   expect(isWrapped(buildBatch([LARGE, textRecord("a".repeat(WRAPPED_DECOMPRESSED_BYTES_MAX))], { compression: "zstd" }))).toBe(false);
 });
 

@@ -67,13 +67,13 @@ describe("requests", () => {
 });
 
 describe("responses", () => {
-  test("large record chunks are passed on, and small ones are joined with the bytes around them", () => {
+  test("record chunks are passed on without a copy", () => {
     const head = { api: "Fetch", version: 12, correlationId: 1 } as const;
     const records = [Uint8Array.of(1), new Uint8Array(100_000).fill(2), Uint8Array.of(3)];
     const partitions = [{ partitionIndex: 0, highWatermark: 2 ** 40, abortedTransactions: null, records }];
     const chunks = encodeResponse(head, { responses: [{ topic: "t", partitions }] });
-    expect(chunks).toHaveLength(3);
-    expect(chunks[1]).toBe(records[1]);
+    expect(chunks).toHaveLength(5);
+    expect(chunks[2]).toBe(records[1]);
     expect(Buffer.concat(chunks).readInt32BE(0)).toBe(frameOf(chunks).length);
     expect(decodeResponse(head, frameOf(chunks)).responses[0]?.partitions[0]?.records).toEqual(concatBytes(records));
   });

@@ -81,9 +81,12 @@ export class KafkaProducer extends ClientActor {
       checker.noteSent(label, timeMs);
       return timeMs;
     });
-    // Random padding keeps a compressed batch large enough to be wrapped.
+    // A batch is wrapped if it is large, or if its codec shrinks it.
     const paddingBytes = prng.chance(0.25) ? Math.ceil(prng.between(4200, 6000) / labels.length) : prng.below(150);
-    const records = labels.map((label) => textRecord(`${label} ${prng.bytes(paddingBytes).toBase64()}`, prng.chance(0.3) ? "key" : null));
+    const blanks = " ".repeat(prng.below(200));
+    const records = labels.map((label) =>
+      textRecord(`${label} ${prng.bytes(paddingBytes).toBase64()}${blanks}`, prng.chance(0.3) ? "key" : null),
+    );
     return {
       labels,
       records: buildBatch(records, { producer, timestampsMs, compression: prng.pick(COMPRESSIONS) }),
