@@ -1,8 +1,8 @@
 /**
  * Measures what a node costs and how fast it is on a bucket with cloud latency, under Kafka's own tools with their default settings.
  *
- *   bun bench/bucket/run.ts [--only steady,budget,flood,http] [--baseline CHECKOUT] [--codec lz4] [--rates 1000,10000,50000]
- *                           [--seconds 20] [--gib 4] [--rounds 1] [--json FILE] [--source]
+ *   bun bench/bucket/run.ts [--only steady,budget,flood,merging,http] [--baseline CHECKOUT] [--codec lz4] [--rates 1000,10000,50000]
+ *                           [--seconds 20] [--gib 4] [--partitions 12,100] [--rounds 1] [--json FILE] [--source]
  *
  * `--gib` is the size of the flood's records before compression. The bucket is in memory, and may need several times that.
  * `--baseline` runs another checkout in turns with this one. Needs Java 17 and Maven.
@@ -17,7 +17,7 @@ import { type OurServerOptions, ourServer } from "../lib/subjects.ts";
 import { BucketNode, PARTITIONS } from "./bucket-node.ts";
 import { GET_MS, MIB_PER_SECOND, PUT_MS } from "./cloud-bucket.ts";
 import { clickEvents } from "./events.ts";
-import { appendOverHttp, type Figures, flood, steady } from "./workloads.ts";
+import { appendOverHttp, type Figures, flood, merging, steady } from "./workloads.ts";
 
 /** Enough that a batch rarely holds the same event twice. */
 const EVENT_COUNT = 200_000;
@@ -27,7 +27,7 @@ const WRITES_PER_SECOND = 4;
 interface Case {
   readonly workload: string;
   readonly title: string;
-  /** A case with flags is not run on the baseline, which may lack them. */
+  /** A case with flags is not run on the baseline, which may lack them, or the case's metrics. */
   readonly flags?: readonly string[];
   run(node: BucketNode): Promise<Figures>;
 }
@@ -37,12 +37,13 @@ export type BucketResults = Record<string, Partial<Record<OurServerOptions["id"]
 
 const { values } = parseArgs({
   options: {
-    only: { type: "string", default: "steady,budget,flood,http" },
+    only: { type: "string", default: "steady,budget,flood,merging,http" },
     baseline: { type: "string" },
     codec: { type: "string", default: "lz4" },
     rates: { type: "string", default: "1000,10000,50000" },
     seconds: { type: "string", default: "20" },
     gib: { type: "string", default: "4" },
+    partitions: { type: "string", default: "12,100" },
     rounds: { type: "string", default: "1" },
     json: { type: "string" },
     source: { type: "boolean", default: false },
@@ -52,6 +53,7 @@ const { values } = parseArgs({
 const directory = makeTempDirectory();
 const events = clickEvents(EVENT_COUNT);
 const eventBytes = sum(events.map(({ length }) => length)) / events.length;
+const floodRecords = Math.round((Number(values.gib) * 2 ** 30) / eventBytes);
 const producer = { eventsFile: join(directory, "events.jsonl"), codec: values.codec };
 const servers: OurServerOptions[] = [{ id: "pico", checkout: join(import.meta.dir, "../.."), fromSource: values.source, flags: [] }];
 if (values.baseline !== undefined) servers.push({ id: "baseline", checkout: values.baseline, fromSource: values.source, flags: [] });
@@ -65,11 +67,13 @@ const cases: Case[] = [
       { workload: "budget", title: `${rate} records/s, ${flags.join(" ")}`, flags, run },
     ];
   }),
-  {
-    workload: "flood",
-    title: `${values.gib} GiB at full speed`,
-    run: (node) => flood(node, producer, Math.round((Number(values.gib) * 2 ** 30) / eventBytes)),
-  },
+  { workload: "flood", title: `${values.gib} GiB at full speed`, run: (node) => flood(node, producer, floodRecords) },
+  ...values.partitions.split(",").map((partitions) => ({
+    workload: "merging",
+    title: `merging ${values.gib} GiB in ${partitions} partitions`,
+    flags: [],
+    run: (node: BucketNode) => merging(node, producer, floodRecords, Number(partitions)),
+  })),
   { workload: "http", title: "JSON over HTTP", run: (node) => appendOverHttp(node, events, HTTP_RECORDS) },
 ];
 

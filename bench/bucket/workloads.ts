@@ -1,4 +1,5 @@
 /** The loads of the bucket benchmark. Each returns its figures by name. */
+import { createTopic } from "../kafka/brokers.ts";
 import { consume, type JsonLoad, produceJson } from "../kafka/tools.ts";
 import { median, percentile } from "../lib/statistics.ts";
 import { type BucketNode, TOPIC } from "./bucket-node.ts";
@@ -17,10 +18,13 @@ const WARM_UP_SECONDS = 8;
 const EVENTS_PER_REQUEST = 100;
 const HTTP_CONNECTIONS = 12;
 const PROBE_PAUSE_MS = 10;
+const PROBE_PERIOD_MS = 500;
 const JSON_TYPE = { "content-type": "application/json" };
 
 const RECEIVED = "pico_kafka_received_bytes_total";
 const STORED = "pico_object_bytes";
+const MERGED = "pico_compaction_read_bytes_total";
+const MERGING_SECONDS = "pico_compaction_seconds_total";
 
 /** A producer at a fixed rate. Requests are counted over the last `seconds` of its run, less one second at each end. */
 export async function steady(node: BucketNode, producer: Producer, rate: number, seconds: number): Promise<Figures> {
@@ -83,6 +87,33 @@ export async function flood(node: BucketNode, producer: Producer, records: numbe
   };
 }
 
+/**
+ * A producer at full speed on a topic whose partitions may be too many to get dedicated objects at the upload. Compares the rate of merging
+ * with the producer's, and a lone writer's latency during a merge with its latency otherwise, under the same load.
+ */
+export async function merging(node: BucketNode, producer: Producer, records: number, partitions: number): Promise<Figures> {
+  const topic = "wide";
+  await createTopic({ id: "pico", port: node.kafkaPort }, topic, partitions);
+  const before = await node.bucket.counts();
+  const producing = produceJson(node.kafkaPort, { ...producer, topic, rate: -1, records: records - 1, warmUpRecords: 1 });
+  const [probes, sent] = await Promise.all([probeDuringMerges(node, producing), producing]);
+  await node.awaitMerging();
+  const [metrics, after] = [await node.metrics(), await node.bucket.counts()];
+  const sentBytes = metrics.value(RECEIVED);
+  const sentRate = (sentBytes / records) * sent.recordsPerSec;
+  const mergingSeconds = metrics.value(MERGING_SECONDS);
+  return {
+    "sent MiB/s": sentRate / MIB,
+    "merged MiB/s": mergingSeconds === 0 ? 0 : metrics.value(MERGED) / mergingSeconds / MIB,
+    "seconds of merging per second of load": mergingSeconds / (sentBytes / sentRate),
+    "bytes written per byte sent": (after.writtenBytes - before.writtenBytes) / sentBytes,
+    "PUTs per GiB sent, without the WAL": (after.puts - after.walPuts - before.puts + before.walPuts) / (sentBytes / 2 ** 30),
+    "live objects per GiB sent": metrics.value('pico_objects{state="live"}') / (sentBytes / 2 ** 30),
+    ...probes,
+    "peak MiB": node.peakBytes / MIB,
+  };
+}
+
 /** Connections that each append JSON arrays to a stream of their own. */
 export async function appendOverHttp(node: BucketNode, events: readonly string[], records: number): Promise<Figures> {
   let [sentRecords, sentBytes] = [0, 0];
@@ -107,6 +138,23 @@ export async function appendOverHttp(node: BucketNode, events: readonly string[]
     "WAL PUTs/s": walPuts / seconds,
     "bytes stored per byte sent": (await node.metrics()).value(STORED) / sentBytes,
     "peak MiB": node.peakBytes / MIB,
+  };
+}
+
+/** Probes in short periods until `work` has ended. A period counts as merging if the node read inputs in it. */
+async function probeDuringMerges(node: BucketNode, work: Promise<unknown>): Promise<Figures> {
+  const [usualMs, mergingMs]: [number[], number[]] = [[], []];
+  let before = await node.metrics();
+  while (Bun.peek.status(work) === "pending") {
+    const latenciesMs = await probeAppends(node, Bun.sleep(PROBE_PERIOD_MS));
+    const after = await node.metrics();
+    // The producer's JVM takes a while to start.
+    if (before.value(RECEIVED) > MIB) (after.value(MERGED) > before.value(MERGED) ? mergingMs : usualMs).push(...latenciesMs);
+    before = after;
+  }
+  return {
+    "append p99 ms, beside the producer": percentile(usualMs, 0.99),
+    ...(mergingMs.length === 0 ? {} : { "append p99 ms, beside the producer and a merge": percentile(mergingMs, 0.99) }),
   };
 }
 

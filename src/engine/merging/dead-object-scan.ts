@@ -10,18 +10,20 @@
  * against each live object whose range covers the stream, or for a trim its trimmed part. An object that is committed soon after any death starts with a count
  * of one.
  *
+ * Dedicated objects are judged by their summaries first (`dedicated-objects.ts`), and few of them are ever read.
+ *
  * So an idle node sends no requests to the store. A check reads an object's index and, if streams share blocks or are
  * trimmed, its tail states.
  *
  * Invariant: nothing is concluded from an error. An object is wholly dead only if the id of every stream in it was read from
- * the object and none of them is in the view.
+ * the object and none of them is in the view, or if it is a dedicated object and its summary proves it.
  *
  * Known limit: the lease holder scans all objects each time it starts.
  */
 
 import type { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
-import type { Command, Outcome } from "../../metadata/commands/command.ts";
+import { type Command, DEDICATED_LEVEL, type ObjectSummary, type Outcome } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { PREPARED_OBJECT_TTL_MS } from "../objects/limits.ts";
@@ -30,6 +32,7 @@ import { retainedRangeOf } from "../objects/retained-range.ts";
 import type { ScanDeps } from "../objects/scan-source.ts";
 import type { OffsetRange } from "../objects/writer.ts";
 import { type DeadBytes, estimateDeadBytes } from "./dead-bytes.ts";
+import { isWhollyRetained, reviewDedicated } from "./dedicated-objects.ts";
 
 export interface DeadObjectScanOptions {
   readonly clock: Pick<Clock, "monotonicMs">;
@@ -67,6 +70,8 @@ export class DeadObjectScan {
   readonly #deaths = new Map<number, DeathCount>();
   /** For live objects whose rewrite gained nothing: the bytes that were wrongly estimated dead. Later estimates discount them. */
   readonly #overestimates = new Map<number, number>();
+  /** Streams whose dedicated objects may hold dead records. */
+  readonly #unreviewed = new Set<number>();
   /** The monotonic time of the last death of any stream. A reset counts as one, because earlier deaths are unknown. */
   #lastDeathMs = 0;
 
@@ -79,9 +84,9 @@ export class DeadObjectScan {
     this.#deaths.clear();
     this.#overestimates.clear();
     this.#lastDeathMs = this.#options.clock.monotonicMs();
-    this.#unchecked = [];
-    for (const { objectId, state } of this.#options.metadata.view.objects()) if (state === "live") this.#unchecked.push(objectId);
-    this.#unchecked.reverse();
+    const { view } = this.#options.metadata;
+    this.#unchecked = Array.from(view.sharedObjects(), ({ objectId }) => objectId).sort((left, right) => right - left);
+    for (const streamId of view.streamIdsWithDedicatedObjects()) this.#unreviewed.add(streamId);
   }
 
   /** Counts the deaths in the row that was just applied. */
@@ -93,15 +98,39 @@ export class DeadObjectScan {
       // A stream that still exists needs everything from its trim point on, so most objects of a long stream are not affected.
       const entry = metadata.view.streamById(streamId);
       const toOffset = entry === null || entry.isDeleted ? Number.MAX_SAFE_INTEGER : entry.startOffset;
-      for (const { objectId } of metadata.view.liveObjectsOf(streamId, 0, toOffset)) this.#countDeath(objectId);
+      for (const { objectId, summary } of metadata.view.liveObjectsOf(streamId, 0, toOffset)) {
+        if (summary?.level === DEDICATED_LEVEL) this.#unreviewed.add(streamId);
+        else this.#countDeath(objectId);
+      }
     }
     // A death between the write of an object and its commit was not counted, because the object was not live yet.
     const mayHoldDead = nowMs - this.#lastDeathMs <= PREPARED_OBJECT_TTL_MS;
     for (const [at, command] of commands.entries()) {
       if (!outcomes[at]?.applied) continue;
       this.#forgetInputs(command);
-      if (command.type === "commit" && mayHoldDead) for (const { objectId } of command.objects) this.#countDeath(objectId);
+      for (const summary of outputsOf(command)) {
+        const { level, first, objectId } = summary;
+        if (level !== DEDICATED_LEVEL) {
+          if (command.type === "commit" && mayHoldDead) this.#countDeath(objectId);
+        } else if (!isWhollyRetained(summary, retainedRangeOf(metadata.view, first.streamId))) this.#unreviewed.add(first.streamId);
+      }
     }
+  }
+
+  /** Returns up to `countMax` dedicated objects that are wholly dead. They are returned again until they are destroyed. */
+  deadDedicated(countMax: number): ObjectEntry[] {
+    const { metadata, deadShareMin } = this.#options;
+    const found: ObjectEntry[] = [];
+    for (const streamId of this.#unreviewed) {
+      const objects = metadata.view.dedicatedObjectsOf(streamId);
+      const { dead, toCheck } = reviewDedicated(objects, retainedRangeOf(metadata.view, streamId), deadShareMin);
+      found.push(...dead.slice(0, countMax - found.length));
+      if (found.length === countMax) break;
+      if (dead.length > 0) continue;
+      this.#unreviewed.delete(streamId);
+      for (const { objectId } of toCheck) this.#countDeath(objectId);
+    }
+    return found;
   }
 
   /** Schedules another check as if all of the object's streams had died. Used when a check, or the action after it, failed. */
@@ -155,7 +184,7 @@ export class DeadObjectScan {
       const deaths = this.#deaths.get(objectId);
       return deaths !== undefined && deaths.count > deaths.mergedCount;
     });
-    if (hasDeaths) for (const { objectId } of command.outputs) this.requeue(objectId);
+    if (hasDeaths) for (const { objectId, level } of command.outputs) if (level !== DEDICATED_LEVEL) this.requeue(objectId);
     for (const objectId of command.inputs) {
       this.#deaths.delete(objectId);
       this.#overestimates.delete(objectId);
@@ -223,6 +252,11 @@ export class DeadObjectScan {
     const object = { ...footer, recordBlocks: recordEntries, stateBytes };
     return estimateDeadBytes(object, { ids, nextOffsets, kept });
   }
+}
+
+function outputsOf(command: Command): readonly ObjectSummary[] {
+  if (command.type === "commit") return command.objects;
+  return command.type === "compact" ? command.outputs : [];
 }
 
 /** Returns the ids of the streams that appear in the index, ascending. */

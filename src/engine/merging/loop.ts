@@ -17,15 +17,18 @@ import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
-import type { Command, Outcome } from "../../metadata/commands/command.ts";
+import { type Command, DEDICATED_LEVEL, type Outcome } from "../../metadata/commands/command.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { MissingObject } from "../objects/scan-source.ts";
 import { type DeadFinding, DeadObjectScan } from "./dead-object-scan.ts";
+import { planGathering, UNDEDICATED_LEVEL } from "./dedicated-objects.ts";
 import { Merger, type MergerDeps, type MergeStats, MergeTooSlow, toUnusable, UnusableInputs } from "./merger.ts";
-import { type MergePlan, planMerge } from "./plan.ts";
+import { type MergePlan, type PlanHints, planMerge } from "./plan.ts";
 
 /** One in this many rounds checks for dead bytes before it merges. */
 const MERGE_ROUNDS_PER_DEAD_SCAN = 4;
+/** The most dead objects that one command destroys. */
+const DESTROYED_OBJECTS_MAX = 256;
 /** The maximum backoff after failed rounds. */
 const MERGE_RETRY_MS_MAX = 60_000;
 /** After this many failed reads, an object is skipped for `recheckAfterMs`. */
@@ -107,13 +110,14 @@ export class MergeLoop {
   }
 
   get stats(): MergeStats {
-    const { planCount, bytesRead, bytesWritten, bytesDropped } = this.#merger;
+    const { planCount, bytesRead, bytesWritten, bytesDropped, busyMs } = this.#merger;
     return {
       planCount,
       failureCount: this.#loop.loopStats.failures,
       bytesRead,
       bytesWritten,
       bytesDropped,
+      busyMs,
       deadObjectCount: this.#deadObjectCount,
       unusableCount: this.#unusable.size,
     };
@@ -155,9 +159,10 @@ export class MergeLoop {
     this.#roundCount += 1;
     const isScanFirst = this.#roundCount % MERGE_ROUNDS_PER_DEAD_SCAN === 0;
     try {
+      const didDestroy = await this.#destroyDeadDedicated();
       const didWork = (isScanFirst && (await this.#scanForDead())) || (await this.#mergeOne()) || (await this.#scanForDead());
       this.#failedRounds = 0;
-      if (didWork) this.#loop.wake();
+      if (didDestroy || didWork) this.#loop.wake();
     } catch (error) {
       this.#failedRounds += 1;
       // Not a failure if the node stopped or lost the lease. The new lease holder may have replaced the object that is missing.
@@ -185,10 +190,12 @@ export class MergeLoop {
     this.#isPlanDue = false;
     this.#forgetGone();
     const limits = { ...settings, inputBytesMax: this.#inputBytesMax };
-    const plan = planMerge(metadata.view.objects(), limits, {
+    const hints: PlanHints = {
       isUnusable: (entry) => !this.#isUsable(entry),
       isDense: ({ objectId }) => this.#dense.has(objectId),
-    });
+    };
+    const { view } = metadata;
+    const plan = planMerge(view.sharedObjects(), limits, hints) ?? planGathering(view, limits, hints);
     if (plan === null) return false;
     this.#isPlanDue = true;
     if (!(await this.#run(plan))) for (const { objectId } of plan.inputs) this.#dense.add(objectId);
@@ -201,7 +208,7 @@ export class MergeLoop {
     const finding = await this.#scan.next(settings.checksPerRound, pace);
     if (finding === null) return false;
     try {
-      if (finding.isWhollyDead) await this.#destroy(finding);
+      if (finding.isWhollyDead) await this.#destroy([finding.entry]);
       else await this.#rewrite(finding);
     } catch (error) {
       this.#scan.requeue(finding.entry.objectId);
@@ -212,7 +219,9 @@ export class MergeLoop {
 
   async #rewrite(finding: DeadFinding): Promise<void> {
     const { entry } = finding;
-    const isWorthIt = await this.#run({ inputs: [entry], outputLevel: entry.summary?.level ?? 0, reason: "dead" });
+    const level = entry.summary?.level ?? 0;
+    const outputLevel = level === DEDICATED_LEVEL ? UNDEDICATED_LEVEL : level;
+    const isWorthIt = await this.#run({ inputs: [entry], outputLevel, reason: "dead" });
     if (!isWorthIt) this.#scan.noteOverestimate(finding);
   }
 
@@ -231,13 +240,27 @@ export class MergeLoop {
     }
   }
 
-  async #destroy({ entry }: DeadFinding): Promise<void> {
+  /** Returns false if there are none. */
+  async #destroyDeadDedicated(): Promise<boolean> {
+    const destroyNext = () => {
+      const dead = this.#scan.deadDedicated(DESTROYED_OBJECTS_MAX);
+      return dead.length > 0 && this.#destroy(dead);
+    };
+    // Retention may have ended more objects during the last merge than one command takes.
+    if (!(await destroyNext())) return false;
+    while (!this.#stopping.signal.aborted && this.#deps.isAllowed() && (await destroyNext()));
+    return true;
+  }
+
+  /** Returns false if one of the objects was replaced in the meantime, in which case none is destroyed. */
+  async #destroy(entries: readonly ObjectEntry[]): Promise<boolean> {
     const { metadata, log } = this.#deps;
-    const outcome = await metadata.proposeUnderLease({ type: "compact", inputs: [entry.objectId], outputs: [] }).outcome;
-    // The command is rejected if the object was replaced in the meantime.
-    if (!outcome.applied) return;
-    this.#deadObjectCount += 1;
-    log.info("destroyed a data object whose streams are all deleted", { object: entry.objectId });
+    const inputs = entries.map(({ objectId }) => objectId);
+    const outcome = await metadata.proposeUnderLease({ type: "compact", inputs, outputs: [] }).outcome;
+    if (!outcome.applied) return false;
+    this.#deadObjectCount += inputs.length;
+    log.info("destroyed data objects that are no longer needed", { objects: inputs.length });
+    return true;
   }
 
   #quarantine({ objectIds, message }: UnusableInputs): void {

@@ -1,6 +1,6 @@
 /**
  * Merges data objects into a run, one stream at a time in id order. Drops streams that are not in the view, and records
- * outside the range that a stream and its forks need.
+ * outside the range that a stream and its forks need. A stream with enough bytes goes to dedicated objects instead of the run.
  *
  * The view must include the commands that made the inputs live. An unknown id then belongs to a deleted stream, because
  * nothing is committed before the create of its stream is decided.
@@ -25,11 +25,13 @@ export interface MergeDeps {
   readonly scans: readonly ObjectScan[];
   readonly view: Pick<View, "streamById" | "forksOf">;
   readonly writer: DataObjectWriter;
+  /** Returns a new writer for a stream of this stored size, or null if the stream does not get dedicated objects. */
+  readonly dedicatedWriterFor: (bytes: number) => DataObjectWriter | null;
   readonly pace: TimeSlicer;
   /** Called often. Throws to abort the merge. */
   readonly check: () => void;
   /** Lets the writer compress, and takes the finished objects out of it. */
-  readonly drain: () => Promise<void>;
+  readonly drain: (writer: DataObjectWriter) => Promise<void>;
 }
 
 /** Thrown if inputs are each intact but contradict each other. */
@@ -47,17 +49,39 @@ const STREAM_BYTES = 64;
 
 export async function mergeObjects(deps: MergeDeps): Promise<void> {
   const { scans, view, writer, pace, check, drain } = deps;
+  const streamBytes = retainedBytesByStream(scans, view);
   for (let streamId = lowestStream(scans); streamId !== null; streamId = lowestStream(scans)) {
     const kept = retainedRangeOf(view, streamId);
     if (kept === null) await skipStream(scans, streamId);
-    else await mergeStream(deps, streamId, kept);
+    else {
+      const dedicated = deps.dedicatedWriterFor(streamBytes.get(streamId) ?? 0);
+      await mergeStream(dedicated === null ? deps : { ...deps, writer: dedicated }, streamId, kept);
+      if (dedicated !== null) {
+        dedicated.finish();
+        await drain(dedicated);
+      }
+    }
     const pause = pace.step(STREAM_BYTES);
     if (pause === null) continue;
     await pause;
     check();
   }
   writer.finish();
-  await drain();
+  await drain(writer);
+}
+
+/** Estimates the stored size of each stream from the index. Counts the blocks that hold only that stream and start in its retained range. */
+function retainedBytesByStream(scans: readonly ObjectScan[], view: MergeDeps["view"]): Map<number, number> {
+  const streams = new Map<number, { readonly kept: OffsetRange | null; bytes: number }>();
+  for (const { recordEntries, footer } of scans) {
+    for (const [at, { streamId, offset, length }] of recordEntries.entries()) {
+      if ((recordEntries[at + 1] ?? footer.last).streamId !== streamId) continue;
+      const stream = streams.get(streamId) ?? { kept: retainedRangeOf(view, streamId), bytes: 0 };
+      streams.set(streamId, stream);
+      if (stream.kept !== null && offset >= stream.kept.start && offset < stream.kept.end) stream.bytes += length;
+    }
+  }
+  return new Map(Array.from(streams, ([streamId, { bytes }]) => [streamId, bytes]));
 }
 
 function lowestStream(scans: readonly ObjectScan[]): number | null {
@@ -109,7 +133,7 @@ async function mergeStream({ scans, writer, pace, check, drain }: MergeDeps, str
       records.next();
       workBytes = workBytesOf(batch);
     }
-    if (writer.needsDrain) await drain();
+    if (writer.needsDrain) await drain(writer);
     const pause = pace.step(workBytes);
     if (pause === null) continue;
     await pause;
@@ -117,7 +141,7 @@ async function mergeStream({ scans, writer, pace, check, drain }: MergeDeps, str
   }
   for (const { records } of sources) if (records.streamId === streamId) await records.skipStream(streamId);
   guard(() => writer.finishStream());
-  if (writer.needsDrain) await drain();
+  if (writer.needsDrain) await drain(writer);
 }
 
 function newestTail(scans: readonly ObjectScan[], streamId: number): TailState | null {

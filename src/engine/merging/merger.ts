@@ -16,6 +16,7 @@ import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import { CompressionGate } from "../../metadata/log/compression-gate.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
@@ -55,6 +56,8 @@ export interface MergeStats {
   readonly bytesWritten: number;
   /** How much the total size of live objects has shrunk. */
   readonly bytesDropped: number;
+  /** The time that plans took, including those that failed. Merging falls behind if this grows as fast as time passes. */
+  readonly busyMs: number;
   /** Objects that were destroyed without a rewrite because nothing in them was needed. */
   readonly deadObjectCount: number;
   /** Objects that are skipped because they could not be read. */
@@ -89,6 +92,7 @@ export class Merger {
   planCount = 0;
   bytesRead = 0;
   bytesDropped = 0;
+  busyMs = 0;
 
   constructor(deps: MergerDeps) {
     this.#deps = deps;
@@ -104,12 +108,14 @@ export class Merger {
    * `MergeTooSlow`, `unavailable` if it had to stop, or the store's error.
    */
   async run(plan: MergePlan, signal: AbortSignal): Promise<PlanResult> {
-    const { metadata } = this.#deps;
+    const { metadata, clock } = this.#deps;
+    const startedMs = clock.monotonicMs();
     const objects = this.#storer.begin(signal);
     try {
       await this.#merge(plan, objects, signal);
       this.#assertMayContinue(objects, signal);
-      if (plan.reason === "small" && objects.summaries.length >= plan.inputs.length) throw new NoGain();
+      const remaining = objects.summaries.filter(({ level }) => level === plan.inputs[0]?.summary?.level);
+      if (plan.reason === "small" && remaining.length >= plan.inputs.length) throw new NoGain();
       const inputs = plan.inputs.map(({ objectId }) => objectId);
       const outcome = await metadata.proposeUnderLease({ type: "compact", inputs, outputs: objects.forCommit() }).outcome;
       if (outcome.applied) this.#noteDone(plan, objects);
@@ -125,6 +131,7 @@ export class Merger {
       throw toUnusable(error);
     } finally {
       this.#storer.freeSpare();
+      this.busyMs += clock.monotonicMs() - startedMs;
     }
   }
 
@@ -157,28 +164,27 @@ export class Merger {
       scans.push(await ObjectScan.open(this.scanDeps(pace), input, windowBytes));
       check();
     }
-    const level = plan.outputLevel;
     const bytesExpected = bytesOf(plan.inputs);
-    const writer = new DataObjectWriter({
-      clusterId,
-      level,
-      bytesExpected,
-      allocate: this.#storer.allocate,
-      compressor: await pace.idle(compressorFor(new CompressionGate(metadata), bytesExpected, codec)),
-      objectBytesTarget,
-      blockBytesTarget,
-      leafBytes,
-    });
-    const drain = async () => {
+    const gate = new CompressionGate(metadata);
+    const compressor = await pace.idle(compressorFor(gate, bytesExpected, codec));
+    const options = { clusterId, allocate: this.#storer.allocate, compressor, objectBytesTarget, blockBytesTarget, leafBytes };
+    const shared = new DataObjectWriter({ ...options, level: plan.outputLevel, bytesExpected });
+    // An older node would reject a command with outputs of two levels.
+    const dedicatedWriterFor = (bytes: number): DataObjectWriter | null =>
+      gate.isOpen && bytes >= settings.dedicatedBytesMin
+        ? new DataObjectWriter({ ...options, level: DEDICATED_LEVEL, bytesExpected: bytes + plan.inputs.length * blockBytesTarget })
+        : null;
+    const drain = async (writer: DataObjectWriter) => {
       await pace.idle(writer.compress());
       for (let draft = writer.takeFinished(); draft !== null; draft = writer.takeFinished()) {
         check();
         // The plan was based on an estimate of the dead bytes. Check the real size before writing anything.
         if (plan.reason === "dead" && draft.byteLength > bytesExpected * (1 - settings.deadShareMin / 2)) throw new NoGain();
-        await pace.idle(objects.store(draft));
+        await pace.idle(objects.add(draft));
       }
     };
-    await mergeObjects({ scans, view: metadata.view, writer, pace, check, drain });
+    await mergeObjects({ scans, view: metadata.view, writer: shared, dedicatedWriterFor, pace, check, drain });
+    await objects.whenStored();
   }
 
   #assertMayContinue(objects: ObjectBatch, signal: AbortSignal): void {

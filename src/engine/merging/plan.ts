@@ -1,5 +1,5 @@
 /**
- * Decides what to merge next. A pure function of the live objects.
+ * Decides what to merge next. A pure function of the live shared objects; `dedicated-objects.ts` has the rules for the others.
  *
  * 1. Level 0 holds uploaded objects. Once it has `depthMax` of them, the oldest, from any node, are merged into level 1.
  * 2. In deeper levels, the *depth* is the largest number of objects that cover one (stream id, offset) position. If it reaches
@@ -32,6 +32,7 @@ export interface MergeLimits {
 export interface MergePlan {
   /** Oldest first. */
   readonly inputs: readonly ObjectEntry[];
+  /** The level of the outputs that are not dedicated to one stream. */
   readonly outputLevel: number;
   /** For operators. */
   readonly reason: "level_0" | "depth" | "small" | "dead";

@@ -1,6 +1,7 @@
 /** Thresholds and resource limits of merging. Simulations and tests use smaller values. */
 import { MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
-import { BLOCK_BYTES_TARGET, INDEX_LEAF_BYTES } from "../objects/limits.ts";
+import { BLOCK_BYTES_TARGET, DEDICATED_BYTES_MIN, INDEX_LEAF_BYTES } from "../objects/limits.ts";
+import type { GatherLimits } from "./dedicated-objects.ts";
 import type { MergeLimits } from "./plan.ts";
 
 /**
@@ -23,12 +24,15 @@ const MERGE_DEAD_SHARE_MIN = 0.2;
 const MERGE_CHECKS_PER_ROUND = 4;
 const MERGE_RECHECK_AFTER_MS = 10 * 60_000;
 const MERGE_CHECK_INTERVAL_MS_MIN = 30_000;
+/** Each node keeps an entry for every live object in memory, and this many take about 20 MiB. */
+const DEDICATED_OBJECTS_TARGET = 50_000;
 
-export interface MergeSettings extends MergeLimits {
+export interface MergeSettings extends MergeLimits, GatherLimits {
+  /** A stream with this many stored bytes in one upload or merge gets dedicated objects. */
+  readonly dedicatedBytesMin: number;
   /** The interval between checks for work. */
   readonly intervalMs: number;
   /** Sizes for the output objects, passed to `DataObjectWriter`. */
-  readonly objectBytesTarget: number;
   readonly blockBytesTarget: number;
   readonly leafBytes: number;
   /** How many input bytes are buffered, in total and per object. */
@@ -50,6 +54,8 @@ export const MERGE_SETTINGS: MergeSettings = {
   inputBytesMax: MERGE_INPUT_BYTES_MAX,
   smallBytes: OBJECT_BYTES_TARGET / MERGE_DEPTH_MAX,
   levelMax: MERGE_LEVEL_MAX,
+  dedicatedBytesMin: DEDICATED_BYTES_MIN,
+  dedicatedObjectsTarget: DEDICATED_OBJECTS_TARGET,
   intervalMs: MERGE_INTERVAL_MS,
   objectBytesTarget: OBJECT_BYTES_TARGET,
   blockBytesTarget: BLOCK_BYTES_TARGET,

@@ -15,18 +15,22 @@ import { backoffMs } from "../../lib/async/backoff.ts";
 import { equalBytes } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { OBJECT_CREATE_MS_MAX } from "../../lib/limits.ts";
+import { MIB, OBJECT_CREATE_MS_MAX } from "../../lib/limits.ts";
 import { freeBuffer } from "../../lib/memory.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { ObjectSummary } from "../../metadata/commands/command.ts";
 import type { Metadata, Proposal } from "../../metadata/log/metadata.ts";
 import { objectKey } from "../../metadata/state/entries.ts";
+import { comparePositions } from "../../metadata/tables/object-index.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "./limits.ts";
 import type { DataObjectDraft } from "./object-builder.ts";
 
 /** Attempts to create one object before the whole upload or merge starts over. */
 const OBJECT_CREATE_ATTEMPTS_MAX = 5;
+/** The caller builds its next object while fewer objects and bytes than this are being stored. */
+const STORING_OBJECTS_MAX = 8;
+const STORING_BYTES_MAX = 24 * MIB;
 /** How long a failed attempt waits for the commands that destroy its objects. */
 export const OBJECT_ABANDON_TIMEOUT_MS = 10_000;
 
@@ -80,11 +84,15 @@ export class ObjectStorer {
 }
 
 export class ObjectBatch {
-  /** The objects stored so far, in order. */
+  /** The objects stored so far. */
   readonly summaries: ObjectSummary[] = [];
   /** Database time until which the whole batch can be committed. */
   expiresAtMs = Number.POSITIVE_INFINITY;
   readonly #preparedIds: number[] = [];
+  /** The objects that are being stored, each as a promise that never rejects. */
+  readonly #storing = new Set<Promise<void>>();
+  #storingBytes = 0;
+  #failure: { readonly error: unknown } | null = null;
   #isInCommit = false;
 
   constructor(
@@ -100,15 +108,45 @@ export class ObjectBatch {
 
   /** Returns the objects for the command that makes them live. */
   forCommit(): readonly ObjectSummary[] {
+    assert(this.#storing.size === 0 && this.#failure === null, "the store has confirmed every object of a commit");
     this.#isInCommit = true;
-    return this.summaries;
+    return this.summaries.toSorted((left, right) => comparePositions(left.first, right.first));
   }
 
   /**
-   * Stores one object, after which the draft must not be used. Throws a retryable error such as `storage_failed` if the attempt
-   * can be repeated, and `fenced_node` if not.
+   * Starts storing one object, after which the draft must not be used. Resolves once the caller may build the next one: a large
+   * object is stored by then, and small ones are stored concurrently. Throws as `whenStored` does.
    */
-  async store(draft: DataObjectDraft): Promise<void> {
+  async add(draft: DataObjectDraft): Promise<void> {
+    if (this.#failure !== null) throw this.#failure.error;
+    const { byteLength } = draft;
+    const storing = this.#store(draft)
+      .catch((error: unknown) => {
+        this.#failure ??= { error };
+      })
+      .then(() => {
+        this.#storing.delete(storing);
+        this.#storingBytes -= byteLength;
+      });
+    this.#storing.add(storing);
+    this.#storingBytes += byteLength;
+    await this.#until(() => this.#storing.size < STORING_OBJECTS_MAX && this.#storingBytes < STORING_BYTES_MAX);
+  }
+
+  /**
+   * Resolves once the store has confirmed all objects. Throws a retryable error such as `storage_failed` if the attempt can be
+   * repeated, and `fenced_node` if not.
+   */
+  whenStored(): Promise<void> {
+    return this.#until(() => this.#storing.size === 0);
+  }
+
+  async #until(isReached: () => boolean): Promise<void> {
+    while (this.#failure === null && !isReached()) await Promise.race(this.#storing);
+    if (this.#failure !== null) throw this.#failure.error;
+  }
+
+  async #store(draft: DataObjectDraft): Promise<void> {
     const { storer } = this;
     const { metadata, random, clusterId } = storer.deps;
     const objectRandom = randomHex(random, 8);
@@ -134,6 +172,8 @@ export class ObjectBatch {
    */
   async abandon(): Promise<void> {
     const { metadata, clock, log } = this.storer.deps;
+    // A create that is in flight must not outlast the deletion of its object.
+    await Promise.all(this.#storing);
     const proposals: Proposal[] = [];
     for (const objectId of this.#preparedIds) {
       // One command per object, so that an already destroyed object cannot fail the command for the others.

@@ -1,6 +1,7 @@
 /**
  * Uploads an interval of a WAL: writes its records, sorted by stream, into level 0 data objects, then commits them with
- * one command. It serves both a live node's own WAL and the replay of a dead node's WAL.
+ * one command. A busy stream gets dedicated objects instead, which merging leaves alone. It serves both a live node's own WAL and
+ * the replay of a dead node's WAL.
  *
  * Invariants:
  * - An interval is a prefix of the uncommitted segments. All of it is durable, unless a local WAL is out of space
@@ -9,7 +10,7 @@
  * - Streams that the view does not know were deleted or never created, and are left out. An upload therefore first waits
  *   for the outcome of any pending create among its streams.
  * - Each stream's tail state is included, as of the end of the interval.
- * - A finished object is stored before building continues, so that few bytes are in memory twice.
+ * - A large object is stored before building continues, so that few bytes are in memory twice.
  * - The objects of a failed attempt are abandoned, unless its commit may have been applied.
  */
 
@@ -25,13 +26,14 @@ import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
+import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import { CompressionGate } from "../../metadata/log/compression-gate.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type CachedSegment, nextSegmentIndex } from "../log-cache/cached-segment.ts";
 import type { StreamChanges } from "../log-cache/stream-log.ts";
 import type { BlockCodec } from "../objects/block-codec.ts";
 import { compressorFor } from "../objects/compression-policy.ts";
-import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "../objects/limits.ts";
+import { DEDICATED_BYTES_MIN, PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "../objects/limits.ts";
 import { isRetryable, lostRegistration, type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
 import { retainedRangeOf } from "../objects/retained-range.ts";
 import { DataObjectWriter, type OffsetRange, workBytesOf } from "../objects/writer.ts";
@@ -62,6 +64,8 @@ export interface UploaderDeps {
   readonly store: ObjectStore;
   /** @default inlineCodec */
   readonly codec?: BlockCodec | undefined;
+  /** @default DEDICATED_BYTES_MIN */
+  readonly dedicatedBytesMin?: number | undefined;
 }
 
 /** Upload stats for operators. */
@@ -78,8 +82,10 @@ export interface UploadStats {
 
 /** Poll interval of the upload loop. */
 export const UPLOAD_POLL_MS = 1000;
+/** How many of a stream's batches an upload looks at to tell whether the stream is busy. */
+const SAMPLED_BATCHES_MAX = 1024;
 
-/** One attempt of an upload. */
+/** One attempt of an upload, with the writer that takes the current stream. */
 interface Attempt {
   readonly source: UploadSource;
   readonly writer: DataObjectWriter;
@@ -96,6 +102,8 @@ export class Uploader {
   readonly #durations = new DurationHistogram();
   readonly #storer: ObjectStorer;
   #uploadCount = 0;
+  /** Bytes stored per byte of WAL in the last large upload. Predicts how well the next one compresses. */
+  #storedShare = 1;
 
   constructor(deps: UploaderDeps) {
     this.#deps = deps;
@@ -203,25 +211,40 @@ export class Uploader {
 
   /** Returns the streams that the interval closes. */
   async #storeObjects(source: UploadSource, objects: ObjectBatch): Promise<readonly number[]> {
-    const { metadata, clusterId, clock, codec } = this.#deps;
+    const { metadata, clusterId, clock, codec, dedicatedBytesMin = DEDICATED_BYTES_MIN } = this.#deps;
     const { streams } = source;
-    const bytesExpected = bytesOf(source);
-    const compressor = await compressorFor(new CompressionGate(metadata), bytesExpected, codec);
-    const writer = new DataObjectWriter({ clusterId, level: 0, bytesExpected, allocate: this.#storer.allocate, compressor });
+    const sourceBytes = bytesOf(source);
+    const gate = new CompressionGate(metadata);
+    const compressor = await compressorFor(gate, sourceBytes, codec);
+    const writerOf = (level: number, bytesExpected: number): DataObjectWriter =>
+      new DataObjectWriter({ clusterId, level, bytesExpected, allocate: this.#storer.allocate, compressor });
     // Appends and reads run between slices.
-    const attempt: Attempt = { source, writer, slices: new TimeSlicer(clock, null, true), objects };
+    const shared: Attempt = { source, writer: writerOf(0, sourceBytes), slices: new TimeSlicer(clock, null, true), objects };
+    const busyBytesMin = dedicatedBytesMin / this.#storedShare;
+    // An older node would merge dedicated objects like any others.
+    const mayDedicate = gate.isOpen && sourceBytes >= busyBytesMin;
     const closedStreams: number[] = [];
     for (const streamId of Float64Array.from(streams.keys()).sort()) {
       const changes = streams.get(streamId);
       if (changes === undefined || changes.last.number <= source.from) continue;
       const retained = retainedRangeOf(metadata.view, streamId);
       if (retained === null) continue;
+      const streamBytes = mayDedicate ? estimateBytes(source, changes, retained) : 0;
+      const attempt = streamBytes >= busyBytesMin ? { ...shared, writer: writerOf(DEDICATED_LEVEL, streamBytes) } : shared;
       await this.#write(attempt, changes, retained);
+      if (attempt !== shared) await this.#finish(attempt);
       if (changes.tail.isClosed) closedStreams.push(streamId);
     }
-    writer.finish();
-    await this.#storeFinished(attempt);
+    await this.#finish(shared);
+    await objects.whenStored();
+    const storedBytes = objects.summaries.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+    if (sourceBytes >= dedicatedBytesMin) this.#storedShare = Math.min(1, storedBytes / sourceBytes);
     return closedStreams;
+  }
+
+  #finish(attempt: Attempt): Promise<void> {
+    attempt.writer.finish();
+    return this.#storeFinished(attempt);
   }
 
   /** Writes one stream's retained records and its tail state to the objects. */
@@ -247,7 +270,7 @@ export class Uploader {
 
   async #storeFinished({ writer, objects }: Attempt): Promise<void> {
     await writer.compress();
-    for (let draft = writer.takeFinished(); draft !== null; draft = writer.takeFinished()) await objects.store(draft);
+    for (let draft = writer.takeFinished(); draft !== null; draft = writer.takeFinished()) await objects.add(draft);
   }
 
   async #commit(source: UploadSource, batch: ObjectBatch, closedStreams: readonly number[]): Promise<void> {
@@ -261,6 +284,21 @@ export class Uploader {
     }
     throw lostRegistration(`the commit of WAL ${formatRegistration(wal)} (${from}, ${to}] was rejected (${outcome.code})`);
   }
+}
+
+/** Returns the size of the stream's retained batches in the interval. If it has very many, the size comes from a sample. */
+function estimateBytes({ segments }: UploadSource, { log, last }: StreamChanges, retained: OffsetRange): number {
+  const positions = log.positionsBetween(segments[0]?.position ?? 0, last.endPosition);
+  const step = Math.ceil(positions.length / SAMPLED_BATCHES_MAX);
+  let bytes = 0;
+  let index = 0;
+  for (let at = 0; at < positions.length; at += step) {
+    const position = positions[at] ?? 0;
+    index = nextSegmentIndex(segments, index, position);
+    const batch = segments[index]?.batchAt(position);
+    if (batch !== undefined && batch.endOffset > retained.start && batch.baseOffset < retained.end) bytes += batch.byteLength * step;
+  }
+  return bytes;
 }
 
 function bytesOf(source: UploadSource): number {

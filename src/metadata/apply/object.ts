@@ -9,7 +9,8 @@
  * - A command on several objects changes all of them or none.
  */
 import { sameRegistration } from "../../lib/identity/registration.ts";
-import type { ObjectSummary, Outcome } from "../commands/command.ts";
+import { DEDICATED_LEVEL, type ObjectSummary, type Outcome } from "../commands/command.ts";
+import { supports } from "../commands/features.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { ObjectEntry } from "../state/entries.ts";
 import { comparePositions } from "../tables/object-index.ts";
@@ -64,12 +65,12 @@ export function applyCommit(context: ApplyContext, command: CommandOf<"commit">)
 /**
  * Replaces live objects with a sorted run. The outputs must share one level, cover ascending and disjoint ranges, stay within
  * the inputs' range of stream ids, and hold no more records than the inputs. An empty output list means that none of the input
- * data is still needed.
+ * data is still needed. From command version 9, dedicated objects among the outputs form a second run.
  */
 export function applyCompact(context: ApplyContext, command: CommandOf<"compact">): Outcome {
   const inputs = findObjects(context, command.inputs, (entry) => entry.state === "live");
   if (!Array.isArray(inputs)) return inputs;
-  const rejection = checkOutputs(context, command.outputs) ?? checkRun(inputs, command.outputs);
+  const rejection = checkOutputs(context, command.outputs) ?? checkRuns(inputs, command.outputs, supports(context.state, "compression"));
   if (rejection !== null) return rejection;
   for (const entry of inputs) putDestroyed(context, entry);
   makeLive(context, command.outputs);
@@ -121,6 +122,10 @@ function findObjects(
 function checkOutputs(context: ApplyContext, summaries: readonly ObjectSummary[]): Outcome | null {
   const disordered = summaries.find((summary) => comparePositions(summary.first, summary.last) > 0);
   if (disordered !== undefined) return rejected("object_state", { objectId: disordered.objectId });
+  if (supports(context.state, "compression")) {
+    const mixed = summaries.find(({ level, first, last }) => level === DEDICATED_LEVEL && first.streamId !== last.streamId);
+    if (mixed !== undefined) return rejected("object_state", { objectId: mixed.objectId });
+  }
   const { proposer } = context;
   const found = findObjects(
     context,
@@ -131,19 +136,21 @@ function checkOutputs(context: ApplyContext, summaries: readonly ObjectSummary[]
 }
 
 /** Returns a rejection with the offending `objectId` if the outputs cannot replace the inputs, otherwise null. */
-function checkRun(inputs: readonly ObjectEntry[], outputs: readonly ObjectSummary[]): Outcome | null {
+function checkRuns(inputs: readonly ObjectEntry[], outputs: readonly ObjectSummary[], hasDedicatedRun: boolean): Outcome | null {
   const replaced = inputs.flatMap(({ summary }) => (summary === null ? [] : [summary]));
   const lowestId = Math.min(...replaced.map(({ first }) => first.streamId));
   const highestId = Math.max(...replaced.map(({ last }) => last.streamId));
   const recordsMax = replaced.reduce((sum, { recordCount }) => sum + recordCount, 0);
   let records = 0;
-  let before: ObjectSummary | null = null;
+  const lastOfRun = new Map<"shared" | "dedicated", ObjectSummary>();
   for (const output of outputs) {
+    const run = hasDedicatedRun && output.level === DEDICATED_LEVEL ? "dedicated" : "shared";
+    const before = lastOfRun.get(run) ?? null;
     records += output.recordCount;
     const isInOrder = before === null || (output.level === before.level && comparePositions(before.last, output.first) < 0);
     const isInside = output.first.streamId >= lowestId && output.last.streamId <= highestId;
     if (!isInOrder || !isInside || records > recordsMax) return rejected("object_state", { objectId: output.objectId });
-    before = output;
+    lastOfRun.set(run, output);
   }
   return null;
 }

@@ -82,6 +82,9 @@ export type ForkOrigin = ValueOf<typeof ForkOrigin>;
 const RecordPosition = struct({ streamId: varint, offset: varint });
 export type RecordPosition = ValueOf<typeof RecordPosition>;
 
+/** The level of dedicated objects, which hold one stream each and are not merged from level to level. Used from command version 9. */
+export const DEDICATED_LEVEL = 100;
+
 /** A data object as described in a commit or compaction. */
 export const ObjectSummary = struct({
   objectId: varint,

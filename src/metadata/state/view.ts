@@ -102,6 +102,12 @@ export interface View {
   liveObjectsOf(streamId: number, fromOffset?: number, toOffset?: number): readonly ObjectEntry[];
   /** Returns the few live objects that may hold the stream's latest tail state. One of them does if the stream was ever uploaded. */
   liveObjectsAtTailOf(streamId: number): readonly ObjectEntry[];
+  /** The live objects that are not dedicated to one stream. */
+  sharedObjects(): Iterable<ObjectEntry>;
+  /** The stream's live dedicated objects, by first offset. Their ranges may overlap. The list changes with the state. */
+  dedicatedObjectsOf(streamId: number): readonly ObjectEntry[];
+  /** The streams that have live dedicated objects. Some may no longer exist. */
+  streamIdsWithDedicatedObjects(): Iterable<number>;
 }
 
 /** `before` is null if the stream was created, and `after` if it was deleted. */

@@ -5,10 +5,10 @@
  * Each level is a list sorted by first position, with a running maximum of the last positions. A query binary-searches for the
  * objects that start at or before the end of the range, then scans backwards until no earlier object reaches its start. Level 0
  * objects are wide, so most of them match. In deeper levels the objects of a run are narrow and disjoint, so the scan visits
- * about one object per run.
+ * about one object per run. Dedicated objects can be far more numerous, so each stream has a list of its own for them.
  */
 import { assert } from "../../lib/assert.ts";
-import type { RecordPosition } from "../commands/command.ts";
+import { DEDICATED_LEVEL, type RecordPosition } from "../commands/command.ts";
 import type { ObjectEntry } from "../state/entries.ts";
 
 interface Level {
@@ -20,13 +20,16 @@ interface Level {
 
 export class ObjectIndex {
   readonly #levels = new Map<number, Level>();
+  /** By stream id. */
+  readonly #dedicated = new Map<number, Level>();
 
   add(entry: ObjectEntry): void {
-    const { level: number, first } = summaryOf(entry);
-    let level = this.#levels.get(number);
+    const { first } = summaryOf(entry);
+    const { lists, key } = this.#placeOf(entry);
+    let level = lists.get(key);
     if (level === undefined) {
       level = { entries: [], reach: [], stale: 0 };
-      this.#levels.set(number, level);
+      lists.set(key, level);
     }
     const at = countUpTo(level.entries, first);
     level.entries.splice(at, 0, entry);
@@ -34,14 +37,16 @@ export class ObjectIndex {
   }
 
   remove(entry: ObjectEntry): void {
-    const { level: number, first } = summaryOf(entry);
-    const level = this.#levels.get(number);
+    const { first } = summaryOf(entry);
+    const { lists, key } = this.#placeOf(entry);
+    const level = lists.get(key);
     assert(level !== undefined, "the level of a live object is indexed");
     let at = countUpTo(level.entries, first) - 1;
     while (at >= 0 && level.entries[at]?.objectId !== entry.objectId) at -= 1;
     assert(at >= 0, "a live object is indexed");
     level.entries.splice(at, 1);
     level.stale = Math.min(level.stale, at);
+    if (level.entries.length === 0) lists.delete(key);
   }
 
   /** Both offsets are inclusive. Sorted by level, lowest first, then by commit, newest first. */
@@ -49,7 +54,7 @@ export class ObjectIndex {
     const from = { streamId, offset: fromOffset };
     const to = { streamId, offset: toOffset };
     const found: ObjectEntry[] = [];
-    for (const level of this.#levels.values()) {
+    for (const level of this.#levelsOf(streamId)) {
       refresh(level);
       for (let i = countUpTo(level.entries, to) - 1; i >= 0; i--) {
         const reach = level.reach[i];
@@ -69,7 +74,7 @@ export class ObjectIndex {
   coveringTail(streamId: number): ObjectEntry[] {
     const end = { streamId, offset: Number.MAX_SAFE_INTEGER };
     let highest = 0;
-    for (const level of this.#levels.values()) {
+    for (const level of this.#levelsOf(streamId)) {
       refresh(level);
       const at = countUpTo(level.entries, end) - 1;
       const entry = level.entries[at];
@@ -82,8 +87,26 @@ export class ObjectIndex {
     return this.covering(streamId, Math.max(0, highest - 1), end.offset);
   }
 
-  *all(): Generator<ObjectEntry> {
+  *shared(): Generator<ObjectEntry> {
     for (const level of this.#levels.values()) yield* level.entries;
+  }
+
+  dedicatedTo(streamId: number): readonly ObjectEntry[] {
+    return this.#dedicated.get(streamId)?.entries ?? [];
+  }
+
+  dedicatedStreamIds(): Iterable<number> {
+    return this.#dedicated.keys();
+  }
+
+  #placeOf(entry: ObjectEntry): { readonly lists: Map<number, Level>; readonly key: number } {
+    const { level, first } = summaryOf(entry);
+    return level === DEDICATED_LEVEL ? { lists: this.#dedicated, key: first.streamId } : { lists: this.#levels, key: level };
+  }
+
+  #levelsOf(streamId: number): Iterable<Level> {
+    const dedicated = this.#dedicated.get(streamId);
+    return dedicated === undefined ? this.#levels.values() : [...this.#levels.values(), dedicated];
   }
 }
 

@@ -249,6 +249,18 @@ export class MetadataState implements View {
     return this.#objects.live.coveringTail(streamId);
   }
 
+  sharedObjects(): Iterable<ObjectEntry> {
+    return this.#objects.live.shared();
+  }
+
+  dedicatedObjectsOf(streamId: number): readonly ObjectEntry[] {
+    return this.#objects.live.dedicatedTo(streamId);
+  }
+
+  streamIdsWithDedicatedObjects(): Iterable<number> {
+    return this.#objects.live.dedicatedStreamIds();
+  }
+
   // Rows, for the hash and snapshots.
 
   /** Returns the current row, or null if there is none. */

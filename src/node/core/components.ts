@@ -54,8 +54,8 @@ export function createComponents(
     ...(mirror === null ? {} : { cover: (index: number) => mirror.cover(index) }),
   });
   const countedStore = new CountedStore(store);
-  const uploader = new Uploader({ ...common, store: countedStore, codec });
   const blockCache = new BlockCache(settings.blockCacheBytes, deps.memory);
+  const uploader = new Uploader({ ...common, store: countedStore, codec, dedicatedBytesMin: settings.merging?.dedicatedBytesMin });
   const readers = new ObjectReader(countedStore, blockCache, clusterId, clock, { codec });
   const isCleaner = () => metadata.isLeaseHeld;
   const engine = new Engine({ ...common, wal, readers, uploader, deleteGuard, isCleaner, settings, memory: deps.memory });

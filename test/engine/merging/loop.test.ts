@@ -1,41 +1,13 @@
 import { describe, expect, test } from "bun:test";
-import { MERGE_CORRUPTION_RETRY_MS, type MergeLoop } from "../../../src/engine/merging/loop.ts";
+import { MERGE_CORRUPTION_RETRY_MS } from "../../../src/engine/merging/loop.ts";
 import { PREPARED_OBJECT_TTL_MS } from "../../../src/engine/objects/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
-import { quiet } from "../../support/manual-clock.ts";
 import { NO_GAIN_CODEC, namedStream } from "../objects/data-object-fixtures.ts";
-import { MergeBench, named, SMALL } from "./merge-fixture.ts";
-
-const INTERVAL_MS = 1000;
+import { MergeBench, named, rounds, SMALL, started, untilIdle } from "./merge-fixture.ts";
 
 /** Settings under which nothing is merged and only dead objects are rewritten. */
 const NO_MERGES = { ...SMALL, depthMax: 1000, objectBytesTarget: 100_000 };
-
-async function rounds(bench: MergeBench, count = 3): Promise<void> {
-  for (let round = 0; round < count; round++) {
-    await bench.clock.advance(INTERVAL_MS);
-    await untilIdle(bench);
-  }
-}
-
-/** Waits until the loop is idle. It yields often, so that takes many event loop turns. */
-async function untilIdle(bench: MergeBench): Promise<void> {
-  let seen = -1;
-  for (let turns = 0; turns < 30; turns++) {
-    const calls = bench.store.reads.length + bench.proposed.length;
-    if (calls !== seen) turns = 0;
-    seen = calls;
-    await quiet();
-  }
-}
-
-async function started(bench: MergeBench): Promise<MergeLoop> {
-  const loop = bench.loop();
-  loop.start();
-  await rounds(bench);
-  return loop;
-}
 
 describe("the merge loop", () => {
   test("merges until nothing is left to merge, stays idle, and resumes after the next upload", async () => {

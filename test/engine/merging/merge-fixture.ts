@@ -14,13 +14,15 @@ import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.t
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { type ObjectEntry, objectKey } from "../../../src/metadata/state/entries.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
-import { ManualClock } from "../../support/manual-clock.ts";
+import { ManualClock, quiet } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { bodiesOf } from "../../support/test-node.ts";
 import { bodyName, buildObjects, CLUSTER_ID, type StreamInput } from "../objects/data-object-fixtures.ts";
 
 export const SELF = { nodeId: 1, nodeEpoch: 1 };
+
+const INTERVAL_MS = 1000;
 
 /** Small objects and blocks, so that streams span both. */
 export const SMALL: Partial<MergeSettings> = {
@@ -30,7 +32,7 @@ export const SMALL: Partial<MergeSettings> = {
   leafBytes: 96,
   windowBytesMax: 500,
   smallBytes: 300,
-  intervalMs: 1000,
+  intervalMs: INTERVAL_MS,
 };
 
 export class MergeBench {
@@ -167,6 +169,31 @@ export class MergeBench {
   records(): number {
     return this.live().reduce((sum, { summary }) => sum + (summary?.recordCount ?? 0), 0);
   }
+}
+
+export async function rounds(bench: MergeBench, count = 3): Promise<void> {
+  for (let round = 0; round < count; round++) {
+    await bench.clock.advance(INTERVAL_MS);
+    await untilIdle(bench);
+  }
+}
+
+/** Waits until the loop is idle. It yields often, so that takes many event loop turns. */
+export async function untilIdle(bench: MergeBench): Promise<void> {
+  let seen = -1;
+  for (let turns = 0; turns < 30; turns++) {
+    const calls = bench.store.reads.length + bench.proposed.length;
+    if (calls !== seen) turns = 0;
+    seen = calls;
+    await quiet();
+  }
+}
+
+export async function started(bench: MergeBench): Promise<MergeLoop> {
+  const loop = bench.loop();
+  loop.start();
+  await rounds(bench);
+  return loop;
 }
 
 export function named(streamId: number, from: number, to: number): string[] {

@@ -13,7 +13,7 @@ import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.t
 import { type ErrorCode, PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { MIB, OBJECT_BYTES_TARGET, OBJECT_CREATE_MS_MAX, WORK_SLICE_STEPS } from "../../../src/lib/limits.ts";
-import type { Command } from "../../../src/metadata/commands/command.ts";
+import { type Command, DEDICATED_LEVEL } from "../../../src/metadata/commands/command.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
@@ -312,7 +312,7 @@ describe("an upload", () => {
 });
 
 describe("large uploads", () => {
-  test("store each object before building the next, and commit once all are stored", async () => {
+  test("store a large object before building the next, and commit once all are stored", async () => {
     const harness = new Harness();
     const [a, b] = [await harness.create(), await harness.create()];
     const bodyBytes = 4 * MIB;
@@ -328,15 +328,59 @@ describe("large uploads", () => {
     };
     await harness.upload(segments);
     added.mockRestore();
-    expect(harness.live().length).toBe(2);
-    expect(objectsAtCommit).toEqual([2]);
-    expect(harness.store.inFlightMax).toBe(1);
+    expect(harness.live().length).toBe(3);
+    expect(objectsAtCommit).toEqual([3]);
     for (const { bytes } of harness.store.creates) expect(bytes.length).toBeLessThanOrEqual(OBJECT_BYTES_TARGET);
     // To bound memory, the first object is stored before the stream's later records are added.
     expect(addedAtCreate[0]).toBeLessThanOrEqual(OBJECT_BYTES_TARGET / bodyBytes);
     expect((await harness.stored(a, 15, 16))[0]?.slice(0, 20)).toBe(bodyName(a, 15).padEnd(20, "."));
     expect(await harness.storedTail(b)).toEqual(harness.wal.tail(b));
   }, 60_000);
+});
+
+describe("busy streams", () => {
+  /** Returns an interval in which the first and the last of four streams are busy. */
+  async function mixedInterval(harness: Harness) {
+    const ids = [await harness.create(), await harness.create(), await harness.create(), await harness.create()] as const;
+    const segments = ids.map((streamId, at) => harness.wal.segment({ streamId, count: 3, bodyBytes: at % 3 === 0 ? MIB : 100 }));
+    return { ids, segments };
+  }
+
+  test("get dedicated objects, which are stored concurrently, and the others share one", async () => {
+    const harness = new Harness();
+    const { ids, segments } = await mixedInterval(harness);
+    const allStarted = Promise.withResolvers<void>();
+    harness.store.before = () => (harness.store.inFlight === 3 ? allStarted.resolve() : allStarted.promise);
+    await harness.upload(segments);
+    const shapes = harness.live().map(({ summary }) => [summary?.level, summary?.first.streamId, summary?.last.streamId]);
+    expect(shapes).toEqual([
+      [DEDICATED_LEVEL, ids[0], ids[0]],
+      [DEDICATED_LEVEL, ids[3], ids[3]],
+      [0, ids[1], ids[2]],
+    ]);
+    for (const streamId of ids) {
+      expect((await harness.stored(streamId, 2, 3))[0]).toStartWith(bodyName(streamId, 2));
+      expect(await harness.storedTail(streamId)).toEqual(harness.wal.tail(streamId));
+    }
+  });
+
+  test("an attempt that fails waits for its other objects, and then abandons them all", async () => {
+    const harness = new Harness();
+    const { segments } = await mixedInterval(harness);
+    const [allStarted, release] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    harness.store.before = async () => {
+      if (harness.store.inFlight < 3) return release.promise;
+      allStarted.resolve();
+      throw new PicoError("corrupt", "the store is broken", { where: "the store" });
+    };
+    const upload = harness.upload(segments);
+    await allStarted.promise;
+    await quiet();
+    expect(harness.metadata.view.objectStats()).toMatchObject({ prepared: 3, destroyed: 0 });
+    release.resolve();
+    await expect(upload).rejects.toThrow("the store is broken");
+    expect(harness.metadata.view.objectStats()).toMatchObject({ levels: [], prepared: 0, destroyed: 3 });
+  });
 });
 
 describe("a pending create", () => {

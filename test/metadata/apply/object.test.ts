@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import type { Command, ObjectSummary } from "../../../src/metadata/commands/command.ts";
+import { type Command, DEDICATED_LEVEL, type ObjectSummary } from "../../../src/metadata/commands/command.ts";
 import { checkInvariants } from "../../support/state-invariants.ts";
 import { nodeName, resultOf, StateFixture, summaryOf } from "../state-fixture.ts";
 
@@ -130,10 +130,16 @@ describe("a merge is rejected if it has", () => {
     ],
     "overlapping outputs": [{ last: position(16, 5) }, { first: position(16, 5) }],
     "unsorted outputs": [{ first: position(16, 0) }, { last: position(15, 5) }],
+    "a dedicated output with several streams": [{ level: DEDICATED_LEVEL }],
+    "overlapping dedicated outputs": [
+      { level: DEDICATED_LEVEL, last: position(10, 5) },
+      { level: DEDICATED_LEVEL, last: position(10, 5) },
+    ],
     "outputs in different levels": [{ last: position(15, 5) }, { first: position(16, 0), level: 2 }],
   };
   test.each(Object.entries(cases))("%s", (_, changes) => {
     const f = pair();
+    f.run(A, { type: "enable_compression" });
     const inputs = f.prepare(A, 2);
     const objects = inputs.map((objectId) => ({ ...summaryOf(objectId, 10, 20), recordCount: 5 }));
     f.run(A, { type: "commit", wal: A, from: 0, to: 1, objects, closedStreams: [] });

@@ -241,7 +241,7 @@ export class LogChecker implements StreamHistory {
         for (const object of command.objects) this.#checkStored(object.objectId);
         break;
       case "compact":
-        this.store.noteMerge(command.inputs);
+        this.store.noteMerge(command.inputs, command.outputs);
         for (const object of command.outputs) this.#checkStored(object.objectId);
         break;
       case "end":

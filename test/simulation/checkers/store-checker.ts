@@ -9,6 +9,7 @@ import { COMPRESSION_VERSION, decodeFooter } from "../../../src/engine/objects/f
 import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
+import { DEDICATED_LEVEL, type ObjectSummary } from "../../../src/metadata/commands/command.ts";
 import { supports } from "../../../src/metadata/commands/features.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import type { MetadataState } from "../../../src/metadata/tables/state.ts";
@@ -137,7 +138,14 @@ export class StoreChecker {
     this.#ends.set(formatRegistration(victim), { index, trueMs: this.world.nowMs });
   }
 
-  noteMerge(inputs: readonly number[]): void {
+  noteMerge(inputs: readonly number[], outputs: readonly ObjectSummary[]): void {
+    const { trace } = this.world;
+    const dedicatedCount = outputs.filter(({ level }) => level === DEDICATED_LEVEL).length;
+    if (dedicatedCount > 0 && dedicatedCount < outputs.length) trace.count("merge into dedicated and shared objects");
+    if (inputs.every((objectId) => this.state.object(objectId)?.summary?.level === DEDICATED_LEVEL)) {
+      if (outputs.length === 0) trace.count("dedicated objects destroyed whole");
+      else trace.count(inputs.length === 1 ? "dedicated object rewritten" : "dedicated objects gathered");
+    }
     if (new Set(inputs.map((objectId) => this.#newObjects.has(objectId))).size > 1) this.world.trace.count("merge of old and new objects");
   }
 

@@ -151,7 +151,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     walFileBytes: size(16, 256) * 4096,
     isMirrored: prng.chance(0.5),
     mirrorSnapshotLogBytes: size(500, 50_000),
-    merging: drawMerging(prng),
+    merging: drawMerging(prng, seed),
     scrubEveryMs: sometimes(0.6, 2000, 60_000),
     hasLaggingPeer: prng.chance(0.5),
     settling: prng.pick(["early", "late", "never", "never", "never"]),
@@ -170,7 +170,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
  * the defaults, an object must fit two small objects plus a block. Otherwise small objects would be merged forever without
  * becoming fewer.
  */
-function drawMerging(prng: Prng): MergeSettings {
+function drawMerging(prng: Prng, seed: string): MergeSettings {
   const size = (low: number, high: number): number => Math.round(prng.magnitude(low, high));
   const objectBytesTarget = size(4000, 100_000);
   return {
@@ -189,6 +189,15 @@ function drawMerging(prng: Prng): MergeSettings {
     checksPerRound: prng.between(1, 5),
     recheckAfterMs: size(500, 60_000),
     checkIntervalMsMin: 500,
+    ...drawDedication(new Prng(`dedicated objects ${seed}`)),
+  };
+}
+
+/** In two seeds of three, some or all streams count as busy. */
+function drawDedication(prng: Prng): Pick<MergeSettings, "dedicatedBytesMin" | "dedicatedObjectsTarget"> {
+  return {
+    dedicatedBytesMin: prng.chance(1 / 3) ? 1_000_000 : Math.round(prng.magnitude(50, 5000)),
+    dedicatedObjectsTarget: prng.pick([0, 10, 1000]),
   };
 }
 

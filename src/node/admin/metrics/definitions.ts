@@ -263,6 +263,7 @@ const UPLOADS: readonly MetricDefinition[] = [
   ),
   coreCounter("pico_compactions_total", "Completed merges of data objects", ({ merging }) => merging.planCount),
   coreCounter("pico_compaction_failures_total", "Failed compaction rounds", ({ merging }) => merging.failureCount),
+  coreCounter("pico_compaction_seconds_total", "Time spent on merges of data objects", ({ merging }) => merging.busyMs / 1000),
   coreCounter("pico_compaction_read_bytes_total", "Bytes that compaction read", ({ merging }) => merging.bytesRead),
   coreCounter("pico_compaction_written_bytes_total", "Bytes that compaction wrote", ({ merging }) => merging.bytesWritten),
   coreCounter(

@@ -16,7 +16,7 @@ const UserText = (description: string) => t.String({ description });
 
 const Registered = t.Boolean({ description: "The node is registered, and its previous incarnation has been recovered" });
 const RespondingNodeId = t.Integer({ description: "Id of the responding node" });
-const Level = Count("0 for objects as uploaded, higher for compacted ones");
+const Level = Count("0 for objects as uploaded, higher for merged ones, 100 for those dedicated to one busy stream");
 
 export const ReadyResponse = t.Object(
   {
