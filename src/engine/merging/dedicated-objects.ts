@@ -63,15 +63,20 @@ export interface GatherLimits {
   readonly objectBytesTarget: number;
 }
 
-type GatherView = Pick<View, "objectStats" | "streamIdsWithDedicatedObjects" | "dedicatedObjectsOf">;
+type GatherView = Pick<View, "objectStats" | "dedicatedObjectsOf">;
 
 /** Plans to join adjacent small objects of one stream. Prefers the newest, because retention will delete the oldest first. */
-export function planGathering(view: GatherView, limits: MergeLimits & GatherLimits, known: PlanHints): MergePlan | null {
+export function planGathering(
+  view: GatherView,
+  streamIds: Iterable<number>,
+  limits: MergeLimits & GatherLimits,
+  known: PlanHints,
+): MergePlan | null {
   const count = view.objectStats().levels.find(({ level }) => level === DEDICATED_LEVEL)?.objects ?? 0;
   if (count <= limits.dedicatedObjectsTarget) return null;
   const ageOf = (group: readonly ObjectEntry[]): number => group.at(-1)?.liveIndex ?? -1;
   let inputs: readonly ObjectEntry[] = [];
-  for (const streamId of view.streamIdsWithDedicatedObjects()) {
+  for (const streamId of streamIds) {
     const group = lastGroupOf(view.dedicatedObjectsOf(streamId), limits, known);
     if (ageOf(group) > ageOf(inputs)) inputs = group;
   }

@@ -1,6 +1,6 @@
 /**
- * Runs merging in the background on the lease holder. Each round executes one plan or checks a few objects for dead bytes.
- * Rounds never overlap, and a round that did some work is followed immediately by another.
+ * Runs merging in the background. Each round executes one plan from this node's share (`merge-share.ts`) or, on the lease holder,
+ * checks a few objects for dead bytes. Rounds never overlap, and a round that did some work is followed immediately by another.
  *
  * Every few rounds the check for dead bytes comes first. Uploads may keep a merge permanently due, and a full store may make
  * every merge fail, whereas destroying dead objects frees space at almost no cost.
@@ -22,6 +22,7 @@ import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { MissingObject } from "../objects/scan-source.ts";
 import { type DeadFinding, DeadObjectScan } from "./dead-object-scan.ts";
 import { planGathering, UNDEDICATED_LEVEL } from "./dedicated-objects.ts";
+import { MergeShare } from "./merge-share.ts";
 import { Merger, type MergerDeps, type MergeStats, MergeTooSlow, toUnusable, UnusableInputs } from "./merger.ts";
 import { type MergePlan, type PlanHints, planMerge } from "./plan.ts";
 
@@ -37,6 +38,8 @@ const MERGE_READ_FAILURES_MAX = 3;
 export const MERGE_CORRUPTION_RETRY_MS = 60 * 60_000;
 
 export interface MergeLoopDeps extends MergerDeps {
+  /** Returns true while this node is serving. `isAllowed` also requires the lease. */
+  readonly isServing: () => boolean;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -60,8 +63,8 @@ export class MergeLoop {
   #inputBytesMax: number;
   /** Whether the live objects have changed since planning last found nothing to do. */
   #isPlanDue = true;
-  /** Whether this node was responsible for merging in the last round. */
-  #wasAllowed = false;
+  /** Whether this node held the lease when the last round started. */
+  #hasLease = false;
   #deadObjectCount = 0;
   /** The monotonic time at which a merge last made progress. */
   #progressMs: number | null = null;
@@ -72,6 +75,7 @@ export class MergeLoop {
     this.#inputBytesMax = settings.inputBytesMax;
     this.#merger = new Merger({
       ...deps,
+      isAllowed: () => this.#mayContinue(),
       onProgress: () => {
         this.#progressMs = clock.monotonicMs();
       },
@@ -135,9 +139,13 @@ export class MergeLoop {
   }
 
   #note(commands: readonly Command[], outcomes: readonly Outcome[]): void {
-    if (!this.#wasAllowed) return;
-    if (commands.some(({ type }, at) => OBJECT_COMMANDS.has(type) && outcomes[at]?.applied)) this.#isPlanDue = true;
-    this.#scan.note(commands, outcomes);
+    if (commands.some(({ type }, at) => PLANNING_COMMANDS.has(type) && outcomes[at]?.applied)) this.#isPlanDue = true;
+    if (this.#hasLease) this.#scan.note(commands, outcomes);
+  }
+
+  /** Returns false once the current round must end. */
+  #mayContinue(): boolean {
+    return !this.#stopping.signal.aborted && (this.#hasLease ? this.#deps.isAllowed() : this.#deps.isServing());
   }
 
   async #round(): Promise<void> {
@@ -146,33 +154,36 @@ export class MergeLoop {
     if (this.#failedRounds > 0) {
       await sleep(clock, backoffMs(random, this.#failedRounds, settings.intervalMs, MERGE_RETRY_MS_MAX), this.#stopping.signal);
     }
-    if (this.#stopping.signal.aborted || !this.#deps.isAllowed()) {
-      this.#wasAllowed = false;
-      return;
-    }
-    if (!this.#wasAllowed) {
-      this.#wasAllowed = true;
+    const hadLease = this.#hasLease;
+    this.#hasLease = this.#deps.isAllowed();
+    if (!this.#mayContinue()) return;
+    if (this.#hasLease && !hadLease) {
       this.#isPlanDue = true;
       this.#scan.reset();
     }
     this.#endQuarantines();
-    this.#roundCount += 1;
-    const isScanFirst = this.#roundCount % MERGE_ROUNDS_PER_DEAD_SCAN === 0;
     try {
-      const didDestroy = await this.#destroyDeadDedicated();
-      const didWork = (isScanFirst && (await this.#scanForDead())) || (await this.#mergeOne()) || (await this.#scanForDead());
+      const didWork = await (this.#hasLease ? this.#workUnderLease() : this.#mergeOne());
       this.#failedRounds = 0;
-      if (didDestroy || didWork) this.#loop.wake();
+      if (didWork) this.#loop.wake();
     } catch (error) {
       this.#failedRounds += 1;
       // Not a failure if the node stopped or lost the lease. The new lease holder may have replaced the object that is missing.
-      if (this.#stopping.signal.aborted || !this.#deps.isAllowed()) return;
+      if (!this.#mayContinue()) return;
       if (error instanceof MissingObject && (await this.#isReplaced(error))) return;
       this.#countReadFailure(error);
       const unusable = toUnusable(error);
       if (unusable instanceof UnusableInputs) this.#quarantine(unusable);
       throw toNonFatal(unusable);
     }
+  }
+
+  /** Returns false if there was nothing to do. */
+  async #workUnderLease(): Promise<boolean> {
+    this.#roundCount += 1;
+    const isScanFirst = this.#roundCount % MERGE_ROUNDS_PER_DEAD_SCAN === 0;
+    const didDestroy = await this.#destroyDeadDedicated();
+    return (isScanFirst && (await this.#scanForDead())) || (await this.#mergeOne()) || (await this.#scanForDead()) || didDestroy;
   }
 
   /** A node that was paused may get the lease before it has applied the previous holder's merges. */
@@ -195,7 +206,8 @@ export class MergeLoop {
       isDense: ({ objectId }) => this.#dense.has(objectId),
     };
     const { view } = metadata;
-    const plan = planMerge(view.sharedObjects(), limits, hints) ?? planGathering(view, limits, hints);
+    const share = new MergeShare(view, metadata.registration, this.#hasLease, settings.dedicatedBytesMin);
+    const plan = planMerge(share.sharedObjects(), limits, hints) ?? planGathering(view, share.streamIds(), limits, hints);
     if (plan === null) return false;
     this.#isPlanDue = true;
     if (!(await this.#run(plan))) for (const { objectId } of plan.inputs) this.#dense.add(objectId);
@@ -230,7 +242,7 @@ export class MergeLoop {
     const { settings } = this.#deps;
     this.#scan.noteMerge(plan.inputs.map(({ objectId }) => objectId));
     try {
-      const result = await this.#merger.run(plan, this.#stopping.signal);
+      const result = await this.#merger.run(plan, this.#stopping.signal, this.#hasLease);
       if (result === "done") this.#inputBytesMax = Math.min(settings.inputBytesMax, this.#inputBytesMax * 2);
       return result !== "dense";
     } catch (error) {
@@ -248,7 +260,7 @@ export class MergeLoop {
     };
     // Retention may have ended more objects during the last merge than one command takes.
     if (!(await destroyNext())) return false;
-    while (!this.#stopping.signal.aborted && this.#deps.isAllowed() && (await destroyNext()));
+    while (this.#mayContinue() && (await destroyNext()));
     return true;
   }
 
@@ -306,8 +318,8 @@ export class MergeLoop {
   }
 }
 
-/** The commands that change which objects are live. */
-const OBJECT_COMMANDS: ReadonlySet<Command["type"]> = new Set(["commit", "compact"]);
+/** The commands that change which objects are live, or leave a node's share to the lease holder. */
+const PLANNING_COMMANDS: ReadonlySet<Command["type"]> = new Set(["commit", "compact", "end"]);
 
 /** Makes corruption in stored objects a non-fatal error, so that the node keeps serving the unaffected streams. */
 function toNonFatal(error: unknown): unknown {

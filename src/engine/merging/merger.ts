@@ -10,13 +10,14 @@
  */
 
 import type { ObjectStore } from "../../io/storage/object-store.ts";
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
+import { type Command, DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import { CompressionGate } from "../../metadata/log/compression-gate.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
@@ -29,6 +30,9 @@ import { DataObjectWriter } from "../objects/writer.ts";
 import { InconsistentInputs, mergeObjects } from "./merge.ts";
 import type { MergePlan } from "./plan.ts";
 import type { MergeSettings } from "./settings.ts";
+
+/** How many inputs have their index read concurrently. */
+const OPENING_SCANS_MAX = 8;
 
 export interface MergerDeps {
   readonly clusterId: string;
@@ -107,7 +111,7 @@ export class Merger {
    * Resolves once the inputs are replaced, or are left for a reason that is not a failure. Throws `UnusableInputs`,
    * `MergeTooSlow`, `unavailable` if it had to stop, or the store's error.
    */
-  async run(plan: MergePlan, signal: AbortSignal): Promise<PlanResult> {
+  async run(plan: MergePlan, signal: AbortSignal, needsLease = true): Promise<PlanResult> {
     const { metadata, clock } = this.#deps;
     const startedMs = clock.monotonicMs();
     const objects = this.#storer.begin(signal);
@@ -117,7 +121,8 @@ export class Merger {
       const remaining = objects.summaries.filter(({ level }) => level === plan.inputs[0]?.summary?.level);
       if (plan.reason === "small" && remaining.length >= plan.inputs.length) throw new NoGain();
       const inputs = plan.inputs.map(({ objectId }) => objectId);
-      const outcome = await metadata.proposeUnderLease({ type: "compact", inputs, outputs: objects.forCommit() }).outcome;
+      const command: Command = { type: "compact", inputs, outputs: objects.forCommit() };
+      const outcome = await (needsLease ? metadata.proposeUnderLease(command) : metadata.propose(command)).outcome;
       if (outcome.applied) this.#noteDone(plan, objects);
       else await objects.abandon();
       return outcome.applied ? "done" : "void";
@@ -158,12 +163,7 @@ export class Merger {
       this.#assertMayContinue(objects, signal);
       if (this.#isObsolete(plan)) throw new PicoError("unavailable", "an input of the merge is no longer live");
     };
-    const windowBytes = Math.min(settings.windowBytesMax, Math.floor(settings.readBytes / plan.inputs.length));
-    const scans: ObjectScan[] = [];
-    for (const input of plan.inputs) {
-      scans.push(await ObjectScan.open(this.scanDeps(pace), input, windowBytes));
-      check();
-    }
+    const scans = await this.#openScans(plan, pace, check);
     const bytesExpected = bytesOf(plan.inputs);
     const gate = new CompressionGate(metadata);
     const compressor = await pace.idle(compressorFor(gate, bytesExpected, codec));
@@ -185,6 +185,19 @@ export class Merger {
     };
     await mergeObjects({ scans, view: metadata.view, writer: shared, dedicatedWriterFor, pace, check, drain });
     await objects.whenStored();
+  }
+
+  async #openScans({ inputs, reason }: MergePlan, pace: TimeSlicer, check: () => void): Promise<ObjectScan[]> {
+    const { readBytes, windowBytesMax, smallBytes } = this.#deps.settings;
+    // Gathering needs all of its inputs, one after another, and together they are no larger than one object.
+    const isGathering = reason === "small" && inputs[0]?.summary?.level === DEDICATED_LEVEL;
+    const windowBytes = isGathering ? smallBytes : Math.min(windowBytesMax, Math.floor(readBytes / inputs.length));
+    return mapConcurrently(inputs, OPENING_SCANS_MAX, async (input) => {
+      const scan = await ObjectScan.open(this.scanDeps(pace), input, windowBytes);
+      check();
+      if (isGathering) scan.records.prefetch();
+      return scan;
+    });
   }
 
   #assertMayContinue(objects: ObjectBatch, signal: AbortSignal): void {

@@ -12,11 +12,11 @@ export const MERGE_DEPTH_MAX = 8;
 /** Limits on the number and total size of the inputs of one merge. */
 export const MERGE_INPUTS_MAX = 64;
 export const MERGE_INPUT_BYTES_MAX = 1024 * MIB;
-/** How often the lease holder checks for work. The check sends no requests to the store. */
+/** How often a node checks for work. The check sends no requests to the store. */
 const MERGE_INTERVAL_MS = 1000;
 /** Each level takes eight times as many objects to fill as the previous one, so merging alone never reaches this level. */
 const MERGE_LEVEL_MAX = 20;
-/** How much input a merge buffers, in total and per object. The object being written takes additional memory. */
+/** The size of a merge's read windows, in total and per object. As much again is prefetched, and the object being written comes on top. */
 const MERGE_READ_BYTES = 16 * MIB;
 const MERGE_WINDOW_BYTES_MAX = 4 * MIB;
 /** Objects with this share of dead bytes are rewritten, so live objects take at most 1.25 times the live bytes. */
@@ -35,7 +35,7 @@ export interface MergeSettings extends MergeLimits, GatherLimits {
   /** Sizes for the output objects, passed to `DataObjectWriter`. */
   readonly blockBytesTarget: number;
   readonly leafBytes: number;
-  /** How many input bytes are buffered, in total and per object. */
+  /** The size of the read windows, in total and per object. */
   readonly readBytes: number;
   readonly windowBytesMax: number;
   /** Objects with this share of dead bytes are rewritten. A lower value wastes less space but rewrites more. */

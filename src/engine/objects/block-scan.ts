@@ -1,7 +1,7 @@
 /**
  * Iterates over the blocks of one section of a data object, validating each against its index entry. The index shows what
- * comes next, so unneeded blocks are skipped without being read. Blocks are read a window at a time; a block larger than
- * the window stays in memory only while it is processed.
+ * comes next, so unneeded blocks are skipped without being read. Blocks are read a window at a time, and the next window is
+ * prefetched. A block larger than the window is not prefetched, and stays in memory only while it is processed.
  */
 import { assert } from "../../lib/assert.ts";
 import { checksum64 } from "../../lib/checksum.ts";
@@ -26,12 +26,19 @@ interface OpenBlock {
   partAt: number;
 }
 
+/** The blocks from the object position `start` up to the block at index `endAt`. */
+interface Window<Bytes> {
+  readonly start: number;
+  readonly endAt: number;
+  readonly bytes: Bytes;
+}
+
 /** A cursor over one section. It is either on a part of an open block or before an unread block. */
 export class BlockScan {
   #at = 0;
   #block: OpenBlock | null = null;
-  /** Prefetched bytes, from object position `start` up to the block at index `endAt`. */
-  #window: { readonly bytes: Uint8Array; readonly start: number; readonly endAt: number } | null = null;
+  #window: Window<Uint8Array> | null = null;
+  #prefetched: Window<Promise<Uint8Array>> | null = null;
 
   constructor(
     readonly object: ScanSource,
@@ -72,6 +79,14 @@ export class BlockScan {
 
   get isOpen(): boolean {
     return this.#block !== null;
+  }
+
+  /** Starts reading the window that begins with the block at index `at`. A failure is thrown only if the window is needed. */
+  prefetch(at = this.#at): void {
+    const first = this.entries[at];
+    if (first === undefined || first.length > this.windowBytes) return;
+    this.#prefetched = this.#fetchWindow(at, first);
+    this.#prefetched.bytes.catch(() => {});
   }
 
   /** Reads the next block, unless one is open. */
@@ -141,16 +156,25 @@ export class BlockScan {
     });
   }
 
-  /** Reads the block and as many following blocks as fit into a window. */
-  async #readWindow(first: IndexEntry) {
-    let end = first.position;
-    let endAt = this.#at;
+  async #readWindow(first: IndexEntry): Promise<Window<Uint8Array>> {
+    const prefetched = this.#prefetched;
+    this.#prefetched = null;
+    const window = prefetched !== null && this.#at < prefetched.endAt ? prefetched : this.#fetchWindow(this.#at, first);
+    const bytes = await this.object.deps.idle(window.bytes);
+    this.prefetch(window.endAt);
+    return { ...window, bytes };
+  }
+
+  /** Starts reading the block at index `at` and as many following blocks as fit into a window. */
+  #fetchWindow(at: number, { position: start }: IndexEntry): Window<Promise<Uint8Array>> {
+    let end = start;
+    let endAt = at;
     for (let entry = this.entries[endAt]; entry !== undefined && entry.position === end; entry = this.entries[endAt]) {
-      if (endAt > this.#at && end + entry.length - first.position > this.windowBytes) break;
+      if (endAt > at && end + entry.length - start > this.windowBytes) break;
       end += entry.length;
       endAt += 1;
     }
-    return { bytes: await this.object.read(first.position, end), start: first.position, endAt };
+    return { start, endAt, bytes: this.object.fetch(start, end) };
   }
 }
 

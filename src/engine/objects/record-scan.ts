@@ -24,6 +24,11 @@ export class RecordScan {
     return this.blocks.isOpen;
   }
 
+  /** Starts reading the first blocks. */
+  prefetch(): void {
+    this.blocks.prefetch();
+  }
+
   open(): Promise<void> {
     return this.blocks.open();
   }

@@ -47,9 +47,14 @@ export class ScanSource {
     this.sizeBytes = entry.summary.sizeBytes;
   }
 
-  async read(start: number, end: number): Promise<Uint8Array> {
-    const { store, idle, onRead } = this.deps;
-    const bytes = await idle(store.read(this.key, { start, end }).catch((error) => this.#throwWithObjectId(error)));
+  read(start: number, end: number): Promise<Uint8Array> {
+    return this.deps.idle(this.fetch(start, end));
+  }
+
+  /** Like `read`, for a caller that goes on working meanwhile. */
+  async fetch(start: number, end: number): Promise<Uint8Array> {
+    const { store, onRead } = this.deps;
+    const bytes = await store.read(this.key, { start, end }).catch((error) => this.#throwWithObjectId(error));
     if (bytes === null) throw new MissingObject(this.objectId, this.key);
     onRead(bytes.length);
     return this.checked(start, end, (what) => {

@@ -157,7 +157,11 @@ export class NodeCore {
     this.mirror = mirror;
     this.engine = engine;
     this.blockCache = blockCache;
-    this.maintenance = new StoreMaintenance(context, isAllowed, (request) => this.topics.scanPayloads(request));
+    this.maintenance = new StoreMaintenance(
+      context,
+      () => this.isReady,
+      (request) => this.topics.scanPayloads(request),
+    );
     this.gate = createOwnershipGate(context);
     this.#storeWatch = createStoreWatch(context);
     this.failover = createFailover(context, () => this.#storeWatch.isFailing);

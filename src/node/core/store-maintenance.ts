@@ -1,6 +1,6 @@
 /**
  * Background maintenance of the cluster's object store: merging, garbage collection, sweeps of payloads and scrubs. Every
- * serving node runs these loops, but only the lease holder does the work.
+ * serving node runs these loops, but only the lease holder does the work, except that each node has a share of merging.
  */
 
 import { GarbageCollector } from "../../engine/gc/collector.ts";
@@ -42,10 +42,10 @@ export class StoreMaintenance {
   readonly scrubber: Scrubber;
   readonly loops: readonly Pick<BackgroundLoop, "start" | "stop" | "loopStats">[];
 
-  /** `isAllowed` returns true while this node is serving and holds the lease. */
-  constructor(deps: MaintenanceDeps, isAllowed: () => boolean, scan: ReferencesDeps["scan"]) {
+  constructor(deps: MaintenanceDeps, isServing: () => boolean, scan: ReferencesDeps["scan"]) {
     const { clock, random, log, store, wal, metadata, deleteGuard: guard, settings, onFatal } = deps;
     const { clusterId, scrubIntervalMs: intervalMs, merging = MERGE_SETTINGS } = settings;
+    const isAllowed = () => metadata.isLeaseHeld && isServing();
     const common = { clusterId, clock, random, log, metadata, store, guard };
     this.gc = new GarbageCollector({
       ...common,
@@ -57,7 +57,7 @@ export class StoreMaintenance {
     const walStore = wal.objects === undefined || wal.objects === store ? null : wal.objects;
     this.scrubber = new Scrubber({ ...common, walStore, referencesOf: (scopeId) => references.of(scopeId, null) });
     const scrubs = new ScrubSchedule({ scrubber: this.scrubber, intervalMs, isLeaseHeld: () => metadata.isLeaseHeld, clock });
-    this.merging = new MergeLoop({ ...common, settings: merging, memory: deps.memory, codec: deps.codec, isAllowed, onFatal });
+    this.merging = new MergeLoop({ ...common, settings: merging, memory: deps.memory, codec: deps.codec, isAllowed, isServing, onFatal });
     this.loops = [
       new BackgroundLoop({
         name: "removal",

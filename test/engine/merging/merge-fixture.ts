@@ -77,7 +77,7 @@ export class MergeBench {
   }
 
   loop(): MergeLoop {
-    return new MergeLoop({ ...this.deps, onFatal: (error) => this.fatal.push(error) });
+    return new MergeLoop({ ...this.deps, isServing: () => true, onFatal: (error) => this.fatal.push(error) });
   }
 
   /** Merges the objects into `outputLevel`. */
