@@ -16,6 +16,7 @@ import { assert } from "../../lib/assert.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { KIB } from "../../lib/limits.ts";
+import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import type { Compression } from "../kafka-batch/compression.ts";
@@ -268,6 +269,10 @@ export class StreamReader {
    * so this tries a binary search first and falls back to reading each object.
    */
   async #takeStored(origin: Origin, page: PageBuilder, { objects }: Candidates): Promise<Taken> {
+    // A dedicated object sorts last, and nearly always holds the offsets that it covers.
+    const last = objects.at(-1);
+    if (last?.summary?.level === DEDICATED_LEVEL && (await this.#takeFrom(last, origin, page)) === "taken")
+      return { taken: last, missing: null };
     let missing: ObjectEntry | null = null;
     let low = 0;
     let high = objects.length;

@@ -64,6 +64,19 @@ describe("dedicated objects", () => {
     expect(bench.live().length).toBe(30);
   });
 
+  test("are read without searching the blocks of shared objects that span their stream", async () => {
+    const bench = benchWith({ objectBytesTarget: 1_000_000, blockBytesTarget: 4000, leafBytes: 4000 });
+    const [before, streamId, after] = [await bench.create(), await busyStream(bench, 1), await bench.create()];
+    const large = (id: number, at: number) => namedStream(id, at * 300, 300, 400);
+    const shared = [
+      ...(await bench.upload([large(before, 0), large(after, 0)], 1)),
+      ...(await bench.upload([large(before, 1), large(after, 1)], 1)),
+    ];
+    expect(await bench.read(streamId, 0, COUNT)).toEqual(named(streamId, 0, COUNT));
+    // At most the head of each.
+    for (const object of shared) expect(bench.store.reads.filter(({ key }) => key === bench.keyOf(object)).length).toBeLessThanOrEqual(1);
+  });
+
   test("are destroyed unread once they are trimmed or their stream is deleted", async () => {
     const bench = benchWith();
     const streamId = await busyStream(bench, 30);
