@@ -193,12 +193,14 @@ function drawMerging(prng: Prng, seed: string): MergeSettings {
   };
 }
 
-/** In two seeds of three, some or all streams count as busy. */
-function drawDedication(prng: Prng): Pick<MergeSettings, "dedicatedBytesMin" | "dedicatedObjectsTarget"> {
-  return {
-    dedicatedBytesMin: prng.chance(1 / 3) ? 1_000_000 : Math.round(prng.magnitude(50, 5000)),
-    dedicatedObjectsTarget: prng.pick([0, 10, 1000]),
-  };
+/** In two seeds of three, some or all streams count as busy. In half of those, a few dedicated objects are enough to be gathered. */
+function drawDedication(prng: Prng): Pick<MergeSettings, "dedicatedBytesMin" | "dedicatedObjectsTarget"> & Partial<MergeSettings> {
+  const dedicatedBytesMin = Math.round(prng.magnitude(50, 3000));
+  return prng.pick([
+    { dedicatedBytesMin: 1_000_000, dedicatedObjectsTarget: 0 },
+    { dedicatedBytesMin, dedicatedObjectsTarget: prng.pick([10, 1000]) },
+    { dedicatedBytesMin, dedicatedObjectsTarget: 0, inputsMax: prng.between(2, 4) },
+  ]);
 }
 
 /** Returns the kind of WAL that the node uses. */
