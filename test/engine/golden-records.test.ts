@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { unwrapBatch } from "../../src/engine/kafka-batch/wrapping.ts";
 import { decodeFooter, isCompressed } from "../../src/engine/objects/format.ts";
-import type { ReadableObject } from "../../src/engine/read/object-reader.ts";
+import type { ReadableObject } from "../../src/engine/read/block-loader.ts";
 import { RecordBatchView } from "../../src/engine/records/record-batch-view.ts";
 import { decodeTailState } from "../../src/engine/records/tail-state-format.ts";
 import { decodeWalEntries } from "../../src/engine/wal/entry.ts";

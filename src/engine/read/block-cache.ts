@@ -6,16 +6,16 @@
  * - A failed fetch caches nothing. Its waiters get the error or, if it was a prefetch, fetch the bytes themselves.
  * - A cached block owns its buffer, alone or with the other blocks of its fetch, which are then evicted together. So a small
  *   block never retains a large buffer that is not counted.
- * - Unread prefetched bytes, including those in flight, never exceed `prefetchBytesMax`. They are a small part of the cache,
- *   so they are rarely evicted before they are used.
+ * - Unread prefetched bytes, including those in flight, never exceed `prefetchBytesMax`. They are less than half of the cache,
+ *   so they are rarely evicted before they are used. Those that `expirePrefetched` has given up on count as ordinary entries.
  */
 import { assert } from "../../lib/assert.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import { READ_AHEAD_BYTES_MAX } from "./limits.ts";
 
-/** The share of the block cache that read-ahead may take. */
-export const READ_AHEAD_CACHE_SHARE = 1 / 4;
+/** The share of the block cache that read-ahead may take. While a block waits, as much is read and as much again is prefetched. */
+export const READ_AHEAD_CACHE_SHARE = 0.4;
 
 /** The memory that an entry takes in addition to its bytes: the key, the array and the map slot. */
 const ENTRY_OVERHEAD_BYTES = 256;
@@ -53,8 +53,8 @@ export class BlockCache {
   /** Least recently used first. */
   readonly #groups = new LruMap<Group, null>(Number.POSITIVE_INFINITY);
   readonly #fetches = new Map<string, Fetch>();
-  /** The size of each prefetched block that has not been read yet, including those in flight. */
-  readonly #prefetched = new Map<string, number>();
+  /** The prefetched blocks that have not been read yet, including those in flight. Oldest first. */
+  readonly #prefetched = new Map<string, { readonly bytes: number; readonly startedMs: number }>();
   #prefetchBytes = 0;
   /** Counters for metrics. Waiting for a fetch in flight counts as a hit. */
   hitCount = 0;
@@ -121,6 +121,13 @@ export class BlockCache {
     return this.#entries.has(key) || this.#fetches.has(key);
   }
 
+  /** Like `has`, for a block that will be read soon: it moves to the end of the LRU order. */
+  renew(key: string): boolean {
+    const group = this.#entries.get(key)?.group;
+    if (group !== undefined) this.#groups.set(group, null);
+    return this.has(key);
+  }
+
   /**
    * Fetches keys that are neither cached nor in flight with one call of `load`, which must verify the bytes and return them in
    * key order. Rejects if `load` does.
@@ -133,18 +140,26 @@ export class BlockCache {
    * Starts a background fetch of the longest prefix of `wanted` that is not cached or in flight and fits in the prefetch
    * budget. Passes the length of that prefix to `load`, and returns it. Readers get the bytes through `find`.
    */
-  prefetch(wanted: readonly PrefetchKey[], load: (count: number) => Promise<readonly Uint8Array[]>): number {
+  prefetch(wanted: readonly PrefetchKey[], load: (count: number) => Promise<readonly Uint8Array[]>, nowMs = 0): number {
     const keys: string[] = [];
     for (const { key, length } of wanted) {
       const bytes = length + ENTRY_OVERHEAD_BYTES;
       if (this.has(key) || this.#prefetchBytes + bytes > this.prefetchBytesMax) break;
       keys.push(key);
-      this.#prefetched.set(key, bytes);
+      this.#prefetched.set(key, { bytes, startedMs: nowMs });
       this.#prefetchBytes += bytes;
     }
     // Ignore a failure. A reader that needs the bytes fetches them again and gets the error then.
     if (keys.length > 0) this.#startFetch(keys, () => load(keys.length), true).catch(() => {});
     return keys.length;
+  }
+
+  /** Returns the budget of unread blocks that have arrived, if their prefetch started before `beforeMs`. They stay cached. */
+  expirePrefetched(beforeMs: number): void {
+    for (const [key, { startedMs }] of this.#prefetched) {
+      if (startedMs >= beforeMs) return;
+      if (!this.#fetches.has(key)) this.#forgetPrefetched(key);
+    }
   }
 
   /** Caches verified bytes that arrived as part of another read. Does nothing if the key is cached or in flight. */
@@ -206,7 +221,7 @@ export class BlockCache {
 
   /** Returns a block's share of the prefetch budget once it is read or evicted, or its fetch fails. */
   #forgetPrefetched(key: string): void {
-    const bytes = this.#prefetched.get(key);
+    const bytes = this.#prefetched.get(key)?.bytes;
     if (bytes === undefined) return;
     this.#prefetched.delete(key);
     this.#prefetchBytes -= bytes;

@@ -6,9 +6,13 @@ export const OBJECT_READS_MAX = 32;
 /** A read of at least this size, which exceeds any tail state, is large. A node limits the total bytes of large reads in flight. */
 export const LARGE_READ_BYTES_MIN = 1 * MIB;
 export const LARGE_READS_BYTES_MAX = 128 * MIB;
-/** The read-ahead limit for one sequential reader. It is also limited to the amount that the reader has read so far. */
-export const READ_AHEAD_WINDOW_BYTES = 8 * MIB;
 /** Read-ahead of all readers together: bytes in flight, or in the block cache and not read yet. */
-export const READ_AHEAD_BYTES_MAX = 32 * MIB;
+export const READ_AHEAD_BYTES_MAX = 128 * MIB;
+/** A reader with a large window prefetches this much at a time. */
+export const READ_AHEAD_STEP_BYTES = 8 * MIB;
+/** Blocks that nobody has read after this long stop counting as read-ahead, so that a reader that has left does not hold the budget. */
+export const READ_AHEAD_EXPIRY_MS = 2000;
+/** A prefetch of more stored bytes is split into concurrent requests, because a bucket limits the rate of each. */
+export const READ_AHEAD_REQUEST_BYTES = 4 * MIB;
 /** Searches by size may visit every object of a long stream. They have their own block cache, so that they evict nothing of readers. */
 export const SIZE_SEARCH_CACHE_BYTES = 4 * MIB;

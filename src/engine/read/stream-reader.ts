@@ -8,8 +8,7 @@
  *
  * Wrapped batches become native ones here, unless the caller accepts them.
  *
- * For a sequential reader, the next page is prefetched while the current one is encoded and sent. No read waits for a prefetch
- * to start, and its outcome never changes a page.
+ * For a sequential reader, `read-ahead.ts` prefetches blocks and suggests the objects to try first.
  */
 
 import { assert } from "../../lib/assert.ts";
@@ -27,14 +26,11 @@ import { OBJECT_READS_MAX } from "./limits.ts";
 import { ObjectRangeCache } from "./object-range-cache.ts";
 import type { ObjectReader } from "./object-reader.ts";
 import { BatchLocator, PageBuilder } from "./page-builder.ts";
-import { ReadAheadTracker, SequentialRead } from "./read-ahead-tracker.ts";
+import { ReadAhead } from "./read-ahead.ts";
 import { UnwrapCache } from "./unwrap-cache.ts";
 
 /** The size of the object range cache, at about 200 bytes per entry. */
 const OBJECT_RANGES_MAX = 65_536;
-/** Limits on the prefetches being planned concurrently, and on the sequential readers tracked (about 200 bytes each). */
-const PREFETCH_PLANS_MAX = 64;
-const SEQUENTIAL_READS_MAX = 16_384;
 
 /** How many times to search the view's objects before a record counts as lost. */
 const SEARCHES_MAX = 3;
@@ -86,10 +82,8 @@ interface Source {
 
 export class StreamReader {
   readonly #ranges = new ObjectRangeCache(OBJECT_RANGES_MAX);
-  readonly #sequentialReads = new ReadAheadTracker(SEQUENTIAL_READS_MAX);
+  readonly #readAhead: ReadAhead;
   readonly #unwrapped = new UnwrapCache();
-  /** The number of prefetches being planned. */
-  #prefetchPlanCount = 0;
 
   constructor(
     private readonly cache: LogCache,
@@ -97,7 +91,9 @@ export class StreamReader {
     private readonly objects: ObjectReader,
     /** Resolves in a later turn of the event loop. */
     private readonly nextTurn: () => Promise<void> = async () => {},
-  ) {}
+  ) {
+    this.#readAhead = new ReadAhead(metadata, objects);
+  }
 
   /** Reads one page. Synchronous if the whole page is in the log cache and little has to be unwrapped. */
   read(entry: StreamEntry, bounds: PageBounds): PageBuilder | Promise<PageBuilder> {
@@ -192,18 +188,20 @@ export class StreamReader {
   }
 
   async #readStored(entry: StreamEntry, page: PageBuilder, { from, bytesMax }: PageBounds): Promise<PageBuilder> {
-    const known = this.#sequentialReads.take(entry.streamId, from);
-    const lastSource = await this.#fill(entry, page);
+    const reader = this.#readAhead.takeReader(entry.streamId, from);
+    const lastSource = await this.#fill(entry, page, reader?.objects);
     if (lastSource === null || page.next >= page.end) return page;
-    const reader = known ?? new SequentialRead();
-    reader.readBytes += bytesMax - page.bytesLeft;
-    this.#sequentialReads.note(entry.streamId, page.next, reader);
-    if (known !== null && reader.needsPrefetch) this.#readAhead(reader, lastSource, page.next);
+    const { object, origin } = lastSource;
+    const [bytes, end] = [bytesMax - page.bytesLeft, Math.min(origin.end, page.end)];
+    this.#readAhead.notePage(entry.streamId, reader, { bytes, object, originId: origin.streamId, next: page.next, end });
     return page;
   }
 
-  /** Fills the page. Returns the source of its last records, or null if they came from the log cache or there are none. */
-  async #fill(entry: StreamEntry, page: PageBuilder): Promise<Source | null> {
+  /**
+   * Fills the page. Returns the source of its last records, or null if they came from the log cache or there are none. The `likely`
+   * objects are tried in order before any search, and removed once they lack the next record.
+   */
+  async #fill(entry: StreamEntry, page: PageBuilder, likely: ObjectEntry[] = []): Promise<Source | null> {
     let failedSearches = 0;
     let searchResult: Candidates | null = null;
     let lastSource: Source | null = null;
@@ -216,6 +214,13 @@ export class StreamReader {
       if (page.next > before) lastSource = null;
       if (page.isFull) break;
       if (page.next > before) continue;
+      const [object] = likely;
+      if (object !== undefined) {
+        const isLive = this.metadata.view.object(object.objectId)?.state === "live";
+        if (isLive && (await this.#takeFrom(object, origin, page)) === "taken") lastSource = { object, origin };
+        else likely.shift();
+        continue;
+      }
       const isKnown: boolean = searchResult?.streamId === origin.streamId;
       if (searchResult === null || !isKnown) searchResult = await this.#search(origin.streamId, before);
       const { taken, missing } = await this.#takeStored(origin, page, searchResult);
@@ -316,43 +321,6 @@ export class StreamReader {
       if (batch.endOffset > page.next) this.#take(origin, page, batch);
     }
     return "taken";
-  }
-
-  /** Starts prefetching what `reader` will need next. Runs in the background and ignores errors. */
-  #readAhead(reader: SequentialRead, lastSource: Source, from: number): void {
-    if (this.#prefetchPlanCount >= PREFETCH_PLANS_MAX) return;
-    this.#prefetchPlanCount += 1;
-    reader.isPlanning = true;
-    const readBytes = reader.readBytes;
-    const done = (prefetchBytes: number) => {
-      this.#prefetchPlanCount -= 1;
-      reader.isPlanning = false;
-      reader.prefetchedUntil = Math.max(reader.prefetchedUntil, readBytes + prefetchBytes);
-    };
-    this.#prefetch(lastSource, from, reader.windowBytes).then(done, () => done(0));
-  }
-
-  /** Returns how many bytes from the offset are now cached or in flight: `bytes`, unless the stream or the budget ends first. */
-  async #prefetch({ object, origin }: Source, from: number, bytes: number): Promise<number> {
-    const { streamId, end } = origin;
-    let ahead = 0;
-    let next: { readonly object: ObjectEntry; readonly offset: number } | null = { object, offset: from };
-    while (next !== null && next.offset < end && ahead < bytes) {
-      const found = await this.objects.readAhead(next.object, streamId, next.offset, end, bytes - ahead);
-      if (found === "object_missing") break;
-      ahead += found.bytes;
-      next = found.isEnd ? this.#nextObject(next.object, streamId) : null;
-    }
-    return ahead;
-  }
-
-  /** Returns the object that continues the stream where this one ends, or null if the summaries do not show one. */
-  #nextObject({ summary }: ObjectEntry, streamId: number): { readonly object: ObjectEntry; readonly offset: number } | null {
-    if (summary === null || summary.last.streamId !== streamId) return null;
-    const offset = summary.last.offset + 1;
-    const isNext = ({ summary: other }: ObjectEntry) => other?.first.streamId === streamId && other.first.offset === offset;
-    const object = this.metadata.view.liveObjectsOf(streamId, offset, offset).find(isNext);
-    return object === undefined ? null : { object, offset };
   }
 
   /** Returns the live data objects that may contain the stream's record at `offset`, newest first. */

@@ -4,7 +4,7 @@ import { FORWARD_SILENCE_MS } from "../../api/http/proxy/forwarder.ts";
 import { GC_DELAY_MS, LATE_WRITE_MS } from "../../engine/gc/plan.ts";
 import { MERGE_DEPTH_MAX, MERGE_INPUT_BYTES_MAX, MERGE_INPUTS_MAX } from "../../engine/merging/settings.ts";
 import { BLOCK_BYTES_TARGET, PREPARED_OBJECT_TTL_MS } from "../../engine/objects/limits.ts";
-import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX, READ_AHEAD_BYTES_MAX, READ_AHEAD_WINDOW_BYTES } from "../../engine/read/limits.ts";
+import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX, READ_AHEAD_BYTES_MAX, READ_AHEAD_STEP_BYTES } from "../../engine/read/limits.ts";
 import { WAL_STALL_MS } from "../../engine/wal/limits.ts";
 import {
   POSTGRES_FAILOVER_CALL_MS,
@@ -152,8 +152,8 @@ export function assertLimitsAgree(): void {
   assert(PAGE_BYTES_DEFAULT + 2 * BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "a default page of small records waits for no large read");
   assert(PRODUCERS_MAX * (PRODUCER_SLOT_BYTES + 24) + BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "no append waits for a large read");
   assert(REQUEST_BYTES_MAX * 2 <= LARGE_READS_BYTES_MAX, "reading the largest record leaves capacity for other reads");
-  assert(PAGE_BYTES_MAX * 2 <= READ_AHEAD_WINDOW_BYTES, "half of the read-ahead window holds the largest page");
-  assert(READ_AHEAD_WINDOW_BYTES <= READ_AHEAD_BYTES_MAX, "one sequential reader leaves read-ahead capacity for others");
+  assert(PAGE_BYTES_MAX <= READ_AHEAD_STEP_BYTES, "a step of read-ahead holds the largest page");
+  assert(READ_AHEAD_STEP_BYTES * 2 <= READ_AHEAD_BYTES_MAX, "several steps of read-ahead can be in flight");
   assert(LIST_LIMIT_DEFAULT <= LIST_LIMIT_MAX, "a default list fits the largest list");
   assert(SSE_HEARTBEAT_MS * 2 < FORWARD_SILENCE_MS, "a forwarded event stream does not time out between heartbeats");
 }

@@ -6,7 +6,8 @@ import { decodeFooter, IndexEntries, type IndexEntry } from "../../../src/engine
 import type { SealedDataObject } from "../../../src/engine/objects/object-builder.ts";
 import { DataObjectWriter, type DataObjectWriterOptions } from "../../../src/engine/objects/writer.ts";
 import { BlockCache } from "../../../src/engine/read/block-cache.ts";
-import { ObjectReader, type ReadableObject } from "../../../src/engine/read/object-reader.ts";
+import type { ReadableObject } from "../../../src/engine/read/block-loader.ts";
+import { ObjectReader } from "../../../src/engine/read/object-reader.ts";
 import type { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import type { DataObjectWriterOptions } from "../../../src/engine/objects/writer.ts";
 import { DataObjectWriter } from "../../../src/engine/objects/writer.ts";
-import type { ReadableObject } from "../../../src/engine/read/object-reader.ts";
+import type { ReadableObject } from "../../../src/engine/read/block-loader.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
 import type { RecordPosition } from "../../../src/metadata/commands/command.ts";

@@ -1,8 +1,9 @@
 import { describe, expect, test } from "bun:test";
 import { OBJECT_HEAD_READ_BYTES } from "../../../src/engine/objects/limits.ts";
 import type { SealedDataObject } from "../../../src/engine/objects/writer.ts";
+import { LARGE_READ_WAIT_MS, type ReadableObject } from "../../../src/engine/read/block-loader.ts";
 import { LARGE_READ_BYTES_MIN } from "../../../src/engine/read/limits.ts";
-import { LARGE_READ_WAIT_MS, type ObjectReader, type ReadableObject } from "../../../src/engine/read/object-reader.ts";
+import type { ObjectReader } from "../../../src/engine/read/object-reader.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
@@ -163,6 +164,14 @@ describe("requests to the store", () => {
     }
   });
 
+  test("for a large read-ahead are several of about the same size", async () => {
+    const { store, object } = storeOf(oneObject([namedStream(3, 0, 180, 50_000)], {}));
+    const { readers } = readersOf(store, 100 << 20);
+    await readers.readAhead(object, 3, 0, NO_END, 1e9);
+    await Promise.resolve();
+    expect(store.reads.slice(1).map(({ start, end }) => Math.round((end - start) / 1e6))).toEqual([3, 3, 3]);
+  });
+
   test("for read-ahead stop at the end of the object, the requested range or the prefetch budget", async () => {
     const sealed = oneObject([namedStream(3, 0, 100), namedStream(4, 0, 100)], { ...SMALL, leafBytes: 1 << 20 });
     const blocksOf = async (cacheBytes: number, fromOffset: number, endOffset: number) => {
@@ -181,7 +190,7 @@ describe("requests to the store", () => {
     const [upper, lower] = [await blocksOf(1 << 20, 50, NO_END), await blocksOf(1 << 20, 0, 50)];
     expect([upper.isEnd, lower.isEnd]).toEqual([true, false]);
     for (const { bytes } of [upper, lower]) expect(bytes / all.bytes).toBeWithin(0.4, 0.6);
-    const little = await blocksOf(8000, 0, NO_END);
+    const little = await blocksOf(5000, 0, NO_END);
     expect(little.isEnd).toBe(false);
     expect(little.bytes).toBeWithin(1, 2001);
   });

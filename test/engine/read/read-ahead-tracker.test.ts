@@ -1,15 +1,13 @@
 import { expect, test } from "bun:test";
-import { READ_AHEAD_WINDOW_BYTES } from "../../../src/engine/read/limits.ts";
+import { READ_AHEAD_STEP_BYTES } from "../../../src/engine/read/limits.ts";
 import { ReadAheadTracker, SequentialRead } from "../../../src/engine/read/read-ahead-tracker.ts";
 
-function readOf(readBytes: number, prefetchedUntil = 0): SequentialRead {
-  return Object.assign(new SequentialRead(), { readBytes, prefetchedUntil });
-}
+const BUDGET_BYTES = 10_000;
 
 test("a reader is recognized only at the offset where its last page ended", () => {
-  const reads = new ReadAheadTracker(10);
-  const read = readOf(100);
-  reads.note(1, 7, read);
+  const reads = new ReadAheadTracker(10, BUDGET_BYTES);
+  const read = new SequentialRead();
+  reads.note(1, 7, read, 100);
   for (const [streamId, offset] of [
     [1, 6],
     [1, 0],
@@ -23,25 +21,36 @@ test("a reader is recognized only at the offset where its last page ended", () =
 });
 
 test("keeps the reader that has read the most at each offset, and evicts the oldest when full", () => {
-  const reads = new ReadAheadTracker(3);
-  const [little, much] = [readOf(1), readOf(2)];
-  for (const [first, second] of [
-    [little, much],
-    [much, little],
-  ] as const) {
-    reads.note(1, 7, first);
-    reads.note(1, 7, second);
-    expect(reads.take(1, 7)).toBe(much);
+  const reads = new ReadAheadTracker(3, BUDGET_BYTES);
+  for (const sizes of [
+    [1, 2],
+    [2, 1],
+  ]) {
+    for (const bytes of sizes) reads.note(1, 7, new SequentialRead(), bytes);
+    expect(reads.take(1, 7)?.readBytes).toBe(2);
   }
-  const all = [1, 2, 3, 4].map(readOf);
-  for (const [at, read] of all.entries()) reads.note(at, 0, read);
+  const all = Array.from({ length: 4 }, () => new SequentialRead());
+  for (const [at, read] of all.entries()) reads.note(at, 0, read, 1);
   expect(reads.count).toBe(3);
   expect(all.map((read, at) => reads.take(at, 0) === read)).toEqual([false, true, true, true]);
 });
 
-test("the prefetch window grows with the bytes read, up to a limit, and is refilled once half is used", () => {
-  expect(readOf(100).windowBytes).toBe(100);
-  expect(readOf(2 * READ_AHEAD_WINDOW_BYTES).windowBytes).toBe(READ_AHEAD_WINDOW_BYTES);
-  expect([0, 150, 151].map((prefetchedUntil) => readOf(100, prefetchedUntil).needsPrefetch)).toEqual([true, true, false]);
-  expect(Object.assign(readOf(100), { isPlanning: true }).needsPrefetch).toBe(false);
+test("a window grows with the bytes read, up to the reader's share of the traffic", () => {
+  const reads = new ReadAheadTracker(10, BUDGET_BYTES);
+  const [fast, slow] = [new SequentialRead(), new SequentialRead()];
+  for (let page = 0; page < 2; page++) reads.note(1, 0, fast, 100);
+  expect(fast.windowBytes).toBe(1600);
+  for (let page = 0; page < 1000; page++) reads.note(1, 0, fast, 100);
+  expect(fast.windowBytes).toBe(BUDGET_BYTES);
+  for (let page = 0; page < 1000; page++) reads.note(1, 0, page % 4 === 0 ? slow : fast, 100);
+  expect(fast.windowBytes / BUDGET_BYTES).toBeWithin(0.7, 0.8);
+  expect(slow.windowBytes / BUDGET_BYTES).toBeWithin(0.2, 0.3);
+  expect(slow.otherBytes).toBe(300);
+});
+
+test("a window is refilled once half of it is used, or one step of a large one", () => {
+  const needsPrefetch = (fields: Partial<SequentialRead>) => Object.assign(new SequentialRead(), fields).needsPrefetch;
+  expect([0, 50, 51].map((prefetchedUntil) => needsPrefetch({ windowBytes: 100, prefetchedUntil }))).toEqual([true, true, false]);
+  expect(needsPrefetch({ windowBytes: 100, isPlanning: true })).toBe(false);
+  expect(needsPrefetch({ windowBytes: 5 * READ_AHEAD_STEP_BYTES, prefetchedUntil: 4 * READ_AHEAD_STEP_BYTES })).toBe(true);
 });

@@ -1,6 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
-import type { BlockCache } from "../../../src/engine/read/block-cache.ts";
+import { type BlockCache, READ_AHEAD_CACHE_SHARE } from "../../../src/engine/read/block-cache.ts";
+import { READ_AHEAD_EXPIRY_MS } from "../../../src/engine/read/limits.ts";
 import type { PageBuilder } from "../../../src/engine/read/page-builder.ts";
 import { type PageBounds, StreamReader } from "../../../src/engine/read/stream-reader.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
@@ -19,7 +20,8 @@ const ALL = { recordsMax: 0, bytesMax: 1 << 20 };
 
 /** A `StreamReader` with dependencies that the test controls. */
 class ReaderFixture {
-  readonly metadata = new DirectMetadata(new ManualClock());
+  readonly clock = new ManualClock();
+  readonly metadata = new DirectMetadata(this.clock);
   readonly cache = new LogCache(0);
   readonly wal = new CachedWal(this.cache, SELF);
   readonly store = new ReadOnlyStore();
@@ -32,7 +34,7 @@ class ReaderFixture {
   #committed = 0;
 
   constructor(blockCacheBytes = 1 << 20) {
-    const { readers, cache } = readersOf(this.store, blockCacheBytes);
+    const { readers, cache } = readersOf(this.store, blockCacheBytes, this.clock);
     this.blocks = cache;
     this.reader = new StreamReader(this.cache, this.metadata, readers);
     this.metadata.catchUp = async () => {
@@ -521,7 +523,7 @@ describe("a sequential reader", () => {
 
   /** Waits until background prefetches have finished. */
   async function settle(fixture: ReaderFixture): Promise<void> {
-    for (let turn = 0; turn < 1000; turn++) await Promise.resolve();
+    for (let turn = 0; turn < 5000; turn++) await Promise.resolve();
     expect(fixture.blocks.fetchCount).toBe(0);
   }
 
@@ -570,12 +572,13 @@ describe("a sequential reader", () => {
     };
     expect(await page(10)).toBe(10);
     for (let turn = 0; turn < 100; turn++) await Promise.resolve();
-    expect(lateReads).toHaveLength(1);
-    expect(fixture.store.reads.length).toBe(first + 2);
+    const prefetchCount = lateReads.length;
+    expect(prefetchCount).toBeGreaterThan(0);
+    expect(fixture.store.reads.length).toBe(first + 1 + prefetchCount);
     const third = page(20);
     for (let turn = 0; turn < 100; turn++) await Promise.resolve();
     // The third page waits for the prefetch instead of sending a request.
-    expect(lateReads).toHaveLength(1);
+    expect(lateReads).toHaveLength(prefetchCount);
     held.resolve();
     expect(await third).toBe(10);
     expect(blockReads(fixture).again).toBe(0);
@@ -605,6 +608,80 @@ describe("a sequential reader", () => {
     fixture.store.read = read;
   });
 
+  /** Creates streams that share each of twenty objects. */
+  async function scatteredStreams(count: number, blockCacheBytes?: number) {
+    const fixture = new ReaderFixture(blockCacheBytes);
+    const entries: StreamEntry[] = [];
+    while (entries.length < count) entries.push(await fixture.create(`/${entries.length}`));
+    for (let from = 0; from < RECORDS; from += RECORDS / 20) {
+      await fixture.upload(entries.map(({ streamId }) => namedStream(streamId, from, RECORDS / 20, BODY_BYTES)));
+    }
+    return { fixture, entries };
+  }
+
+  test.each([1, 5])("follows its stream through objects that it shares, and waits for no request as one of %d readers", async (count) => {
+    const { fixture, entries } = await scatteredStreams(count + 2, 2_000_000);
+    const { read } = fixture.store;
+    let pageDone: Promise<unknown> = Promise.resolve();
+    fixture.store.read = (key, range) => pageDone.then(() => read.call(fixture.store, key, range));
+    for (let from = 0; from < RECORDS; from += 10) {
+      for (const entry of entries.slice(1, -1)) {
+        const { promise, resolve } = Promise.withResolvers<void>();
+        // After the first pages, the store responds only between them, so a page that needs a request never ends.
+        if (from >= 100) pageDone = promise;
+        const page = await fixture.read(entry, from, RECORDS, PAGE);
+        expect(page).toEqual(named(entry.streamId, from, from + 10).map((body) => body.padEnd(BODY_BYTES, ".")));
+        resolve();
+        await settle(fixture);
+      }
+    }
+    expect(blockReads(fixture).again).toBe(0);
+  });
+
+  test("has requests to several objects in flight, while a stalled store delays no read of the log cache", async () => {
+    const { fixture, entries } = await scatteredStreams(3);
+    const [tailed, entry] = entries as [StreamEntry, StreamEntry];
+    fixture.wal.begin(tailed.streamId, emptyTailState(RECORDS));
+    fixture.wal.segment({ streamId: tailed.streamId, count: 5 });
+    const stalledKeys = new Set<string>();
+    for (let from = 0; stalledKeys.size === 0; from += 10) {
+      if (from === 150) {
+        fixture.store.read = (key) => {
+          stalledKeys.add(key);
+          return new Promise(() => {});
+        };
+      }
+      await fixture.read(entry, from, RECORDS, PAGE);
+      for (let turn = 0; turn < 5000; turn++) await Promise.resolve();
+    }
+    expect(stalledKeys.size).toBeGreaterThan(1);
+    expect(fixture.reader.read(tailed, { ...ALL, from: RECORDS, end: RECORDS + 5 })).not.toBeInstanceOf(Promise);
+  });
+
+  test("gets the budget that a reader has left behind", async () => {
+    const { fixture, entries } = await scatteredStreams(2, 300_000);
+    const prefetches = spyOn(fixture.blocks, "prefetch");
+    for (const entry of entries) {
+      prefetches.mockClear();
+      for (const from of [0, 10]) await fixture.read(entry, from, RECORDS, PAGE);
+      await settle(fixture);
+      expect(prefetches).toHaveBeenCalled();
+      expect(fixture.blocks.prefetchBytes).toBeGreaterThan(0.7 * fixture.blocks.prefetchBytesMax);
+      await fixture.clock.advance(READ_AHEAD_EXPIRY_MS + 1);
+    }
+  });
+
+  test("continues in the merged object once those that it has prefetched are replaced and deleted", async () => {
+    const { fixture, entry, page } = await longStream();
+    for (let from = 0; from < 90; from += 10) await page(from);
+    await settle(fixture);
+    const inputs = [...fixture.metadata.view.objects()].map(({ objectId }) => objectId);
+    fixture.store.objects.clear();
+    await fixture.upload([namedStream(entry.streamId, 0, RECORDS, BODY_BYTES)], 2, inputs);
+    for (let from = 90; from < RECORDS; from += 10) expect(await page(from)).toBe(10);
+    expect(fixture.catchUps).toBe(0);
+  });
+
   test("is not assumed from isolated pages, which trigger no prefetch", async () => {
     const { fixture, entry, page } = await longStream();
     for (let reader = 0; reader < 20; reader++) {
@@ -618,11 +695,11 @@ describe("a sequential reader", () => {
     expect(fixture.blocks.prefetchBytes).toBe(0);
     // The first page of an object costs one extra block, to check that it is the right object.
     expect(blockReads(fixture).bytes).toBeLessThan(5 * (PAGE.bytesMax * 2 + 3 * 200));
-    // A second consecutive page prefetches no more than its own size again.
+    // A second consecutive page prefetches a few times what the reader has read.
     const before = blockReads(fixture).bytes;
     await fixture.read(entry, 160, RECORDS, PAGE);
     await settle(fixture);
-    expect(blockReads(fixture).bytes - before).toBeLessThan(2 * (PAGE.bytesMax * 2 + 2 * 200));
+    expect(blockReads(fixture).bytes - before).toBeLessThan(10 * (PAGE.bytesMax * 2 + 2 * 200));
   });
 
   test("with a small cache stays within the prefetch budget and reads no more bytes than without prefetching", async () => {
@@ -633,7 +710,7 @@ describe("a sequential reader", () => {
         await settle(fixture);
         aheadMax = Math.max(aheadMax, fixture.blocks.prefetchBytes);
       });
-      expect(aheadMax).toBeLessThanOrEqual(cacheBytes / 4);
+      expect(aheadMax).toBeLessThanOrEqual(cacheBytes * READ_AHEAD_CACHE_SHARE);
       const { bytes } = blockReads(setup.fixture);
       const whole = await longStream(cacheBytes);
       // For comparison, read the same pages interleaved with page 0.
@@ -661,9 +738,9 @@ describe("a sequential reader", () => {
           positions[at] = from + (await page(from));
         }),
       );
-      expect(fixture.blocks.prefetchBytes).toBeLessThanOrEqual(cacheBytes / 4);
+      expect(fixture.blocks.prefetchBytes).toBeLessThanOrEqual(cacheBytes * READ_AHEAD_CACHE_SHARE);
     }
-    expect(most).toBeWithin(1, cacheBytes / 4 + 1);
+    expect(most).toBeWithin(1, cacheBytes * READ_AHEAD_CACHE_SHARE + 1);
   });
 
   test("ignores a failed, missing or corrupt prefetch, and gets the error only if its own read fails too", async () => {

@@ -1,0 +1,296 @@
+/**
+ * Loads the heads, index leaves and blocks of data objects through the block cache. Each is verified against the checksum that refers
+ * to it, so corrupt bytes are never returned as data. Blocks are cached decompressed, and every limit on memory counts them so.
+ */
+
+import type { ObjectStore } from "../../io/storage/object-store.ts";
+import { assert } from "../../lib/assert.ts";
+import { Semaphore } from "../../lib/async/semaphore.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
+import { concatBytes } from "../../lib/bytes.ts";
+import { checksum64 } from "../../lib/checksum.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
+import { type BlockCodec, decompressBlock, inlineCodec } from "../objects/block-codec.ts";
+import { checkHead, DataObjectHead, headStart } from "../objects/footer.ts";
+import { type IndexEntry, isCompressed } from "../objects/format.ts";
+import { OBJECT_HEAD_READ_BYTES } from "../objects/limits.ts";
+import type { BlockCache } from "./block-cache.ts";
+import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX, READ_AHEAD_REQUEST_BYTES } from "./limits.ts";
+
+/** A large read fails after waiting this long to start. If the store hangs, the reads in flight hold the budget for 30 s or more. */
+export const LARGE_READ_WAIT_MS = 20_000;
+
+/** What a reader needs of an object's metadata entry. */
+export type ReadableObject = Pick<ObjectEntry, "objectId" | "random" | "summary">;
+
+/** The object being read, with its precomputed keys. */
+export interface Target {
+  readonly objectId: number;
+  readonly key: string;
+  readonly sizeBytes: number;
+  /** The cache key of the object's head. */
+  readonly headKey: string;
+  /** The cache keys of the state leaves and state blocks that have been used, by position. A reused string is hashed only once. */
+  readonly stateKeys: Map<number, string>;
+}
+
+/** Thrown if the store does not have the object. `orMissing` catches it. */
+class MissingObject extends Error {}
+
+export interface BlockLoaderOptions {
+  /** @default inlineCodec */
+  readonly codec?: BlockCodec | undefined;
+  /** @default LARGE_READS_BYTES_MAX */
+  readonly largeReadsBytesMax?: number | undefined;
+}
+
+export class BlockLoader {
+  /** The parsed form of cached heads. Each read of a stream uses an object's head several times. */
+  readonly #heads = new WeakMap<Uint8Array, DataObjectHead>();
+  readonly #targets = new WeakMap<ReadableObject, Target>();
+  /** Limits memory use when hundreds of readers request large records at the same time. */
+  readonly #largeReads: Semaphore;
+  readonly #codec: BlockCodec;
+  /** Prefetches decompress one after another, so that a turn of the event loop has one slice of that work at most. */
+  #lastPrefetchDecoded: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    private readonly store: ObjectStore,
+    private readonly cache: BlockCache,
+    private readonly clusterId: string,
+    private readonly clock: Clock,
+    { codec = inlineCodec, largeReadsBytesMax = LARGE_READS_BYTES_MAX }: BlockLoaderOptions,
+  ) {
+    this.#codec = codec;
+    this.#largeReads = new Semaphore(largeReadsBytesMax);
+  }
+
+  /** Starts to fetch the leading adjacent blocks, as far as the prefetch budget allows. Returns how many it has started. */
+  prefetch(target: Target, wanted: readonly IndexEntry[]): number {
+    const storedBytes = wanted.reduce((sum, { length }) => sum + length, 0);
+    const requestBytes = storedBytes / Math.ceil(storedBytes / READ_AHEAD_REQUEST_BYTES);
+    let startedCount = 0;
+    while (startedCount < wanted.length) {
+      const run = leadingRun(wanted.slice(startedCount), requestBytes);
+      const keys = run.map(({ position, logicalLength }) => ({ key: blockKey(target, position), length: logicalLength }));
+      const count = this.cache.prefetch(keys, (accepted) => this.#loadAhead(target, run.slice(0, accepted)), this.clock.monotonicMs());
+      startedCount += count;
+      if (count < run.length) break;
+    }
+    return startedCount;
+  }
+
+  head(target: Target): DataObjectHead | Promise<DataObjectHead> {
+    const found = this.cache.find(target.headKey);
+    if (found instanceof Uint8Array) return this.headOf(target, found);
+    const fetched = found ?? this.cache.fetch([target.headKey], () => this.#loadHead(target)).then(([bytes]) => bytes);
+    return fetched.then((bytes) => this.headOf(target, present(bytes)));
+  }
+
+  headOf(target: Target, bytes: Uint8Array): DataObjectHead {
+    let head = this.#heads.get(bytes);
+    if (head === undefined) {
+      head = checked(target, target.sizeBytes - bytes.length, target.sizeBytes, (what) => new DataObjectHead(bytes, what));
+      this.#heads.set(bytes, head);
+    }
+    return head;
+  }
+
+  /**
+   * Loads the head with one ranged read, or with two if the filter and top index are large. Also caches the leaves that the
+   * first read includes, which for most objects is all of them.
+   */
+  async #loadHead(target: Target): Promise<readonly Uint8Array[]> {
+    const readFrom = Math.max(0, target.sizeBytes - OBJECT_HEAD_READ_BYTES);
+    const end = await this.#read(target, readFrom, target.sizeBytes);
+    const identity = { ...target, clusterId: this.clusterId };
+    const start = checked(target, readFrom, target.sizeBytes, (what) => headStart(end, identity, what));
+    const head = start >= readFrom ? end.subarray(start - readFrom) : concatBytes([await this.#read(target, start, readFrom), end]);
+    checked(target, start, target.sizeBytes, (what) => checkHead(head, what));
+    const { recordLeaves, stateLeaves } = new DataObjectHead(head, target.key);
+    for (const leaves of [recordLeaves, stateLeaves]) {
+      for (let at = leaves.count - 1; at >= 0; at--) {
+        const { position, length, checksum } = leaves.at(at);
+        if (position < readFrom) break;
+        const leaf = end.subarray(position - readFrom, position - readFrom + length);
+        // Skip a corrupt leaf. The reader that needs it fetches it again and gets the error.
+        if (leaf.length === length && checksum64(leaf) === checksum) this.cache.offer(blockKey(target, position), leaf);
+      }
+    }
+    return [head];
+  }
+
+  block(target: Target, entry: IndexEntry): Uint8Array | Promise<Uint8Array> {
+    const found = this.cache.find(blockKey(target, entry.position));
+    // The common case is a cache hit, which needs no promise.
+    if (found instanceof Uint8Array) return found;
+    return Promise.resolve(found).then(async (block) => block ?? present((await this.blocks(target, [entry]))[0]));
+  }
+
+  /** The blocks, from the cache or the store. */
+  async blocks(target: Target, needed: readonly IndexEntry[]): Promise<readonly Uint8Array[]> {
+    const blocks: (Uint8Array | null)[] = needed.map(() => null);
+    // Loops only if a prefetch of one of the blocks failed.
+    while (blocks.includes(null)) await this.#fillBlocks(target, needed, blocks);
+    return blocks.map(present);
+  }
+
+  /** Fills in the blocks that are null, with one request per run of adjacent uncached blocks. */
+  async #fillBlocks(target: Target, needed: readonly IndexEntry[], blocks: (Uint8Array | null)[]): Promise<void> {
+    const keyOf = (entry: IndexEntry) => blockKey(target, entry.position);
+    const found = needed.map((entry, at) => blocks[at] ?? this.cache.find(keyOf(entry)));
+    const runs: { readonly firstAt: number; readonly entries: IndexEntry[] }[] = [];
+    for (const [at, entry] of needed.entries()) {
+      if (found[at] !== null) continue;
+      const run = runs.at(-1);
+      if (run !== undefined && run.firstAt + run.entries.length === at && isNextTo(run.entries.at(-1), entry)) run.entries.push(entry);
+      else runs.push({ firstAt: at, entries: [entry] });
+    }
+    const fetched = runs.map(({ entries }) => this.cache.fetch(entries.map(keyOf), () => this.#loadBlocks(target, entries)));
+    const [foundBlocks, fetchedBlocks] = await Promise.all([Promise.all(found), Promise.all(fetched)]);
+    for (const [at, block] of foundBlocks.entries()) blocks[at] = block;
+    for (const [at, { firstAt }] of runs.entries()) {
+      for (const [i, block] of (fetchedBlocks[at] ?? []).entries()) blocks[firstAt + i] = block;
+    }
+  }
+
+  /** Reads adjacent blocks with one request, once there is memory for them. */
+  async #loadBlocks(target: Target, entries: readonly IndexEntry[]): Promise<readonly Uint8Array[]> {
+    const bytes = lengthOf(entries);
+    if (bytes < LARGE_READ_BYTES_MIN) return this.#decode(target, entries, await this.#readRun(target, entries));
+    const timeout = new AbortController();
+    const timer = this.clock.schedule(LARGE_READ_WAIT_MS, () => timeout.abort());
+    const isAcquired = await this.#largeReads.acquire(timeout.signal, bytes);
+    timer.cancel();
+    if (!isAcquired) {
+      const { start, end } = rangeOf(entries);
+      const waited = `timed out after ${LARGE_READ_WAIT_MS / 1000} s waiting for other large reads`;
+      throw new PicoError("storage_failed", `cannot read data object ${target.key}, bytes ${start} to ${end}: ${waited}`);
+    }
+    try {
+      return await this.#decode(target, entries, await this.#readRun(target, entries));
+    } finally {
+      this.#largeReads.release(bytes);
+    }
+  }
+
+  /** The prefetch budget bounds the memory of these reads, so they take nothing from the large reads that clients wait for. */
+  async #loadAhead(target: Target, entries: readonly IndexEntry[]): Promise<readonly Uint8Array[]> {
+    const stored = await this.#readRun(target, entries);
+    if (!entries.some(isCompressed)) return this.#decode(target, entries, stored);
+    const blocks = this.#lastPrefetchDecoded.then(() => this.#decode(target, entries, stored));
+    const forget = (): void => {};
+    this.#lastPrefetchDecoded = blocks.then(forget, forget);
+    return blocks;
+  }
+
+  #readRun(target: Target, entries: readonly IndexEntry[]): Promise<Uint8Array> {
+    const { start, end } = rangeOf(entries);
+    return this.#read(target, start, end);
+  }
+
+  /** Verifies the adjacent blocks in `stored`, and decompresses those that are compressed. */
+  async #decode(target: Target, entries: readonly IndexEntry[], stored: Uint8Array): Promise<readonly Uint8Array[]> {
+    const first = entries[0]?.position ?? 0;
+    const slices = new TimeSlicer(this.clock);
+    const blocks: Uint8Array[] = [];
+    for (const entry of entries) {
+      const [start, end] = [entry.position, entry.position + entry.length];
+      const block = stored.subarray(start - first, end - first);
+      const what = describeRange(target, start, end);
+      try {
+        if (checksum64(block) !== entry.checksum) throw new PicoError("corrupt", `${what}: the checksum does not match`, { where: what });
+        blocks.push(isCompressed(entry) ? await decompressBlock(this.#codec, block, entry, what) : block);
+      } catch (error) {
+        throw located(error, target, start, end);
+      }
+      if (isCompressed(entry) && blocks.length < entries.length) await slices.step(entry.logicalLength);
+    }
+    return blocks;
+  }
+
+  async #read(target: Target, start: number, end: number): Promise<Uint8Array> {
+    const bytes = await this.store.read(target.key, { start, end });
+    if (bytes === null) throw new MissingObject();
+    return checked(target, start, end, (what) => {
+      if (bytes.length === end - start) return bytes;
+      throw new PicoError("corrupt", `${what}: the store has only ${bytes.length} of these bytes`, { where: what });
+    });
+  }
+
+  target(object: ReadableObject): Target {
+    assert(object.summary !== null, "only committed objects are read");
+    let target = this.#targets.get(object);
+    if (target === undefined) {
+      const { objectId, summary } = object;
+      target = {
+        objectId,
+        key: objectKey(this.clusterId, object),
+        sizeBytes: summary.sizeBytes,
+        headKey: `${objectId}:head`,
+        stateKeys: new Map(),
+      };
+      this.#targets.set(object, target);
+    }
+    return target;
+  }
+}
+
+export function present(block: Uint8Array | null | undefined): Uint8Array {
+  assert(block !== null && block !== undefined, "a successful fetch returns every requested block");
+  return block;
+}
+
+export async function orMissing<Result>(read: () => Promise<Result>): Promise<Result | "object_missing"> {
+  try {
+    return await read();
+  } catch (error) {
+    if (error instanceof MissingObject) return "object_missing";
+    throw error;
+  }
+}
+
+/** Runs a check on bytes of an object, and adds the object's key and the byte range to any error that it throws. */
+export function checked<Result>(target: Target, start: number, end: number, check: (what: string) => Result): Result {
+  try {
+    return check(describeRange(target, start, end));
+  } catch (error) {
+    throw located(error, target, start, end);
+  }
+}
+
+function describeRange(target: Target, start: number, end: number): string {
+  return `data object ${target.key}, bytes ${start} to ${end}`;
+}
+
+function located(error: unknown, target: Target, start: number, end: number): unknown {
+  if (!isPicoError(error)) return error;
+  return new PicoError(error.code, error.message, { ...error.details, objectKey: target.key, start, end }, error.cause);
+}
+
+function rangeOf(adjacent: readonly IndexEntry[]): { readonly start: number; readonly end: number } {
+  const start = adjacent[0]?.position ?? 0;
+  return { start, end: adjacent.reduce((position, { length }) => position + length, start) };
+}
+
+/** The size of the blocks once they are decompressed. */
+export function lengthOf(entries: readonly IndexEntry[]): number {
+  return entries.reduce((sum, { logicalLength }) => sum + logicalLength, 0);
+}
+
+export function blockKey({ objectId }: Target, position: number): string {
+  return `${objectId}:${position}`;
+}
+
+function isNextTo(before: IndexEntry | undefined, entry: IndexEntry): boolean {
+  return before !== undefined && before.position + before.length === entry.position;
+}
+
+/** Returns the first blocks that are adjacent, up to the one that reaches `bytes` in the store. */
+function leadingRun(entries: readonly IndexEntry[], bytes: number): readonly IndexEntry[] {
+  const start = entries[0]?.position ?? 0;
+  const end = entries.findIndex((entry, at) => at > 0 && (entry.position - start >= bytes || !isNextTo(entries[at - 1], entry)));
+  return end < 0 ? entries : entries.slice(0, end);
+}
