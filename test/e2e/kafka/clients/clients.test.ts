@@ -55,6 +55,8 @@ beforeAll(async () => {
   server = cleanup.use(await startKafkaServer());
   tapped = cleanup.use(await startKafkaServer(["--kafka-advertise", await tap.listen()]));
   tap.targetPort = tapped.port;
+  // The first compressed batch opens the version gate, so that those of the tests are stored as they arrive.
+  await runProgram(["kcat", "-b", tapped.address, "-P", "-t", "first", "-z", "gzip"], "a".repeat(1000));
   secure = cleanup.use(await startKafkaServer(security.flags));
 });
 
@@ -141,14 +143,24 @@ describe.each(CLIENTS)("$name", ({ name, run, codecs, produced = RECORDS }) => {
     expect(committed).toEqual(PARTITIONS.map((partition) => stored.filter((record) => record.partition === partition).length));
   });
 
-  test.concurrent.each([...codecs])("produces with %s", async (codec) => {
+  test.concurrent.each([...codecs])("produces and consumes with %s", async (codec) => {
     const topic = `${name}-${codec}`;
     const records = RECORDS.slice(0, 2).map((record) => ({ ...record, value: `${record.value}, `.repeat(1000) }));
     await succeeds(fetch(`${tapped.picoUrl}/${topic}`, { method: "PUT" }));
     await run({ name: "produce", address: tapped.address, topic, codec, records });
     expect(tap.codecsOf(topic)).toEqual(new Set([codec]));
     expect((await readThroughPico(tapped.picoUrl, topic, 0)).map(contentOf)).toEqual(records);
+    const consumed = await run({ name: "consume", address: tapped.address, topic, group: topic, count: records.length });
+    expect(consumed.map(contentOf)).toEqual(records);
   });
+});
+
+test.concurrent("kafkajs, which has only gzip, consumes what another client has compressed", async () => {
+  const [{ address }, topic] = [tapped, "all-codecs"];
+  const records = CODECS.map((codec) => ({ key: codec, value: codec.repeat(1000), headers: [] }));
+  await succeeds(fetch(`${tapped.picoUrl}/${topic}`, { method: "PUT" }));
+  for (const record of records) await kcat({ name: "produce", address, topic, codec: record.key, records: [record] });
+  expect((await kafkajs({ name: "consume", address, topic, group: topic, count: records.length })).map(contentOf)).toEqual(records);
 });
 
 test.concurrent.each([
