@@ -52,3 +52,20 @@ export function decodeLz4Block(block: Uint8Array, out: Uint8Array, start: number
   }
   return null;
 }
+
+/**
+ * Whether a valid block keeps the format's rules for its end, which `decodeLz4Block` does not need: the last five bytes are literals,
+ * and the last match starts at least twelve bytes before the end.
+ */
+export function hasRegularEnd(block: Uint8Array): boolean {
+  let matched = 0;
+  for (let at = 0; ; ) {
+    const token = block[at++] ?? 0;
+    let literals = token >> 4;
+    for (let more = literals === 15; more; more = block[at++] === 255) literals += block[at] ?? 0;
+    at += literals + 2;
+    if (at > block.length) return matched === 0 || (literals >= 5 && matched + literals >= 12);
+    matched = (token & 15) + MATCH_BYTES_MIN;
+    for (let more = (token & 15) === 15; more; more = block[at++] === 255) matched += block[at] ?? 0;
+  }
+}

@@ -53,8 +53,8 @@ export interface Call {
   readonly grant: Grant | null;
   /** The client's IP address. */
   readonly clientHost: string;
-  /** Whether the client has named its software on this connection, as recent libraries do. */
-  readonly namesSoftware: boolean;
+  /** The name that the client's library has given on this connection, or empty. */
+  readonly clientSoftware: string;
   /**
    * Aborts when the connection closes or the listener stops, and is aborted from the start if there is no memory for a wait. A request
    * that waits must then respond at once; a write should finish. All calls of a connection share the signal, so remove your listener.

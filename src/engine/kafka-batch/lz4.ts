@@ -5,7 +5,7 @@
 import type { Steps } from "../../lib/async/work-queue.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
 import { KIB } from "../../lib/limits.ts";
-import { decodeLz4Block } from "../../lib/lz4-block.ts";
+import { decodeLz4Block, hasRegularEnd } from "../../lib/lz4-block.ts";
 import { expandsTooFar, undecodable } from "./batch-errors.ts";
 
 const FRAME_MAGIC = 0x184d2204;
@@ -74,7 +74,16 @@ export function* decompressLz4(input: Uint8Array, bytesMax: number): Steps<Uint8
   return content;
 }
 
-/** Whether the blocks of a valid frame are independent, which the Java client requires. */
+/** Whether the blocks of a valid frame are independent, which the Java client requires, and end as the LZ4 library requires. */
 export function isPortableLz4(input: Uint8Array): boolean {
-  return ((input[4] ?? 0) & INDEPENDENT_BLOCKS_FLAG) !== 0;
+  const view = new DataView(input.buffer, input.byteOffset, input.length);
+  const flags = view.getUint8(4);
+  if (!(flags & INDEPENDENT_BLOCKS_FLAG)) return false;
+  let at = flags & CONTENT_SIZE_FLAG ? 15 : 7;
+  for (let word = view.getUint32(at, true); word !== 0; word = view.getUint32(at, true)) {
+    const end = at + 4 + (word & ~UNCOMPRESSED_BLOCK_FLAG);
+    if (word < UNCOMPRESSED_BLOCK_FLAG && !hasRegularEnd(input.subarray(at + 4, end))) return false;
+    at = end + (flags & BLOCK_CHECKSUM_FLAG ? 4 : 0);
+  }
+  return true;
 }

@@ -28,7 +28,7 @@ export async function fetch(
   // Epoch 0 asks for a new session and -1 for none. Any other continues one.
   if (request.sessionEpoch > 0) return { errorCode: ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND, responses: [] };
   checkPartitionCount(request.topics, (topic) => topic.partitions);
-  const codecs = readableCodecs(version, call.namesSoftware);
+  const codecs = readableCodecs(version, call.clientSoftware);
   const topics = request.topics.map(({ topic, partitions }) => ({
     topic,
     partitions: partitions.map((partition) => new PartitionFetch(context, prepared, codecs, topic, partition)),

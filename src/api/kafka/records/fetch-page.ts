@@ -31,7 +31,7 @@ export function encodeFetchPage(slices: readonly PageSlice[], bytesMax: number):
 }
 
 const ZSTD_FETCH_VERSION_MIN = 10;
-/** Only clients that also name their software use this version. */
+/** Libraries that use this version name their software, though perhaps on another connection. */
 const RECENT_FETCH_VERSION_MIN = 12;
 
 const BASIC_CODECS: readonly Compression[] = ["none", "gzip"];
@@ -39,10 +39,10 @@ const CODECS_BEFORE_ZSTD: readonly Compression[] = [...BASIC_CODECS, "snappy", "
 const ALL_CODECS: readonly Compression[] = [...CODECS_BEFORE_ZSTD, "zstd"];
 
 /**
- * The codecs in which a consumer gets batches as they arrived. It gets the others uncompressed. Libraries that do not name their
- * software, such as KafkaJS, tend to need a plugin for any codec but gzip.
+ * The codecs in which a consumer gets batches as they arrived. It gets the others uncompressed. kafka-python needs a plugin for any
+ * codec but gzip, and so do libraries that do not name their software, such as KafkaJS and aiokafka.
  */
-export function readableCodecs(fetchVersion: number, namesSoftware: boolean): readonly Compression[] {
-  if (!namesSoftware && fetchVersion < RECENT_FETCH_VERSION_MIN) return BASIC_CODECS;
+export function readableCodecs(fetchVersion: number, clientSoftware: string): readonly Compression[] {
+  if (clientSoftware === "kafka-python" || (clientSoftware === "" && fetchVersion < RECENT_FETCH_VERSION_MIN)) return BASIC_CODECS;
   return fetchVersion < ZSTD_FETCH_VERSION_MIN ? CODECS_BEFORE_ZSTD : ALL_CODECS;
 }

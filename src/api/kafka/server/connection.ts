@@ -80,7 +80,7 @@ export class Connection implements SocketEvents {
   #sendsResponses = true;
   #isOpen = true;
   #isFinished = false;
-  #namesSoftware = false;
+  #clientSoftware = "";
   #isHeld = false;
   #isAdvancing = false;
   #isWoken = false;
@@ -350,9 +350,9 @@ export class Connection implements SocketEvents {
       slot.release = this.#deps.responses.reserve(bytes);
     };
     const signal = WAITING_APIS.has(request.api) && !this.#inbox.beginWait() ? AbortSignal.abort() : this.#waitsEnded.signal;
-    if (request.api === "ApiVersions" && request.body.clientSoftwareName !== "") this.#namesSoftware = true;
+    if (request.api === "ApiVersions") this.#clientSoftware = request.body.clientSoftwareName;
     const { grant } = this.#authentication;
-    const call: Call = { grant, clientHost: this.#clientHost, namesSoftware: this.#namesSoftware, signal, startNext, reserveResponse };
+    const call: Call = { grant, clientHost: this.#clientHost, clientSoftware: this.#clientSoftware, signal, startNext, reserveResponse };
     let body: MaybePromise<ResponseBody<ApiName> | null>;
     try {
       body = handler(request, call);

@@ -138,16 +138,17 @@ test("the timestamp type, the highest timestamp and the leader epoch of a produc
 });
 
 describe("a consumer that may lack a codec gets the records uncompressed", () => {
-  test.each<[number, boolean, Compression[]]>([
-    [9, true, ["none", "gzip", "snappy", "lz4"]],
-    [10, true, [...COMPRESSIONS]],
-    [11, false, ["none", "gzip"]],
-    [12, false, [...COMPRESSIONS]],
-  ])("Fetch version %d, names its software: %p", async (version, namesSoftware, kept) => {
+  test.each<[number, string, Compression[]]>([
+    [9, "librdkafka", ["none", "gzip", "snappy", "lz4"]],
+    [10, "librdkafka", [...COMPRESSIONS]],
+    [11, "", ["none", "gzip"]],
+    [12, "", [...COMPRESSIONS]],
+    [12, "kafka-python", ["none", "gzip"]],
+  ])("Fetch version %d, software %p", async (version, clientSoftwareName, kept) => {
     using consumer = await node.connect();
-    if (namesSoftware) await consumer.request("ApiVersions", 3, { clientSoftwareName: "test", clientSoftwareVersion: "1" });
+    if (clientSoftwareName !== "") await consumer.request("ApiVersions", 3, { clientSoftwareName, clientSoftwareVersion: "1" });
     for (const compression of COMPRESSIONS) {
-      const [topic, records] = [`codec-${version}-${compression}`, someRecords()];
+      const [topic, records] = [`codec-${version}-${clientSoftwareName}-${compression}`, someRecords()];
       await send(topic, buildBatch(records, { compression }));
       const bytes = await fetchBytes(topic, version, consumer);
       expect(COMPRESSIONS[bytes[format.ATTRIBUTES_AT + 1] ?? 0]).toBe(kept.includes(compression) ? compression : "none");

@@ -82,6 +82,21 @@ test.each<[string, Compression, Uint8Array]>([
   expect(decodeOrWrap(batch).records.length).toBe(4);
 });
 
+test.each([
+  [7, 5, true],
+  [8, 4, false],
+  [6, 5, false],
+  [300, 20, true],
+])("an lz4 block that ends with a match of %d bytes and %d literals is wrapped: %p", (matched, literals, expected) => {
+  const batch = buildBatch([LARGE, textRecord("a".repeat(400))]);
+  const plain = batch.subarray(RECORDS_AT);
+  const head = plain.subarray(0, -matched - literals);
+  const more = (length: number) => (length < 15 ? [] : [...Array(Math.floor((length - 15) / 255)).fill(255), (length - 15) % 255]);
+  const first = [0xf0 | Math.min(15, matched - 4), ...more(head.length), ...head, 1, 0, ...more(matched - 4)];
+  const last = [Math.min(15, literals) << 4, ...more(literals), ...plain.subarray(-literals)];
+  expect(isWrapped(withPayload(batch, "lz4", lz4Frame([Uint8Array.from([...first, ...last])])))).toBe(expected);
+});
+
 test("after any change of a byte, wrapping rejects what converting rejects, and otherwise unwraps to the same records", () => {
   let wrappedCount = 0;
   for (let round = 0; round < 3000; round++) {
