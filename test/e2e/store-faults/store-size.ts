@@ -7,6 +7,7 @@
  * Merging runs on its own, and counts as finished once the bucket has been unchanged for a while. The bucket must then hold
  * at most `SHARE_MAX` times the live bytes, and every stream must read back correctly.
  */
+import { createHash } from "node:crypto";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -20,6 +21,8 @@ import { EXECUTABLE, freePorts, NodeProcess } from "../cluster/node-process.ts";
 
 const CLUSTER = "size";
 const SHARE_MAX = 1.3;
+/** The records are random base64, which compresses to this share. */
+const STORED_SHARE = 3 / 4;
 const CLIENTS = 32;
 const DELETED_SHARE = 0.9;
 /** Destroyed objects are kept for a minute, then deleted in rounds. */
@@ -56,7 +59,10 @@ async function main(): Promise<number> {
     await each(node, streams, (connection, at) => (isTrimmed(at) ? trim(connection, at) : Promise.resolve()));
     await node.stop();
     node = await NodeProcess.start(options);
-    const live = Array.from({ length: streams }, (_, at) => (ROUNDS - firstKept(at)) * recordBytes).reduce((sum, bytes) => sum + bytes, 0);
+    const live = Array.from({ length: streams }, (_, at) => (ROUNDS - firstKept(at)) * recordBytes * STORED_SHARE).reduce(
+      (sum, bytes) => sum + bytes,
+      0,
+    );
     const startedMs = performance.now();
     const size = await settledBytes(client);
     const seconds = Math.round((performance.now() - startedMs - QUIET_MS) / 1000);
@@ -99,7 +105,8 @@ function firstKept(at: number): number {
 
 /** Returns a body that is unique to this stream and round. */
 function recordOf(at: number, round: number): string {
-  return `${at}.${round};`.padEnd(recordBytes, `${(at * 7919 + round * 104_729) % 999_983}`);
+  const outputLength = Math.ceil(recordBytes * STORED_SHARE);
+  return createHash("shake128", { outputLength }).update(`${at}.${round}`).digest("base64").slice(0, recordBytes);
 }
 
 async function trim(connection: HttpConnection, at: number): Promise<void> {

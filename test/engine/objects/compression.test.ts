@@ -10,6 +10,7 @@ import { verifyObject } from "../../../src/engine/scrub/verify-object.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { buildBatch, storeWrapped, textRecord } from "../../api/kafka/support/batches.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { batchOf, readable } from "../records/record-fixtures.ts";
 import {
@@ -128,6 +129,19 @@ describe("a compressing writer", () => {
     const blocks = blocksOf(object?.bytes ?? new Uint8Array());
     expect(blocks.filter(({ streamId }) => streamId === 2).length).toBeGreaterThan(0);
     for (const block of blocks) expect(isCompressed(block)).toBe(block.streamId === 2);
+  });
+
+  test.each([
+    ["text that its producer did not compress", "none", "x".repeat(20_000), true],
+    ["text that its producer compressed", "gzip", new SeededRandom(1).bytes(10_000).toHex(), false],
+    ["text that would keep more than half of its size", "none", new SeededRandom(1).bytes(15_000).toBase64(), false],
+  ] as const)("decides on a wrapped batch of %s", async (_, compression, text, expected) => {
+    const compressor = { ...inlineCodec };
+    const compress = spyOn(compressor, "compress");
+    const batches = [storeWrapped(buildBatch([textRecord(text)], { compression }))];
+    const objects = await buildCompressedObjects([{ streamId: 1, tail: emptyTailState(1), batches }], { compressor });
+    expect(objects.flatMap(({ bytes }) => blocksOf(bytes).map(isCompressed))).toEqual([expected]);
+    if (compression !== "none") expect(compress).not.toHaveBeenCalled();
   });
 
   test("compresses the records of many small streams together", async () => {
