@@ -98,17 +98,21 @@ export async function merging(node: BucketNode, producer: Producer, records: num
   const producing = produceJson(node.kafkaPort, { ...producer, topic, rate: -1, records: records - 1, warmUpRecords: 1 });
   const [probes, sent] = await Promise.all([probeDuringMerges(node, producing), producing]);
   await node.awaitMerging();
-  const [metrics, after] = [await node.metrics(), await node.bucket.counts()];
+  const metrics = await node.metrics();
+  await node.restart();
+  await node.awaitMerging();
+  const [settled, after] = [await node.metrics(), await node.bucket.counts()];
   const sentBytes = metrics.value(RECEIVED);
   const sentRate = (sentBytes / records) * sent.recordsPerSec;
   const mergingSeconds = metrics.value(MERGING_SECONDS);
   return {
     "sent MiB/s": sentRate / MIB,
+    "merged per byte sent": metrics.value(MERGED) / sentBytes,
     "merged MiB/s": mergingSeconds === 0 ? 0 : metrics.value(MERGED) / mergingSeconds / MIB,
     "seconds of merging per second of load": mergingSeconds / (sentBytes / sentRate),
     "bytes written per byte sent": (after.writtenBytes - before.writtenBytes) / sentBytes,
     "PUTs per GiB sent, without the WAL": (after.puts - after.walPuts - before.puts + before.walPuts) / (sentBytes / 2 ** 30),
-    "live objects per GiB sent": metrics.value('pico_objects{state="live"}') / (sentBytes / 2 ** 30),
+    "live objects per GiB sent": settled.value('pico_objects{state="live"}') / (sentBytes / 2 ** 30),
     ...probes,
     "peak MiB": node.peakBytes / MIB,
   };
@@ -141,7 +145,7 @@ export async function appendOverHttp(node: BucketNode, events: readonly string[]
   };
 }
 
-/** Probes in short periods until `work` has ended. A period counts as merging if the node read inputs in it. */
+/** Probes in short periods until `work` has ended. A period counts as merging if the node read a MiB of inputs in it. */
 async function probeDuringMerges(node: BucketNode, work: Promise<unknown>): Promise<Figures> {
   const [usualMs, mergingMs]: [number[], number[]] = [[], []];
   let before = await node.metrics();
@@ -149,7 +153,7 @@ async function probeDuringMerges(node: BucketNode, work: Promise<unknown>): Prom
     const latenciesMs = await probeAppends(node, Bun.sleep(PROBE_PERIOD_MS));
     const after = await node.metrics();
     // The producer's JVM takes a while to start.
-    if (before.value(RECEIVED) > MIB) (after.value(MERGED) > before.value(MERGED) ? mergingMs : usualMs).push(...latenciesMs);
+    if (before.value(RECEIVED) > MIB) (after.value(MERGED) - before.value(MERGED) > MIB ? mergingMs : usualMs).push(...latenciesMs);
     before = after;
   }
   return {
