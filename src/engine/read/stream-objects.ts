@@ -79,7 +79,8 @@ export async function findStreamObjects(
 }
 
 async function searchOnce(view: View, readers: ObjectReader, streamId: number, objectsMax: number): Promise<StreamObjects> {
-  const covering = view.liveObjectsOf(streamId);
+  // Dedicated objects sort last whatever their age, so start with the objects that may hold the tail.
+  const covering = [...new Set([...view.liveObjectsAtTailOf(streamId), ...view.liveObjectsOf(streamId)])];
   const objects: StreamObject[] = [];
   let tail: TailState | null = null;
   let inspectedCount = 0;
@@ -91,10 +92,12 @@ async function searchOnce(view: View, readers: ObjectReader, streamId: number, o
     for (const held of found) {
       if (held === null) continue;
       if (held.tail !== null && held.tail.changeNumber > (tail?.changeNumber ?? -1)) tail = held.tail;
-      if (objects.length < objectsMax) objects.push(held.streamObject);
+      objects.push(held.streamObject);
     }
   }
-  return { tail, objects, coveringCount: covering.length, isComplete: inspectedCount >= covering.length };
+  const offsetOf = ({ startOffset, endOffset }: StreamObject): number => startOffset ?? endOffset ?? 0;
+  objects.sort((left, right) => offsetOf(right) - offsetOf(left));
+  return { tail, objects: objects.slice(0, objectsMax), coveringCount: covering.length, isComplete: inspectedCount >= covering.length };
 }
 
 /** Returns what one object contains of the stream, or null if it contains nothing. */

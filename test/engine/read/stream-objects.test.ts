@@ -8,10 +8,14 @@ import type { View } from "../../../src/metadata/state/view.ts";
 import { codeOf } from "../../support/code-of.ts";
 
 /** Fakes `count` live objects, newest first. The one at `holderAt` has the stream's tail state. */
-function fakeObjects(count: number, holderAt: number) {
+function fakeObjects(count: number, holderAt: number, atTail: readonly number[] = []) {
   const entries = Array.from({ length: count }, (_, objectId) => ({ objectId }) as ObjectEntry);
   const inspected: number[] = [];
-  const view = { liveObjectsOf: () => entries, object: (objectId: number) => entries[objectId] ?? null } as unknown as View;
+  const view = {
+    liveObjectsOf: () => entries,
+    liveObjectsAtTailOf: () => atTail.map((at) => entries[at]),
+    object: (objectId: number) => entries[objectId] ?? null,
+  } as unknown as View;
   const readers = {
     async readTailState({ objectId }: ObjectEntry) {
       inspected.push(objectId);
@@ -35,6 +39,11 @@ test("a search for a stream that is in no object reads a bounded number and is m
   expect(inspected.length).toBe(INSPECTED_OBJECTS_MAX);
 });
 
+test("a search finds the tail state in an object that sorts after many others", async () => {
+  const { tail, coveringCount } = await fakeObjects(1000, 900, [900]).find();
+  expect([tail?.nextOffset, coveringCount]).toEqual([7, 1000]);
+});
+
 test("a search reads every object if there are only a few", async () => {
   const { inspected, find } = fakeObjects(40, -1);
   expect((await find()).isComplete).toBe(true);
@@ -49,6 +58,7 @@ describe("a missing object", () => {
     const entry = (objectId: number) => ({ objectId, state: "live" }) as ObjectEntry;
     const view = {
       liveObjectsOf: () => [entry(known)],
+      liveObjectsAtTailOf: () => [],
       object: (objectId: number) => (objectId === known ? entry(objectId) : null),
     } as unknown as View;
     const readers = {
