@@ -7,6 +7,7 @@
  * Invariant: an object that may hold the newest tail state of an existing stream is never reported as dead.
  */
 import { assert } from "../../lib/assert.ts";
+import { OFFSET_MAX } from "../../lib/limits.ts";
 import { DEDICATED_LEVEL, type ObjectSummary } from "../../metadata/commands/command.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
@@ -17,6 +18,8 @@ import type { MergeLimits, MergePlan, PlanHints } from "./plan.ts";
 export const UNDEDICATED_LEVEL = 1;
 /** Gathered objects fill at most this share of an object, since a writer ends an object a little before its target. */
 const GATHERED_SHARE_MAX = 0.9;
+/** Only this many of a stream's last objects are candidates for gathering, so that planning stays quick in a long stream. */
+const GATHER_CANDIDATES_MAX = 1024;
 
 export interface DedicatedReview {
   /** Objects that can be destroyed without being read. */
@@ -25,22 +28,30 @@ export interface DedicatedReview {
   readonly toCheck: readonly ObjectEntry[];
 }
 
-/** `objects` are all the dedicated objects of one stream, and `kept` is its retained range, or null if it no longer exists. */
+/** `objects` are one stream's dedicated objects by first offset, and `kept` is its retained range, or null if it no longer exists. */
 export function reviewDedicated(objects: readonly ObjectEntry[], kept: OffsetRange | null, deadShareMin: number): DedicatedReview {
   if (kept === null) return { dead: objects, toCheck: [] };
   const isNeeded = ({ first, last }: ObjectSummary): boolean => last.offset >= kept.start && first.offset < kept.end;
   let highestOffset = 0;
   let neededBytes = 0;
+  let affectedBytesMax = 0;
+  const affected: ObjectEntry[] = [];
   for (const entry of objects) {
     const summary = summaryOf(entry);
     highestOffset = Math.max(highestOffset, summary.last.offset);
     if (isNeeded(summary)) neededBytes += summary.sizeBytes;
+    if (isWhollyRetained(summary, kept)) {
+      // The remaining objects are retained too, and would change no decision below.
+      if (kept.end === OFFSET_MAX && neededBytes * deadShareMin > affectedBytesMax) break;
+      continue;
+    }
+    affected.push(entry);
+    affectedBytesMax = Math.max(affectedBytesMax, summary.sizeBytes);
   }
   const dead: ObjectEntry[] = [];
   const toCheck: ObjectEntry[] = [];
-  for (const entry of objects) {
+  for (const entry of affected) {
     const summary = summaryOf(entry);
-    if (isWhollyRetained(summary, kept)) continue;
     if (isNeeded(summary)) {
       // In a long stream the trim point soon passes the rest of the object, and until then little space is wasted.
       if (summary.sizeBytes >= neededBytes * deadShareMin) toCheck.push(entry);
@@ -77,7 +88,7 @@ export function planGathering(
   const ageOf = (group: readonly ObjectEntry[]): number => group.at(-1)?.liveIndex ?? -1;
   let inputs: readonly ObjectEntry[] = [];
   for (const streamId of streamIds) {
-    const group = lastGroupOf(view.dedicatedObjectsOf(streamId), limits, known);
+    const group = lastGroupOf(view.dedicatedObjectsOf(streamId).slice(-GATHER_CANDIDATES_MAX), limits, known);
     if (ageOf(group) > ageOf(inputs)) inputs = group;
   }
   return inputs.length === 0 ? null : { inputs, outputLevel: UNDEDICATED_LEVEL, reason: "small" };

@@ -24,7 +24,7 @@ const MERGE_DEAD_SHARE_MIN = 0.2;
 const MERGE_CHECKS_PER_ROUND = 4;
 const MERGE_RECHECK_AFTER_MS = 10 * 60_000;
 const MERGE_CHECK_INTERVAL_MS_MIN = 30_000;
-/** Each node keeps an entry for every live object in memory, and this many take about 20 MiB. */
+/** Each node keeps an entry for every live object in memory, and this many take about 25 MiB. */
 const DEDICATED_OBJECTS_TARGET = 50_000;
 
 export interface MergeSettings extends MergeLimits, GatherLimits {
