@@ -74,7 +74,7 @@ export class RandomCommands {
       }),
       () => this.#commit(proposer),
       () => this.#commit(proposer),
-      () => this.#compact(proposer),
+      () => this.#merge(proposer),
       () => ({ type: "destroy_objects", objectIds: this.#objectIds(["prepared"]) }),
       () => ({ type: "remove_objects", objectIds: this.#objectIds(["destroyed"]) }),
       () => this.#endOrFence(proposer),
@@ -140,10 +140,10 @@ export class RandomCommands {
     };
   }
 
-  #compact(proposer: RegistrationEntry): Command {
+  #merge(proposer: RegistrationEntry): Command {
     const mine = this.#objects().filter((entry) => entry.state === "prepared" && entry.preparedBy.nodeId === proposer.name.nodeId);
     return {
-      type: "compact",
+      type: "merge_objects",
       inputs: this.#objectIds(["live"]),
       outputs: mine.slice(0, 1).map((entry) => this.#summary(entry.objectId, 1)),
     };

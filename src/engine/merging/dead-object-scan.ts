@@ -178,7 +178,7 @@ export class DeadObjectScan {
   }
 
   #forgetInputs(command: Command): void {
-    if (command.type !== "compact") return;
+    if (command.type !== "merge_objects") return;
     // Streams that died during the merge may have been copied to the outputs.
     const hasDeaths = command.inputs.some((objectId) => {
       const deaths = this.#deaths.get(objectId);
@@ -256,7 +256,7 @@ export class DeadObjectScan {
 
 function outputsOf(command: Command): readonly ObjectSummary[] {
   if (command.type === "commit") return command.objects;
-  return command.type === "compact" ? command.outputs : [];
+  return command.type === "merge_objects" ? command.outputs : [];
 }
 
 /** Returns the ids of the streams that appear in the index, ascending. */

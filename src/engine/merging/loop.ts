@@ -268,7 +268,7 @@ export class MergeLoop {
   async #destroy(entries: readonly ObjectEntry[]): Promise<boolean> {
     const { metadata, log } = this.#deps;
     const inputs = entries.map(({ objectId }) => objectId);
-    const outcome = await metadata.proposeUnderLease({ type: "compact", inputs, outputs: [] }).outcome;
+    const outcome = await metadata.proposeUnderLease({ type: "merge_objects", inputs, outputs: [] }).outcome;
     if (!outcome.applied) return false;
     this.#deadObjectCount += inputs.length;
     log.info("destroyed data objects that are no longer needed", { objects: inputs.length });
@@ -319,7 +319,7 @@ export class MergeLoop {
 }
 
 /** The commands that change which objects are live, or leave a node's share to the lease holder. */
-const PLANNING_COMMANDS: ReadonlySet<Command["type"]> = new Set(["commit", "compact", "end"]);
+const PLANNING_COMMANDS: ReadonlySet<Command["type"]> = new Set(["commit", "merge_objects", "end"]);
 
 /** Makes corruption in stored objects a non-fatal error, so that the node keeps serving the unaffected streams. */
 function toNonFatal(error: unknown): unknown {

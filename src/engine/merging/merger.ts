@@ -121,7 +121,7 @@ export class Merger {
       const remaining = objects.summaries.filter(({ level }) => level === plan.inputs[0]?.summary?.level);
       if (plan.reason === "small" && remaining.length >= plan.inputs.length) throw new NoGain();
       const inputs = plan.inputs.map(({ objectId }) => objectId);
-      const command: Command = { type: "compact", inputs, outputs: objects.forCommit() };
+      const command: Command = { type: "merge_objects", inputs, outputs: objects.forCommit() };
       const outcome = await (needsLease ? metadata.proposeUnderLease(command) : metadata.propose(command)).outcome;
       if (outcome.applied) this.#noteDone(plan, objects);
       else await objects.abandon();

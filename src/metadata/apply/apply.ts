@@ -19,7 +19,7 @@ import { applySetContentType } from "./content-type.ts";
 import type { ApplyContext } from "./context.ts";
 import { applyFailFile, applyFinishFile, applyFlushFiles, applyPlanFile, applySetFiles } from "./files.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./node.ts";
-import { applyCommit, applyCompact, applyDestroy, applyPrepare, applyRemove } from "./object.ts";
+import { applyCommit, applyDestroy, applyMerge, applyPrepare, applyRemove } from "./object.ts";
 import { applyAcquire, applyFinishTransfer, applyHandOver, applyRelease, applyStartTransfer } from "./ownership.ts";
 import { applyClosePayloads, applyForgetPayloads, applyMarkPayloadsSwept, applyNotePayloads } from "./payload.ts";
 import { applyRequestReshape, applyReshape, applySkipReshape } from "./reshape.ts";
@@ -75,7 +75,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   revoke_token: applyRevokeToken,
   prepare_objects: applyPrepare,
   commit: applyCommit,
-  compact: applyCompact,
+  merge_objects: applyMerge,
   destroy_objects: applyDestroy,
   remove_objects: applyRemove,
 };

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - An object goes prepared → live → destroyed, or prepared → destroyed, and is then removed. It never goes back, so a
- *   duplicate commit or compaction finds its objects in the wrong state and is rejected.
+ *   duplicate commit or merge finds its objects in the wrong state and is rejected.
  * - A commit advances the committed position of its WAL without a gap. A second recovering node, or a late upload from the
  *   failed node, sees a different position and is rejected.
  * - A command on several objects changes all of them or none.
@@ -67,7 +67,7 @@ export function applyCommit(context: ApplyContext, command: CommandOf<"commit">)
  * the inputs' range of stream ids, and hold no more records than the inputs. An empty output list means that none of the input
  * data is still needed. From command version 9, dedicated objects among the outputs form a second run.
  */
-export function applyCompact(context: ApplyContext, command: CommandOf<"compact">): Outcome {
+export function applyMerge(context: ApplyContext, command: CommandOf<"merge_objects">): Outcome {
   const inputs = findObjects(context, command.inputs, (entry) => entry.state === "live");
   if (!Array.isArray(inputs)) return inputs;
   const rejection = checkOutputs(context, command.outputs) ?? checkRuns(inputs, command.outputs, supports(context.state, "compression"));
@@ -79,7 +79,7 @@ export function applyCompact(context: ApplyContext, command: CommandOf<"compact"
 
 /**
  * Abandons objects that were never committed. The registration that prepared an object may do so at any time, others only after
- * it expires. A commit may have been in flight meanwhile, so live objects are rejected; those are destroyed by a compaction
+ * it expires. A commit may have been in flight meanwhile, so live objects are rejected; those are destroyed by a merge
  * with no outputs.
  */
 export function applyDestroy(context: ApplyContext, command: CommandOf<"destroy_objects">): Outcome {

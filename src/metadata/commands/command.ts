@@ -85,7 +85,7 @@ export type RecordPosition = ValueOf<typeof RecordPosition>;
 /** The level of dedicated objects, which hold one stream each and are not merged from level to level. Used from command version 9. */
 export const DEDICATED_LEVEL = 100;
 
-/** A data object as described in a commit or compaction. */
+/** A data object as described in a commit or merge. */
 export const ObjectSummary = struct({
   objectId: varint,
   level: byte,
@@ -192,7 +192,7 @@ export const COMMANDS = {
       closedStreams: list(varint),
     },
   },
-  compact: { number: 34, fields: { inputs: list(varint), outputs: list(ObjectSummary) } },
+  merge_objects: { number: 34, fields: { inputs: list(varint), outputs: list(ObjectSummary) } },
   /** Abandons prepared objects that will not be committed. */
   destroy_objects: { number: 35, fields: { objectIds: list(varint) } },
   remove_objects: { number: 36, fields: { objectIds: list(varint) } },

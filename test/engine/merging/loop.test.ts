@@ -120,7 +120,8 @@ describe("the merge loop", () => {
     if (entry === undefined) throw new Error("no object");
     await bench.delete(deleted);
     bench.store.overrides.set(bench.keyOf(entry), null);
-    if (isReplaced) bench.metadata.catchUp = async () => void (await bench.run({ type: "compact", inputs: [entry.objectId], outputs: [] }));
+    if (isReplaced)
+      bench.metadata.catchUp = async () => void (await bench.run({ type: "merge_objects", inputs: [entry.objectId], outputs: [] }));
     const loop = await started(bench);
     expect(bench.store.reads.length).toBeGreaterThan(0);
     expect(loop.loopStats.failures).toBe(isReplaced ? 0 : 1);
@@ -154,7 +155,7 @@ describe("the merge loop", () => {
     const sizes: number[] = [];
     const { propose } = bench.metadata;
     bench.metadata.propose = (command) => {
-      if (command.type === "compact") {
+      if (command.type === "merge_objects") {
         sizes.push(command.inputs.reduce((sum, objectId) => sum + (bench.object(objectId).summary?.sizeBytes ?? 0), 0));
       }
       return propose.call(bench.metadata, command);

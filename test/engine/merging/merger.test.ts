@@ -276,7 +276,7 @@ describe("unusable inputs", () => {
     const inputs = await bench.upload([namedStream(streamId, 0, 5)]);
     const inputIds = inputs.map(({ objectId }) => objectId);
     for (const input of inputs) bench.store.overrides.set(bench.keyOf(input), null);
-    bench.metadata.catchUp = async () => void (await bench.run({ type: "compact", inputs: inputIds, outputs: [] }));
+    bench.metadata.catchUp = async () => void (await bench.run({ type: "merge_objects", inputs: inputIds, outputs: [] }));
     expect(await settled(bench.merge(inputs))).toBe("void");
   });
 });
@@ -296,7 +296,7 @@ describe("a merge that cannot complete", () => {
     const { bench, inputs } = await start();
     let creates = 0;
     bench.store.before = async (call) => {
-      if (call === "create" && ++creates === 2) await bench.run({ type: "compact", inputs: [inputs[0]?.objectId ?? 0], outputs: [] });
+      if (call === "create" && ++creates === 2) await bench.run({ type: "merge_objects", inputs: [inputs[0]?.objectId ?? 0], outputs: [] });
     };
     expect(await settled(bench.merge(inputs))).toBe("void");
     expect(bench.inState("prepared")).toBe(0);
@@ -307,8 +307,8 @@ describe("a merge that cannot complete", () => {
     const { bench, inputs } = await start();
     const { propose } = bench.metadata;
     bench.metadata.propose = (command) => {
-      const other = { type: "compact", inputs: [inputs[0]?.objectId ?? 0], outputs: [] } as const;
-      if (command.type === "compact") propose.call(bench.metadata, other);
+      const other = { type: "merge_objects", inputs: [inputs[0]?.objectId ?? 0], outputs: [] } as const;
+      if (command.type === "merge_objects") propose.call(bench.metadata, other);
       return propose.call(bench.metadata, command);
     };
     expect(await settled(bench.merge(inputs))).toBe("void");
@@ -351,7 +351,7 @@ describe("a merge that cannot complete", () => {
     const { propose } = bench.metadata;
     bench.metadata.propose = (command) => {
       const proposal = propose.call(bench.metadata, command);
-      if (command.type !== "compact") return proposal;
+      if (command.type !== "merge_objects") return proposal;
       const outcome = proposal.outcome.then(() => Promise.reject(new PicoError("unknown_outcome", "injected failure")));
       outcome.catch(() => {});
       return { outcome, isSent: true, withdraw: () => false };
@@ -365,7 +365,7 @@ describe("a merge that cannot complete", () => {
     const { bench, inputs } = await start();
     const { propose } = bench.metadata;
     bench.metadata.propose = (command) => {
-      if (command.type !== "compact") return propose.call(bench.metadata, command);
+      if (command.type !== "merge_objects") return propose.call(bench.metadata, command);
       bench.metadata.hold();
       propose.call(bench.metadata, command);
       const outcome = Promise.reject(new PicoError("unknown_outcome", "injected failure"));

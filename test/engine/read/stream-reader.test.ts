@@ -73,7 +73,7 @@ class ReaderFixture {
     const [object] = buildObjects(streams, { level, blockBytesTarget: 200 }, firstObjectId);
     if (object === undefined) throw new Error("no object was built");
     this.store.put(object);
-    if (inputs.length > 0) await this.run({ type: "compact", inputs, outputs: [object.summary] });
+    if (inputs.length > 0) await this.run({ type: "merge_objects", inputs, outputs: [object.summary] });
     else
       await this.run({
         type: "commit",

@@ -166,7 +166,7 @@ test("an object that is merged between the listing and the lookup is not missing
   const inner = store.inner.size.bind(store.inner);
   await store.inner.delete([keyOf(objectId)]);
   store.inner.size = async (key) => {
-    await apply({ type: "compact", inputs: [objectId], outputs: [] });
+    await apply({ type: "merge_objects", inputs: [objectId], outputs: [] });
     return inner(key);
   };
   expect((await scrub(LIST_ONLY)).report.missing.count).toBe(0);
@@ -215,7 +215,7 @@ describe("checksums", () => {
     store.onRead = async (key) => {
       await store.inner.delete([key]);
       if (key === keyOf(merged) && metadata.view.object(merged)?.state === "live") {
-        await apply({ type: "compact", inputs: [merged], outputs: [] });
+        await apply({ type: "merge_objects", inputs: [merged], outputs: [] });
       }
     };
     const { report } = await scrub(VERIFY);

@@ -127,7 +127,7 @@ export class SearchFixture {
       if (batches.length > 0) contents.set(streamId, batches);
     }
     const level = Math.max(...inputs.map((id) => this.metadata.view.object(id)?.summary?.level ?? 0)) + 1;
-    await this.#run({ type: "compact", inputs, outputs: [await this.#store(contents, level)] });
+    await this.#run({ type: "merge_objects", inputs, outputs: [await this.#store(contents, level)] });
     for (const id of inputs) this.#contents.delete(id);
   }
 

@@ -108,12 +108,12 @@ test("a merge replaces live inputs with prepared outputs exactly once", () => {
   const inputs = f.prepare(A, 2);
   f.run(A, commitOf(A, 0, 1, inputs));
   const [output = 0, spare = 0] = f.prepare(B, 2);
-  const compact = { type: "compact", inputs, outputs: [summaryOf(output, 1, 100, 1)] } as const;
-  expect(resultOf(f.run(B, { ...compact, outputs: [summaryOf(inputs[0] ?? 0)] }))).toBe("object_state");
-  expect(resultOf(f.run(B, { ...compact, inputs: [spare] }))).toBe("object_state");
-  expect(resultOf(f.run(B, compact))).toBe("applied");
-  expect(resultOf(f.run(B, compact))).toBe("object_state");
-  expect(resultOf(f.run(B, { ...compact, outputs: [summaryOf(spare, 1, 100, 1)] }))).toBe("object_state");
+  const merge = { type: "merge_objects", inputs, outputs: [summaryOf(output, 1, 100, 1)] } as const;
+  expect(resultOf(f.run(B, { ...merge, outputs: [summaryOf(inputs[0] ?? 0)] }))).toBe("object_state");
+  expect(resultOf(f.run(B, { ...merge, inputs: [spare] }))).toBe("object_state");
+  expect(resultOf(f.run(B, merge))).toBe("applied");
+  expect(resultOf(f.run(B, merge))).toBe("object_state");
+  expect(resultOf(f.run(B, { ...merge, outputs: [summaryOf(spare, 1, 100, 1)] }))).toBe("object_state");
   expect(f.state.object(spare)?.state).toBe("prepared");
   expect(f.state.liveObjectsOf(50).map((entry) => entry.objectId)).toEqual([output]);
   checkInvariants(f.state);
@@ -145,7 +145,7 @@ describe("a merge is rejected if it has", () => {
     f.run(A, { type: "commit", wal: A, from: 0, to: 1, objects, closedStreams: [] });
     const ids = f.prepare(A, 2);
     const outputs = changes.map((change, at) => ({ ...summaryOf(ids[at] ?? 0, 10, 20, 1), ...change }));
-    const outcome = f.run(A, { type: "compact", inputs, outputs });
+    const outcome = f.run(A, { type: "merge_objects", inputs, outputs });
     expect(resultOf(outcome)).toBe("object_state");
     expect(outcome.details.objectId).toBe(outputs.at(-1)?.objectId ?? 0);
     expect(inputs.map((objectId) => f.state.object(objectId)?.state)).toEqual(["live", "live"]);
@@ -157,8 +157,8 @@ describe("a merge is rejected if it has", () => {
     const inputs = f.prepare(A, 1);
     f.run(A, commitOf(A, 0, 1, inputs));
     const [output = 0] = f.prepare(A, 1);
-    expect(resultOf(f.run(A, { type: "compact", inputs: [], outputs: [summaryOf(output)] }))).toBe("object_state");
-    expect(resultOf(f.run(A, { type: "compact", inputs, outputs: [] }))).toBe("applied");
+    expect(resultOf(f.run(A, { type: "merge_objects", inputs: [], outputs: [summaryOf(output)] }))).toBe("object_state");
+    expect(resultOf(f.run(A, { type: "merge_objects", inputs, outputs: [] }))).toBe("applied");
     expect(f.state.object(inputs[0] ?? 0)?.state).toBe("destroyed");
     checkInvariants(f.state);
   });
@@ -189,7 +189,11 @@ test("a stream's objects are filtered by offset and sorted by level, then newest
   f.run(A, { type: "commit", wal: A, from: 1, to: 2, objects: [at(b, 0, [5, 10], [5, 20])], closedStreams: [] });
   const whole = { ...at(input, 0, [1, 0], [9, 9]), recordCount: 9 };
   f.run(A, { type: "commit", wal: A, from: 2, to: 3, objects: [whole], closedStreams: [] });
-  f.run(A, { type: "compact", inputs: [input], outputs: [at(c, 1, [1, 0], [5, 9]), at(d, 1, [5, 10], [5, 30]), at(e, 1, [6, 0], [6, 9])] });
+  f.run(A, {
+    type: "merge_objects",
+    inputs: [input],
+    outputs: [at(c, 1, [1, 0], [5, 9]), at(d, 1, [5, 10], [5, 30]), at(e, 1, [6, 0], [6, 9])],
+  });
   const found = (streamId: number, offset?: number) => f.state.liveObjectsOf(streamId, offset).map((entry) => entry.objectId);
   expect(found(5)).toEqual([b, a, d, c]);
   expect(found(5, 10)).toEqual([b, a, d]);

@@ -77,7 +77,7 @@ const golden: readonly (readonly [Command, string])[] = [
     { type: "commit", wal: node, from: 1, to: 2, objects: [summary], closedStreams: [4] },
     "21fffffff98080b3c19c33010201090180800403ac020100808080808020ab020104",
   ],
-  [{ type: "compact", inputs: [1, 2], outputs: [] }, "2202010200"],
+  [{ type: "merge_objects", inputs: [1, 2], outputs: [] }, "2202010200"],
   [{ type: "destroy_objects", objectIds: [1] }, "230101"],
   [{ type: "remove_objects", objectIds: [1] }, "240101"],
   [

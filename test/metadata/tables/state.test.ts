@@ -52,7 +52,6 @@ test("random commands preserve every invariant and cover every command type and 
   expect([...types].sort()).toEqual([
     "acquire_stream",
     "commit",
-    "compact",
     "create_stream",
     "delete_stream",
     "destroy_objects",
@@ -63,6 +62,7 @@ test("random commands preserve every invariant and cover every command type and 
     "hand_over_stream",
     "hold_removal",
     "issue_token",
+    "merge_objects",
     "prepare_objects",
     "raise_ids",
     "register",

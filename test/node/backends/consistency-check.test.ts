@@ -152,7 +152,8 @@ test("startup waits if the bucket lacks one of the newest objects, unless the lo
   store.size = async (key) => {
     metadata.catchUp = async () => {
       const inputs = [missing?.objectId ?? 0];
-      if (metadata.view.object(inputs[0] ?? 0)?.state === "live") await metadata.propose({ type: "compact", inputs, outputs: [] }).outcome;
+      if (metadata.view.object(inputs[0] ?? 0)?.state === "live")
+        await metadata.propose({ type: "merge_objects", inputs, outputs: [] }).outcome;
       await catchUp();
     };
     return size(key);

@@ -240,7 +240,7 @@ export class LogChecker implements StreamHistory {
         this.store.noteCommit(command.wal, command.to, row.index);
         for (const object of command.objects) this.#checkStored(object.objectId);
         break;
-      case "compact":
+      case "merge_objects":
         this.store.noteMerge(command.inputs, command.outputs);
         for (const object of command.outputs) this.#checkStored(object.objectId);
         break;

@@ -63,7 +63,7 @@ const COMMON_KINDS: readonly string[] = [
   "retention trim by size",
   "command prepare_objects",
   "command commit",
-  "command compact",
+  "command merge_objects",
   "command enable_compression",
   "block decompressed",
   "merge of old and new objects",

@@ -176,7 +176,7 @@ test(
         const objectIds = existing.flatMap((command) => (command.type === "commit" ? command.objects.map(({ objectId }) => objectId) : []));
         return [
           ...streamIds.map((streamId) => ({ type: "delete_stream", streamId }) as const),
-          { type: "compact", inputs: objectIds, outputs: [] },
+          { type: "merge_objects", inputs: objectIds, outputs: [] },
         ];
       });
       for (const path of objects()) fs.rmSync(join(data, "objects", path));
