@@ -64,6 +64,7 @@ async function gather(context: KafkaContext, request: RequestBody<"Fetch">, call
     }
     const isFinal = due.some(({ errorCode, isFull }) => errorCode !== null || isFull);
     if (isFinal || sizeBytes >= Math.min(request.minBytes, bytesMax) || call.signal.aborted || clock.monotonicMs() >= deadlineMs) return;
+    for (const partition of due) partition.compact();
     due = await waitForChanges(context, all, deadlineMs, call.signal);
   }
 }

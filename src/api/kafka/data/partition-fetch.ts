@@ -3,6 +3,7 @@
 import { RECORDS_AT } from "../../../engine/kafka-batch/batch-format.ts";
 import type { Compression } from "../../../engine/kafka-batch/compression.ts";
 import { takeTurn } from "../../../lib/async/work-queue.ts";
+import { compactBytes } from "../../../lib/bytes.ts";
 import { KIB } from "../../../lib/limits.ts";
 import type { ReadPage, StreamInfo } from "../../../services/streams/stream-service.ts";
 import { toKafkaError } from "../error-mapping.ts";
@@ -44,6 +45,7 @@ export class PartitionFetch {
   /** Bytes of the batches. */
   sizeBytes = 0;
   #batches: Uint8Array[] = [];
+  #compactedCount = 0;
 
   constructor(
     private readonly context: KafkaContext,
@@ -132,6 +134,12 @@ export class PartitionFetch {
     this.sizeBytes += sizeBytes;
     this.offset += recordCount;
     this.isFull = this.offset < nextOffset;
+  }
+
+  /** Call before a wait. Each wrapped batch would otherwise keep a whole WAL segment in memory after the log cache has evicted it. */
+  compact(): void {
+    for (const batch of this.#batches.splice(this.#compactedCount)) this.#batches.push(compactBytes(batch));
+    this.#compactedCount = this.#batches.length;
   }
 
   fail(error: unknown): void {

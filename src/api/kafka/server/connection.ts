@@ -167,6 +167,7 @@ export class Connection implements SocketEvents {
   /** Call about once a second. Activity is only flagged in between, which saves reading the clock for it. */
   checkTimeouts(nowMs: number): void {
     if (!this.#isOpen) return;
+    this.#outbox.compact();
     const isStalled = !this.#hasProgressed && (!this.#outbox.isEmpty || (this.#slots.length === 0 && this.#inbox.isMidFrame));
     this.#stalledMs = isStalled ? (this.#stalledMs ?? nowMs) : null;
     if (this.#hasProgressed || this.#slots.length > 0) this.#progressedMs = nowMs;

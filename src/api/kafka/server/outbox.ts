@@ -1,4 +1,5 @@
 /** The responses of a connection that its socket has not accepted yet. */
+import { compactBytes } from "../../../lib/bytes.ts";
 import { KIB } from "../../../lib/limits.ts";
 import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
 import type { ClientSocket } from "./socket.ts";
@@ -42,6 +43,11 @@ export class Outbox {
     this.#bytes += bytes;
     const release = this.budget.reserveRegardless(bytes);
     if (release !== null) this.#releases.push(release);
+  }
+
+  /** Call if the client is slow. Chunks may be small parts of large cached buffers, which no budget counts once they are evicted. */
+  compact(): void {
+    if (this.#isBlocked) this.#chunks = this.#chunks.map(compactBytes);
   }
 
   unblock(): void {
