@@ -159,5 +159,5 @@ function noteLegacyForm(parts: readonly Part[], sources: readonly Source[], note
   const columnCounts = new Map(sources.map(({ path, partitions }) => [path, partitions.length]));
   const bare = parts.flatMap((part) => part.sources).find(({ path, partitions }) => partitions.length !== columnCounts.get(path));
   if (bare === undefined) return;
-  note(`${bare.name}: an earlier version began this import without the columns in the path, so it ends without them; --label starts anew`);
+  note(`${bare.name}: an earlier version began this import without the columns in the path, so it ends without them; --label starts over`);
 }
