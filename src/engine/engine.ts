@@ -45,6 +45,7 @@ import type { TailFold } from "./records/tail-fold.ts";
 import type { TailState } from "./records/tail-state.ts";
 import { type CreateTimePosition, type CreateTimeQuery, searchByCreateTime } from "./search/create-time-search.ts";
 import { type SizePosition, SizeSearch } from "./search/size-search.ts";
+import { StreamSizes } from "./search/stream-size.ts";
 import { searchByTime, type TimePosition } from "./search/time-search.ts";
 import { UploadLoop } from "./upload/loop.ts";
 import type { Uploader, UploadStats } from "./upload/uploader.ts";
@@ -113,6 +114,7 @@ export class Engine {
   readonly cache: LogCache;
   readonly pageCache = new PageCache();
   readonly trimmer: WalTrimmer;
+  readonly sizes: StreamSizes;
   readonly #reader: StreamReader;
   readonly #sizeSearch: SizeSearch;
   readonly #deps: EngineDeps;
@@ -133,6 +135,7 @@ export class Engine {
     const { clock, log, metadata, wal, deleteGuard, isCleaner, settings } = deps;
     const sizeReaders = deps.readers.withCache(new BlockCache(SIZE_SEARCH_CACHE_BYTES));
     this.#sizeSearch = new SizeSearch(new StreamReader(this.cache, metadata, sizeReaders), sizeReaders, clock);
+    this.sizes = new StreamSizes(metadata, this.cache, sizeReaders);
     this.#backlog = new Backlog(settings.backlogBytesMax, settings.uploadBytes);
     // A broken invariant or a marker from another database: the engine must stop.
     const onFatal = (error: unknown) => this.#fail(isPicoError(error) ? error : new PicoError("internal", messageOf(error), {}, error));

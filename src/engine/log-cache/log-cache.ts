@@ -32,6 +32,7 @@ const STREAM_OVERHEAD_BYTES = 400;
 const SEGMENT_OVERHEAD_BYTES = 400;
 /** Entries that one call of `evictSome` evicts, rounded up to whole segments. They take well under a millisecond. */
 const EVICTED_ENTRIES_PER_STEP = 2048;
+const MEASURED_BATCHES_MAX = 2048;
 /** An uploaded segment expires once no reader has needed it, or an older one, for this many periods. */
 export const UNUSED_PERIODS_MAX = 3;
 
@@ -108,6 +109,22 @@ export class LogCache {
   pendingTailState(streamId: number): TailState | null {
     const changes = this.#logs.get(streamId)?.changes ?? null;
     return changes === null || changes.last.isUploaded ? null : changes.tail.state();
+  }
+
+  /** Returns the size of the stream's batches that end above `from` and are not uploaded yet. Of very many, it measures a sample. */
+  pendingBytes(streamId: number, from: number): number {
+    const log = this.#logs.get(streamId);
+    if (log === undefined || log.isUploaded) return 0;
+    const [firstPending] = this.pendingSegments();
+    const positions = log.positionsBetween(firstPending?.position ?? 0, Number.POSITIVE_INFINITY);
+    const stride = Math.ceil(positions.length / MEASURED_BATCHES_MAX);
+    let bytes = 0;
+    for (let at = 0; at < positions.length; at += stride) {
+      const position = positions[at] ?? 0;
+      const batch = segmentAt(this.#segments, this.#head, position).batchAt(position);
+      if (batch.endOffset > from) bytes += batch.byteLength * Math.min(stride, positions.length - at);
+    }
+    return bytes;
   }
 
   /** Returns the offset of the stream's first cached record, or null if there is none. */

@@ -157,6 +157,25 @@ export class ObjectReader {
     });
   }
 
+  /** Returns the bytes of the object that hold the stream's records from `from` on. Reads only the first and the last of their blocks. */
+  measure(object: ReadableObject, streamId: number, from: number): Promise<number | "object_missing"> {
+    return orMissing(async () => {
+      const target = this.#loader.target(object);
+      const head = await this.#loader.head(target);
+      if (!head.mayContain(streamId)) return 0;
+      const { entries } = await this.#findRun(target, head, streamId, from, Number.POSITIVE_INFINITY);
+      let bytes = entries.slice(1, -1).reduce((sum, { length }) => sum + length, 0);
+      for (const entry of entries.filter((_, at) => at === 0 || at === entries.length - 1)) {
+        const batches: RecordBatchView[] = [];
+        collectBatches(batches, target, entry, await this.#loader.block(target, entry), streamId, from);
+        for (const { byteLength, baseOffset, endOffset } of batches) {
+          bytes += (byteLength * shareFrom(from, baseOffset, endOffset) * entry.length) / entry.logicalLength;
+        }
+      }
+      return bytes;
+    });
+  }
+
   /** True if the prefetch budget has more than `bytes` left. */
   canReadAhead(bytes: number): boolean {
     this.cache.expirePrefetched(this.clock.monotonicMs() - READ_AHEAD_EXPIRY_MS);
@@ -213,6 +232,11 @@ export class ObjectReader {
     }
     return run;
   }
+}
+
+/** The share of the offsets `[start, end)` that is at or above `from`. */
+export function shareFrom(from: number, start: number, end: number): number {
+  return Math.max(0, end - Math.max(from, start)) / (end - start);
 }
 
 /** Returns the index leaf that may lead to the stream's tail state, or null if the object has none. */

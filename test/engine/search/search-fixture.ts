@@ -8,6 +8,7 @@ import type { RecordBatchView } from "../../../src/engine/records/record-batch-v
 import { TailFold } from "../../../src/engine/records/tail-fold.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { SizeSearch } from "../../../src/engine/search/size-search.ts";
+import { StreamSizes } from "../../../src/engine/search/stream-size.ts";
 import { WalSegment } from "../../../src/engine/wal/segment.ts";
 import { SEGMENT_HEADER_BYTES } from "../../../src/engine/wal/segment-format.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
@@ -69,6 +70,7 @@ export class SearchFixture {
       reader,
       blockCache: cache, // Estimates from 1 MiB on, so that tests need little data.
       sizes: new SizeSearch(reader, readers, this.clock, 1024 * 1024),
+      streamSizes: new StreamSizes(this.metadata, logCache, readers),
       defaultSizes: new SizeSearch(reader, readers, this.clock),
     };
   }

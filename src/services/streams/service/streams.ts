@@ -219,6 +219,11 @@ export class Streams implements StreamService {
     return this.#access.gated(() => peekTail(this.#engine, entry, this.#table.byId(entry.streamId)));
   }
 
+  /** Returns the bytes that the stream's records take. On another node than the owner, it lacks those that are not uploaded yet. */
+  sizeOf(entry: StreamEntry): Promise<number> {
+    return this.#engine.sizes.sizeOf(entry);
+  }
+
   /** Whether the stream is past its deadline, as far as this node knows. */
   isExpired(entry: StreamEntry): boolean {
     return this.#deadlines.isExpired(entry);

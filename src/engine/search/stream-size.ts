@@ -1,0 +1,54 @@
+/**
+ * Measures the bytes that a stream's records take in the store, with their framing and after compression. Records that are not
+ * uploaded yet count as they are in the WAL, and only their owner knows them. Trimmed records, payloads and the records that a fork
+ * shares with its source do not count.
+ *
+ * The cost does not grow with the stream: a dedicated object is measured from the view, and a shared one from its index and at most
+ * two blocks, once. A block or dedicated object that counts only in part is divided evenly, so the result is an estimate.
+ */
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { LruMap } from "../../lib/collections/lru-map.ts";
+import { unavailable } from "../../lib/errors.ts";
+import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { ObjectEntry, StreamEntry } from "../../metadata/state/entries.ts";
+import type { LogCache } from "../log-cache/log-cache.ts";
+import { type ObjectReader, shareFrom } from "../read/object-reader.ts";
+
+/** Pairs of an object and a stream whose size is remembered. */
+const MEASURED_MAX = 65_536;
+const CONCURRENT_OBJECTS_MAX = 8;
+/** How many times to measure if objects are replaced meanwhile. */
+const ATTEMPTS_MAX = 3;
+
+export class StreamSizes {
+  readonly #measured = new LruMap<string, number>(MEASURED_MAX);
+
+  constructor(
+    private readonly metadata: Pick<Metadata, "view" | "catchUp">,
+    private readonly cache: Pick<LogCache, "pendingBytes">,
+    private readonly objects: Pick<ObjectReader, "measure">,
+  ) {}
+
+  /** Throws `unavailable` if objects are replaced faster than they can be read, and otherwise what a read throws. */
+  async sizeOf({ streamId, startOffset, name }: StreamEntry): Promise<number> {
+    for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt++) {
+      // Both are taken in one turn, so that an upload cannot come between them.
+      const pendingBytes = this.cache.pendingBytes(streamId, startOffset);
+      const objects = this.metadata.view.liveObjectsOf(streamId, startOffset);
+      const sizes = await mapConcurrently(objects, CONCURRENT_OBJECTS_MAX, (object) => this.#sizeIn(object, streamId, startOffset));
+      if (sizes.every((size) => size !== "object_missing")) return Math.round(sizes.reduce((sum, size) => sum + size, pendingBytes));
+      await this.metadata.catchUp();
+    }
+    throw unavailable(`the size of stream ${name} cannot be measured now`);
+  }
+
+  async #sizeIn(object: ObjectEntry, streamId: number, from: number): Promise<number | "object_missing"> {
+    const { objectId, summary } = object;
+    if (summary?.level === DEDICATED_LEVEL) return summary.sizeBytes * shareFrom(from, summary.first.offset, summary.last.offset + 1);
+    const key = `${objectId}/${streamId}/${from}`;
+    const size = this.#measured.get(key) ?? (await this.objects.measure(object, streamId, from));
+    if (size !== "object_missing") this.#measured.set(key, size);
+    return size;
+  }
+}
