@@ -1,0 +1,130 @@
+/**
+ * The queue operations that the protocols call. Any node serves any queue: it passes a call on to the owner of the queue's hidden stream,
+ * which is the queue's coordinator. Numbers arrive in range, except that a lease may be as short as 0.
+ *
+ * Every result is durable. Any method that takes a queue may throw `not_found`, `unavailable` or `unknown_outcome`.
+ */
+import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
+import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
+import type { Grant } from "../auth/grant.ts";
+
+export interface QueueInfo {
+  /** A queue that is created again has another id. */
+  readonly queueId: number;
+  readonly settings: QueueSettings;
+  readonly createdAtMs: number;
+  readonly updatedAtMs: number;
+}
+
+/** `wire/schemas/queues.ts` explains the fields. */
+export interface QueueCounts {
+  readonly ready: number;
+  readonly leased: number;
+  readonly delayed: number;
+  readonly dead: number;
+  readonly oldestAgeMs: number;
+  readonly lost: number;
+  readonly stalled: string | null;
+}
+
+export interface QueueDescription extends QueueInfo, QueueCounts {}
+
+/** Each list holds receipts. All of them are applied in one write, in the order of these fields. */
+export interface Settlement {
+  /** The latest receipt of a message acknowledges it even after its lease has ended, until it is delivered again or is dead. */
+  readonly ack?: readonly string[];
+  /** Counts as an attempt. Without `delayMs`, the queue's backoff applies. */
+  readonly retry?: readonly { readonly receipt: string; readonly delayMs?: number | null; readonly error?: string | null }[];
+  readonly reject?: readonly { readonly receipt: string; readonly error?: string | null }[];
+  /** Does not count as an attempt. */
+  readonly release?: readonly string[];
+  /** The lease ends `leaseMs` after the call, which may shorten it. */
+  readonly extend?: readonly { readonly receipt: string; readonly leaseMs: number }[];
+  /** An earlier receipt acknowledges a message too, even if another worker now has it. @default false */
+  readonly acceptsOldReceipts?: boolean;
+}
+
+export interface ReceiveRequest {
+  readonly max: number;
+  readonly waitMs: number;
+  /** Null for the queue's setting. */
+  readonly leaseMs: number | null;
+  /** An ordered queue may return several consecutive messages of a key. The key is blocked while any of them is leased. @default false */
+  readonly keyRuns?: boolean;
+  /** Applied first, and stored in the same write as the new leases unless the call has to wait. */
+  readonly settle?: Settlement;
+}
+
+export interface QueueRecord {
+  /** As it was sent, also after a redrive. A payload is a reference, as in a read. */
+  readonly record: StoredRecord;
+  /** Null unless the source is a topic. */
+  readonly segmentId: number | null;
+}
+
+export interface Message extends QueueRecord {
+  readonly receipt: string;
+  /** From 1. */
+  readonly attempt: number;
+  readonly leaseMs: number;
+  readonly firstReceivedAtMs: number;
+}
+
+export interface Received {
+  readonly messages: readonly Message[];
+  /** The receipts of `settle` that had no effect. */
+  readonly stale: readonly string[];
+}
+
+export interface DeadLetter extends QueueRecord {
+  readonly attempts: number;
+  readonly error: string;
+  readonly deadAtMs: number;
+}
+
+export interface DeadLetterPage {
+  readonly messages: readonly DeadLetter[];
+  /** The cursor of the next page, or null on the last. */
+  readonly next: string | null;
+}
+
+export interface Sent {
+  /** Of the first record. The others follow it if the source is a plain stream, or if all have the same key. */
+  readonly offset: number;
+  readonly timestampMs: number;
+}
+
+export interface QueueService {
+  /**
+   * Returns the same service, except that each call must be allowed by the token. Null means that auth is off. Names are those that are
+   * stored, so the caller applies a token's automatic prefix. `queue-access.ts` has the rules.
+   */
+  authorizedBy(grant: Grant | null): QueueService;
+  /** `isNew` is false if the queue exists with the settings named. Other settings throw `conflict`. */
+  create(queue: string, settings: QueueSettingsInput): Promise<QueueInfo & { readonly isNew: boolean }>;
+  /** Throws `conflict` for a change of a fixed setting. */
+  update(queue: string, settings: QueueSettingsInput): Promise<QueueInfo>;
+  /** Cheaper than `describe`, because it does not look at the source. */
+  info(queue: string): Promise<QueueInfo>;
+  /** The counts include every message that was sent before the call. */
+  describe(queue: string): Promise<QueueDescription>;
+  /** Appends to the queue's source, wherever that is. */
+  send(queue: string, records: readonly NewRecord[]): Promise<Sent>;
+  /** Sees every message that was sent before the call. Once `signal` aborts, it leases nothing and returns no messages. */
+  receive(queue: string, request: ReceiveRequest, signal: AbortSignal): Promise<Received>;
+  /** Returns the receipts that had no effect. Throws `bad_request`, and does nothing, if one is malformed or of another queue. */
+  settle(queue: string, settlement: Settlement): Promise<readonly string[]>;
+  /** Lists the dead letters that a redrive would bring back, oldest first. */
+  deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage>;
+  /** Makes all dead letters messages again, with no attempts, and returns their number. It appends nothing to the source. */
+  redrive(queue: string): Promise<number>;
+  /** Discards all messages that were sent before the call, including leased and delayed ones, or all dead letters. Returns their number. */
+  purge(queue: string, what: "messages" | "dead"): Promise<number>;
+  /**
+   * Also deletes the source and its default stream of dead letters, if the queue created and trims the source, no other queue reads them,
+   * and `keepsSource` is false.
+   */
+  delete(queue: string, keepsSource?: boolean): Promise<void>;
+  /** Lists the cluster's queues in byte order. */
+  list(prefix: string, after: string | null, limit: number): Promise<{ readonly queues: readonly string[]; readonly hasMore: boolean }>;
+}

@@ -1,0 +1,156 @@
+/**
+ * The settings of a queue, the limits of its requests, and the record headers that it reads and writes. The routes, OpenAPI, the client
+ * and the CLI all read this file, which has no server dependencies.
+ */
+import { KIB } from "../lib/limits.ts";
+
+const HOUR_MS = 3600 * 1000;
+
+export const QUEUE_NAME_BYTES_MAX = 255;
+export const QUEUE_LEASE_MS_MIN = 1000;
+export const QUEUE_LEASE_MS_MAX = 12 * HOUR_MS;
+export const QUEUE_DELAY_MS_MAX = 30 * 24 * HOUR_MS;
+/** A receive that asks for a longer wait gets this one. */
+export const QUEUE_WAIT_MS_MAX = 30_000;
+/** The messages of one receive, and the dead letters of one page. */
+export const QUEUE_RECEIVE_MAX = 1000;
+/** The receipts in each list of a settle. */
+export const QUEUE_SETTLE_MAX = 10_000;
+/** A longer error is cut to this length. */
+export const QUEUE_ERROR_CHARACTERS_MAX = 1000;
+export const QUEUE_MESSAGE_ID_BYTES_MAX = 1024;
+/** All names and values of a queue's labels. */
+export const QUEUE_LABELS_BYTES_MAX = 64 * KIB;
+
+/** The record headers that steer a message. */
+export const MESSAGE_HEADERS = {
+  /** The time before which the message is not delivered, in ms since 1970 and in decimal digits. It overrides the queue's `delayMs`. */
+  deliverAt: "pico-deliver-at",
+  messageId: "pico-message-id",
+} as const;
+
+/** The record headers that a dead letter gains. It loses those of `MESSAGE_HEADERS`, so another queue neither delays nor drops it. */
+export const DEAD_LETTER_HEADERS = {
+  queue: "pico-dead-queue",
+  /** Tells the queue from an earlier one of the same name. */
+  queueId: "pico-dead-queue-id",
+  /** The name of the stream or topic. */
+  source: "pico-dead-source",
+  /** Only if the source is a topic. */
+  segment: "pico-dead-segment",
+  seq: "pico-dead-seq",
+  timestamp: "pico-dead-timestamp",
+  attempts: "pico-dead-attempts",
+  error: "pico-dead-error",
+  /** Only if the message had an id. */
+  messageId: "pico-dead-message-id",
+} as const;
+
+export interface QueueSettings {
+  readonly source: string;
+  readonly start: "oldest" | "now";
+  readonly leaseMs: number;
+  readonly attemptsMax: number | null;
+  readonly backoffMs: number;
+  readonly backoffMaxMs: number;
+  readonly deadLetters: string;
+  readonly ordered: boolean;
+  readonly trim: boolean;
+  readonly delayMs: number;
+  readonly deduplicationMs: number;
+  readonly labels: Readonly<Record<string, string>>;
+}
+
+/** The settings that a create or a change names. Null restores the default of `deadLetters`, and removes a label. */
+export type QueueSettingsInput = Partial<Omit<QueueSettings, "deadLetters" | "labels">> & {
+  readonly deadLetters?: string | null;
+  readonly labels?: Readonly<Record<string, string | null>>;
+};
+
+export interface QueueSetting {
+  readonly type:
+    | { readonly kind: "number" | "duration"; readonly min: number; readonly max: number }
+    | { readonly kind: "choice"; readonly choices: readonly string[] }
+    /** `name` is the name of a stream or topic. */
+    | { readonly kind: "name" | "boolean" | "labels" };
+  /** Absent if the default depends on the queue; the description then states it. */
+  readonly default?: number | string | boolean;
+  /** Completes the phrase "null ...", if the setting accepts null. */
+  readonly ifNull?: string;
+  /** The setting cannot be changed after the queue is created. */
+  readonly isFixed?: true;
+  /** One or two sentences, without the last full stop. */
+  readonly description: string;
+}
+
+export const QUEUE_SETTINGS = {
+  source: {
+    type: { kind: "name" },
+    isFixed: true,
+    description: "The stream or topic that holds the messages; `/{queue}` by default. It is created if it does not exist",
+  },
+  start: {
+    type: { kind: "choice", choices: ["oldest", "now"] },
+    default: "oldest",
+    isFixed: true,
+    description: "Whether the records that the source already has are messages too",
+  },
+  leaseMs: {
+    type: { kind: "duration", min: QUEUE_LEASE_MS_MIN, max: QUEUE_LEASE_MS_MAX },
+    default: 30_000,
+    description: "How long a worker has to settle a message or extend its lease",
+  },
+  attemptsMax: {
+    type: { kind: "number", min: 1, max: 1_000_000 },
+    default: 5,
+    ifNull: "for no limit",
+    description: "A message becomes a dead letter after this many failed attempts",
+  },
+  backoffMs: {
+    type: { kind: "duration", min: 0, max: QUEUE_DELAY_MS_MAX },
+    default: 1000,
+    description: "The wait before the first retry. It doubles with each attempt, with jitter",
+  },
+  backoffMaxMs: {
+    type: { kind: "duration", min: 0, max: QUEUE_DELAY_MS_MAX },
+    default: 300_000,
+    description: "The wait before a retry stops doubling here",
+  },
+  deadLetters: {
+    type: { kind: "name" },
+    ifNull: "for the default",
+    description: "The stream or topic that gets the dead letters; `{source}/dead` by default. It is created when it is first needed",
+  },
+  ordered: {
+    type: { kind: "boolean" },
+    default: false,
+    isFixed: true,
+    description: "Delivers the messages of each key in order, one at a time",
+  },
+  trim: {
+    type: { kind: "boolean" },
+    description: "Trims settled messages from the source. By default it is true if the queue created its source",
+  },
+  delayMs: {
+    type: { kind: "duration", min: 0, max: QUEUE_DELAY_MS_MAX },
+    default: 0,
+    description: "Delays each message that has no delay of its own",
+  },
+  deduplicationMs: {
+    type: { kind: "duration", min: 0, max: 24 * HOUR_MS },
+    default: 300_000,
+    description: "A message is dropped if one with the same id was sent less than this long before it",
+  },
+  labels: {
+    type: { kind: "labels" },
+    description: "Texts that are stored with the queue and have no effect on it. A change keeps the labels that it does not name",
+  },
+} as const satisfies Record<keyof QueueSettings, QueueSetting>;
+
+export function defaultSource(queue: string): string {
+  return queue.startsWith("/") ? queue : `/${queue}`;
+}
+
+export function defaultDeadLetters(source: string): string {
+  return `${source}/dead`;
+}

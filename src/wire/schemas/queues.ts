@@ -1,0 +1,162 @@
+/** The requests and responses of the routes under `/_sys/queues`. */
+import { type TSchema, Type as t } from "@sinclair/typebox";
+import {
+  QUEUE_DELAY_MS_MAX,
+  QUEUE_ERROR_CHARACTERS_MAX,
+  QUEUE_LEASE_MS_MAX,
+  QUEUE_LEASE_MS_MIN,
+  QUEUE_RECEIVE_MAX,
+  QUEUE_SETTINGS,
+  QUEUE_SETTLE_MAX,
+  QUEUE_WAIT_MS_MAX,
+  type QueueSetting,
+  type QueueSettings,
+  type QueueSettingsInput,
+} from "../queue-settings.ts";
+import { Count, Nullable, OneOf, Timestamp } from "./parts.ts";
+import { Expecting, Omissible } from "./read-value.ts";
+
+const Text = (description: string) => t.String({ description });
+const CLOSED = { additionalProperties: false };
+
+/** A response has no bounds, because a queue that an SQS client created may have a shorter lease than these routes accept. */
+function settingSchema({ type, description, default: fallback, ifNull }: QueueSetting, isInput: boolean): TSchema {
+  const options = { description, ...(isInput && fallback !== undefined && { default: fallback }) };
+  const value = ((): TSchema => {
+    if (type.kind === "choice") return OneOf(type.choices, description);
+    if ("min" in type) return t.Integer({ ...options, ...(isInput && { minimum: type.min, maximum: type.max }) });
+    if (type.kind === "labels") return t.Record(t.String(), isInput ? t.Union([t.String(), t.Null()]) : t.String(), options);
+    return type.kind === "name" ? t.String(options) : t.Boolean(options);
+  })();
+  return ifNull === undefined || (!isInput && type.kind === "name") ? value : Nullable(value, ifNull);
+}
+
+function settingFields(toSchema: (setting: QueueSetting) => TSchema): Record<string, TSchema> {
+  return Object.fromEntries(Object.entries(QUEUE_SETTINGS).map(([name, setting]) => [name, toSchema(setting)]));
+}
+
+export const SettingsInput = t.Unsafe<QueueSettingsInput>(
+  t.Object(
+    settingFields((setting) => t.Optional(settingSchema(setting, true))),
+    CLOSED,
+  ),
+);
+
+const Receipt = Text("As the receive returned it");
+const LeaseMs = (description: string) => t.Integer({ minimum: QUEUE_LEASE_MS_MIN, maximum: QUEUE_LEASE_MS_MAX, description });
+const Failure = Omissible(Text(`What went wrong, for the dead letter. Only the first ${QUEUE_ERROR_CHARACTERS_MAX} characters are kept`));
+const List = <Item extends TSchema>(item: Item, description: string) =>
+  Omissible(Expecting(`a list of at most ${QUEUE_SETTLE_MAX} items`, t.Array(item, { maxItems: QUEUE_SETTLE_MAX, description })));
+
+const settleFields = {
+  ack: List(Receipt, "Messages that are done"),
+  retry: List(
+    t.Object(
+      {
+        receipt: Receipt,
+        delayMs: Omissible(t.Integer({ minimum: 0, maximum: QUEUE_DELAY_MS_MAX, description: "Replaces the backoff" })),
+        error: Failure,
+      },
+      CLOSED,
+    ),
+    "Messages whose attempt failed. Each is delivered again, or becomes a dead letter if that was its last attempt",
+  ),
+  reject: List(t.Object({ receipt: Receipt, error: Failure }, CLOSED), "Messages that become dead letters now"),
+  release: List(Receipt, "Messages that were not attempted. Each is ready again at once, and the attempt does not count"),
+  extend: List(
+    t.Object({ receipt: Receipt, leaseMs: LeaseMs("The lease ends this long after the request") }, CLOSED),
+    "Messages that need more time",
+  ),
+};
+
+export const Settle = t.Object(settleFields, CLOSED);
+
+export const Receive = t.Object(
+  {
+    max: Omissible(t.Integer({ minimum: 1, maximum: QUEUE_RECEIVE_MAX, default: 1, description: "The most messages to return" })),
+    waitMs: Omissible(Count(`How long to wait if no message is ready; 0 by default. The wait ends after ${QUEUE_WAIT_MS_MAX} at most`)),
+    leaseMs: Omissible(LeaseMs("Replaces the queue's `leaseMs`")),
+    ...settleFields,
+  },
+  CLOSED,
+);
+
+export const Purge = t.Object({ dead: Omissible(t.Boolean({ description: "Discards the dead letters instead of the messages" })) }, CLOSED);
+
+const Stale = t.Array(t.String(), { description: "The receipts that had no effect, because their lease is over or their message is gone" });
+
+export const Settled = t.Object({ stale: Stale }, { $id: "QueueSettled" });
+
+const AS_IN_A_READ = { additionalProperties: true, description: "A record as in a JSON read, with these members added" };
+const recordFields = {
+  segment: t.Optional(Count("The partition or segment, if the source is a topic")),
+  seq: Count("The record's sequence in the source"),
+  timestamp: Timestamp("When the message was sent"),
+};
+
+export const Received = t.Object(
+  {
+    messages: t.Array(
+      t.Object(
+        {
+          receipt: Text("Settles this delivery"),
+          attempt: Count("1 for the first attempt"),
+          leaseMs: Count("The length of the lease"),
+          ...recordFields,
+        },
+        AS_IN_A_READ,
+      ),
+    ),
+    stale: t.Optional(Stale),
+  },
+  { $id: "QueueReceived" },
+);
+
+export const DeadLetters = t.Object(
+  {
+    messages: t.Array(
+      t.Object(
+        {
+          attempts: Count("How often it was attempted"),
+          error: Text("The last error"),
+          deadAt: Timestamp("When it died"),
+          ...recordFields,
+        },
+        AS_IN_A_READ,
+      ),
+    ),
+    next: t.Optional(Text("The `cursor` of the next page; absent on the last")),
+  },
+  { $id: "QueueDeadLetters" },
+);
+
+const statusFields = {
+  queue: Text("The queue's name"),
+  ready: Count("Messages that wait for a worker, or for an earlier message of their key"),
+  leased: Count("Messages that workers have"),
+  delayed: Count("Messages that wait for their delay or backoff"),
+  dead: Count("Dead letters that have not been redriven or purged"),
+  oldestAgeMs: Count("How long ago the oldest unsettled message first became due; 0 if there is none"),
+  lost: Count("Messages that a trim, retention or a delete removed from the source before they were settled"),
+  stalled: Nullable(Text("Why the queue cannot take new messages or store dead letters"), "if it can"),
+  createdAtMs: Timestamp("When the queue was created"),
+  updatedAtMs: Timestamp("When its settings last changed"),
+};
+
+const Status = t.Object(statusFields);
+
+export const Queue = t.Unsafe<typeof Status.static & QueueSettings>(
+  t.Object({ ...statusFields, ...settingFields((setting) => settingSchema(setting, false)) }, { $id: "Queue" }),
+);
+
+export const QueueList = t.Object(
+  {
+    items: t.Array(t.String(), { description: "Names of queues, in byte order" }),
+    next: t.Optional(Text("The `cursor` of the next page; absent on the last")),
+  },
+  { $id: "QueueList" },
+);
+
+export const Redriven = t.Object({ redriven: Count("The dead letters that are messages again") }, { $id: "QueueRedriven" });
+
+export const Purged = t.Object({ purged: Count("The messages or dead letters that were discarded") }, { $id: "QueuePurged" });
