@@ -257,7 +257,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [
       bunTests(
         "our Kafka cases on a real broker",
-        ["./test/kafka/real-broker.check.ts", "./test/kafka/groups/real-broker.check.ts"],
+        ["./test/api/kafka/real-broker.check.ts", "./test/api/kafka/groups/real-broker.check.ts"],
         11,
         10,
       ),

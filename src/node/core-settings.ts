@@ -28,6 +28,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     acceptsMissing: settings.acceptsMissing,
     bootstrapToken: settings.auth?.bootstrapToken ?? null,
     isRetentionPaused: settings.isRetentionPaused ?? false,
+    kafkaOffsetsRetentionMs: settings.kafkaOffsetsRetentionMs,
     payloadEndpoint: settings.payloadEndpoint ?? null,
     scrubIntervalMs: settings.scrubIntervalSeconds * 1000,
   };

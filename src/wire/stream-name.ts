@@ -10,6 +10,9 @@ import { quoteInput } from "./quote-input.ts";
 /** First path segments that are reserved for the server, including everything under them. */
 const RESERVED_SEGMENTS = ["_sys", "_schemas", "_streams", "_groups"] as const;
 
+/** An ordinary stream, unlike the names under it, because schema registries keep their state in the Kafka topic `_schemas`. */
+const SCHEMA_REGISTRY_STREAM = "/_schemas";
+
 export type ReservedSegment = (typeof RESERVED_SEGMENTS)[number];
 
 /** The paths of Durable Streams subscriptions. The protocol puts them under `{root}/__ds`, and any prefix may be the root. */
@@ -69,7 +72,7 @@ export function checkStreamName(name: string): void {
 
 /** Returns the reserved segment that the name begins with, or null. `/_sysx` is not reserved. */
 export function reservedSegmentOf(name: string): ReservedSegment | null {
-  if (name.charCodeAt(1) !== 0x5f) return null;
+  if (name.charCodeAt(1) !== 0x5f || name === SCHEMA_REGISTRY_STREAM) return null;
   const end = name.indexOf("/", 1);
   const first = end < 0 ? name.slice(1) : name.slice(1, end);
   return RESERVED_SEGMENTS.find((segment) => segment === first) ?? null;

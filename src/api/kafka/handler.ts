@@ -9,6 +9,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import type { GroupService } from "../../services/groups/group-service.ts";
+import type { Streams } from "../../services/streams/service/streams.ts";
 import type { StreamService } from "../../services/streams/stream-service.ts";
 import type { TopicService } from "../../services/topics/topic-service.ts";
 import type { Brokers } from "./brokers.ts";
@@ -34,7 +35,7 @@ export interface KafkaContext extends FailureReporter {
   readonly notices: Notices;
   readonly settings: KafkaSettings;
   readonly metadata: Metadata;
-  readonly streams: StreamService;
+  readonly streams: StreamService & Pick<Streams, "sizeOf">;
   readonly topics: TopicService;
   readonly groups: GroupService;
   readonly partitions: Partitions;

@@ -18,5 +18,7 @@ export const WAITING_BYTES_MAX = 64 * MIB;
 export const LISTED_TOPICS_MAX = 10_000;
 export const LISTED_PARTITIONS_MAX = 100_000;
 export const SCANNED_NAMES_MAX = 100_000;
+/** The partitions in one DescribeTopicPartitions response, as in Kafka. */
+export const PAGE_PARTITIONS_MAX = 2000;
 /** The topics or resources that one request may name. */
 export const NAMED_TOPICS_MAX = 10_000;

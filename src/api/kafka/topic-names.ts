@@ -22,6 +22,16 @@ export function streamNameOf(topic: string, grant: Grant | null = null): string 
   return name;
 }
 
+/** Tools read these to learn a broker's own state, which is stored elsewhere here. An empty topic would mislead them. */
+export function isInternalTopic(topic: string): boolean {
+  return /^__(consumer_offsets|transaction_state|share_group_state|cluster_metadata)$/.test(topic);
+}
+
+/** Throws `INVALID_TOPIC_EXCEPTION` for a name that no new topic may have. */
+export function checkNotInternal(topic: string): void {
+  if (isInternalTopic(topic)) throw invalidTopic(topic, "it is the name of one of Kafka's internal topics, which PicoMQ does not have");
+}
+
 /** The inverse of `streamNameOf`. Returns null if the stream has no Kafka name. */
 export function topicNameOf(name: string, grant: Grant | null = null): string | null {
   return kafkaNameOf(name, grant?.namePrefix);

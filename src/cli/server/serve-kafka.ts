@@ -9,9 +9,11 @@ import {
   type Settings,
 } from "../../node/config/settings.ts";
 import { assertBindAllowed, type FlagValues, invalidFlagValue, parseListenAddress, type RawValue } from "../framework/flag-values.ts";
+import { parseDuration } from "../framework/quantities.ts";
 import { type NetworkInterfaces, reachableHosts } from "./own-address.ts";
 
 const KAFKA_PORT = 9092;
+const OFFSETS_RETENTION_MS_MIN = 60_000;
 /** The longest name in DNS. The address must also fit in a heartbeat. */
 const HOST_LENGTH_MAX = 253;
 
@@ -33,6 +35,15 @@ export function readKafkaSettings(
     advertised: advertise === null ? defaultAdvertised(listen, settings, readInterfaces) : readAdvertised(advertise),
     createsTopics: !values.isOn("--no-kafka-auto-create"),
   };
+}
+
+/** Returns undefined if offsets are kept forever. Throws `settings`. */
+export function readOffsetsRetention(values: FlagValues): number | undefined {
+  const given = values.text("--kafka-offsets-retention");
+  if (given === null || given.text === "none") return undefined;
+  const retentionMs = parseDuration(given.text);
+  if (retentionMs !== null && retentionMs >= OFFSETS_RETENTION_MS_MIN) return retentionMs;
+  throw invalidFlagValue(given, "is not a duration of at least 1m; use a number with m, h or d, such as 7d, or none");
 }
 
 /** Several nodes on one host usually count their admin ports up from 9090, so a node that starts later may need 9092. */

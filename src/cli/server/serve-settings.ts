@@ -61,7 +61,7 @@ import {
 } from "../framework/flag-values.ts";
 import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
 import { readAuthSettings } from "./serve-auth.ts";
-import { readKafkaSettings } from "./serve-kafka.ts";
+import { readKafkaSettings, readOffsetsRetention } from "./serve-kafka.ts";
 import { readTlsSettings } from "./serve-tls.ts";
 
 /** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
@@ -133,6 +133,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     isMirrored: readMirrored(values, locations),
     acceptsMissing: values.isOn("--accept-missing"),
     isRetentionPaused: values.isOn("--pause-retention"),
+    kafkaOffsetsRetentionMs: readOffsetsRetention(values),
     payloadEndpoint: readPayloadEndpoint(values),
     routing: values.choice("--routing", ROUTING_MODES) ?? "redirect",
     ...listeners,

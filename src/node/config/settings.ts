@@ -112,6 +112,8 @@ export interface Settings {
   readonly acceptsMissing: boolean;
   /** `--pause-retention`. @default false */
   readonly isRetentionPaused?: boolean;
+  /** `--kafka-offsets-retention`. It also applies without a Kafka listener, because any node may own a group. @default never */
+  readonly kafkaOffsetsRetentionMs?: number | undefined;
   /** `--webhook-allow`: host names, addresses and address ranges. @default [] */
   readonly webhookTargets?: readonly string[];
   /** The store's origin for the clients of payloads, or `node` to send payloads through the nodes. @default the origin that the node uses */

@@ -33,6 +33,7 @@ import { Tokens } from "../../services/auth/tokens.ts";
 import { Exporter } from "../../services/export/exporter.ts";
 import { Files } from "../../services/export/files.ts";
 import { openLocalBuilder } from "../../services/export/formats/file-builder.ts";
+import { GroupExpiry } from "../../services/groups/expiry.ts";
 import { Groups } from "../../services/groups/groups.ts";
 import { Balancer } from "../../services/ownership/balance/balancer.ts";
 import { ClusterHistory } from "../../services/ownership/cluster-history.ts";
@@ -221,7 +222,16 @@ export class NodeCore {
     });
     const { streams, topics, router } = this;
     const shared = { clock, random: context.random, log, metadata, streams, topics, stopping: stopping.signal };
-    this.groups = new Groups(shared);
+    const groups = new Groups(shared);
+    this.groups = groups;
+    const groupExpiry = new GroupExpiry({
+      ...shared,
+      groups,
+      offsetsRetentionMs: settings.kafkaOffsetsRetentionMs ?? null,
+      isOwn,
+      isAllowed: () => this.isReady && settings.isRetentionPaused !== true,
+      onFatal,
+    });
     this.tokens = new Tokens({ ...shared, whenMirrored: awaitMirror, isAllowed, onFatal });
     this.subscriptions = new Subscriptions({
       ...shared,
@@ -250,6 +260,7 @@ export class NodeCore {
       this.subscriptions.loop,
       this.exporter.loop,
       this.tokens.loop,
+      groupExpiry.loop,
       new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,
     ];
     this.#start = new NodeStartup(context, (name) => {

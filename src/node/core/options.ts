@@ -36,6 +36,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly bootstrapToken?: Token | null;
   /** Trim nothing by retention. @default false */
   readonly isRetentionPaused?: boolean;
+  /** A Kafka group is deleted with its offsets once it has been unused for this long. @default never */
+  readonly kafkaOffsetsRetentionMs?: number | undefined;
   /** The store's origin for the clients of payloads, or `node` to send payloads through the nodes. @default the origin that the node uses */
   readonly payloadEndpoint?: string | null;
   /** Mirror the command log to the object store. @default false */

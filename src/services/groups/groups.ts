@@ -8,6 +8,7 @@ import type { StreamService } from "../streams/stream-service.ts";
 import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { ClassicGroups } from "./classic-groups.ts";
+import type { Coordinator } from "./coordinator.ts";
 import { CoordinatorTable, type CoordinatorTableDeps } from "./coordinator-table.ts";
 import { describeGroup } from "./describe.ts";
 import {
@@ -115,17 +116,23 @@ export class Groups implements GroupService {
   }
 
   async delete(group: string): Promise<void> {
+    await this.deleteIf(group, ({ memberCount }) => {
+      if (memberCount === 0) return true;
+      throw new PicoError("conflict", `group ${JSON.stringify(group)} still has members (${memberCount}); stop them first`);
+    });
+  }
+
+  /** Returns whether the group was deleted. Throws `unavailable` if it changes after the condition has held. */
+  async deleteIf(group: string, condition: (coordinator: Coordinator) => boolean): Promise<boolean> {
     const coordinator = await this.lookup.require(group);
     const { log } = coordinator;
-    const tail = await coordinator.respond(() => {
-      const count = coordinator.memberCount;
-      if (count > 0) throw new PicoError("conflict", `group ${JSON.stringify(group)} still has members (${count}); stop them first`);
-      return log.tail;
-    });
+    const tail = await coordinator.respond(() => (condition(coordinator) ? log.tail : null));
+    if (tail === null) return false;
     await this.deps.streams.delete(log.name, ({ streamId, nextOffset }) => {
       if (streamId !== log.streamId || nextOffset !== tail)
         throw unavailable(`group ${JSON.stringify(group)} changed while it was being deleted`);
     });
+    return true;
   }
 
   async list(

@@ -1,7 +1,7 @@
 /**
  * Checks the codec and the test support against a real Kafka broker. It needs Java and Maven, so it runs only when it is named:
  *
- *   bun test ./test/kafka/real-broker.check.ts
+ *   bun test ./test/api/kafka/real-broker.check.ts
  */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { APIS } from "../../../src/api/kafka/wire/apis.ts";

@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { hostname } from "node:os";
 import { type Environment, FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import type { NetworkInterfaces } from "../../../src/cli/server/own-address.ts";
+import { readOffsetsRetention } from "../../../src/cli/server/serve-kafka.ts";
 import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
 
 const address = (ip: string) => [{ address: ip, family: "IPv4", internal: false }] as const;
@@ -51,4 +52,10 @@ test.each<[Environment, string]>([
   [{ PICO_KAFKA_ADVERTISE: `${"a".repeat(254)}:9092` }, "more than 253"],
 ])("%j is rejected", (environment, reason) => {
   expect(() => read(environment)).toThrow(reason);
+});
+
+test("the retention of offsets is a duration of at least a minute, or none", () => {
+  const retentionOf = (text: string) => readOffsetsRetention(new FlagValues(new Map(), { PICO_KAFKA_OFFSETS_RETENTION: text }));
+  expect([retentionOf("7d"), retentionOf("none")]).toEqual([7 * 86_400_000, undefined]);
+  for (const text of ["7", "10s"]) expect(() => retentionOf(text)).toThrow("is not a duration of at least 1m");
 });

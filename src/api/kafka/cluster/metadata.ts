@@ -1,17 +1,26 @@
-/** Metadata and DescribeCluster: the brokers, and the leader of each partition. Every broker names itself as the controller. */
+/**
+ * Metadata, DescribeTopicPartitions and DescribeCluster: the brokers, and the leader of each partition. Every broker names itself as
+ * the controller.
+ */
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { runInline, type Steps } from "../../../lib/async/work-queue.ts";
+import { runInline, type Steps, takeTurn } from "../../../lib/async/work-queue.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { toStored } from "../../../wire/stream-settings.ts";
 import { type Broker, NO_BROKER } from "../brokers.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
-import { LISTED_PARTITIONS_MAX, LISTED_TOPICS_MAX } from "../limits.ts";
+import { LISTED_PARTITIONS_MAX, LISTED_TOPICS_MAX, PAGE_PARTITIONS_MAX } from "../limits.ts";
 import { authorizeTopic } from "../partitions.ts";
+import { isInternalTopic } from "../topic-names.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
-import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
-import type { MetadataRequestTopic, MetadataResponsePartition, MetadataResponseTopic } from "../wire/messages.ts";
+import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
+import type {
+  DescribeTopicPartitionsResponseTopic,
+  MetadataRequestTopic,
+  MetadataResponsePartition,
+  MetadataResponseTopic,
+} from "../wire/messages.ts";
 import { ZERO_UUID } from "../wire/schema.ts";
 import { CONCURRENT_CHANGES_MAX, checkCount } from "./each-topic.ts";
 import { clusterOperations, OPERATIONS_OMITTED, topicOperations } from "./permissions.ts";
@@ -57,6 +66,41 @@ export class ClusterMetadata {
     };
   }
 
+  /** Describes the named topics, or all if there are none, in pages that are sorted by name. Never creates a topic. */
+  async describeTopicPartitions(
+    { topics, cursor, responsePartitionLimit }: RequestBody<"DescribeTopicPartitions">,
+    { grant }: Call,
+  ): Promise<ResponseBody<"DescribeTopicPartitions">> {
+    checkCount(topics);
+    const named = new Set(topics.map(({ name }) => name));
+    if (cursor !== null && (cursor.partitionIndex < 0 || (named.size > 0 && !named.has(cursor.topicName)))) {
+      return { topics: topics.map(({ name }) => ({ name, errorCode: ERROR_CODES.INVALID_REQUEST, topicId: ZERO_UUID, partitions: [] })) };
+    }
+    await awaitFreshView(this.context);
+    const names = (named.size > 0 ? [...named] : await this.#listAll(grant)).filter((name) => name >= (cursor?.topicName ?? "")).sort();
+    const brokers = this.context.brokers.list();
+    const operations = topicOperations(grant);
+    const described: DescribeTopicPartitionsResponseTopic[] = [];
+    let roomLeft = Math.max(1, Math.min(responsePartitionLimit, PAGE_PARTITIONS_MAX));
+    for (const [at, name] of names.entries()) {
+      if (roomLeft === 0) return { topics: described, nextCursor: { topicName: name, partitionIndex: 0 } };
+      if ((at + 1) % INLINE_TOPICS_MAX === 0) await takeTurn(this.context.work);
+      const topic = this.#describe(name, grant, brokers, operations);
+      // A topic may have been deleted since it was listed.
+      if (named.size === 0 && topic.errorCode !== ERROR_CODES.NONE) continue;
+      const first = name === cursor?.topicName ? cursor.partitionIndex : 0;
+      const end = first + roomLeft;
+      // The Java client fails on null in place of these lists.
+      const partitions = topic.partitions
+        .slice(first, end)
+        .map((partition) => ({ ...partition, eligibleLeaderReplicas: [], lastKnownElr: [], offlineReplicas: [] }));
+      described.push({ topicId: ZERO_UUID, ...topic, partitions });
+      if (end < topic.partitions.length) return { topics: described, nextCursor: { topicName: name, partitionIndex: end } };
+      roomLeft -= partitions.length;
+    }
+    return { topics: described };
+  }
+
   describeCluster({ body }: KafkaRequest<"DescribeCluster">, { grant }: Call): ResponseBody<"DescribeCluster"> {
     const { clusterId } = this.context.settings;
     if (body.endpointType !== BROKER_ENDPOINTS) {
@@ -72,7 +116,7 @@ export class ClusterMetadata {
     };
   }
 
-  async #listAll(grant: Grant | null): Promise<readonly Wanted[]> {
+  async #listAll(grant: Grant | null): Promise<readonly string[]> {
     const { work, metadata, notices } = this.context;
     const { topics, isComplete } = await work.run("page", listTopics(metadata.view, grant));
     if (!isComplete) {
@@ -91,7 +135,7 @@ export class ClusterMetadata {
       const isById = !name && topicId !== ZERO_UUID;
       try {
         if (isById) return topicNameById(this.context.metadata.view, this.ids, topicId, grant);
-        if (mayCreate) await this.#createIfMissing(name ?? "", grant);
+        if (mayCreate && !isInternalTopic(name ?? "")) await this.#createIfMissing(name ?? "", grant);
         return name ?? "";
       } catch (error) {
         const errorCode = this.#errorCodeOf(name, error);

@@ -3,6 +3,7 @@ import { PARTITIONS_MAX } from "../../../lib/limits.ts";
 import { toStored } from "../../../wire/stream-settings.ts";
 import type { Handlers, KafkaContext } from "../handler.ts";
 import { authorizeTopic } from "../partitions.ts";
+import { checkNotInternal } from "../topic-names.ts";
 import { KafkaError } from "../wire/errors.ts";
 import type { CreateTopicsRequestCreatableTopic } from "../wire/messages.ts";
 import { ZERO_UUID } from "../wire/schema.ts";
@@ -25,6 +26,7 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
         async run(topic) {
           const name = authorizeTopic(topic.name, grant, "create");
           admin.checkFree(name);
+          checkNotInternal(topic.name);
           const numPartitions = partitionCountOf(topic);
           const settings = toStored(readTopicConfigs(withValues(topic.configs, "INVALID_CONFIG")));
           const topicId = body.validateOnly ? ZERO_UUID : ids.uuidOf(await admin.create(name, numPartitions, settings));

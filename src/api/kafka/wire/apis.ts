@@ -31,8 +31,12 @@ export const APIS = {
   DeleteRecords: { key: 21, minVersion: 0, maxVersion: 2 },
   InitProducerId: { key: 22, minVersion: 0, maxVersion: 4 },
   OffsetForLeaderEpoch: { key: 23, minVersion: 2, maxVersion: 4 },
+  DescribeAcls: { key: 29, minVersion: 1, maxVersion: 3 },
+  CreateAcls: { key: 30, minVersion: 1, maxVersion: 3 },
+  DeleteAcls: { key: 31, minVersion: 1, maxVersion: 3 },
   DescribeConfigs: { key: 32, minVersion: 1, maxVersion: 4 },
   AlterConfigs: { key: 33, minVersion: 0, maxVersion: 2 },
+  DescribeLogDirs: { key: 35, minVersion: 1, maxVersion: 4 },
   SaslAuthenticate: { key: 36, minVersion: 0, maxVersion: 2 },
   CreatePartitions: { key: 37, minVersion: 0, maxVersion: 3 },
   DeleteGroups: { key: 42, minVersion: 0, maxVersion: 2 },
@@ -41,6 +45,7 @@ export const APIS = {
   DescribeCluster: { key: 60, minVersion: 0, maxVersion: 2 },
   // Always refused. Unless it is announced, librdkafka waits silently for a broker that has it.
   ConsumerGroupHeartbeat: { key: 68, minVersion: 0, maxVersion: 1 },
+  DescribeTopicPartitions: { key: 75, minVersion: 0, maxVersion: 0 },
 } as const satisfies Record<string, Api>;
 
 export type ApiName = keyof typeof APIS;

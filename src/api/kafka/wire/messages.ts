@@ -59,10 +59,18 @@ export interface Messages {
   InitProducerIdResponse: InitProducerIdResponse;
   OffsetForLeaderEpochRequest: OffsetForLeaderEpochRequest;
   OffsetForLeaderEpochResponse: OffsetForLeaderEpochResponse;
+  DescribeAclsRequest: DescribeAclsRequest;
+  DescribeAclsResponse: DescribeAclsResponse;
+  CreateAclsRequest: CreateAclsRequest;
+  CreateAclsResponse: CreateAclsResponse;
+  DeleteAclsRequest: DeleteAclsRequest;
+  DeleteAclsResponse: DeleteAclsResponse;
   DescribeConfigsRequest: DescribeConfigsRequest;
   DescribeConfigsResponse: DescribeConfigsResponse;
   AlterConfigsRequest: AlterConfigsRequest;
   AlterConfigsResponse: AlterConfigsResponse;
+  DescribeLogDirsRequest: DescribeLogDirsRequest;
+  DescribeLogDirsResponse: DescribeLogDirsResponse;
   SaslAuthenticateRequest: SaslAuthenticateRequest;
   SaslAuthenticateResponse: SaslAuthenticateResponse;
   CreatePartitionsRequest: CreatePartitionsRequest;
@@ -77,6 +85,8 @@ export interface Messages {
   DescribeClusterResponse: DescribeClusterResponse;
   ConsumerGroupHeartbeatRequest: ConsumerGroupHeartbeatRequest;
   ConsumerGroupHeartbeatResponse: ConsumerGroupHeartbeatResponse;
+  DescribeTopicPartitionsRequest: DescribeTopicPartitionsRequest;
+  DescribeTopicPartitionsResponse: DescribeTopicPartitionsResponse;
   RequestHeader: RequestHeader;
   ResponseHeader: ResponseHeader;
   ConsumerProtocolSubscription: ConsumerProtocolSubscription;
@@ -753,6 +763,98 @@ export interface OffsetForLeaderEpochResponseEpochEndOffset {
   readonly endOffset?: Int64; // default -1
 }
 
+export interface DescribeAclsRequest {
+  readonly resourceTypeFilter: number;
+  readonly resourceNameFilter: string | null;
+  readonly patternTypeFilter: number; // default 3
+  readonly principalFilter: string | null;
+  readonly hostFilter: string | null;
+  readonly operation: number;
+  readonly permissionType: number;
+}
+
+export interface DescribeAclsResponse {
+  readonly throttleTimeMs?: number;
+  readonly errorCode?: number;
+  readonly errorMessage: string | null;
+  readonly resources: readonly DescribeAclsResource[];
+}
+
+export interface DescribeAclsResource {
+  readonly resourceType: number;
+  readonly resourceName: string;
+  readonly patternType?: number; // default 3
+  readonly acls: readonly DescribeAclsResponseAclDescription[];
+}
+
+export interface DescribeAclsResponseAclDescription {
+  readonly principal: string;
+  readonly host: string;
+  readonly operation: number;
+  readonly permissionType: number;
+}
+
+export interface CreateAclsRequest {
+  readonly creations: readonly CreateAclsRequestAclCreation[];
+}
+
+export interface CreateAclsRequestAclCreation {
+  readonly resourceType: number;
+  readonly resourceName: string;
+  readonly resourcePatternType: number; // default 3
+  readonly principal: string;
+  readonly host: string;
+  readonly operation: number;
+  readonly permissionType: number;
+}
+
+export interface CreateAclsResponse {
+  readonly throttleTimeMs?: number;
+  readonly results: readonly CreateAclsResponseAclCreationResult[];
+}
+
+export interface CreateAclsResponseAclCreationResult {
+  readonly errorCode?: number;
+  readonly errorMessage: string | null;
+}
+
+export interface DeleteAclsRequest {
+  readonly filters: readonly DeleteAclsFilter[];
+}
+
+export interface DeleteAclsFilter {
+  readonly resourceTypeFilter: number;
+  readonly resourceNameFilter: string | null;
+  readonly patternTypeFilter: number; // default 3
+  readonly principalFilter: string | null;
+  readonly hostFilter: string | null;
+  readonly operation: number;
+  readonly permissionType: number;
+}
+
+export interface DeleteAclsResponse {
+  readonly throttleTimeMs?: number;
+  readonly filterResults: readonly DeleteAclsFilterResult[];
+}
+
+export interface DeleteAclsFilterResult {
+  readonly errorCode?: number;
+  readonly errorMessage: string | null;
+  readonly matchingAcls: readonly DeleteAclsMatchingAcl[];
+}
+
+export interface DeleteAclsMatchingAcl {
+  readonly errorCode?: number;
+  readonly errorMessage: string | null;
+  readonly resourceType: number;
+  readonly resourceName: string;
+  readonly patternType?: number; // default 3
+  readonly principal: string;
+  readonly host: string;
+  readonly operation: number;
+  readonly permissionType: number;
+}
+
 export interface DescribeConfigsRequest {
   readonly resources: readonly DescribeConfigsResource[];
   readonly includeSynonyms: boolean;
@@ -821,6 +923,41 @@ export interface AlterConfigsResourceResponse {
   readonly errorMessage: string | null;
   readonly resourceType: number;
   readonly resourceName: string;
+}
+
+export interface DescribeLogDirsRequest {
+  readonly topics: readonly DescribeLogDirsRequestDescribableLogDirTopic[] | null;
+}
+
+export interface DescribeLogDirsRequestDescribableLogDirTopic {
+  readonly topic: string;
+  readonly partitions: readonly number[];
+}
+
+export interface DescribeLogDirsResponse {
+  readonly throttleTimeMs?: number;
+  readonly errorCode?: number; // v3+
+  readonly results: readonly DescribeLogDirsResult[];
+}
+
+export interface DescribeLogDirsResult {
+  readonly errorCode?: number;
+  readonly logDir: string;
+  readonly topics: readonly DescribeLogDirsTopic[];
+  readonly totalBytes?: Int64; // v4+, default -1
+  readonly usableBytes?: Int64; // v4+, default -1
+}
+
+export interface DescribeLogDirsTopic {
+  readonly name: string;
+  readonly partitions: readonly DescribeLogDirsPartition[];
+}
+
+export interface DescribeLogDirsPartition {
+  readonly partitionIndex: number;
+  readonly partitionSize: Int64;
+  readonly offsetLag: Int64;
+  readonly isFutureKey: boolean;
 }
 
 export interface SaslAuthenticateRequest {
@@ -994,6 +1131,53 @@ export interface ConsumerGroupHeartbeatResponseAssignment {
 export interface ConsumerGroupHeartbeatResponseTopicPartitions {
   readonly topicId: Uuid;
   readonly partitions: readonly number[];
+}
+
+export interface DescribeTopicPartitionsRequest {
+  readonly topics: readonly DescribeTopicPartitionsRequestTopicRequest[];
+  readonly responsePartitionLimit: number; // default 2000
+  readonly cursor: DescribeTopicPartitionsRequestCursor | null; // default null
+}
+
+export interface DescribeTopicPartitionsRequestTopicRequest {
+  readonly name: string;
+}
+
+export interface DescribeTopicPartitionsRequestCursor {
+  readonly topicName: string;
+  readonly partitionIndex: number;
+}
+
+export interface DescribeTopicPartitionsResponse {
+  readonly throttleTimeMs?: number;
+  readonly topics: readonly DescribeTopicPartitionsResponseTopic[];
+  readonly nextCursor?: DescribeTopicPartitionsResponseCursor | null; // default null
+}
+
+export interface DescribeTopicPartitionsResponseTopic {
+  readonly errorCode?: number;
+  readonly name: string | null;
+  readonly topicId: Uuid;
+  readonly isInternal?: boolean;
+  readonly partitions: readonly DescribeTopicPartitionsResponsePartition[];
+  readonly topicAuthorizedOperations?: number; // default -2147483648
+}
+
+export interface DescribeTopicPartitionsResponsePartition {
+  readonly errorCode?: number;
+  readonly partitionIndex: number;
+  readonly leaderId: number;
+  readonly leaderEpoch?: number; // default -1
+  readonly replicaNodes: readonly number[];
+  readonly isrNodes: readonly number[];
+  readonly eligibleLeaderReplicas?: readonly number[] | null; // default null
+  readonly lastKnownElr?: readonly number[] | null; // default null
+  readonly offlineReplicas: readonly number[];
+}
+
+export interface DescribeTopicPartitionsResponseCursor {
+  readonly topicName: string;
+  readonly partitionIndex: number;
 }
 
 export interface RequestHeader {

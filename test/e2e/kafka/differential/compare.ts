@@ -27,6 +27,10 @@ export function compare(ours: unknown, kafka: unknown, path = "", entries: reado
     const identities = [...new Set([...left.keys(), ...right.keys()])];
     return identities.flatMap((identity) => compare(left.get(identity), right.get(identity), path, [...entries, identity]));
   }
+  // Lists of results without names are in the order of the request.
+  if (Array.isArray(ours) && Array.isArray(kafka) && ours.length === kafka.length && /^(filterR|r)esults$/.test(path)) {
+    return ours.flatMap((entry, at) => compare(entry, kafka[at], path, entries));
+  }
   if (!isFields(ours) || !isFields(kafka)) return [{ path, entries, ours, kafka }];
   const pathOf = (field: string) => (path === "" ? field : `${path}.${field}`);
   if (ours.errorCode !== kafka.errorCode) {

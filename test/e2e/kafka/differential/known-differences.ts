@@ -123,6 +123,7 @@ function hasOnlyNegativeOffsets(entry: unknown): boolean {
 
 function isInUnusedField({ api, path, entries, note, ours, kafka, request }: Difference): boolean {
   if (path.endsWith("logAppendTimeMs")) return ours === -1 && note !== "";
+  if (/^results\.(total|usable)Bytes$/.test(path)) return ours === -1;
   if (path.endsWith("abortedTransactions")) return Bun.deepEquals([ours, kafka], [[], null]);
   if (path === "topics.topicId") return ours === ZERO_UUID && request.includes('"validateOnly":true');
   if (api.endsWith("AlterConfigs")) return ours === undefined && entries[0]?.endsWith(" again") === true;

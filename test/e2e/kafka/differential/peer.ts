@@ -47,6 +47,7 @@ export class Peer implements Disposable {
     return mapLeaves(response, (value, field) => {
       if (field === "port") return value === this.port ? "own port" : value;
       if (field === "topicId") return value === ZERO_UUID ? value : "a topic id";
+      if (field === "logDir") return "a directory";
       if (field === "clusterId") return value === null ? value : "a cluster id";
       if (field === "producerId") return Number(value) < 0 ? value : "a producer id";
       return this.#aliasesById.get(value as string) ?? value;

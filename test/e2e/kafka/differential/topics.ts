@@ -41,6 +41,9 @@ export async function playTopics(session: Session): Promise<void> {
     describeConfigs,
     getMetadata,
     describeCluster,
+    describePartitions,
+    describeLogDirs,
+    useAcls,
   ];
   for (let step = 0; step < STEPS; step++) await session.random.pick(steps)(session);
 }
@@ -144,6 +147,30 @@ async function getMetadata(session: Session): Promise<void> {
     return typeof metadata !== "string" && metadata.topics.every(({ errorCode }) => errorCode === 0);
   });
   await session.awaitMetadata();
+}
+
+async function describePartitions(session: Session): Promise<void> {
+  const names = pickNames(session);
+  // No names ask for all topics, including those of other sessions.
+  if (names.length === 0) return;
+  const topicName = session.mostly(session.random.pick(names), "unnamed");
+  const cursor = session.chance(0.6) ? null : { topicName, partitionIndex: session.mostly(session.random.below(2), -1) };
+  const responsePartitionLimit = session.random.pick([1, 2, 3, 2000]);
+  await session.send("DescribeTopicPartitions", { topics: names.map((name) => ({ name })), responsePartitionLimit, cursor });
+}
+
+async function describeLogDirs(session: Session): Promise<void> {
+  const topics = [...new Set(pickNames(session))].map((topic) => ({ topic, partitions: [0, 1 + session.random.below(3)] }));
+  await session.send("DescribeLogDirs", { topics });
+}
+
+async function useAcls(session: Session): Promise<void> {
+  const [operation, permissionType, patternType] = [3, 3, 3];
+  const acl = { resourceType: TOPIC_RESOURCE, resourceName: session.prefix, principal: "User:a", host: "*", operation, permissionType };
+  const filter = { resourceTypeFilter: TOPIC_RESOURCE, patternTypeFilter: patternType, operation, permissionType };
+  await session.send("CreateAcls", { creations: [{ ...acl, resourcePatternType: patternType }] });
+  await session.send("DescribeAcls", filter);
+  await session.send("DeleteAcls", { filters: [filter, filter] });
 }
 
 async function describeCluster(session: Session): Promise<void> {

@@ -73,6 +73,7 @@ test("each background loop reports its last success", async () => {
     "failover",
     "fence_notice",
     "file_export",
+    "group_expiry",
     "heartbeat",
     "heartbeat_watch",
     "lease",

@@ -1,0 +1,104 @@
+/**
+ * Deletes the groups that Kafka clients have abandoned. Tools such as the console consumer make a new one for each run.
+ *
+ * A group is abandoned if its last members were Kafka's, and nothing has been written to its stream since they left, for a day if it
+ * has no offsets, and otherwise for the retention of offsets, if one is set. Each node checks the groups that it owns, and the lease
+ * holder the unowned ones.
+ */
+import { BackgroundLoop } from "../../lib/async/background-loop.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { isPicoError } from "../../lib/errors.ts";
+import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import type { Streams } from "../streams/service/streams.ts";
+import { liveEntry } from "../topics/live-entry.ts";
+import type { Coordinator } from "./coordinator.ts";
+import { groupOfStream, groupStreamName } from "./group-service.ts";
+import type { Groups } from "./groups.ts";
+
+const INTERVAL_MS = 60_000;
+/** Until then, the lag of a consumer that failed before its first commit can raise an alert. */
+const WITHOUT_OFFSETS_MS = 24 * 3_600_000;
+const PAGE_GROUPS = 1000;
+/** A check may load the group's coordinator, which then stays in memory for a minute. */
+const CHECKS_PER_ROUND_MAX = 1000;
+
+export interface GroupExpiryDeps {
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly metadata: Pick<Metadata, "view" | "databaseNowMs" | "isLeaseHeld" | "isDatabaseClockSteady">;
+  readonly streams: Pick<Streams, "peek">;
+  readonly groups: Pick<Groups, "deleteIf">;
+  /** Null keeps every group that has offsets. */
+  readonly offsetsRetentionMs: number | null;
+  readonly isOwn: (registration: RegistrationName) => boolean;
+  readonly isAllowed: () => boolean;
+  readonly onFatal: (error: unknown) => void;
+}
+
+export class GroupExpiry {
+  readonly loop: BackgroundLoop;
+  /** By stream id, the database time of the group's next check. */
+  #dueAtMs = new Map<number, number>();
+
+  constructor(private readonly deps: GroupExpiryDeps) {
+    const { clock, log: logger, onFatal } = deps;
+    const round = () => this.#round();
+    this.loop = new BackgroundLoop({ name: "group_expiry", task: "group expiry", intervalMs: INTERVAL_MS, clock, logger, round, onFatal });
+  }
+
+  async #round(): Promise<void> {
+    const { clock, metadata, isAllowed } = this.deps;
+    const slices = new TimeSlicer(clock);
+    const dueAtMs = new Map<number, number>();
+    let checkCount = 0;
+    for (let after: string | null = null, isLast = false; !isLast; ) {
+      const entries = metadata.view.listStreams(groupStreamName(""), after, PAGE_GROUPS);
+      for (const entry of entries) {
+        if (!isAllowed() || !metadata.isDatabaseClockSteady) return;
+        if (!this.#isCheckedHere(entry)) continue;
+        const knownMs = this.#dueAtMs.get(entry.streamId) ?? 0;
+        const isDue = knownMs <= metadata.databaseNowMs() && checkCount++ < CHECKS_PER_ROUND_MAX;
+        dueAtMs.set(entry.streamId, isDue ? await this.#check(entry) : knownMs);
+      }
+      after = entries.at(-1)?.name ?? null;
+      isLast = entries.length < PAGE_GROUPS;
+      if (!isLast) await slices.step(Number.POSITIVE_INFINITY);
+    }
+    this.#dueAtMs = dueAtMs;
+  }
+
+  #isCheckedHere(entry: StreamEntry): boolean {
+    const { metadata, isOwn } = this.deps;
+    const ownership = metadata.view.ownerOf(entry);
+    return ownership === null ? metadata.isLeaseHeld : isOwn(ownership.owner.name);
+  }
+
+  /** Deletes the group if it is abandoned. Returns when to check it again. */
+  async #check(entry: StreamEntry): Promise<number> {
+    const { log, metadata, streams, groups, offsetsRetentionMs } = this.deps;
+    const group = groupOfStream(entry.name);
+    const withOffsetsMs = offsetsRetentionMs ?? Number.POSITIVE_INFINITY;
+    const shortestMs = Math.min(WITHOUT_OFFSETS_MS, withOffsetsMs);
+    const nowMs = metadata.databaseNowMs();
+    try {
+      const { nextOffset, lastTimestampMs } = await streams.peek(entry);
+      const writtenAtMs = lastTimestampMs ?? entry.createdAtMs;
+      if (nowMs < writtenAtMs + shortestMs) return writtenAtMs + shortestMs;
+      const isAbandoned = ({ kind, memberCount, offsets, log: stream }: Coordinator) => {
+        if (kind !== "kafka" || memberCount > 0 || stream.streamId !== entry.streamId || stream.tail !== nextOffset) return false;
+        return nowMs >= writtenAtMs + withOffsetsMs || offsets.byStreamId.keys().every((id) => liveEntry(metadata.view, id) === null);
+      };
+      if (await groups.deleteIf(group, isAbandoned)) log.info("deleted an abandoned Kafka group", { group, idleMs: nowMs - writtenAtMs });
+      return Math.min(nowMs + shortestMs, nowMs < writtenAtMs + withOffsetsMs ? writtenAtMs + withOffsetsMs : Number.POSITIVE_INFINITY);
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      // The group has moved or changed, or cannot be read. That must not keep the others from expiring.
+      log.debug("failed to check whether a group is abandoned", { group, error });
+      return nowMs + 10 * INTERVAL_MS;
+    }
+  }
+}
