@@ -40,7 +40,7 @@ import type { PageBuilder } from "./read/page-builder.ts";
 import { PageCache } from "./read/page-cache.ts";
 import { findStreamObjects, type StreamObjects } from "./read/stream-objects.ts";
 import { type PageBounds, StreamReader } from "./read/stream-reader.ts";
-import type { RecordCursor } from "./records/record-batch-view.ts";
+import type { RecordTimes } from "./records/record-batch-view.ts";
 import type { TailFold } from "./records/tail-fold.ts";
 import type { TailState } from "./records/tail-state.ts";
 import { type CreateTimePosition, type CreateTimeQuery, searchByCreateTime } from "./search/create-time-search.ts";
@@ -380,15 +380,15 @@ export class Engine {
     return findStreamObjects(metadata, readers, streamId, objectsMax);
   }
 
-  /** Returns the timestamp, in Unix ms, of the record at `offset`, which must be readable. */
+  /** Returns the timestamp, in Unix ms, of the record at `offset`, which must be readable. For a gap, see `RecordBatchView.timesAt`. */
   async timestampAt(entry: StreamEntry, offset: number): Promise<number> {
     const { batch } = await this.#reader.locate(entry, offset);
-    return batch.wrapped === null ? batch.cursorAt(offset).timestampMs : batch.baseTimestampMs;
+    return batch.wrapped === null ? batch.timesAt(offset).timestampMs : batch.baseTimestampMs;
   }
 
-  async timesAt(entry: StreamEntry, offset: number): Promise<Pick<RecordCursor, "timestampMs" | "maxCreateTimeMs">> {
+  async timesAt(entry: StreamEntry, offset: number): Promise<RecordTimes> {
     const { batch } = await this.#reader.locateUnwrapped(entry, offset);
-    return batch.cursorAt(offset);
+    return batch.timesAt(offset);
   }
 
   /** Searches from the trim point to the durable offset `end`. Returns null if no record matches. */

@@ -66,6 +66,11 @@ export class BlockSectionWriter {
     return this.out.length - this.#blockStart + this.#starts.length * DIRECTORY_ENTRY_BYTES + PART_COUNT_BYTES;
   }
 
+  /** The number of offsets that the open block covers. */
+  get blockOffsetCount(): number {
+    return this.#recordCount;
+  }
+
   /** Assigns the bytes written to `out` from now on to the stream. `offset` is that of the first record. */
   startPart(streamId: number, offset: number): void {
     const last = this.#streamIds.at(-1);

@@ -34,7 +34,7 @@
  *     u16  length of the footer     u16  version      u32  0x5049434f
  *     u64  checksum of the footer's bytes before this one
  *
- * An object has the lowest version that can hold it: 4 if it has a compressed block or a wrapped batch, 3 if a batch has time flags,
+ * An object has the lowest version that can hold it: 4 if it has a compressed block or a wrapped or sparse batch, 3 if a batch has time flags,
  * 2 if one may have payload references, and otherwise 1.
  *
  * Invariants: every byte that a reader trusts is covered by a checksum that it has already read. The footer covers the
@@ -70,7 +70,7 @@ export interface IndexEntry extends RecordPosition {
   readonly checksum: bigint;
   /** The length after decompression. */
   readonly logicalLength: number;
-  /** The number of records in a record block, or 0 if the object's version does not tell. */
+  /** The number of offsets in a record block, gaps included, or 0 if the object's version does not tell. */
   readonly recordCount: number;
 }
 

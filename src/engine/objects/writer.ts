@@ -14,7 +14,7 @@
  *   record is stored. This is how readers find the newest state (`object-index.ts`).
  * - An object is at most `OBJECT_BYTES_TARGET` long, unless a single record or tail state is longer. Space for a tail
  *   state is reserved from the start of its stream. That is its stored length; the target of a block applies before compression.
- * - A block is at most `BLOCK_BYTES_TARGET` long, unless it holds a single record, wrapped batch or tail state.
+ * - A block is at most `BLOCK_BYTES_TARGET` long, unless it holds a single record, wrapped or sparse batch, or tail state.
  * - The object id is assigned last, by `seal`, so no ids need to be reserved before the number of objects is known.
  */
 import { assert } from "../../lib/assert.ts";
@@ -68,6 +68,8 @@ const INDEX_ALLOWANCE = 1.01;
  * save only its header, and would have to visit each record.
  */
 const COPIED_BATCH_SHARE_MIN = 1 / 16;
+/** The index counts a block's offsets in a u32. This leaves room for the records that may follow a long gap. */
+const BLOCK_OFFSETS_MAX = 2 ** 31;
 const BLOCK_FRAMING_BYTES = DIRECTORY_ENTRY_BYTES + PART_COUNT_BYTES;
 
 /** The cost of one record, expressed in copied bytes: in a small batch, which is merged, and in a huge one, which is split. */
@@ -76,7 +78,7 @@ const SPLIT_RECORD_WORK_BYTES = 128;
 
 /** What `add` costs for a batch, in bytes of a work slice. Tiny records cost far more than their size suggests. */
 export function workBytesOf(batch: RecordBatchView): number {
-  if (batch.wrapped !== null || isCopied(batch, BLOCK_BYTES_TARGET)) return batch.byteLength;
+  if (batch.wrapped !== null || batch.isSparse || isCopied(batch, BLOCK_BYTES_TARGET)) return batch.byteLength;
   return batch.byteLength + batch.count * (batch.byteLength < BLOCK_BYTES_TARGET / 2 ? MERGED_RECORD_WORK_BYTES : SPLIT_RECORD_WORK_BYTES);
 }
 
@@ -86,8 +88,8 @@ function isCopied({ byteLength }: RecordBatchView, blockBytes: number): boolean 
   );
 }
 
-function objectVersionOf({ timeFlags, mayHaveReferences, wrapped }: RecordBatchView): number {
-  if (wrapped !== null) return COMPRESSION_VERSION;
+function objectVersionOf({ timeFlags, mayHaveReferences, wrapped, isSparse }: RecordBatchView): number {
+  if (wrapped !== null || isSparse) return COMPRESSION_VERSION;
   return timeFlags !== 0 ? 3 : mayHaveReferences ? 2 : 1;
 }
 
@@ -170,8 +172,8 @@ export class DataObjectWriter {
     assert(!stream.isWhole || batch.endOffset <= (stream.tail?.nextOffset ?? 0), "the tail state covers the records");
     stream.offset = batch.endOffset;
     const isRetainedWhole = batch.baseOffset >= retained.start && batch.endOffset <= retained.end;
-    // A wrapped batch cannot be cut, so it stays whole until none of its records is retained.
-    if (batch.wrapped !== null || (isRetainedWhole && isCopied(batch, this.#blockBytesTarget))) {
+    // A wrapped or sparse batch is never cut, so it stays whole until none of its offsets is retained.
+    if (batch.wrapped !== null || batch.isSparse || (isRetainedWhole && isCopied(batch, this.#blockBytesTarget))) {
       this.#copy(stream, batch);
       return;
     }
@@ -254,6 +256,7 @@ export class DataObjectWriter {
   /** Writes the batch as it is. */
   #copy(stream: OpenStream, batch: RecordBatchView): void {
     this.#writePending(stream);
+    if ((this.#object?.records.blockOffsetCount ?? 0) + batch.count > BLOCK_OFFSETS_MAX) this.#object?.records.endBlock();
     const object = this.#makeRoom(stream, batch.byteLength, BLOCK_FRAMING_BYTES);
     object.records.startPart(stream.streamId, batch.baseOffset);
     object.out.bytes(batch.bytes.subarray(batch.start, batch.end));

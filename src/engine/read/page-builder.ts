@@ -8,7 +8,10 @@ import type { Compression } from "../kafka-batch/compression.ts";
 import { compressionOf } from "../kafka-batch/wrapping.ts";
 import type { RecordBatchView } from "../records/record-batch-view.ts";
 
-/** Consecutive records `[from, to)` of one batch. It is wrapped only if the reader asked for that, and then the slice is all of it. */
+/**
+ * The records `[from, to)` of one batch. It has records at `from` and at `to - 1`, but may have gaps between them. The batch is wrapped
+ * only if the reader asked for that, and then the slice is all of it.
+ */
 export interface PageSlice {
   readonly batch: RecordBatchView;
   readonly from: number;
@@ -17,8 +20,9 @@ export interface PageSlice {
 
 export class PageBuilder {
   readonly slices: PageSlice[] = [];
-  /** First offset not in the page. */
+  /** First offset not in the page. It may lie beyond a gap that follows the last record. */
   next: number;
+  recordCount = 0;
   /** No further record fits, or the end is reached. */
   isFull: boolean;
   /** Key, body and header bytes of the records. */
@@ -70,6 +74,7 @@ export class PageBuilder {
     }
     this.slices.push({ batch, from: this.next, to: batch.endOffset });
     this.next = batch.endOffset;
+    this.recordCount += batch.count;
     this.#bytesLeft -= bytes;
     this.sizeBytes += batch.wrapped.sizeBytes;
     this.isFull = this.next >= this.end || this.#bytesLeft <= 0;
@@ -79,14 +84,13 @@ export class PageBuilder {
   /** Adds as many records as fit from a native batch that contains the offset `next`. Offsets from `limit` on belong to another stream. */
   take(batch: RecordBatchView, limit = this.end): void {
     assert(batch.baseOffset <= this.next && this.next < batch.endOffset, "the batch holds the next record of the page");
-    const from = this.next;
     const last = Math.min(limit, this.end, batch.endOffset);
-    const recordsMax = Math.min(this.#recordsLeft, last - from);
-    const fit = batch.fit(from, recordsMax, this.#bytesLeft, this.#framingLeft, this.slices.length === 0);
-    if (fit.endOffset > from) {
-      this.slices.push({ batch, from, to: fit.endOffset });
-      this.next = fit.endOffset;
-      this.#recordsLeft -= fit.endOffset - from;
+    const fit = batch.fit(this.next, this.#recordsLeft, this.#bytesLeft, this.#framingLeft, this.slices.length === 0, last);
+    this.next = fit.nextOffset;
+    if (fit.recordCount > 0) {
+      this.slices.push({ batch, from: fit.firstOffset, to: fit.endOffset });
+      this.recordCount += fit.recordCount;
+      this.#recordsLeft -= fit.recordCount;
       this.#bytesLeft -= fit.sizeBytes;
       this.sizeBytes += fit.sizeBytes;
       this.#framingLeft -= fit.framingBytes;
@@ -96,7 +100,7 @@ export class PageBuilder {
   }
 }
 
-/** A page of one record, which leaves its batch as it is stored. */
+/** A page of one offset, which leaves its batch as it is stored. */
 export class BatchLocator extends PageBuilder {
   constructor(offset: number) {
     super(offset, offset + 1, 1, 1);
@@ -107,5 +111,9 @@ export class BatchLocator extends PageBuilder {
     this.next = this.end;
     this.isFull = true;
     return true;
+  }
+
+  override take(batch: RecordBatchView): void {
+    this.takeWrapped(batch);
   }
 }

@@ -5,15 +5,17 @@
  *     at  0  u32  byte length of the whole batch, this field included
  *     at  4  u8   flags: bit 0 = plain (no keys, no headers, no null bodies), bit 1 = may have payload references,
  *                 bit 2 = has a running maximum, bit 3 = has create times (only with bit 2),
- *                 bit 5 = wrapped (only with bits 2 and 3, and no other)
- *     at  5  u64  base offset: of the first record
- *     at 13  u32  count of records, at least 1
+ *                 bit 4 = sparse, bit 5 = wrapped (only with bits 2 and 3, and no other)
+ *     at  5  u64  base offset: the first offset
+ *     at 13  u32  count of offsets, at least 1. Each has a record, unless the batch is sparse.
  *     at 17  u64  timestamp of the first record, ms since 1970
  *     at 25  u32  byte length of the meta section
  *     at 29       meta section. It starts with:
+ *                   varint  if bit 4: the count of records, which may be 0
  *                   varint  if bit 2: the highest create time of the stream's earlier records, at least 0
  *                   signed  if bit 3: the create time of the first record (signed: zigzag varint)
  *                 and has one item per record:
+ *                   varint  if bit 4: the count of offsets without a record just before this one
  *                   varint  timestamp delta from the previous record (0 for the first)
  *                   varint  body length + 1; 0 = null
  *                   signed  if bit 3: create time delta from the previous record (0 for the first)
@@ -25,6 +27,9 @@
  *
  * A record's create time is the timestamp that a Kafka producer gave it, and otherwise its append time. Without bit 2, no earlier
  * record has a create time above the batch's first timestamp. So the running maximum of create times is known at every record.
+ *
+ * A sparse batch states that some of its offsets have no record, so a gap is never mistaken for a lost object. Only data objects
+ * have such batches. `sparse-batch-writer.ts` writes them.
  *
  * A wrapped batch holds a Kafka record batch, compressed or not, in place of the bodies. Its records share one timestamp, and have no
  * items in the meta section, so only `kafka-batch/wrapping.ts` can read them. The meta section is:
@@ -53,6 +58,7 @@ export const BATCH_FLAG_REFERENCES = 2;
 export const BATCH_FLAG_RUNNING_MAX = 4;
 /** Only set together with `BATCH_FLAG_RUNNING_MAX`. */
 export const BATCH_FLAG_CREATE_TIMES = 8;
+export const BATCH_FLAG_SPARSE = 16;
 export const BATCH_TIME_FLAGS = BATCH_FLAG_RUNNING_MAX | BATCH_FLAG_CREATE_TIMES;
 export const BATCH_FLAGS_WRAPPED = 32 | BATCH_TIME_FLAGS;
 /** The most that the running maximum and the first create time take at the start of a meta section. */
@@ -64,13 +70,20 @@ const META_BYTES_MIN = 2;
 
 /** The records of a batch that fit into a page. */
 export interface PageFit {
-  /** First offset that does not fit; the starting offset if no record fits. */
+  /** The records that fit lie in `[firstOffset, endOffset)`, and include both ends. The range is empty if none fits. */
+  readonly firstOffset: number;
   readonly endOffset: number;
+  /** The offset of the first record that does not fit, or the end of the range if all do. */
+  readonly nextOffset: number;
+  readonly recordCount: number;
   /** Key, body and header bytes of the records that fit. */
   readonly sizeBytes: number;
   /** Their framing overhead in the batch: at least two bytes per record and per header. */
   readonly framingBytes: number;
 }
+
+/** The times that never decrease within a stream. */
+export type RecordTimes = Pick<RecordCursor, "timestampMs" | "maxCreateTimeMs">;
 
 /** What is known of the records of a wrapped batch without decoding them. */
 export interface WrappedSummary {
@@ -82,10 +95,13 @@ export interface WrappedSummary {
 }
 
 export class RecordBatchView {
-  /** Offset of the first record. */
+  /** The first offset. */
   readonly baseOffset: number;
-  /** Number of records, at least 1. */
+  /** Number of offsets, at least 1. */
   readonly count: number;
+  /** Number of records. Equal to `count` unless the batch is sparse. */
+  readonly recordCount: number;
+  readonly isSparse: boolean;
   /** Bytes of the whole batch. */
   readonly byteLength: number;
   /** Timestamp of the first record, the lowest in the batch. */
@@ -122,12 +138,15 @@ export class RecordBatchView {
     this.metaStart = start + BATCH_HEADER_BYTES;
     this.bodiesStart = this.metaStart + metaBytes;
     const isWrapped = flags === BATCH_FLAGS_WRAPPED;
-    if (!isWrapped && (flags - this.timeFlags > BATCH_FLAG_REFERENCES || this.timeFlags === BATCH_FLAG_CREATE_TIMES)) {
+    this.isSparse = (flags & BATCH_FLAG_SPARSE) !== 0;
+    const otherFlags = flags & ~(BATCH_TIME_FLAGS | BATCH_FLAG_SPARSE);
+    if (!isWrapped && (otherFlags > BATCH_FLAG_REFERENCES || this.timeFlags === BATCH_FLAG_CREATE_TIMES)) {
       throw corrupt(start, `its flags are ${flags}`);
     }
     if (this.byteLength > bytes.length - start) throw corrupt(start, "it extends past the end of the buffer");
     if (this.byteLength < BATCH_HEADER_BYTES + metaBytes) throw corrupt(start, "its meta section is longer than the batch");
-    if (this.count < 1 || (!isWrapped && metaBytes < this.count * META_BYTES_MIN))
+    this.recordCount = this.isSparse ? new ByteReader(bytes, this.metaStart, this.bodiesStart, "a sparse batch").varint() : this.count;
+    if (this.count < Math.max(1, this.recordCount) || (!isWrapped && metaBytes < this.recordCount * META_BYTES_MIN))
       throw corrupt(start, "its count does not fit its meta section");
     if (this.baseOffset + this.count > OFFSET_MAX) throw corrupt(start, "its offsets are beyond 2^53");
     if (this.baseTimestampMs > Number.MAX_SAFE_INTEGER) throw corrupt(start, "its timestamp is beyond 2^53");
@@ -144,12 +163,26 @@ export class RecordBatchView {
     return this.start + this.byteLength;
   }
 
-  /** Returns a cursor positioned on the record at `offset`, which must be in the batch. */
+  /** Returns a cursor positioned on the record at `offset`, which the batch must have. */
   cursorAt(offset: number): RecordCursor {
-    assert(offset >= this.baseOffset && offset < this.endOffset, "the offset is in the batch");
-    const cursor = new RecordCursor(this);
-    while (cursor.next() && cursor.offset < offset);
+    const cursor = this.seek(offset);
+    assert(cursor?.offset === offset, "the batch has a record at the offset");
     return cursor;
+  }
+
+  /** Returns a cursor positioned on the first record at or after `offset`, or null if there is none. */
+  seek(offset: number): RecordCursor | null {
+    const cursor = new RecordCursor(this);
+    while (cursor.next()) if (cursor.offset >= offset) return cursor;
+    return null;
+  }
+
+  /** Returns the times at an offset of the batch. In a gap, they are those of the previous record, or else of the batch's start. */
+  timesAt(offset: number): RecordTimes {
+    const cursor = new RecordCursor(this);
+    let [timestampMs, maxCreateTimeMs] = [this.baseTimestampMs, cursor.earlierMaxCreateTimeMs];
+    while (cursor.next() && cursor.offset <= offset) ({ timestampMs, maxCreateTimeMs } = cursor);
+    return { timestampMs, maxCreateTimeMs };
   }
 
   record(offset: number): StoredRecord {
@@ -169,39 +202,57 @@ export class RecordBatchView {
   }
 
   /**
-   * Determines which records, starting at `fromOffset`, fit within `recordsMax` records, `bytesMax` bytes and `framingMax`
-   * bytes of framing. `fromOffset` must be in the batch. With `takesFirst`, the first record is included even if it is too
+   * Determines which records of `[fromOffset, toOffset)` fit within `recordsMax` records, `bytesMax` bytes and `framingMax`
+   * bytes of framing. The range must be in the batch. With `takesFirst`, the first record is included even if it is too
    * large.
    */
-  fit(fromOffset: number, recordsMax: number, bytesMax: number, framingMax: number, takesFirst: boolean): PageFit {
+  fit(
+    fromOffset: number,
+    recordsMax: number,
+    bytesMax: number,
+    framingMax: number,
+    takesFirst: boolean,
+    toOffset = this.endOffset,
+  ): PageFit {
     const bodyBytes = this.end - this.bodiesStart;
     const metaBytes = this.bodiesStart - this.metaStart;
     const allFit = this.count <= recordsMax && bodyBytes <= bytesMax && metaBytes <= framingMax;
-    if (this.isPlain && fromOffset === this.baseOffset && allFit) {
-      return { endOffset: this.endOffset, sizeBytes: bodyBytes, framingBytes: metaBytes };
+    if (this.isPlain && !this.isSparse && toOffset - fromOffset === this.count && allFit) {
+      const recordCount = this.count;
+      return {
+        firstOffset: fromOffset,
+        endOffset: toOffset,
+        nextOffset: toOffset,
+        recordCount,
+        sizeBytes: bodyBytes,
+        framingBytes: metaBytes,
+      };
     }
-    const cursor = this.cursorAt(fromOffset);
-    let endOffset = fromOffset;
+    let cursor = this.seek(fromOffset);
+    const firstOffset = Math.min(cursor?.offset ?? toOffset, toOffset);
+    let endOffset = firstOffset;
+    let recordCount = 0;
     let sizeBytes = 0;
     let framingBytes = 0;
-    do {
-      const isExempt = takesFirst && endOffset === fromOffset;
-      if (endOffset - fromOffset >= recordsMax) break;
+    while (cursor !== null && cursor.offset < toOffset && recordCount < recordsMax) {
+      const isExempt = takesFirst && recordCount === 0;
       const framing = cursor.storedBytes - cursor.sizeBytes;
       if (!isExempt && (sizeBytes + cursor.sizeBytes > bytesMax || framingBytes + framing > framingMax)) break;
       sizeBytes += cursor.sizeBytes;
       framingBytes += framing;
-      endOffset += 1;
-    } while (cursor.next());
-    return { endOffset, sizeBytes, framingBytes };
+      recordCount += 1;
+      endOffset = cursor.offset + 1;
+      if (!cursor.next()) cursor = null;
+    }
+    return { firstOffset, endOffset, nextOffset: Math.min(cursor?.offset ?? toOffset, toOffset), recordCount, sizeBytes, framingBytes };
   }
 
-  /** Where the body of the record at `offset` begins in `bytes`, or the batch's end for its end offset. */
+  /** Where the body of the first record at or after `offset` begins in `bytes`, or the batch's end if there is none. */
   bodyPosition(offset: number): number {
     assert(this.wrapped === null, "a batch is unwrapped before its bodies are read");
     if (offset === this.baseOffset) return this.bodiesStart;
     if (offset === this.endOffset) return this.end;
-    return this.cursorAt(offset).bodyStart;
+    return this.seek(offset)?.bodyStart ?? this.end;
   }
 }
 
@@ -218,6 +269,9 @@ export class RecordCursor {
   bodyStart: number;
   /** -1 for a null body. */
   bodyLength = 0;
+  /** Position of the key in the batch's bytes, and its length: -1 for a null key. */
+  keyStart = 0;
+  keyLength = -1;
   isReference = false;
   /** Where the record's meta begins, and where its key begins if the batch is not plain. */
   metaStart: number;
@@ -225,6 +279,7 @@ export class RecordCursor {
   /** Next byte of the meta section. */
   #at: number;
   #bodyEnd: number;
+  #recordsLeft: number;
   readonly #hasCreateTimes: boolean;
   #createTimeMs = 0;
 
@@ -238,6 +293,7 @@ export class RecordCursor {
     this.#at = batch.metaStart;
     this.#bodyEnd = batch.bodiesStart;
     this.#hasCreateTimes = batch.timeFlags === BATCH_TIME_FLAGS;
+    this.#recordsLeft = batch.isSparse ? this.#varint() : batch.count;
     if (batch.timeFlags !== 0) this.earlierMaxCreateTimeMs = this.#varint();
     if (this.#hasCreateTimes) this.#createTimeMs = this.#signedVarint();
   }
@@ -265,9 +321,11 @@ export class RecordCursor {
   /** Advances to the next record. Returns false after the last one. */
   next(): boolean {
     const batch = this.batch;
-    if (this.offset + 1 >= batch.endOffset) return false;
+    if (this.#recordsLeft === 0) return false;
+    this.#recordsLeft -= 1;
     this.offset += 1;
     this.metaStart = this.#at;
+    if (batch.isSparse) this.#skipGap();
     this.timestampMs += this.#varint();
     if (this.timestampMs > Number.MAX_SAFE_INTEGER) throw corrupt(batch.start, "a timestamp is beyond 2^53");
     this.bodyLength = this.#varint() - 1;
@@ -309,9 +367,15 @@ export class RecordCursor {
     return this.isReference ? { ...record, isReference: true } : record;
   }
 
+  #skipGap(): void {
+    this.offset += this.#varint();
+    if (this.offset >= this.batch.endOffset) throw corrupt(this.batch.start, "a record lies beyond its offsets");
+  }
+
   #nextCreateTime(): void {
     const previousMs = this.#createTimeMs;
-    if (previousMs > this.earlierMaxCreateTimeMs && this.offset > this.batch.baseOffset) this.earlierMaxCreateTimeMs = previousMs;
+    if (previousMs > this.earlierMaxCreateTimeMs && this.#recordsLeft + 1 < this.batch.recordCount)
+      this.earlierMaxCreateTimeMs = previousMs;
     this.#createTimeMs = previousMs + this.#signedVarint();
   }
 
@@ -322,7 +386,9 @@ export class RecordCursor {
   }
 
   #skipExtras(): void {
-    this.sizeBytes += this.#skip(Math.max(0, this.#varint() - 1));
+    this.keyLength = this.#varint() - 1;
+    this.keyStart = this.#at;
+    this.sizeBytes += this.#skip(Math.max(0, this.keyLength));
     for (let count = this.#headerCount(); count > 0; count--) {
       this.sizeBytes += this.#skip(this.#varint());
       this.sizeBytes += this.#skip(Math.max(0, this.#varint() - 1));

@@ -1,5 +1,5 @@
 /**
- * Writes record batches. `record-batch-view.ts` documents the layout and reads it. A batch holds at least one record. Its
+ * Writes record batches. `record-batch-view.ts` documents the layout and reads it. A batch's
  * bodies are contiguous, so a raw read of several records is one slice.
  */
 import { assert } from "../../lib/assert.ts";
@@ -165,8 +165,8 @@ function flagsOf(isPlain: boolean, mayHaveReferences: boolean): number {
 }
 
 /** Returns where the batch begins. Both lengths are filled in by `endMeta` and `endBatch`. */
-function startBatch(out: ByteWriter, flags: number, baseOffset: number, count: number, timestampMs: number): number {
-  assert(count >= 1, "a batch holds a record");
+export function startBatch(out: ByteWriter, flags: number, baseOffset: number, count: number, timestampMs: number): number {
+  assert(count >= 1, "a batch covers an offset");
   const start = out.length;
   out.u32(0);
   out.u8(flags);
@@ -177,11 +177,11 @@ function startBatch(out: ByteWriter, flags: number, baseOffset: number, count: n
   return start;
 }
 
-function endMeta(out: ByteWriter, start: number): void {
+export function endMeta(out: ByteWriter, start: number): void {
   out.patchU32(start + BATCH_META_LENGTH_AT, out.length - start - BATCH_HEADER_BYTES);
 }
 
-function endBatch(out: ByteWriter, start: number): void {
+export function endBatch(out: ByteWriter, start: number): void {
   const byteLength = out.length - start;
   assert(byteLength <= BATCH_BYTES_MAX, "a batch is below 4 GiB");
   out.patchU32(start, byteLength);

@@ -2,8 +2,8 @@
  * Finds records by create time, which need not be in order. Its running maximum never decreases, and first reaches a time at the
  * first record with that time, so a binary search finds the record.
  *
- * Known limit: the maximum also covers trimmed records. If one of those has reached the time, the search reads on from the trim
- * point until it finds a match.
+ * Known limit: the maximum also covers records that were trimmed or compacted away. If one of those has reached the time, the search
+ * reads on from there until it finds a match.
  */
 import { isPicoError } from "../../lib/errors.ts";
 import { WORK_SLICE_BYTES } from "../../lib/limits.ts";
@@ -35,27 +35,43 @@ export async function searchByCreateTime(
   if (entry.startOffset >= end) return null;
   try {
     const { time, pause } = query;
-    const timeMs = time === "highest" ? (await reader.locateUnwrapped(entry, end - 1)).batch.cursorAt(end - 1).maxCreateTimeMs : time;
-    let { offset: from } = await searchByTime(reader, entry, end, timeMs, "maxCreateTimeMs");
-    let highest: CreateTimePosition | null = null;
-    // The first record nearly always matches, so the first page has no other.
-    for (let bytesMax = 1; from < end; bytesMax = WORK_SLICE_BYTES) {
-      const page = await reader.read(entry, { from, end, recordsMax: 0, bytesMax });
-      for (const slice of page.slices) {
-        const cursor = slice.batch.cursorAt(slice.from);
-        do {
-          const { offset, createTimeMs } = cursor;
-          if (createTimeMs >= timeMs) return { offset, createTimeMs };
-          if (highest === null || createTimeMs > highest.createTimeMs) highest = { offset, createTimeMs };
-        } while (cursor.offset + 1 < slice.to && cursor.next());
-      }
-      from = page.next;
-      await pause();
-    }
-    return time === "highest" ? highest : null;
+    const timeMs = time === "highest" ? (await reader.locateUnwrapped(entry, end - 1)).batch.timesAt(end - 1).maxCreateTimeMs : time;
+    const { offset: from } = await searchByTime(reader, entry, end, timeMs, "maxCreateTimeMs");
+    const found = await scan(reader, entry, { from, end, timeMs, pause });
+    if (found !== null && found.createTimeMs >= timeMs) return found;
+    if (time !== "highest") return null;
+    // The record with the highest time was removed, so the runner-up may lie before it.
+    const earlier = await scan(reader, entry, { from: entry.startOffset, end: from, timeMs, pause });
+    return earlier !== null && (found === null || earlier.createTimeMs >= found.createTimeMs) ? earlier : found;
   } catch (error) {
     const startOffset = isPicoError(error, "offset_gone") ? error.details.start : undefined;
     if (typeof startOffset !== "number") throw error;
     return searchByCreateTime(reader, { ...entry, startOffset }, end, query);
   }
+}
+
+interface Scan extends Pick<CreateTimeQuery, "pause"> {
+  readonly from: number;
+  readonly end: number;
+  readonly timeMs: number;
+}
+
+/** Returns the first record at or after the time, or else the first with the highest time. Returns null if the range has no record. */
+async function scan(reader: Reader, entry: StreamEntry, { from, end, timeMs, pause }: Scan): Promise<CreateTimePosition | null> {
+  let highest: CreateTimePosition | null = null;
+  // The first record nearly always matches, so the first page has no other.
+  for (let next = from, bytesMax = 1; next < end; bytesMax = WORK_SLICE_BYTES) {
+    const page = await reader.read(entry, { from: next, end, recordsMax: 0, bytesMax });
+    for (const slice of page.slices) {
+      const cursor = slice.batch.cursorAt(slice.from);
+      do {
+        const { offset, createTimeMs } = cursor;
+        if (createTimeMs >= timeMs) return { offset, createTimeMs };
+        if (highest === null || createTimeMs > highest.createTimeMs) highest = { offset, createTimeMs };
+      } while (cursor.offset + 1 < slice.to && cursor.next());
+    }
+    next = page.next;
+    await pause();
+  }
+  return highest;
 }

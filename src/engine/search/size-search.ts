@@ -134,8 +134,13 @@ function countRecords(tally: Tally, batch: RecordBatchView, from: number): void 
     return;
   }
   const noLimit = Number.POSITIVE_INFINITY;
-  let bytes = batch.fit(from, tally.offset - from, noLimit, noLimit, true).sizeBytes;
-  const cursor = batch.cursorAt(from);
+  const { firstOffset, sizeBytes } = batch.fit(from, noLimit, noLimit, noLimit, true, tally.offset);
+  if (sizeBytes < tally.missingBytes) {
+    tally.add(from, sizeBytes);
+    return;
+  }
+  let bytes = sizeBytes;
+  const cursor = batch.cursorAt(firstOffset);
   while (bytes - cursor.sizeBytes >= tally.missingBytes) {
     bytes -= cursor.sizeBytes;
     cursor.next();
@@ -143,7 +148,7 @@ function countRecords(tally: Tally, batch: RecordBatchView, from: number): void 
   tally.add(cursor.offset, bytes);
 }
 
-/** Returns the stored size and the framing of the batch's average record. */
+/** Returns the stored size and the framing of the batch's average offset. */
 function averagesOf(batch: RecordBatchView): { readonly storedBytes: number; readonly framingBytes: number } {
   const { byteLength, count, bodiesStart, start } = batch;
   if (batch.wrapped !== null) return { storedBytes: byteLength / count, framingBytes: (bodiesStart - start) / count };

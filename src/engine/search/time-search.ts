@@ -5,10 +5,10 @@
 import { isPicoError } from "../../lib/errors.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { LocatedBatch, StreamReader } from "../read/stream-reader.ts";
-import type { RecordCursor } from "../records/record-batch-view.ts";
+import type { RecordTimes } from "../records/record-batch-view.ts";
 
 export interface TimePosition {
-  /** The first record at or after the time, or the end of the range if there is none. */
+  /** The first record at or after the time, an offset in the gap just before it, or the end of the range if there is none. */
   readonly offset: number;
   /** That record's timestamp, or null if there is none. */
   readonly timestampMs: number | null;
@@ -16,8 +16,7 @@ export interface TimePosition {
 
 type Reader = Pick<StreamReader, "locate" | "locateUnwrapped" | "firstCachedOffset">;
 
-/** The times that never decrease within a stream. */
-type OrderedTime = keyof Pick<RecordCursor, "timestampMs" | "maxCreateTimeMs">;
+type OrderedTime = keyof RecordTimes;
 
 /** Searches the offsets from the trim point to `end`, which must be durable. Throws what a read throws, except for `offset_gone`. */
 export async function searchByTime(
@@ -68,9 +67,12 @@ function firstAtOrAfter({ batch }: LocatedBatch, from: number, to: number, times
     const foundMs = time === "timestampMs" ? batch.baseTimestampMs : batch.wrapped.earlierMaxCreateTimeMs;
     return foundMs >= timestampMs ? { offset: from, timestampMs: foundMs } : null;
   }
-  const cursor = batch.cursorAt(from);
-  do {
+  // A gap has times too. Otherwise a batch without records could not tell on which side the result lies.
+  const fromMs = batch.timesAt(from)[time];
+  if (fromMs >= timestampMs) return { offset: from, timestampMs: fromMs };
+  const cursor = batch.seek(from);
+  for (let hasRecord = cursor !== null; cursor !== null && hasRecord && cursor.offset < to; hasRecord = cursor.next()) {
     if (cursor[time] >= timestampMs) return { offset: cursor.offset, timestampMs: cursor[time] };
-  } while (cursor.next() && cursor.offset < to);
+  }
   return null;
 }

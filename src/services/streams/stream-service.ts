@@ -154,6 +154,8 @@ export interface AppendResult {
 export interface ReadRequest {
   readonly name: string;
   readonly from: ReadPosition;
+  /** The page ends at or before this offset. @default the tail */
+  readonly end?: number | undefined;
   /** The maximum number of records, or 0 for no limit. */
   readonly recordsMax: number;
   /** At most this many bytes (key + body + headers), but at least one record; 1 to `PAGE_BYTES_MAX`. */
@@ -173,6 +175,8 @@ export interface ReadPage {
   /** The offset at which the next read starts. */
   readonly next: number;
   readonly slices: readonly PageSlice[];
+  /** Less than `next - from` if the page crosses gaps. It may then be 0, even if the page is not up to date. */
+  readonly recordCount: number;
   /** Key, body and header bytes of its records. */
   readonly sizeBytes: number;
   /** The page reaches the durable tail. */

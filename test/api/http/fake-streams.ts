@@ -2,11 +2,12 @@
  * A single in-memory stream for listener tests. It rejects the operations that it does not model. The real service has its own
  * tests, and the suites that run the server cover it together with the listeners.
  */
+
+import { PageBuilder } from "../../../src/engine/read/page-builder.ts";
 import { encodeRecordBatch } from "../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import { ByteWriter, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { PAGE_FRAMING_BYTES_MAX } from "../../../src/lib/limits.ts";
 import type {
   ReadPage,
   ReadRequest,
@@ -71,14 +72,11 @@ export class FakeStream implements StreamService {
     const from = request.from === "tail" ? info.nextOffset : request.from === "start" || request.from === "default" ? 0 : request.from;
     if (from > info.nextOffset) throw new PicoError("bad_request", "above the tail");
     const first = this.batches.find((batch) => batch.endOffset > from);
-    const fit = first?.fit(from, request.recordsMax || first.count, request.bytesMax, PAGE_FRAMING_BYTES_MAX, true) ?? {
-      endOffset: from,
-      sizeBytes: 0,
-    };
-    const { endOffset: next, sizeBytes } = fit;
-    const slices = first === undefined ? [] : [{ batch: first, from, to: next }];
+    const page = new PageBuilder(from, request.end ?? info.nextOffset, request.recordsMax, request.bytesMax);
+    if (first !== undefined && !page.isFull) page.take(first);
+    const { next, slices, recordCount, sizeBytes } = page;
     const isUpToDate = next === info.nextOffset;
-    return { info, from, next, slices, sizeBytes, isUpToDate, isEnd: isUpToDate && this.isClosed };
+    return { info, from, next, slices, recordCount, sizeBytes, isUpToDate, isEnd: isUpToDate && this.isClosed };
   }
 
   wait(streamId: number, offset: number, _timeoutMs: number, signal: AbortSignal | null): Promise<WaitOutcome> {

@@ -97,9 +97,9 @@ describe("a page", () => {
 
   test("takes an oversized first record only with takesFirst", () => {
     const view = batchOf(0, 1, [plainRecord("large"), plainRecord("x")]);
-    expect(view.fit(0, 10, 4, FRAMING, false)).toEqual({ endOffset: 0, sizeBytes: 0, framingBytes: 0 });
-    expect(view.fit(0, 10, 4, FRAMING, true)).toEqual({ endOffset: 1, sizeBytes: 5, framingBytes: 2 });
-    expect(view.fit(0, 0, 4, FRAMING, true)).toEqual({ endOffset: 0, sizeBytes: 0, framingBytes: 0 });
+    expect(view.fit(0, 10, 4, FRAMING, false)).toMatchObject({ endOffset: 0, sizeBytes: 0, framingBytes: 0 });
+    expect(view.fit(0, 10, 4, FRAMING, true)).toMatchObject({ endOffset: 1, sizeBytes: 5, framingBytes: 2 });
+    expect(view.fit(0, 0, 4, FRAMING, true)).toMatchObject({ endOffset: 0, sizeBytes: 0, framingBytes: 0 });
   });
 });
 

@@ -1,7 +1,8 @@
 /** Seeded random records, and helpers to compare records. */
 import type { NewRecord, StoredRecord } from "../../../src/engine/records/record.ts";
 import { encodeRecordBatch } from "../../../src/engine/records/record-batch.ts";
-import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
+import { RecordBatchView, RecordCursor } from "../../../src/engine/records/record-batch-view.ts";
+import { SparseBatchWriter } from "../../../src/engine/records/sparse-batch-writer.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
 
 /** A deterministic generator, uniform in [0, 1) (mulberry32). */
@@ -75,4 +76,17 @@ export function readable(records: Iterable<StoredRecord>): unknown[] {
 /** The records that a read should return after `records` were appended at `baseOffset`. */
 export function stored(baseOffset: number, timestampMs: number, records: readonly NewRecord[]): StoredRecord[] {
   return records.map((record, i) => ({ ...record, offset: baseOffset + i, timestampMs }));
+}
+
+/** Rewrites consecutive batches so that only the records that `keeps` accepts remain. The result ends at `endOffset`. */
+export function withGaps(
+  batches: readonly RecordBatchView[],
+  keeps: (offset: number) => boolean,
+  endOffset = batches.at(-1)?.endOffset ?? 0,
+): RecordBatchView[] {
+  const sparse: RecordBatchView[] = [];
+  const writer = new SparseBatchWriter(batches[0]?.baseOffset ?? 0, (batch) => sparse.push(batch));
+  for (const batch of batches) for (const cursor = new RecordCursor(batch); cursor.next(); ) if (keeps(cursor.offset)) writer.add(cursor);
+  writer.finish(endOffset);
+  return sparse;
 }

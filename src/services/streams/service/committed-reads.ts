@@ -31,7 +31,7 @@ export class CommittedReads implements CommittedService {
     return infoOf(entry, await this.#tailOf(entry));
   }
 
-  async read({ name, from: position, recordsMax, bytesMax }: ReadRequest): Promise<ReadPage> {
+  async read({ name, from: position, end = Number.POSITIVE_INFINITY, recordsMax, bytesMax }: ReadRequest): Promise<ReadPage> {
     const entry = await this.#find(name);
     const tail = await this.#tailOf(entry);
     if (typeof position === "number" && position > tail.nextOffset) {
@@ -40,13 +40,14 @@ export class CommittedReads implements CommittedService {
     const from = isSincePosition(position)
       ? (await this.engine.findByTime(entry, tail.nextOffset, position.sinceMs)).offset
       : resolvePosition(position, entry, tail.nextOffset);
-    const built = await this.engine.read(entry, { from, end: tail.nextOffset, recordsMax, bytesMax });
+    const built = await this.engine.read(entry, { from, end: Math.min(end, tail.nextOffset), recordsMax, bytesMax });
     const isUpToDate = built.next >= tail.nextOffset;
     return {
       info: infoOf(entry, tail),
       from,
       next: built.next,
       slices: built.slices,
+      recordCount: built.recordCount,
       sizeBytes: bytesMax - built.bytesLeft,
       isUpToDate,
       isEnd: isUpToDate && tail.isClosed,

@@ -342,6 +342,7 @@ export class StreamSession implements AppendState {
       last !== null &&
       last.tail === durableTail &&
       last.page.from === from &&
+      last.request.end === request.end &&
       last.request.recordsMax === recordsMax &&
       last.request.bytesMax === bytesMax &&
       last.request.wrappedCodecs === wrappedCodecs &&
@@ -350,7 +351,8 @@ export class StreamSession implements AppendState {
     ) {
       return last.page;
     }
-    const built = this.engine.read(this.entry, { from, end: durableTail, recordsMax, bytesMax, wrappedCodecs });
+    const end = Math.min(request.end ?? durableTail, durableTail);
+    const built = this.engine.read(this.entry, { from, end, recordsMax, bytesMax, wrappedCodecs });
     const finish = (ready: PageBuilder) => {
       const page = this.#page(from, durableTail, ready);
       // The session has ended, so nothing would release a cached page.
@@ -377,6 +379,7 @@ export class StreamSession implements AppendState {
       from,
       next: built.next,
       slices: built.slices,
+      recordCount: built.recordCount,
       sizeBytes: built.sizeBytes,
       isUpToDate,
       isEnd: isUpToDate && info.isClosed,
