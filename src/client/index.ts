@@ -29,6 +29,7 @@ export type {
   StreamSettings,
   StreamState,
 } from "./core/stream-handle.ts";
+export type { Compaction, StreamOptions, StreamOptionsChanges } from "./core/stream-options.ts";
 export { DurableStreamsClient } from "./durable-streams/client.ts";
 export { DurablePage } from "./durable-streams/page.ts";
 export {

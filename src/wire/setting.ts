@@ -2,7 +2,7 @@
  * What the declaration of a setting consists of, and the conversions that follow from it. `stream-settings.ts` has the declarations.
  *
  * Users see a flat set of names, such as `retentionMs`. The server stores and changes settings in sections, such as
- * `{ retention: { ms } }`. This file has no server dependencies, so that clients can import it.
+ * `{ retention: { ms } }`, except for options, which it stores by name. This file has no server dependencies, so that clients can import it.
  */
 import { parseStrictSize } from "./integers.ts";
 
@@ -17,14 +17,17 @@ export interface NumberType {
 
 export type SettingType =
   | NumberType
+  | { readonly kind: "boolean" }
+  /** A number from 0 to 1. */
+  | { readonly kind: "fraction" }
   | { readonly kind: "choice"; readonly choices: readonly string[] }
   /** Printable ASCII, not empty. `noun` says what the text is, as in "a media type". */
   | { readonly kind: "text"; readonly noun: string; readonly lengthMax: number };
 
-export type SettingValue = number | string | null;
+export type SettingValue = boolean | number | string | null;
 
 export interface Declaration {
-  /** The settings of one section are stored and changed together. */
+  /** Groups related settings. Every section holds options, except for those that `stream-settings.ts` lists. */
   readonly section: string;
   /** The setting's field in its section. @default the setting's name */
   readonly key?: string;
@@ -38,13 +41,17 @@ export interface Declaration {
    * state is: in the response to HEAD, the list of streams, the admin API and `pico head`. The two texts default to `description`.
    */
   readonly header?: { readonly name: string; readonly requestText?: string; readonly responseText?: string };
-  /** The flag of `pico create` and `pico topic set`. For an invalid value, the error shows `example`, or says `problem`. */
+  /** The flag of `pico create` and `pico topic set`. For an invalid value, the error shows `example`, or says `problem`. A boolean also gets `--no-`. */
   readonly flag?: { readonly name: string; readonly help: string; readonly example?: string; readonly problem?: string };
-  /** The topic config. `min` is the lowest number that Kafka accepts, and `broker` is the broker config that shows the default. */
+  /**
+   * The topic config. `min` is the lowest number that Kafka accepts, `noLimit` is how it shows null if not as -1, and `broker` is the
+   * broker config that shows the default.
+   */
   readonly kafka?: {
     readonly name: string;
     readonly text?: string;
     readonly min?: number;
+    readonly noLimit?: string;
     readonly broker?: { readonly name: string; readonly text: string };
   };
 }
@@ -59,8 +66,10 @@ export type SettingWith<Part extends keyof Declaration> = Setting & Required<Pic
 
 type Table = Readonly<Record<string, Declaration>>;
 
+type ValueOfKind<Kind> = Kind extends "boolean" ? boolean : Kind extends "text" ? string : number;
+
 type ValueOf<D extends Declaration> =
-  | (D["type"] extends { choices: readonly (infer Choice)[] } ? Choice : D["type"] extends NumberType ? number : string)
+  | (D["type"] extends { choices: readonly (infer Choice)[] } ? Choice : ValueOfKind<D["type"]["kind"]>)
   | (D extends { default: null } ? null : never);
 
 /** The values, by name, of the settings whose declarations match `Filter`. */
@@ -94,9 +103,9 @@ export function byName<S extends Setting, T>(settings: readonly S[], read: (sett
   return fields;
 }
 
-/** Returns the setting's value from an object that has sections, or its default if the section is absent. */
-export function storedValue({ section, key, default: fallback = null }: Setting, sections: object): SettingValue {
-  return Reflect.get(sections, section)?.[key] ?? fallback;
+/** Returns the setting's value from an object that has sections and options, or its default if it is absent. */
+export function storedValue({ name, section, key, default: fallback = null }: Setting, sections: object): SettingValue {
+  return Reflect.get(sections, section)?.[key] ?? Reflect.get(sections, "options")?.[name] ?? fallback;
 }
 
 /** The list of streams writes its fields in snake case. */
@@ -105,23 +114,34 @@ export function listField({ name }: Setting): string {
 }
 
 export function isNumberType(type: SettingType): type is NumberType {
-  return type.kind !== "choice" && type.kind !== "text";
+  return type.kind === "number" || type.kind === "duration" || type.kind === "size";
 }
 
-export function isValid(type: SettingType, value: unknown): value is number | string {
+/** Returns the `typeof` of a value that is not null. */
+export function typeOfValue(type: SettingType): "boolean" | "number" | "string" {
+  return type.kind === "boolean" ? "boolean" : type.kind === "choice" || type.kind === "text" ? "string" : "number";
+}
+
+export function isValid(type: SettingType, value: unknown): value is NonNullable<SettingValue> {
+  if (type.kind === "boolean") return typeof value === "boolean";
+  if (type.kind === "fraction") return typeof value === "number" && value >= 0 && value <= 1;
   if (type.kind === "choice") return typeof value === "string" && type.choices.includes(value);
   if (type.kind === "text") return typeof value === "string" && value.length <= type.lengthMax && /^[\x20-\x7e]+$/.test(value);
   return typeof value === "number" && Number.isSafeInteger(value) && value >= (type.min ?? 0) && value <= (type.max ?? value);
 }
 
 /** Parses a header or a Kafka config. Returns undefined if the text is invalid. */
-export function parseText(type: SettingType, text: string): number | string | undefined {
-  const value = isNumberType(type) ? parseStrictSize(text) : text;
+export function parseText(type: SettingType, text: string): NonNullable<SettingValue> | undefined {
+  if (type.kind === "boolean") return /^(true|false)$/i.test(text) ? text.toLowerCase() === "true" : undefined;
+  const isFraction = type.kind === "fraction" && /^(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(text);
+  const value = isFraction ? Number(text) : isNumberType(type) ? parseStrictSize(text) : text;
   return isValid(type, value) ? value : undefined;
 }
 
 /** Completes the sentence "The value must be ...". */
 export function describeType(type: SettingType): string {
+  if (type.kind === "boolean") return "true or false";
+  if (type.kind === "fraction") return "a number from 0 to 1";
   if (type.kind === "choice") return type.choices.map((choice) => `"${choice}"`).join(" or ");
   if (type.kind === "text") return `${type.noun}, of at most ${type.lengthMax} ASCII characters`;
   return `a whole number from ${type.min ?? 0} to ${type.max ?? "2^53-1"}`;

@@ -2,6 +2,9 @@
  * The settings of a stream or topic. Headers, the JSON configuration, the list of streams, CLI flags and output, Kafka configs, the
  * client, the admin API and OpenAPI all read this table, and list the settings in its order. `setting.ts` explains the fields.
  *
+ * A setting outside the sections `basics`, `retention`, `scaling` and `files` is an option. The server stores it under its name, and
+ * `optionOf` reads it.
+ *
  * A stream's TTL and expiry are not here, because they cannot be changed and each protocol has its own rules for them.
  */
 import {
@@ -18,7 +21,6 @@ import {
   type Declaration,
   listSettings,
   type Sections,
-  type Setting,
   type SettingValue,
   settingsWith,
   storedValue,
@@ -76,6 +78,53 @@ export const STREAM_SETTINGS = {
       text: "Each partition keeps its newest records of this size. -1 means no limit.",
       broker: { name: "log.retention.bytes", text: "A new topic keeps all its records." },
     },
+  },
+  compact: {
+    section: "compaction",
+    type: { kind: "boolean" },
+    default: false,
+    description: "Removes the records that have a later one with the same key. Every record then needs a key",
+    header: { name: "Compact", responseText: "`true` for a compacted stream" },
+    flag: { name: "--compact", help: "keep only the latest record of each key" },
+  },
+  tombstoneRetentionMs: {
+    section: "compaction",
+    type: { kind: "duration" },
+    default: 86_400_000,
+    description: "A tombstone stays for at least this many milliseconds after compaction has removed its key's values",
+    flag: { name: "--tombstone-retention", help: "how long compaction keeps the record that deletes a key", example: "1d" },
+    kafka: { name: "delete.retention.ms", broker: { name: "log.cleaner.delete.retention.ms", text: "The default of new topics." } },
+  },
+  compactMinLagMs: {
+    section: "compaction",
+    type: { kind: "duration" },
+    default: 0,
+    description: "Compaction leaves a record alone until it is this many milliseconds old",
+    flag: { name: "--compact-min-lag", help: "compact only the records that are older than this", example: "1h" },
+    kafka: { name: "min.compaction.lag.ms" },
+  },
+  compactMaxLagMs: {
+    section: "compaction",
+    type: { kind: "duration", min: 1 },
+    default: null,
+    description: "Compaction starts once a new record is this many milliseconds old, however few there are",
+    flag: { name: "--compact-max-lag", help: "compact once a new record is this old, however few there are", example: "1d" },
+    kafka: { name: "max.compaction.lag.ms", min: 1, noLimit: "9223372036854775807" },
+  },
+  compactDirtyRatio: {
+    section: "compaction",
+    type: { kind: "fraction" },
+    default: 0.5,
+    description: "Compaction starts once new records make up this share of the stream's bytes",
+    flag: { name: "--compact-dirty-ratio", help: "compact once new records make up this share of the bytes" },
+    kafka: { name: "min.cleanable.dirty.ratio" },
+  },
+  compactRetention: {
+    section: "compaction",
+    type: { kind: "choice", choices: ["apply", "ignore"] },
+    default: null,
+    description: "Whether retention also trims a compacted stream, which it does unless this is `ignore`. Kafka's `cleanup.policy` sets it",
+    flag: { name: "--compact-retention", help: "whether retention also trims a compacted stream; it does unless this is ignore" },
   },
   minSegments: {
     section: "scaling",
@@ -151,17 +200,23 @@ type CommonSection = Exclude<keyof AllSections, (typeof SPECIAL_SECTIONS)[number
 export type SectionValues<Section extends keyof AllSections> = Values<Table, { section: Section }>;
 export type CommonValues = SectionValues<CommonSection>;
 export type HeaderValues = Values<Table, { header: object }>;
-export type HeaderSection = Table[keyof HeaderValues]["section"];
+type OptionValues = SectionValues<Exclude<CommonSection, "retention">>;
 
-/** Has every section. An absent field keeps its value. */
-export type SettingsChange = { readonly [Section in keyof AllSections]: Partial<AllSections[Section]> };
+/** An absent field keeps its value. Null restores the default of an option. */
+export type SettingsChange = { readonly [Section in (typeof SPECIAL_SECTIONS)[number] | "retention"]: Partial<AllSections[Section]> } & {
+  readonly options: Readonly<Record<string, SettingValue>>;
+};
 
-/** The common sections as a stream or topic stores them. A section is undefined while all its settings have their defaults. */
-export type StoredSections = { readonly [Section in CommonSection]: AllSections[Section] | undefined };
+/** The common settings as a stream or topic stores them. Each part is undefined while all its settings have their defaults. */
+export interface StoredSections {
+  readonly retention: AllSections["retention"] | undefined;
+  readonly options: Readonly<Record<string, NonNullable<SettingValue>>> | undefined;
+}
 
 export const SETTINGS = listSettings(STREAM_SETTINGS);
 /** The settings that every stream and topic has. */
 export const COMMON_SETTINGS = SETTINGS.filter(({ section }) => !SPECIAL_SECTIONS.some((special) => special === section));
+export const OPTION_SETTINGS = COMMON_SETTINGS.filter(({ section }) => section !== "retention");
 export const HEADER_SETTINGS = settingsWith("header", SETTINGS);
 export const SCALING_SETTINGS = SETTINGS.filter(({ section }) => section === "scaling");
 export const FILES_SETTINGS = SETTINGS.filter(({ section }) => section === "files");
@@ -171,21 +226,37 @@ export function headerValues(stored: Partial<StoredSections>): HeaderValues {
   return byName(HEADER_SETTINGS, (setting) => storedValue(setting, stored)) as HeaderValues;
 }
 
+/** Returns an option of a stream or topic, or its default. */
+export function optionOf<Name extends keyof OptionValues>({ options }: Partial<StoredSections>, name: Name): OptionValues[Name] {
+  return (options?.[name] ?? STREAM_SETTINGS[name].default) as OptionValues[Name];
+}
+
 /** Sorts valid values, given by name, into their sections. */
 export function toChange(values: Readonly<Record<string, SettingValue>>): SettingsChange {
-  const change: Record<string, object> = {};
-  for (const { name, section, key } of SETTINGS) change[section] = { ...change[section], ...(name in values && { [key]: values[name] }) };
+  const change: Record<string, object> = {
+    options: byName(OPTION_SETTINGS, ({ name, default: fallback }) => (values[name] === fallback ? null : values[name])),
+  };
+  for (const { name, section, key } of SETTINGS.filter((setting) => !OPTION_SETTINGS.includes(setting))) {
+    change[section] = { ...change[section], ...(name in values && { [key]: values[name] }) };
+  }
   return change as SettingsChange;
 }
 
 /** Returns what a new stream with these valid values stores. */
 export function toStored(values: Readonly<Record<string, SettingValue>>): StoredSections {
-  const effective = (setting: Setting) => values[setting.name] ?? setting.default;
-  const used = new Set(COMMON_SETTINGS.filter((setting) => effective(setting) !== setting.default).map(({ section }) => section));
-  const stored: Record<string, object | undefined> = {};
-  for (const setting of COMMON_SETTINGS) {
-    const { section, key } = setting;
-    stored[section] = used.has(section) ? { ...stored[section], [key]: effective(setting) } : undefined;
-  }
-  return stored as StoredSections;
+  const { retentionMs: ms = null, retentionBytes: bytes = null } = values as Partial<CommonValues>;
+  const options = byName(OPTION_SETTINGS, ({ name, default: fallback }) =>
+    values[name] === fallback ? undefined : (values[name] ?? undefined),
+  );
+  return {
+    retention: ms === null && bytes === null ? undefined : { ms, bytes },
+    options: Object.keys(options).length === 0 ? undefined : options,
+  };
+}
+
+/** Returns words such as `compact=true` for the options in which `existing` differs from a create. Only those with a header count. */
+export function differingOptions(requested: Partial<StoredSections>, existing: Partial<StoredSections>): string[] {
+  return settingsWith("header", OPTION_SETTINGS)
+    .filter((setting) => storedValue(setting, requested) !== storedValue(setting, existing))
+    .map((setting) => `${setting.name}=${storedValue(setting, existing)}`);
 }

@@ -19,7 +19,9 @@ beforeAll(async () => {
 afterAll(() => node[Symbol.asyncDispose]());
 
 /** Returns a valid value that is not the default. */
-function sampleOf({ type, default: fallback }: Setting): number | string {
+function sampleOf({ type, default: fallback }: Setting): boolean | number | string {
+  if (type.kind === "boolean") return !fallback;
+  if (type.kind === "fraction") return 0.125;
   if (type.kind === "choice") return type.choices.find((choice) => choice !== fallback) ?? "";
   return type.kind === "text" ? "/sample" : Math.min((type.min ?? 0) + 123_456, type.max ?? Number.POSITIVE_INFINITY);
 }

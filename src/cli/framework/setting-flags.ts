@@ -22,10 +22,14 @@ const QUANTITIES = {
   size: { parse: parseSize, format: formatSize, syntax: "bytes or a number with a unit", example: "10MiB" },
 } as const;
 
-/** The help shows `defaultText` if it is given, and otherwise each setting's own default. */
+/** The help shows `defaultText` if it is given, and otherwise each setting's own default. With it, a boolean can also be turned off. */
 export function settingFlags(settings: readonly Setting[], defaultText?: string | null): readonly FlagDefinition[] {
-  return settingsWith("flag", settings).map((setting) => {
+  return settingsWith("flag", settings).flatMap((setting) => {
     const { type, flag } = setting;
+    if (type.kind === "boolean") {
+      const on = defineCallFlag(flag.name, null, flag.help, null);
+      return defaultText === undefined ? on : [on, defineCallFlag(negationOf(flag.name), null, `undo ${flag.name}`, null)];
+    }
     const placeholder = type.kind === "choice" ? choicesOf(setting, type.choices).join("|") : type.kind.toUpperCase();
     return defineCallFlag(flag.name, placeholder, flag.help, defaultText === undefined ? format(setting, setting.default) : defaultText);
   });
@@ -35,6 +39,7 @@ export function settingFlags(settings: readonly Setting[], defaultText?: string 
 export function readSettingFlags(settings: readonly Setting[], values: FlagValues): Record<string, SettingValue> {
   return byName(settingsWith("flag", settings), (setting) => {
     const { type, flag } = setting;
+    if (type.kind === "boolean") return readSwitch(flag.name, values);
     const given = values.text(flag.name);
     if (given === null) return undefined;
     if (given.text === resetWord(setting)) return null;
@@ -45,6 +50,16 @@ export function readSettingFlags(settings: readonly Setting[], values: FlagValue
     }
     return parse(setting, given);
   });
+}
+
+function negationOf(flag: string): string {
+  return `--no-${flag.slice("--".length)}`;
+}
+
+function readSwitch(flag: string, values: FlagValues): boolean | undefined {
+  values.assertAtMostOne([flag, negationOf(flag)]);
+  if (values.isGiven(flag)) return true;
+  return values.isGiven(negationOf(flag)) ? false : undefined;
 }
 
 /** Returns words such as `retention=7d`, with the names and values of the flags. */
@@ -60,7 +75,7 @@ export function sectionsInUse(settings: readonly Setting[], values: object): rea
   return settings.filter(({ section }) => changed.some((setting) => setting.section === section));
 }
 
-function parse(setting: FlagSetting, given: RawValue): number | string {
+function parse(setting: FlagSetting, given: RawValue): SettingValue {
   const { type, flag } = setting;
   const reset = `or ${resetWord(setting)}${setting.default === null && type.kind !== "text" ? ` for ${describeDefault(setting)}` : ""}`;
   const invalid = (problem: string) => invalidFlagValue(given, `${flag.problem ?? problem}, ${reset}`);

@@ -17,7 +17,7 @@ import { settingsJson, settingsLines } from "./settings-lines.ts";
 
 export const TOPIC_SET_COMMAND: CommandDefinition = {
   name: "set",
-  summary: "change retention, type, files, partitions, or the bounds and policy of segments",
+  summary: "change retention, compaction, type, files, partitions, or the policy of segments",
   description: [
     "Changes the given settings, keeps the others, and prints them all as pico topic describe does. Records beyond a lowered limit " +
       "are trimmed, which cannot be undone.",

@@ -3,10 +3,12 @@
  * (`string`) in Durable Streams. `PicoStream` adds keyed records, conditional appends and trim; `DurableStream` adds bytes or
  * JSON, forks and `Stream-Seq`.
  */
+
 import type { FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus } from "./files.ts";
 import type { BytesInput } from "./input.ts";
 import type { CallOptions } from "./options.ts";
 import type { RetryOptions } from "./retry.ts";
+import type { Compaction, StreamOptions, StreamOptionsChanges } from "./stream-options.ts";
 
 /**
  * Where a read starts: at a position returned by the server, at the first readable record (`"start"`), after the last (`"tail"`), or
@@ -34,13 +36,13 @@ export interface ContentTypeSetting {
   readonly contentType?: string;
 }
 
-export interface StreamSettings extends ContentTypeSetting, Retention, FilesSettings {
+export interface StreamSettings extends ContentTypeSetting, Retention, StreamOptions, FilesSettings {
   /** 1 for a plain stream. */
   readonly partitions: number;
 }
 
 /** An absent member keeps its value, and null removes a limit. */
-export type SettingsChanges = ContentTypeSetting & Partial<Retention> & FilesChanges;
+export type SettingsChanges = ContentTypeSetting & Partial<Retention> & StreamOptionsChanges & FilesChanges;
 
 export interface CreateOptions extends CallOptions, FilesCreateOptions {
   /**
@@ -56,6 +58,8 @@ export interface CreateOptions extends CallOptions, FilesCreateOptions {
   readonly retentionMs?: number;
   /** Trims all but the newest records that hold this many bytes. @default no limit */
   readonly retentionBytes?: number;
+  /** Keeps only the latest record of each key. Every record then needs a key. @default false */
+  readonly compact?: boolean;
   /** Creates the stream already closed, with `body` as its only content. @default false */
   readonly close?: boolean;
   /**
@@ -65,7 +69,7 @@ export interface CreateOptions extends CallOptions, FilesCreateOptions {
   readonly body?: BytesInput;
 }
 
-export interface StreamState<Position> extends Retention {
+export interface StreamState<Position> extends Retention, Compaction {
   readonly contentType: string;
   /** The position after the last durable record. */
   readonly tail: Position;

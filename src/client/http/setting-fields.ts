@@ -1,7 +1,7 @@
 /** Checks the fields of a stream's settings, in requests and in responses. */
 
 import { isObject } from "../../lib/json-value.ts";
-import { byName, describeType, isNumberType, isValid, type Setting, type SettingValue } from "../../wire/setting.ts";
+import { byName, describeType, isNumberType, isValid, type Setting, type SettingValue, typeOfValue } from "../../wire/setting.ts";
 import { FILES_SETTINGS, SETTINGS, STREAM_SETTINGS } from "../../wire/stream-settings.ts";
 import type { FilesSettings } from "../core/files.ts";
 import { malformed, StreamError } from "../core/stream-error.ts";
@@ -27,7 +27,7 @@ export function checkSetting(name: string, value: unknown): string | undefined {
 /** Returns null if the field is absent. Throws `malformed_answer`. */
 export function readSetting(document: SettingsDocument, { name, type }: Pick<Setting, "name" | "type">): SettingValue {
   const value = document[name] ?? null;
-  const expected = isNumberType(type) ? "number" : "string";
+  const expected = typeOfValue(type);
   if (value === null || typeof value === expected) return value as SettingValue;
   throw malformed(`${name} of the stream's settings is not a ${expected}`);
 }

@@ -2,7 +2,7 @@
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/json-value.ts";
 import { type ProtocolHeaders, settingHeader } from "../../wire/header-names.ts";
-import { byName, isNumberType } from "../../wire/setting.ts";
+import { byName, isNumberType, parseText } from "../../wire/setting.ts";
 import { COMMON_SETTINGS, type CommonValues, HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
 import type { FilesCreateOptions } from "../core/files.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
@@ -27,7 +27,7 @@ export function settingHeaders(names: ProtocolHeaders, options: CreateSettings):
 export function readSettingHeaders(names: ProtocolHeaders, headers: Headers): HeaderValues {
   return byName(HEADER_SETTINGS, (setting) => {
     const name = settingHeader(names, setting);
-    return (isNumberType(setting.type) ? readNumber(headers, name) : headers.get(name)) ?? setting.default;
+    return (isNumberType(setting.type) ? readNumber(headers, name) : parseText(setting.type, headers.get(name) ?? "")) ?? setting.default;
   }) as HeaderValues;
 }
 

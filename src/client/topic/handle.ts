@@ -1,4 +1,5 @@
 /** The operations on a whole topic that both listeners serve: everything except appends and reads. */
+
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { ProtocolHeaders } from "../../wire/header-names.ts";
 import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
@@ -6,6 +7,7 @@ import { rejectDataInOptions } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { Retention } from "../core/stream-handle.ts";
+import type { Compaction } from "../core/stream-options.ts";
 import { pathOf, withQuery } from "../core/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
@@ -27,9 +29,11 @@ export interface TopicCreateOptions extends CallOptions, FilesCreateOptions {
   readonly retentionMs?: number;
   /** Trims all but the newest records that hold this many bytes, in each segment. @default no limit */
   readonly retentionBytes?: number;
+  /** Keeps only the latest record of each key. Every record then needs a key. @default false */
+  readonly compact?: boolean;
 }
 
-export interface TopicState extends TopicShape, Retention {
+export interface TopicState extends TopicShape, Retention, Compaction {
   readonly contentType: string;
   readonly isClosed: boolean;
   /** The version of the layout, or null for a plain stream. */

@@ -1,8 +1,10 @@
 /** A topic's kind, size, retention and policy. */
+
 import { byName } from "../../wire/setting.ts";
 import { SCALING_SETTINGS, type SectionValues } from "../../wire/stream-settings.ts";
 import type { FilesChanges, FilesSettings } from "../core/files.ts";
 import type { ContentTypeSetting, Retention } from "../core/stream-handle.ts";
+import type { StreamOptions, StreamOptionsChanges } from "../core/stream-options.ts";
 import { readFilesSettings, readSetting, type SettingsDocument } from "../http/setting-fields.ts";
 import { readCommonSettings } from "../http/stream-settings.ts";
 
@@ -29,10 +31,15 @@ export interface TopicPolicy {
 }
 
 /** The size limit of retention applies to each segment. */
-export interface TopicSettings extends TopicShape, ContentTypeSetting, Retention, TopicPolicy, FilesSettings {}
+export interface TopicSettings extends TopicShape, ContentTypeSetting, Retention, StreamOptions, TopicPolicy, FilesSettings {}
 
 /** An absent member keeps its value. Null removes a retention limit, and resets a member of the policy to its default. */
-export interface TopicSettingsChanges extends ContentTypeSetting, Partial<Retention>, Partial<TopicPolicy>, FilesChanges {
+export interface TopicSettingsChanges
+  extends ContentTypeSetting,
+    Partial<Retention>,
+    StreamOptionsChanges,
+    Partial<TopicPolicy>,
+    FilesChanges {
   /** Grows a partitioned topic or a plain stream. This remaps keys, so a key's later records may be in another partition. */
   readonly partitions?: number;
   readonly minSegments?: number;

@@ -20,6 +20,7 @@ import type { ApplyContext } from "./context.ts";
 import { applyFailFile, applyFinishFile, applyFlushFiles, applyPlanFile, applySetFiles } from "./files.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./node.ts";
 import { applyCommit, applyDestroy, applyMerge, applyPrepare, applyRemove } from "./object.ts";
+import { applySetOptions } from "./options.ts";
 import { applyAcquire, applyFinishTransfer, applyHandOver, applyRelease, applyStartTransfer } from "./ownership.ts";
 import { applyClosePayloads, applyForgetPayloads, applyMarkPayloadsSwept, applyNotePayloads } from "./payload.ts";
 import { applyRequestReshape, applyReshape, applySkipReshape } from "./reshape.ts";
@@ -46,6 +47,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   expire_stream: applyExpire,
   trim_stream: applyTrim,
   set_content_type: applySetContentType,
+  set_options: applySetOptions,
   set_retention: applySetRetention,
   trim_for_retention: applyRetentionTrim,
   acquire_stream: applyAcquire,
@@ -54,6 +56,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   start_transfer: applyStartTransfer,
   finish_transfer: applyFinishTransfer,
   create_topic: applyCreateTopic,
+  create_topic_with_options: applyCreateTopic,
   grow_topic: applyGrowTopic,
   configure_topic: applyConfigureTopic,
   mark_topic: applyMarkTopic,

@@ -5,9 +5,11 @@
  * removes for their age are that old at the row's time. A trim in flight therefore cannot outlive a longer retention, and a
  * node whose estimate of the database's clock is ahead cannot trim early.
  */
+
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { changeRetention, sameRetention, withRetention } from "../commands/retention.ts";
+import { retentionInForce } from "../commands/stream-options.ts";
 import type { ApplyContext } from "./context.ts";
 import { isRejection, ownedOrUnownedStream, ownedStream } from "./stream.ts";
 
@@ -25,7 +27,7 @@ export function applyRetentionTrim(context: ApplyContext, command: CommandOf<"tr
   const { startOffset, retention, olderThanMs } = command;
   const entry = ownedOrUnownedStream(context, command.streamId);
   if (isRejection(entry)) return entry;
-  if (!sameRetention(entry.settings.retention, retention)) return rejected("not_due");
+  if (!sameRetention(retentionInForce(entry.settings), retention)) return rejected("not_due");
   const isDue = olderThanMs === null ? retention.bytes !== null : retention.ms !== null && olderThanMs <= context.atMs - retention.ms;
   if (!isDue) return rejected("not_due");
   if (startOffset > entry.startOffset) context.state.putStream({ ...entry, startOffset });

@@ -11,11 +11,13 @@
  *
  * Known limit: removing the last fork in a chain of 100,000 deleted forks removes all of them in one event loop turn of about 2 s.
  */
+
 import { assert } from "../../lib/assert.ts";
 import { sameRegistration } from "../../lib/identity/registration.ts";
 import { STREAM_IDS_PER_RESERVATION } from "../../lib/limits.ts";
 import type { ForkOrigin, Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
+import { isCompacted } from "../commands/stream-options.ts";
 import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
 import type { MetadataState } from "../tables/state.ts";
 import type { ApplyContext } from "./context.ts";
@@ -50,7 +52,7 @@ export function applyCreate(context: ApplyContext, command: CommandOf<"create_st
   let startOffset = 0;
   if (command.fork !== null) {
     const source = forkSource(context, command.fork);
-    if (source === null) return rejected("fork_source");
+    if (source === null || isCompacted(source.settings) || isCompacted(command.settings)) return rejected("fork_source");
     startOffset = source.startOffset;
     state.putStream({ ...source, forkCount: source.forkCount + 1 });
   }

@@ -6,12 +6,14 @@
  * - A topic exists for as long as any of its segments does.
  * - A sealed segment is removed only after its parents, and only when it has no records left to read or export, unless the topic is being deleted.
  */
+
 import { assert } from "../../lib/assert.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { HASH_SPACE, type HashRange } from "../../lib/key-hash.ts";
 import type { Outcome, StreamSettings } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { changeRetention, withRetention } from "../commands/retention.ts";
+import { isCompacted, withOptions } from "../commands/stream-options.ts";
 import type { Placement } from "../commands/topic-commands.ts";
 import type { SegmentEntry, StreamEntry } from "../state/entries.ts";
 import { firstNeededOffset, newFileExport } from "../state/file-export.ts";
@@ -23,7 +25,7 @@ import { areFreeIds, isRejection, ownedOrUnownedStream, ownedStream } from "./st
 
 const WHOLE_RANGE: HashRange = { lo: 0, hi: HASH_SPACE };
 
-export function applyCreateTopic(context: ApplyContext, command: CommandOf<"create_topic">): Outcome {
+export function applyCreateTopic(context: ApplyContext, command: CommandOf<"create_topic" | "create_topic_with_options">): Outcome {
   const { state, atMs } = context;
   const { name, contentType, scaling, segments } = command;
   if (state.streamByName(name) !== null || state.topics.byName(name) !== null) return rejected("name_taken");
@@ -31,7 +33,9 @@ export function applyCreateTopic(context: ApplyContext, command: CommandOf<"crea
   const [topicId] = active;
   if (topicId === undefined) return rejected("layout");
   if (!areFreeIds(context, active)) return rejected("id_taken");
-  const settings = withRetention<StreamSettings>({ contentType, ttlSeconds: null, expiresAtMs: null }, command.retention ?? undefined);
+  const basics = withRetention<StreamSettings>({ contentType, ttlSeconds: null, expiresAtMs: null }, command.retention ?? undefined);
+  const settings = withOptions(basics, "options" in command ? command.options : undefined);
+  if (scaling !== null && isCompacted(settings)) return rejected("topic_state");
   const topic: TopicEntry = { ...newTopic(topicId, name, settings, atMs), scaling, active, nextSegmentId: active.length };
   state.putTopic(topic);
   const boundary = (at: number) => Math.floor((HASH_SPACE * at) / active.length);

@@ -19,9 +19,10 @@ import { PicoError } from "../../lib/errors.ts";
 import { COMMANDS, type Command } from "./command.ts";
 import type { CommandDefinition } from "./definition.ts";
 import { COMMAND_VERSION, type Feature, versionOf } from "./features.ts";
-import { type Codec, type Fields, readList, struct } from "./field-format.ts";
+import { type Codec, type Fields, optional, readList, struct } from "./field-format.ts";
 import type { CommandOf } from "./outcome.ts";
-import { Retention } from "./retention.ts";
+import { Retention, withRetention } from "./retention.ts";
+import { StreamOptions } from "./stream-options.ts";
 
 interface CommandFormat extends Codec<Command> {
   readonly number: number;
@@ -53,8 +54,26 @@ const CREATE_WITH_RETENTION: CommandFormat = {
   },
 };
 
+const optionalRetention = optional(Retention);
+
+/** Likewise a create with options. */
+const CREATE_WITH_OPTIONS: CommandFormat = {
+  number: 121,
+  feature: "streamOptions",
+  write(writer, create: CommandOf<"create_stream"> & { settings: { options: StreamOptions } }) {
+    FORMATS.create_stream.write(writer, create);
+    optionalRetention.write(writer, create.settings.retention ?? null);
+    StreamOptions.write(writer, create.settings.options);
+  },
+  read(reader) {
+    const create = FORMATS.create_stream.read(reader) as CommandOf<"create_stream">;
+    const settings = withRetention(create.settings, optionalRetention.read(reader) ?? undefined);
+    return { ...create, settings: { ...settings, options: StreamOptions.read(reader) } };
+  },
+};
+
 const FORMATS_BY_NUMBER: CommandFormat[] = [];
-for (const format of [...Object.values(FORMATS), CREATE_WITH_RETENTION]) {
+for (const format of [...Object.values(FORMATS), CREATE_WITH_RETENTION, CREATE_WITH_OPTIONS]) {
   assert(FORMATS_BY_NUMBER[format.number] === undefined, `one command has the number ${format.number}`);
   FORMATS_BY_NUMBER[format.number] = format;
 }
@@ -68,7 +87,9 @@ export interface CommandBatch {
 }
 
 function storedFormatOf(command: Command): CommandFormat {
-  return command.type === "create_stream" && command.settings.retention !== undefined ? CREATE_WITH_RETENTION : FORMATS[command.type];
+  if (command.type !== "create_stream") return FORMATS[command.type];
+  if (command.settings.options !== undefined) return CREATE_WITH_OPTIONS;
+  return command.settings.retention === undefined ? FORMATS.create_stream : CREATE_WITH_RETENTION;
 }
 
 /** The feature that every live node must support before the command may be proposed. Undefined if all versions know the command. */

@@ -26,6 +26,7 @@ import {
 import { FILE_COMMANDS } from "./file-commands.ts";
 import { PAYLOAD_COMMANDS } from "./payload-commands.ts";
 import { Retention, RetentionChange } from "./retention.ts";
+import { OptionsChange, type StreamOptions } from "./stream-options.ts";
 import { TOKEN_COMMANDS } from "./token-commands.ts";
 import { TOPIC_COMMANDS } from "./topic-commands.ts";
 
@@ -49,6 +50,8 @@ export interface StreamSettings {
   readonly expiresAtMs: number | null;
   /** Absent if the stream keeps all its records. */
   readonly retention?: Retention;
+  /** Absent if they all have their defaults. */
+  readonly options?: StreamOptions;
 }
 
 /** The content type that was read last, and its stored form. Most streams have the same, and comparing is cheaper than decoding. */
@@ -64,7 +67,7 @@ const contentType: Codec<string> = {
   },
 };
 
-/** Omits the retention. The formats that have one store it after all their other fields. */
+/** Omits the retention and the options. The formats that have them store them after all their other fields. */
 export const StreamSettings: Codec<StreamSettings> = struct({ contentType, ttlSeconds: optional(uint64), expiresAtMs: optional(varint) });
 
 export const ForkOrigin = struct({
@@ -98,7 +101,7 @@ export const ObjectSummary = struct({
 });
 export type ObjectSummary = ValueOf<typeof ObjectSummary>;
 
-/** The numbers 22 and 26 are not free: the first is retired, and `command-format.ts` uses the second. */
+/** The numbers 22, 26 and 121 are not free: the first is retired, and `command-format.ts` uses the others. */
 export const COMMANDS = {
   // Nodes.
   register: {
@@ -175,6 +178,8 @@ export const COMMANDS = {
   },
   /** The scope is a plain stream or a whole topic. Changes nothing unless it has the default type. */
   set_content_type: { number: 29, feature: "contentTypeChange", fields: { scopeId: varint, contentType: text } },
+  /** Changes the options of a plain stream or a whole topic, and atomically its retention, whose meaning may depend on them. */
+  set_options: { number: 120, feature: "streamOptions", fields: { scopeId: varint, options: OptionsChange, retention: RetentionChange } },
 
   // Objects.
   /** `randoms` has one element per object: 64 random bits as 16 hex digits, used in the object's key. */

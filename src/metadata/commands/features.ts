@@ -30,6 +30,7 @@ const FEATURES = {
   groupTopicTotals: { version: 8, label: "a group's totals of trimmed records" },
   secondFileLayout: { version: 8, label: "the second layout of exported files" },
   peerMessageTypes: { version: 8, label: "one format for all messages between nodes" },
+  streamOptions: { version: 9, label: "compaction and the other new settings of streams" },
   compression: { version: 9, label: "compressed records" },
 } as const satisfies Record<string, { version: number; label: string }>;
 

@@ -9,6 +9,7 @@
  * | `enumeration` | u8 code. Codes are permanent, and are never reused |
  * | `struct` | the fields in the order of their declaration |
  * | `changes` | for each field a flag, then the value if the field is present |
+ * | `tagged` | for each field that is present its u8 tag and its value, then a 0. Tags are permanent, and are never reused |
  */
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -95,6 +96,33 @@ export function changes<T>(fields: Fields<T>): Codec<Readonly<Partial<T>>> {
       const change: Partial<T> = {};
       for (const name of names) if (flag.read(reader)) change[name] = fields[name].read(reader);
       return change;
+    },
+  };
+}
+
+/** Optional fields, to which more can be added without changing the bytes of the others. An unknown tag throws `incompatible`. */
+export function tagged<T>(fields: { readonly [Name in keyof T]-?: readonly [tag: number, codec: Codec<NonNullable<T[Name]>>] }): Codec<T> {
+  const names = Object.keys(fields) as (keyof T)[];
+  return {
+    write(writer, values) {
+      for (const name of names) {
+        const value = values[name];
+        if (value === undefined || value === null) continue;
+        const [tag, codec] = fields[name];
+        writer.u8(tag);
+        codec.write(writer, value);
+      }
+      writer.u8(0);
+    },
+    read(reader) {
+      const values: Partial<T> = {};
+      for (let tag = reader.u8(); tag !== 0; tag = reader.u8()) {
+        const name = names.find((candidate) => fields[candidate][0] === tag);
+        if (name === undefined)
+          throw new PicoError("incompatible", `${reader.what}: unknown field ${tag}; upgrade PicoMQ`, { number: tag });
+        values[name] = fields[name][1].read(reader);
+      }
+      return values as T;
     },
   };
 }

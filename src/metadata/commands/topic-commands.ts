@@ -1,7 +1,9 @@
 /** The commands that create, change and remove topics, and the values that they carry. */
+
 import type { CommandDefinitions, CommandIn } from "./definition.ts";
 import { changes, enumeration, flag, list, optional, registration, struct, text, type ValueOf, varint } from "./field-format.ts";
 import { Retention, RetentionChange } from "./retention.ts";
+import { StreamOptions } from "./stream-options.ts";
 
 const SCALING_FIELDS = {
   minSegments: varint,
@@ -41,13 +43,18 @@ export const RESHAPE_REQUEST_FIELDS = {
   deadlineMs: varint,
 };
 
+const CREATE_FIELDS = {
+  name: text,
+  contentType: text,
+  retention: optional(Retention),
+  scaling: optional(Scaling),
+  segments: list(Placement),
+};
+
 export const TOPIC_COMMANDS = {
   /** The topic's id is the stream id of its first segment. Elastic segments get equal ranges. A partitioned topic has no `scaling`. */
-  create_topic: {
-    number: 48,
-    feature: "topics",
-    fields: { name: text, contentType: text, retention: optional(Retention), scaling: optional(Scaling), segments: list(Placement) },
-  },
+  create_topic: { number: 48, feature: "topics", fields: CREATE_FIELDS },
+  create_topic_with_options: { number: 122, feature: "streamOptions", fields: { ...CREATE_FIELDS, options: StreamOptions } },
   /** Adds partitions. If `topicId` is a plain stream, it becomes partition 0; only its owner may propose that. */
   grow_topic: { number: 49, feature: "topics", fields: { topicId: varint, fromCount: varint, added: list(Placement) } },
   configure_topic: {

@@ -21,9 +21,22 @@ import { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import { Addresses, ForkOrigin, ObjectSummary, StreamSettings, WalLocation } from "../commands/command.ts";
-import { enumeration, flag, int32, list, optional, registration, struct, text, varint } from "../commands/field-format.ts";
+import {
+  type Codec,
+  enumeration,
+  flag,
+  int32,
+  list,
+  optional,
+  registration,
+  struct,
+  tagged,
+  text,
+  varint,
+} from "../commands/field-format.ts";
 import { storedOutcome } from "../commands/outcome.ts";
 import { Retention, withRetention } from "../commands/retention.ts";
+import { StreamOptions, withOptions } from "../commands/stream-options.ts";
 import { TOKEN_FIELDS } from "../commands/token-commands.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "./entries.ts";
 import { FileExport } from "./file-export.ts";
@@ -38,7 +51,7 @@ const ROW_VERSIONS: Readonly<Record<StateRow["kind"], number>> = {
   registration: 1,
   stream: 5,
   object: 1,
-  topic: 1,
+  topic: 2,
   payloads: 1,
   token: 1,
 };
@@ -89,6 +102,16 @@ const optionalTransfer = optional(struct({ toNodeId: int32, deadlineMs: varint }
 const optionalSegment = optional(segmentDetails);
 const optionalFiles = optional(FileExport);
 
+/** A tag without a value. */
+const present: Codec<true> = { write() {}, read: () => true };
+
+/** The end of a stream's row from version 5 on, and of a topic's from version 2 on. */
+const streamExtras = tagged<Pick<StreamEntry, "isRetyped"> & Pick<StreamSettings, "options">>({
+  isRetyped: [1, present],
+  options: [2, StreamOptions],
+});
+const topicExtras = tagged<Pick<StreamSettings, "options">>({ options: [1, StreamOptions] });
+
 const countersRow = struct({ nextStreamId: varint, nextObjectId: varint, commandVersion: varint, appliedAtMs: varint });
 const nodeRow = struct({ lastEpoch: varint, slots: varint, isRemoved: flag });
 const payloadsRow = struct({ lastPeriod: varint, closedBelow: varint, sweptBelow: varint });
@@ -138,13 +161,14 @@ export function encodeRowValue(row: StateRow): Uint8Array {
       registrationRow.write(writer, row.entry);
       break;
     case "stream":
-      writeStreamEntry(writer, row.entry);
+      writeStreamEntry(writer, row.entry, version);
       break;
     case "object":
       objectRow.write(writer, row.entry);
       break;
     case "topic":
       topicRow.write(writer, row.entry);
+      if (version >= 2) topicExtras.write(writer, row.entry.settings);
       break;
     case "payloads":
       payloadsRow.write(writer, row.entry);
@@ -161,8 +185,9 @@ export function encodeRowValue(row: StateRow): Uint8Array {
 /** With the lowest possible version, all nodes encode the same bytes, and older builds can still read them. */
 function lowestVersionOf(row: StateRow): number {
   if (row.kind === "counters") return row.entry.gcHeldUntilMs === null ? 1 : 2;
+  if (row.kind === "topic") return row.entry.settings.options === undefined ? 1 : 2;
   if (row.kind !== "stream") return 1;
-  if (row.entry.isRetyped) return 5;
+  if (row.entry.isRetyped || row.entry.settings.options !== undefined) return 5;
   if (row.entry.files !== undefined) return 4;
   if (row.entry.segment !== undefined) return 3;
   return row.entry.settings.retention === undefined ? 1 : 2;
@@ -198,8 +223,11 @@ function readRow(reader: ByteReader, name: RowName, version: number): StateRow {
       return { kind: "stream", entry: readStreamEntry(reader, name.id, version) };
     case "object":
       return { kind: "object", entry: { objectId: name.id, ...objectRow.read(reader) } };
-    case "topic":
-      return { kind: "topic", entry: { topicId: name.id, ...topicRow.read(reader) } };
+    case "topic": {
+      const topic = topicRow.read(reader);
+      const settings = withOptions(topic.settings, version >= 2 ? topicExtras.read(reader).options : undefined);
+      return { kind: "topic", entry: { topicId: name.id, ...topic, settings } };
+    }
     case "payloads":
       return { kind: "payloads", entry: { scopeId: name.id, ...payloadsRow.read(reader) } };
     case "token":
@@ -243,7 +271,7 @@ function streamIdOfKey(key: string): number | null {
   return id;
 }
 
-function writeStreamEntry(writer: ByteWriter, entry: StreamEntry): void {
+function writeStreamEntry(writer: ByteWriter, entry: StreamEntry, version: number): void {
   writer.text(entry.name);
   StreamSettings.write(writer, entry.settings);
   writer.varint(entry.createdAtMs);
@@ -257,11 +285,11 @@ function writeStreamEntry(writer: ByteWriter, entry: StreamEntry): void {
   flag.write(writer, entry.isDeleted);
   optionalTransfer.write(writer, entry.transfer);
   const { retention = null } = entry.settings;
-  if (entry.isRetyped) {
+  if (version === 5) {
     optionalRetention.write(writer, retention);
     optionalSegment.write(writer, entry.segment ?? null);
     optionalFiles.write(writer, entry.files ?? null);
-    flag.write(writer, entry.isRetyped);
+    streamExtras.write(writer, { ...entry, ...entry.settings });
   } else if (entry.files !== undefined) {
     optionalRetention.write(writer, retention);
     optionalSegment.write(writer, entry.segment ?? null);
@@ -294,12 +322,12 @@ function readStreamEntry(reader: ByteReader, streamId: number, version: number):
   if (version === 3) return { ...entry, settings, segment: segmentDetails.read(reader) };
   const segment = optionalSegment.read(reader);
   const files = version === 4 ? FileExport.read(reader) : optionalFiles.read(reader);
-  const isRetyped = version >= 5 && flag.read(reader);
+  const { options, ...extras } = version >= 5 ? streamExtras.read(reader) : {};
   return {
     ...entry,
-    settings,
+    settings: withOptions(settings, options),
     ...(segment === null ? {} : { segment }),
     ...(files === null ? {} : { files }),
-    ...(isRetyped ? { isRetyped } : {}),
+    ...extras,
   };
 }

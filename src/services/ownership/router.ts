@@ -24,8 +24,8 @@ export interface RouteElsewhere {
   readonly kind: "elsewhere";
   readonly address: string;
   readonly node: RegistrationName;
-  /** Set if the node runs a version without retention and topics. */
-  readonly isOlderVersion?: true;
+  /** The owner's command version, if it is below this build's. */
+  readonly olderVersion?: number;
 }
 
 export interface Router {

@@ -16,7 +16,7 @@ import { LruMap } from "../../lib/collections/lru-map.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { DATABASE_CLOCK_JUMP_MS, OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import { isTransferPending } from "../../metadata/apply/ownership.ts";
-import { supports } from "../../metadata/commands/features.ts";
+import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { RegistrationEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import { servesClientsOf } from "./failover-plan.ts";
@@ -172,7 +172,7 @@ export class ViewRouter implements Router {
     if (address === null) return unavailable(`${ownedBy}, which has no listener for this protocol`);
     if (address === this.#ownAddress(listener)) return unavailable(`${ownedBy}, which is advertised under this node's own address`);
     const route = { kind: "elsewhere", address, node: owner.name } as const;
-    return supports(owner, "topics") ? route : { ...route, isOlderVersion: true };
+    return owner.commandVersion >= COMMAND_VERSION ? route : { ...route, olderVersion: owner.commandVersion };
   }
 
   #ownAddress(listener: ListenerKind): string | null {

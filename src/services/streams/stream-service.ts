@@ -21,6 +21,7 @@ import type { ClaimCheck } from "../../lib/claim-check.ts";
 import type { PicoError } from "../../lib/errors.ts";
 import type { ForkOrigin, StreamSettings } from "../../metadata/commands/command.ts";
 import type { Retention, RetentionChange } from "../../metadata/commands/retention.ts";
+import type { StreamOptions } from "../../metadata/commands/stream-options.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
 import type { ReadPosition } from "./read-position.ts";
 
@@ -53,6 +54,8 @@ export interface CreateRequest {
   readonly expiresAtMs: number | null;
   /** A fork does not inherit it. @default no limits */
   readonly retention?: Retention | undefined;
+  /** A fork does not inherit them. @default all have their defaults */
+  readonly options?: StreamOptions | undefined;
   readonly isClosed: boolean;
   /** The initial records. Ignored if the stream already exists. */
   readonly records: NewRecords;

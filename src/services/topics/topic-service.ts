@@ -12,7 +12,9 @@ import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { PicoError } from "../../lib/errors.ts";
 import type { ImportProducer } from "../../lib/import-producer.ts";
 import type { HashRange } from "../../lib/key-hash.ts";
+import type { StreamSettings } from "../../metadata/commands/command.ts";
 import type { Retention, RetentionChange } from "../../metadata/commands/retention.ts";
+import type { OptionsChange, StreamOptions } from "../../metadata/commands/stream-options.ts";
 import type { Scaling } from "../../metadata/commands/topic-commands.ts";
 import type { SegmentEntry } from "../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
@@ -27,12 +29,14 @@ export interface TopicCreateRequest {
   readonly name: string;
   readonly contentType: string;
   readonly retention: Retention | undefined;
+  readonly options?: StreamOptions | undefined;
   /** One partition describes a plain stream, so it never matches a topic and creates none. */
   readonly shape: TopicShape;
 }
 
 export interface TopicChange {
   readonly retention: RetentionChange;
+  readonly options?: OptionsChange;
   /** Only for an elastic topic. */
   readonly scaling: Partial<Scaling>;
   /** The new number of partitions, or null to keep it. */
@@ -130,6 +134,11 @@ export interface TopicService {
   configure(name: string, change: TopicChange): Promise<TopicEntry>;
   /** Also for a plain stream. Does nothing if it has this MIME type, and throws `conflict` if it has another than the default. */
   setContentType(name: string, contentType: string): Promise<void>;
+  /**
+   * Changes the options and the retention of a plain stream or a topic atomically, and returns the new settings. Returns null and does
+   * nothing if no option can change, so that the caller can change the retention in a way that older nodes understand.
+   */
+  setOptions(name: string, change: Pick<TopicChange, "options" | "retention">): Promise<StreamSettings | null>;
   /** Has the owner of a plain stream change it, for clients that cannot be sent there. */
   changeStream(streamId: number, change: StreamChange): Promise<void>;
   /** Splits one segment or merges two, and resolves when that is done. */

@@ -4,6 +4,8 @@ import { describeDefault, isNumberType, type Setting, type SettingType } from ".
 
 /** The schema of a value that is not null. A number has a maximum only if its declaration has one. */
 export function valueSchema(type: SettingType, options: SchemaOptions = {}): TSchema {
+  if (type.kind === "boolean") return Type.Boolean(options);
+  if (type.kind === "fraction") return Type.Number({ minimum: 0, maximum: 1, ...options });
   if (type.kind === "text") return Type.String({ maxLength: type.lengthMax, ...options });
   if (type.kind !== "choice") return Type.Integer({ minimum: type.min ?? 0, ...(type.max && { maximum: type.max }), ...options });
   const literals = type.choices.map((choice) => Type.Literal(choice));

@@ -1,9 +1,11 @@
 /** The start, format, key and retention flags of the stream commands, against a real node. */
+
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/index.ts";
 import { type ServingNode, serveNode } from "../../support/command.ts";
+import { OPTION_DEFAULTS } from "../../support/option-defaults.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../../support/temporary-folder.ts";
 import { FakeProcess, type FakeProcessOptions } from "../fake-process.ts";
 
@@ -199,6 +201,7 @@ describe("settings", () => {
       partitions: 1,
       retentionMs: null,
       retentionBytes: 10 * 2 ** 30,
+      ...OPTION_DEFAULTS,
     });
     await run("topic set --retention-bytes none");
     expect(await run("head")).toEndWith(" type=application/octet-stream\n");
@@ -211,7 +214,15 @@ describe("settings", () => {
     await pico("create /listed/b --ttl 90 --retention-bytes 1000");
     await pico("create /listed-not");
     const heads = (await outputOf("head listed/a --json")) + (await outputOf("head listed/b --json"));
-    const common = { start: 0, next: 0, closed: false, contentType: "application/octet-stream", expiresAt: null, retentionMs: null };
+    const common = {
+      start: 0,
+      next: 0,
+      closed: false,
+      contentType: "application/octet-stream",
+      expiresAt: null,
+      retentionMs: null,
+      compact: false,
+    };
     expect(parseLines(heads)).toEqual([
       { ...common, name: "/listed/a", ttlSeconds: 5400, retentionBytes: null },
       { ...common, name: "/listed/b", ttlSeconds: 90, retentionBytes: 1000 },

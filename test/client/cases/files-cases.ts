@@ -2,11 +2,12 @@
 
 import { DurableStreamsClient, type FileFormat, type FilesStatus, isStreamError, PicoClient } from "../../../src/client/index.ts";
 import { equal } from "../../e2e/pico/expect.ts";
+import { OPTION_DEFAULTS } from "../../support/option-defaults.ts";
 import { PASS } from "../case-stage.ts";
 import { type ClientCase, expectError } from "../client-suite.ts";
 
 const DAY_MS = 86_400_000;
-const NO_FILES = { partitions: 1, contentType: "application/octet-stream", retentionMs: null, retentionBytes: null };
+const NO_FILES = { partitions: 1, contentType: "application/octet-stream", retentionMs: null, retentionBytes: null, ...OPTION_DEFAULTS };
 
 /** A slow machine may need more than one flush. */
 async function flushed(handle: { flushFiles(): Promise<FilesStatus> }, attempts = 5): Promise<FilesStatus> {

@@ -33,6 +33,7 @@ export const picoCases: readonly ClientCase[] = [
           expiresAtMs: null,
           retentionMs: null,
           retentionBytes: null,
+          compact: false,
         },
         "created",
       );
@@ -49,7 +50,11 @@ export const picoCases: readonly ClientCase[] = [
       const stream = pico.stream(name);
       await stream.create({ close: true, expiresAt, body: bytes(0, 255) });
       const state = { contentType: "application/octet-stream", start: 0, tail: 1, isClosed: true, ttlSeconds: null };
-      equal({ ...(await stream.head()) }, { ...state, expiresAtMs: expiresAt.getTime(), retentionMs: null, retentionBytes: null }, "head");
+      equal(
+        { ...(await stream.head()) },
+        { ...state, expiresAtMs: expiresAt.getTime(), retentionMs: null, retentionBytes: null, compact: false },
+        "head",
+      );
       const closed = await expectError(stream.append("late"), "closed");
       equal(closed.facts, { tail: 1 }, "error details");
       await expectError(stream.create({ ttlSeconds: 1, expiresAt }), "bad_request");
@@ -249,6 +254,7 @@ export const picoCases: readonly ClientCase[] = [
           expiresAtMs: null,
           retentionMs: null,
           retentionBytes: null,
+          compact: false,
           start: 0,
           tail: 1,
         },

@@ -2,6 +2,7 @@
 
 import { DurableStreamsClient, PicoClient } from "../../../src/client/index.ts";
 import { equal } from "../../e2e/pico/expect.ts";
+import { OPTION_DEFAULTS } from "../../support/option-defaults.ts";
 import { PASS } from "../case-stage.ts";
 import { all, type ClientCase, expectError } from "../client-suite.ts";
 
@@ -31,7 +32,13 @@ export const retentionCases: readonly ClientCase[] = (["pico", "durable"] as con
       await expectError(stream.settings(), "not_found");
       await expectError(stream.updateSettings({ retentionMs: 1 }), "not_found");
       await stream.create({ retentionMs: DAY_MS });
-      const added = { partitions: 1, contentType: "application/octet-stream", retentionMs: DAY_MS, retentionBytes: 500 };
+      const added = {
+        partitions: 1,
+        contentType: "application/octet-stream",
+        retentionMs: DAY_MS,
+        retentionBytes: 500,
+        ...OPTION_DEFAULTS,
+      };
       equal(await stream.updateSettings({ retentionBytes: 500 }), added, "added");
       const removed = { ...added, retentionMs: null };
       equal(await stream.updateSettings({ retentionMs: null }), removed, "removed");

@@ -23,7 +23,7 @@ test.each([
   const ownership = { streamEpoch: 1, owner: null, deadlineMs: null, transfer: null };
   const state = { createdAtMs: 6, startOffset: 2, isClosed: false, fork: null, forkCount: 0, isDeleted: false, isRetyped: true } as const;
   const entry = { streamId: 7, name: "/", settings, ...ownership, ...state, ...extras };
-  const hex = `05012f01740000060100000200000000000000${end}`;
+  const hex = `05012f01740000060100000200000000000000${end}00`;
   expect(encodeRowValue({ kind: "stream", entry }).toHex()).toBe(hex);
   expect(decodeRow("s7", Uint8Array.fromHex(hex))).toEqual({ kind: "stream", entry });
 });

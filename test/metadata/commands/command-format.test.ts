@@ -125,6 +125,25 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "enable_kafka" }, "09"],
   [{ type: "enable_compression" }, "0a"],
   [{ type: "set_content_type", scopeId: 7, contentType: "t" }, "1d070174"],
+  [
+    { type: "set_options", scopeId: 7, options: { f: "t", e: 0.5, d: 300, c: true, b: false, a: null }, retention: { ms: 5 } },
+    "7807" + "06" + "016100" + "016201" + "016302" + "016403ac02" + "01650403302e35" + "0166050174" + "01010500",
+  ],
+  [
+    {
+      type: "create_stream",
+      streamId: 7,
+      name: "/",
+      settings: { contentType: "t", ttlSeconds: null, expiresAtMs: null, options: { c: true } },
+      isClosed: false,
+      fork: null,
+    },
+    "7907012f017400000000" + "00" + "01016302",
+  ],
+  [
+    { type: "create_topic_with_options", name: "/", contentType: "t", retention: null, scaling: null, segments: [], options: { c: true } },
+    "7a012f0174000000" + "01016302",
+  ],
 ];
 
 function payloadOf(commands: readonly Command[]): Uint8Array {
@@ -177,7 +196,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [112, 113],
     [9],
     [29],
-    [10],
+    [10, 120, 121, 122],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -8,11 +8,11 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
-import { type Feature, olderNodeError } from "../../../metadata/commands/features.ts";
+import { type Feature, olderNodeError, supports } from "../../../metadata/commands/features.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../../services/ownership/router.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS, settingHeader } from "../../../wire/header-names.ts";
 import { reservedSegmentOf } from "../../../wire/stream-name.ts";
-import { HEADER_SETTINGS, type HeaderSection } from "../../../wire/stream-settings.ts";
+import { HEADER_SETTINGS } from "../../../wire/stream-settings.ts";
 import { readShape } from "../../../wire/topic-headers.ts";
 import type { RequestAuthenticator } from "../access/request-authenticator.ts";
 import { audienceOf } from "../access/request-authenticator.ts";
@@ -108,7 +108,7 @@ export class OwnerRouting {
         if (exchange.forwarded !== null) {
           throw unavailable("the stream has moved, and this request was already forwarded once");
         }
-        if (route.isOlderVersion) this.#rejectNewerFeatures(exchange, route);
+        this.#rejectNewerFeatures(exchange, route);
         // The response comes from another node, which does its own ownership check.
         exchange.gate = null;
         if (this.deps.forwarder !== null) return this.deps.forwarder.forward(exchange, route);
@@ -116,13 +116,14 @@ export class OwnerRouting {
     }
   }
 
-  #rejectNewerFeatures(exchange: Exchange, { node }: RouteElsewhere): void {
+  #rejectNewerFeatures(exchange: Exchange, { node, olderVersion }: RouteElsewhere): void {
+    if (olderVersion === undefined) return;
     const feature = newerFeatureOf(exchange, this.deps.listener);
-    if (feature !== null) throw olderNodeError(feature, node.nodeId);
+    if (feature !== null && !supports({ commandVersion: olderVersion }, feature)) throw olderNodeError(feature, node.nodeId);
   }
 }
 
-/** Returns the feature for which version 0.1.0 would misread the request: it ignores unknown headers and parameters, and has no `/_streams`. */
+/** Returns the feature without which a node would misread the request, because it ignores unknown headers and parameters or lacks the route. */
 function newerFeatureOf(exchange: Exchange, listener: ListenerKind): Feature | null {
   const { method, rawPath, headers } = exchange;
   if (reservedSegmentOf(rawPath) === "_streams") return "streamConfig";
@@ -130,10 +131,10 @@ function newerFeatureOf(exchange: Exchange, listener: ListenerKind): Feature | n
   if (method === "GET") return ["since", "last"].some((name) => queryOf(exchange).get(name) !== undefined) ? "relativeReads" : null;
   if (method !== "PUT") return null;
   const names = listener === "pico" ? PICO_HEADERS : DURABLE_STREAMS_HEADERS;
+  const given = HEADER_SETTINGS.filter((setting) => headers[settingHeader(names, setting)]);
+  if (given.some(({ section }) => section !== "retention")) return "streamOptions";
   if (readShape(headers, names) !== null) return "topics";
-  // Each section that has a header is also the name of a feature.
-  const setting = HEADER_SETTINGS.findLast((candidate) => headers[settingHeader(names, candidate)]);
-  return setting === undefined ? null : (setting.section as HeaderSection);
+  return given.length > 0 ? "retention" : null;
 }
 
 /** Returns the stream's name if `error` says that another node owns it, and otherwise null. */

@@ -55,7 +55,7 @@ const get = route({
   permission: onStream("head"),
   summary: "Get a stream's configuration",
   description:
-    "Returns the content type, the retention, the number of partitions and the state of any files, and for an elastic topic its limits and policy. Does not renew a sliding TTL.",
+    "Returns the content type, the retention, the settings of compaction, the number of partitions and the state of any files, and for an elastic topic its limits and policy. Does not renew a sliding TTL.",
   responses: { ...ON_OWNER, 200: { description: "The configuration", schema: StreamConfig, example: CONFIG_EXAMPLE }, 400: INVALID_NAME },
   handle(call) {
     call.exchange.operation = "head";
@@ -80,7 +80,7 @@ const patch = route({
     200: { description: "The new configuration, which is durable", schema: StreamConfig, example: CONFIG_EXAMPLE },
     400: invalid("retentionMs must be a whole number from 0 to 2^53-1, or null for no limit; it is -1"),
     409: failure(
-      "The topic or stream is closed, so it cannot grow; or its content type is not the default, so it cannot change",
+      "The topic or stream is closed, so it cannot grow; or its content type is not the default, so it cannot change; or it is a fork or has forks, so it cannot be compacted",
       "conflict",
       "topic /orders is closed and cannot grow",
     ),
@@ -140,8 +140,9 @@ async function serveStreamConfig(call: ConfigCall, name: string): Promise<Respon
   const isSameType = change.contentType !== null && change.contentType === (await service.head(name)).settings.contentType;
   await changeTypeAndFiles(call, name, isSameType ? { ...change, contentType: null } : change);
   if ((change.partitions ?? 1) > 1) return topicResponse(call, await topics.configure(name, change));
+  const changed = Object.keys(change.options).length > 0 ? await topics.setOptions(name, change) : null;
   const isChange = Object.keys(change.retention).length > 0;
-  const settings = isChange ? await service.setRetention(name, change.retention) : (await service.head(name)).settings;
+  const settings = changed ?? (isChange ? await service.setRetention(name, change.retention) : (await service.head(name)).settings);
   return configResponse(call, { name, settings, partitions: 1, scaling: null });
 }
 

@@ -2,10 +2,11 @@
 
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { SettingValue } from "../../../wire/setting.ts";
-import { toChange } from "../../../wire/stream-settings.ts";
+import { optionOf, type StoredSections, toChange } from "../../../wire/stream-settings.ts";
 import type { Handlers, KafkaContext, KafkaSettings } from "../handler.ts";
 import { KafkaError } from "../wire/errors.ts";
 import type { DescribeConfigsResource, IncrementalAlterConfigsRequestAlterableConfig } from "../wire/messages.ts";
+import { CLEANUP_POLICY, changeCleanupPolicy, cleanupPolicyOf, readCleanupPolicy } from "./cleanup-policy.ts";
 import { forEachTopic } from "./each-topic.ts";
 import { authorizeChange, DESCRIBE_PERMISSIONS } from "./permissions.ts";
 import type { TopicAdmin } from "./topic-admin.ts";
@@ -15,7 +16,6 @@ import {
   type ConfigEntry,
   defaultConfig,
   describeTopicConfigs,
-  KEEP_ALL_REMEDY,
   MESSAGE_BYTES_MAX,
   readTopicConfigs,
   sortByName,
@@ -44,15 +44,19 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     resource: Resource,
     grant: Grant | null,
     isDryRun: boolean,
-    read: () => Record<string, SettingValue>,
+    read: (current: Partial<StoredSections>) => Record<string, SettingValue>,
   ): Promise<object> {
     if (resource.resourceType !== RESOURCE_TYPES.topic) {
       throw new KafkaError("INVALID_REQUEST", "only the configs of topics can be changed; a node is configured by the flags of pico serve");
     }
     authorizeChange(resource.resourceName, grant);
     const topic = await partitions.topic(resource.resourceName, grant, "trim");
-    const change = toChange(read());
-    if (!isDryRun) await admin.setRetention(topic, change.retention);
+    const { settings } = topic;
+    // Otherwise a new retention limit would turn the policy `compact` into `compact,delete`.
+    const isImplied = optionOf(settings, "compact") && optionOf(settings, "compactRetention") === null;
+    const { compactRetention } = readCleanupPolicy(cleanupPolicyOf(settings));
+    const change = toChange({ ...(isImplied && { compactRetention }), ...read(settings) });
+    if (!isDryRun) await admin.configure(topic, change);
     return {};
   }
 
@@ -80,7 +84,10 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     IncrementalAlterConfigs: async ({ body }, { grant }) => ({
       responses: await forEachTopic(context, body.resources, {
         identify,
-        run: (resource) => alter(resource, grant, body.validateOnly, () => readTopicConfigs(resource.configs.map(newValueOf))),
+        run: (resource) =>
+          alter(resource, grant, body.validateOnly, (current) =>
+            readTopicConfigs(resource.configs.map((config) => newValueOf(config, current))),
+          ),
       }),
     }),
 
@@ -98,8 +105,11 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
   };
 }
 
-/** No list is stored, so appending to one is checked like setting it. */
-function newValueOf({ name, configOperation, value }: IncrementalAlterConfigsRequestAlterableConfig): {
+/** No list but the policy is stored, so appending to another is checked like setting it. */
+function newValueOf(
+  { name, configOperation, value }: IncrementalAlterConfigsRequestAlterableConfig,
+  current: Partial<StoredSections>,
+): {
   name: string;
   value: string | null;
 } {
@@ -110,11 +120,9 @@ function newValueOf({ name, configOperation, value }: IncrementalAlterConfigsReq
     throw new KafkaError("INVALID_REQUEST", `unknown config operation ${configOperation}`);
   }
   if (!LIST_CONFIG.test(name)) throw new KafkaError("INVALID_CONFIG", "only a config that is a list can be appended to or subtracted from");
-  if (configOperation === CONFIG_OPERATIONS.append) return { name, value };
-  if (name === "cleanup.policy" && value.includes("delete")) {
-    throw new KafkaError("INVALID_CONFIG", `cleanup.policy is always delete; ${KEEP_ALL_REMEDY}`);
-  }
-  return { name, value: null };
+  const isAppend = configOperation === CONFIG_OPERATIONS.append;
+  if (name === CLEANUP_POLICY) return { name, value: changeCleanupPolicy(current, isAppend ? "append" : "subtract", value) };
+  return { name, value: isAppend ? value : null };
 }
 
 function describeBrokerConfigs({ createsTopics, requestBytesMax }: KafkaSettings): ConfigEntry[] {
@@ -123,7 +131,7 @@ function describeBrokerConfigs({ createsTopics, requestBytesMax }: KafkaSettings
     defaultConfig("auto.create.topics.enable", createsTopics, "boolean", "False with --no-kafka-auto-create."),
     defaultConfig("default.replication.factor", 1, "int", "Durability comes from the WAL and the object store."),
     defaultConfig("delete.topic.enable", true, "boolean", "Topics can always be deleted."),
-    defaultConfig("log.cleanup.policy", "delete", "list", "Topics are never compacted."),
+    defaultConfig("log.cleanup.policy", "delete", "list", "A new topic is not compacted."),
     defaultConfig("log.message.timestamp.type", "CreateTime", "string", "Consumers get the producer's timestamp."),
     defaultConfig("message.max.bytes", MESSAGE_BYTES_MAX, "int", "The largest batch, as sent."),
     defaultConfig("min.insync.replicas", 1, "int", "Every write is durable before it is acknowledged."),

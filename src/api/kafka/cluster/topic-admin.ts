@@ -1,10 +1,9 @@
 /** Creates, changes and deletes topics, on any node. Names are absolute and already authorized. Methods reject with `KafkaError`. */
 
 import { isPicoError } from "../../../lib/errors.ts";
-import type { RetentionChange } from "../../../metadata/commands/retention.ts";
 import { DEFAULT_CONTENT_TYPE } from "../../../wire/header-names.ts";
 import { SUBSCRIPTIONS_PATH } from "../../../wire/stream-name.ts";
-import type { StoredSections } from "../../../wire/stream-settings.ts";
+import type { SettingsChange, StoredSections } from "../../../wire/stream-settings.ts";
 import { type ErrorOverrides, toKafkaError } from "../error-mapping.ts";
 import type { KafkaContext } from "../handler.ts";
 import type { KafkaTopic } from "../partitions.ts";
@@ -70,23 +69,24 @@ export class TopicAdmin {
     return this.#run(isPlainStream ? topics.changeStream(id, { kind: "delete" }) : topics.delete(name));
   }
 
-  grow({ name, id, isPlainStream }: KafkaTopic, partitions: number): Promise<void> {
+  async grow({ name, id, isPlainStream }: KafkaTopic, partitions: number): Promise<void> {
     const { topics } = this.context;
     const change = { retention: {}, scaling: {}, partitions };
     const grown = isPlainStream ? topics.changeStream(id, { kind: "grow", partitions }) : topics.configure(name, change);
-    return this.#run(grown, { bad_request: "INVALID_PARTITIONS" });
+    await this.#run<unknown>(grown, { bad_request: "INVALID_PARTITIONS" });
   }
 
-  async setRetention({ name, id, isPlainStream }: KafkaTopic, retention: RetentionChange): Promise<void> {
+  async configure({ name, id, isPlainStream }: KafkaTopic, { retention, options }: SettingsChange): Promise<void> {
     const { topics } = this.context;
-    if (Object.keys(retention).length === 0) return;
+    const changed = await this.#run(topics.setOptions(name, { retention, options }), { conflict: "INVALID_CONFIG" });
+    if (changed !== null || Object.keys(retention).length === 0) return;
     const change = { retention, scaling: {}, partitions: null };
-    await this.#run(isPlainStream ? topics.changeStream(id, { kind: "retention", retention }) : topics.configure(name, change));
+    await this.#run<unknown>(isPlainStream ? topics.changeStream(id, { kind: "retention", retention }) : topics.configure(name, change));
   }
 
-  async #run(change: Promise<unknown>, overrides?: ErrorOverrides): Promise<void> {
+  async #run<T>(change: Promise<T>, overrides?: ErrorOverrides): Promise<T> {
     try {
-      await change;
+      return await change;
     } catch (error) {
       throw this.#convert(error, overrides);
     }

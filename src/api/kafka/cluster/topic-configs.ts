@@ -3,6 +3,7 @@
  * only tunes Kafka's own storage or replication is accepted and dropped, and so is a limit on records that is stricter than ours. A
  * value is refused if dropping it would change what consumers see, trim records that Kafka keeps, or reject records that it allows.
  */
+
 import { KAFKA_TIMESTAMP_AHEAD_MS_MAX } from "../../../lib/limits.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import {
@@ -18,9 +19,10 @@ import {
 import { COMMON_SETTINGS, type StoredSections } from "../../../wire/stream-settings.ts";
 import { BATCH_LIMITS_DEFAULT } from "../records/produce-batch.ts";
 import { KafkaError, type KafkaErrorName } from "../wire/errors.ts";
+import { CLEANUP_POLICY, cleanupPolicyOf, readCleanupPolicy } from "./cleanup-policy.ts";
 
 /** Kafka's `ConfigType` and `ConfigSource`. */
-export const CONFIG_TYPES = { boolean: 1, string: 2, int: 3, long: 5, list: 7 } as const;
+export const CONFIG_TYPES = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
 export const CONFIG_SOURCES = { topic: 1, default: 5 } as const;
 
 export interface ConfigEntry {
@@ -33,7 +35,6 @@ export interface ConfigEntry {
 
 export const MESSAGE_BYTES_MAX = BATCH_LIMITS_DEFAULT.batchBytesMax;
 const NO_LIMIT = "-1";
-export const KEEP_ALL_REMEDY = "to keep all records, set retention.ms and retention.bytes to -1";
 
 const STORED_CONFIGS = settingsWith("kafka", COMMON_SETTINGS);
 
@@ -51,19 +52,16 @@ function atMost(limit: number): Check {
 const checkAll = (names: readonly string[], check: Check) => names.map((name) => [name, check] as const);
 
 const CHECKS: ReadonlyMap<string, Check> = new Map([
-  ["cleanup.policy", checkCleanupPolicy],
   ["message.timestamp.type", (value) => (value === "CreateTime" ? null : "consumers always get the producer's timestamp (CreateTime)")],
   ["max.message.bytes", atMost(MESSAGE_BYTES_MAX)],
   ["message.timestamp.after.max.ms", atMost(KAFKA_TIMESTAMP_AHEAD_MS_MAX)],
   ["compression.type", (value) => (/^(producer|uncompressed|gzip|snappy|lz4|zstd)$/.test(value) ? null : "expected producer or a codec")],
-  ["min.cleanable.dirty.ratio", (value) => (Number(value) >= 0 && Number(value) <= 1 ? null : "expected a number from 0 to 1")],
   ...checkAll(["message.timestamp.before.max.ms", "message.timestamp.difference.max.ms", "max.decompressed.message.bytes"], integer),
   ...checkAll(
     ["segment.bytes", "segment.ms", "segment.jitter.ms", "segment.index.bytes", "index.interval.bytes", "internal.segment.bytes"],
     integer,
   ),
   ...checkAll(["flush.messages", "flush.ms", "file.delete.delay.ms", "min.insync.replicas"], integer),
-  ...checkAll(["delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms"], integer),
   ...checkAll(["compression.gzip.level", "compression.lz4.level", "compression.zstd.level"], integer),
   ...checkAll(["local.retention.ms", "local.retention.bytes", "remote.copy.lag.ms", "remote.copy.lag.bytes"], integer),
   ...checkAll(
@@ -73,15 +71,6 @@ const CHECKS: ReadonlyMap<string, Check> = new Map([
   ...checkAll(["remote.storage.enable", "remote.log.copy.disable", "remote.log.delete.on.disable"], flag),
   ...checkAll(["leader.replication.throttled.replicas", "follower.replication.throttled.replicas", "message.format.version"], anything),
 ]);
-
-function checkCleanupPolicy(value: string): string | null {
-  const policies = value.split(",").map((policy) => policy.trim());
-  if (policies.includes("compact"))
-    return "compacted topics are not offered; use delete, which keeps every record until retention trims it";
-  // An empty policy turns retention off in Kafka, whatever its limits are.
-  if (value === "") return `expected delete; ${KEEP_ALL_REMEDY}`;
-  return policies.every((policy) => policy === "delete") ? null : "expected delete";
-}
 
 interface GivenConfig {
   readonly name: string;
@@ -106,14 +95,15 @@ export function readTopicConfigs(configs: readonly GivenConfig[]): Record<string
     if (seen.has(name)) throw new KafkaError("INVALID_REQUEST", `the config ${name} is given twice`);
     seen.add(name);
     const setting = STORED_CONFIGS.find(({ kafka }) => kafka.name === name);
-    if (setting !== undefined) values[setting.name] = value === null ? storedValue(setting, {}) : readSetting(setting, value.trim());
+    if (name === CLEANUP_POLICY) Object.assign(values, readCleanupPolicy(value));
+    else if (setting !== undefined) values[setting.name] = value === null ? storedValue(setting, {}) : readSetting(setting, value.trim());
     else if (value !== null) checkValue(name, value.trim(), CHECKS.get(name));
   }
   return values;
 }
 
 /** The defaults of the settings that are topic configs, by name. */
-export const CONFIG_DEFAULTS = byName(STORED_CONFIGS, (setting) => setting.default);
+export const CONFIG_DEFAULTS = { ...byName(STORED_CONFIGS, (setting) => setting.default), ...readCleanupPolicy(null) };
 
 function checkValue(name: string, value: string, check: Check | undefined): void {
   if (check === undefined) throw new KafkaError("INVALID_CONFIG", `unknown topic config ${quoteInput(name)}`);
@@ -127,7 +117,7 @@ function readSetting({ type, default: fallback, kafka: { name, min } }: SettingW
     // Tools write "no limit" as the largest 64-bit number too.
     if (fallback === null && (Number(text) < 0 || Number(text) > Number.MAX_SAFE_INTEGER)) return null;
   }
-  const value = parseText(type, isNumberType(type) ? String(Number(text)) : text) ?? null;
+  const value = parseText(type, isNumberType(type) ? String(Math.min(Number(text), Number.MAX_SAFE_INTEGER)) : text) ?? null;
   checkValue(name, text, () => (value === null ? `expected ${describeType(type)}` : null));
   return value;
 }
@@ -141,9 +131,14 @@ export function defaultConfig(
   return { name, value: String(value), configType: CONFIG_TYPES[type], configSource: CONFIG_SOURCES.default, documentation };
 }
 
-function settingConfig(name: string, { type }: SettingWith<"kafka">, value: SettingValue, documentation: string): ConfigEntry {
-  if (isNumberType(type)) return defaultConfig(name, value ?? NO_LIMIT, "long", documentation);
-  return defaultConfig(name, value ?? "", "string", documentation);
+function settingConfig(name: string, { type, kafka }: SettingWith<"kafka">, value: SettingValue, documentation: string): ConfigEntry {
+  if (isNumberType(type)) return defaultConfig(name, value ?? kafka.noLimit ?? NO_LIMIT, "long", documentation);
+  return defaultConfig(
+    name,
+    value ?? "",
+    type.kind === "boolean" ? "boolean" : type.kind === "fraction" ? "double" : "string",
+    documentation,
+  );
 }
 
 /** The broker configs that show the defaults of settings. */
@@ -157,8 +152,14 @@ export function sortByName(entries: readonly ConfigEntry[]): ConfigEntry[] {
 }
 
 export function describeTopicConfigs(stored: Partial<StoredSections>): ConfigEntry[] {
+  const policy = defaultConfig(
+    CLEANUP_POLICY,
+    cleanupPolicyOf(stored),
+    "list",
+    "With compact, the latest record of each key is kept. With delete, retention applies.",
+  );
   return sortByName([
-    defaultConfig("cleanup.policy", "delete", "list", "Topics are never compacted."),
+    policy.value === "delete" ? policy : { ...policy, configSource: CONFIG_SOURCES.topic },
     defaultConfig("compression.type", "producer", "string", "Batches keep the producer's codec, unless they are very small or large."),
     defaultConfig("max.message.bytes", MESSAGE_BYTES_MAX, "int", "The largest batch, as sent."),
     defaultConfig("message.timestamp.type", "CreateTime", "string", "Consumers get the producer's timestamp."),

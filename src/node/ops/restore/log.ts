@@ -165,7 +165,7 @@ function reasonsOf(chunks: readonly CorruptChunk[]): string {
 
 function streamsCreatedBy(command: Command): readonly { readonly streamId: number }[] {
   if (command.type === "create_stream") return [command];
-  if (command.type === "create_topic") return command.segments;
+  if (command.type === "create_topic" || command.type === "create_topic_with_options") return command.segments;
   if (command.type === "grow_topic") return command.added;
   return command.type === "reshape" ? command.children : [];
 }

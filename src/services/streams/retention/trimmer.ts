@@ -7,6 +7,7 @@
  *
  * Known limit: the schedule is not stored, so a node checks each stream with retention once when it becomes responsible for it.
  */
+
 import type { Engine } from "../../../engine/engine.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
@@ -18,6 +19,7 @@ import { LoopStatsRecorder } from "../../../lib/telemetry/loop-stats.ts";
 import { OutageLog } from "../../../lib/telemetry/outage-log.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import type { Retention } from "../../../metadata/commands/retention.ts";
+import { retentionInForce } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { StreamChange } from "../../../metadata/state/view.ts";
@@ -147,7 +149,7 @@ export class RetentionTrimmer {
   #responsibleFor(streamId: number): StreamEntry | null {
     const { metadata, isOurs } = this.#deps;
     const entry = metadata.view.streamById(streamId);
-    if (entry === null || entry.isDeleted || entry.settings.retention === undefined) return null;
+    if (entry === null || entry.isDeleted || retentionInForce(entry.settings) === undefined) return null;
     return isOurs(entry) || (metadata.view.ownerOf(entry) === null && this.#checkLease()) ? entry : null;
   }
 

@@ -6,6 +6,7 @@
  * A fork shares its source's records below the fork offset. If a byte sub-offset points inside a record, the prefix of that
  * record becomes the fork's own first record.
  */
+
 import type { Engine } from "../../../engine/engine.ts";
 import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { TailState } from "../../../engine/records/tail-state.ts";
@@ -18,7 +19,9 @@ import { PAGE_BYTES_MAX } from "../../../lib/limits.ts";
 import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
 import type { ForkOrigin, Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
 import { type Retention, sameRetention, withRetention } from "../../../metadata/commands/retention.ts";
+import { isCompacted, withOptions } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { differingOptions } from "../../../wire/stream-settings.ts";
 import { StreamSession } from "../sessions/session.ts";
 import { forkTailState, type SessionTable, settle } from "../sessions/session-table.ts";
 import type { CreateRequest, CreateResult, StreamInfo } from "../stream-service.ts";
@@ -129,7 +132,8 @@ export class StreamCreator {
     // A source stays in the view for at least as long as its forks.
     if (matchesSettings(request, info, (source ?? info).settings)) return { isNew: false, info };
     const { contentType, retention } = info.settings;
-    const shown = `content type ${contentType}${sameRetention(request.retention, retention) ? "" : `, ${describeRetention(retention)}`}`;
+    const limits = sameRetention(request.retention, retention) ? [] : [describeRetention(retention)];
+    const shown = [`content type ${contentType}`, ...limits, ...differingOptions(request, info.settings)].join(", ");
     throw new PicoError("conflict", `stream ${request.name} already exists with different settings (${shown})`, {
       tail: info.nextOffset,
       contentType,
@@ -145,12 +149,14 @@ export class StreamCreator {
         streamId: this.#ids.take(),
         name,
         isClosed,
-        settings: withRetention<StreamSettings>({ contentType, ttlSeconds, expiresAtMs }, request.retention),
+        settings: withRequested({ contentType, ttlSeconds, expiresAtMs }, request),
         fork: null,
         records: first,
         tail: emptyTailState(),
       };
     }
+    if (isCompacted(request))
+      throw new PicoError("bad_request", "a fork cannot be compacted; copy the records to a new stream", { what: "compact" });
     const source = await this.#source(request.fork.sourceName);
     const { fork: requested } = request;
     const { offset, partial } = await this.#gated(() => this.#resolveForkPoint(source, requested));
@@ -161,7 +167,7 @@ export class StreamCreator {
       requestedOffset: request.fork.offset,
       requestedSubOffset: request.fork.subOffset,
     };
-    const settings = withRetention(forkSettings(request, source.entry.settings), request.retention);
+    const settings = withRequested(forkSettings(request, source.entry.settings), request);
     const records = partial === null ? first : withPartial(partial, first);
     const tail = await forkTailState(this.#engine, source.entry, offset);
     return { streamId: this.#ids.take(), name, isClosed, settings, fork, records, tail };
@@ -181,6 +187,10 @@ export class StreamCreator {
     source: StreamSession,
     fork: NonNullable<CreateRequest["fork"]>,
   ): Promise<{ readonly offset: number; readonly partial: Uint8Array | null }> {
+    if (isCompacted(source.entry.settings)) {
+      const { name } = source.entry;
+      throw new PicoError("conflict", `stream ${name} is compacted and cannot be forked; copy its records to a new stream`, { name });
+    }
     const tail = source.log.durableOffset;
     const anchor = fork.offset ?? tail;
     const { startOffset } = source.entry;
@@ -232,6 +242,10 @@ function infoOf(plan: Plan): StreamInfo {
 function withPartial(partial: Uint8Array, records: NewRecords): NewRecords {
   assert(!(records instanceof PackedRecords), "only JSON is packed, and a fork never splits a JSON record");
   return [{ key: null, headers: [], body: partial }, ...records];
+}
+
+function withRequested(basics: StreamSettings, { retention, options }: CreateRequest): StreamSettings {
+  return withOptions(withRetention(basics, retention), options);
 }
 
 function forkSettings(request: CreateRequest, source: StreamSettings): StreamSettings {

@@ -1,11 +1,13 @@
 /**
  * Decides whether a `PUT` of an existing name describes the existing stream (Durable Streams protocol, 5.1 and 4.2). It must
- * have the same MIME type, lifetime, retention, fork origin and current closed flag. The Pico protocol has no forks, so it ignores the
+ * have the same MIME type, lifetime, retention, options, fork origin and current closed flag. The Pico protocol has no forks, so it ignores the
  * origin.
  */
+
 import { mimeOf } from "../../../lib/mime.ts";
 import type { ForkOrigin, StreamSettings } from "../../../metadata/commands/command.ts";
 import { sameRetention } from "../../../metadata/commands/retention.ts";
+import { differingOptions } from "../../../wire/stream-settings.ts";
 import type { CreateRequest, StreamInfo } from "../stream-service.ts";
 
 type Lifetime = Pick<StreamSettings, "ttlSeconds" | "expiresAtMs">;
@@ -17,6 +19,7 @@ export function matchesSettings(request: CreateRequest, existing: StreamInfo, so
     (request.mayBeFork === true || matchesFork(request.fork, existing.fork)) &&
     matchesContentType(request, existing) &&
     sameRetention(request.retention, existing.settings.retention) &&
+    differingOptions(request, existing.settings).length === 0 &&
     matchesLifetime(request.fork === null ? request : forkLifetime(request, source), existing.settings)
   );
 }

@@ -1,17 +1,20 @@
 /** Creates, changes, closes and deletes topics. Any node can, because each of these starts with one command that needs no owner. */
+
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import { hasMediaTypeSyntax, isDefaultType, mimeOf, OCTET_STREAM } from "../../../lib/mime.ts";
-import type { Command, Outcome } from "../../../metadata/commands/command.ts";
+import type { Command, Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
+import { hasFeature } from "../../../metadata/commands/features.ts";
 import { sameRetention } from "../../../metadata/commands/retention.ts";
+import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Placement, Scaling } from "../../../metadata/commands/topic-commands.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { byName } from "../../../wire/setting.ts";
-import { SCALING_SETTINGS } from "../../../wire/stream-settings.ts";
+import { differingOptions, SCALING_SETTINGS } from "../../../wire/stream-settings.ts";
 import { servesClientsOf } from "../../ownership/failover-plan.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import { describeRetention } from "../../streams/service/create.ts";
@@ -45,15 +48,17 @@ export class TopicLifecycle {
   async create(request: TopicCreateRequest): Promise<{ readonly isNew: boolean; readonly topic: TopicEntry }> {
     const { metadata, watch, stopping } = this.deps;
     const { view } = metadata;
-    const { name, contentType, retention = null, shape } = request;
+    const { name, contentType, retention = null, options, shape } = request;
+    if (isCompacted(request) && !("partitions" in shape)) throw elasticNotCompacted();
     if (view.topics.byName(name) !== null || view.streamByName(name) !== null) await refreshView(metadata);
     const isFree = await watch.until(() => view.topics.byName(name)?.status !== "deleting", OWNERS_WAIT_MS, stopping);
     if (!isFree) throw unavailable(`topic ${name} is still being deleted`);
     const count = "partitions" in shape ? shape.partitions : shape.minSegments;
     const scaling = "partitions" in shape ? null : { ...DEFAULT_POLICY, ...shape };
     if (view.topics.byName(name) === null && view.streamByName(name) === null && (scaling !== null || count > 1)) {
+      const fields = { name, contentType, retention, scaling, segments: await this.#place(count) };
       const outcome = await this.#propose(
-        { type: "create_topic", name, contentType, retention, scaling, segments: await this.#place(count) },
+        options === undefined ? { type: "create_topic", ...fields } : { type: "create_topic_with_options", ...fields, options },
         name,
       );
       const topic = outcome.applied ? view.topics.byId(outcome.details.topicId ?? 0) : null;
@@ -67,13 +72,15 @@ export class TopicLifecycle {
     throw new PicoError("conflict", `${name} already exists as a plain stream; ${remedy}`);
   }
 
-  async configure(name: string, { retention, scaling, partitions }: TopicChange): Promise<TopicEntry> {
+  async configure(name: string, change: TopicChange): Promise<TopicEntry> {
+    const { scaling, partitions } = change;
     const { metadata } = this.deps;
     await refreshView(metadata);
     if (metadata.view.topics.byName(name) === null && partitions !== null) await this.#growStream(name, partitions);
     const topic = requireTopic(metadata.view, name);
     checkScaling(topic, scaling);
     if (partitions !== null) await this.#grow(topic, partitions);
+    const retention = (await this.setOptions(name, change)) === null ? change.retention : {};
     if (Object.keys(retention).length + Object.keys(scaling).length > 0) {
       const outcome = await this.#propose({ type: "configure_topic", topicId: topic.topicId, retention, scaling }, name);
       if (!outcome.applied) checkScaling(currentTopic(metadata.view, topic), scaling);
@@ -82,11 +89,26 @@ export class TopicLifecycle {
     return currentTopic(metadata.view, topic);
   }
 
+  async setOptions(name: string, { options = {}, retention }: Pick<TopicChange, "options" | "retention">): Promise<StreamSettings | null> {
+    const { metadata } = this.deps;
+    const values = Object.values(options);
+    // While an older node runs, every option has its default.
+    if (values.length === 0 || (values.every((value) => value === null) && !hasFeature(metadata.view, "streamOptions"))) return null;
+    await refreshView(metadata);
+    const outcome = await this.#propose({ type: "set_options", scopeId: this.#scopeOf(name).scopeId, options, retention }, name);
+    if (outcome.applied) return this.#scopeOf(name).settings;
+    if (outcome.code === "topic_state") throw elasticNotCompacted();
+    if (outcome.code === "fork_source") {
+      throw new PicoError("conflict", `stream ${name} is a fork or has forks, so it cannot be compacted; copy its records to a new stream`);
+    }
+    throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`${name} cannot be changed now`);
+  }
+
   async setContentType(name: string, contentType: string): Promise<void> {
     const { metadata } = this.deps;
     await refreshView(metadata);
-    const before = this.#typeOf(name);
-    if (isDefaultType(before.contentType) && !isDefaultType(contentType)) {
+    const before = this.#scopeOf(name);
+    if (isDefaultType(before.settings.contentType) && !isDefaultType(contentType)) {
       // Stricter than a create, because a mistake cannot be undone.
       if (!hasMediaTypeSyntax(contentType))
         throw invalid("contentType", `${JSON.stringify(contentType)} is not a media type; use one such as application/json or text/plain`);
@@ -94,17 +116,17 @@ export class TopicLifecycle {
       if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`${name} cannot be changed now`);
     }
     // A concurrent request may have come first.
-    const current = this.#typeOf(name).contentType;
+    const current = this.#scopeOf(name).settings.contentType;
     if (mimeOf(current) === mimeOf(contentType)) return;
     const problem = `${name} has the content type ${current}, and only ${OCTET_STREAM} can be changed`;
     throw new PicoError("conflict", `${problem}; copy the records to a new stream of type ${contentType}`, { contentType: current });
   }
 
-  #typeOf(name: string): { readonly scopeId: number; readonly contentType: string } {
+  #scopeOf(name: string): { readonly scopeId: number; readonly settings: StreamSettings } {
     const { view } = this.deps.metadata;
     const found = view.topics.byName(name) ?? view.streamByName(name);
     if (found === null) throw notFound(name);
-    return { scopeId: "topicId" in found ? found.topicId : found.streamId, contentType: found.settings.contentType };
+    return { scopeId: "topicId" in found ? found.topicId : found.streamId, settings: found.settings };
   }
 
   async #growStream(name: string, partitions: number): Promise<void> {
@@ -188,16 +210,23 @@ export function layoutHeld(name: string): PicoError {
   );
 }
 
-function checkSettings(topic: TopicEntry, { contentType, retention, shape }: TopicCreateRequest): TopicEntry {
+function elasticNotCompacted(): PicoError {
+  return invalid("compact", "an elastic topic cannot be compacted; use a topic with partitions");
+}
+
+function checkSettings(topic: TopicEntry, request: TopicCreateRequest): TopicEntry {
+  const { contentType, retention, shape } = request;
   const { name, settings, scaling, active, status } = topic;
   const shown = describeShape(scaling ?? { partitions: active.length });
   const isSame =
     shown === describeShape(shape) && mimeOf(contentType) === mimeOf(settings.contentType) && sameRetention(retention, settings.retention);
-  if (isSame && status === "open") return topic;
+  const options = differingOptions(request, settings);
+  if (isSame && options.length === 0 && status === "open") return topic;
   const described = [
     shown,
     `content type ${settings.contentType}`,
     describeRetention(settings.retention),
+    ...options,
     ...(status === "open" ? [] : ["closed"]),
   ];
   throw new PicoError("conflict", `topic ${name} already exists with different settings (${described.join(", ")})`);

@@ -63,6 +63,7 @@ export class Topics implements TopicService {
   readonly create: TopicService["create"];
   readonly configure: TopicService["configure"];
   readonly setContentType: TopicService["setContentType"];
+  readonly setOptions: TopicService["setOptions"];
   readonly reshape: TopicService["reshape"];
   readonly close: TopicService["close"];
   readonly delete: TopicService["delete"];
@@ -91,6 +92,7 @@ export class Topics implements TopicService {
     this.create = (request) => lifecycle.create(request);
     this.configure = (name, change) => lifecycle.configure(name, change);
     this.setContentType = (name, contentType) => lifecycle.setContentType(name, contentType);
+    this.setOptions = (name, change) => lifecycle.setOptions(name, change);
     this.reshape = (name, segmentIds) => reshapeByHand({ ...deps, watch }, name, segmentIds);
     this.close = (name) => lifecycle.close(name);
     this.delete = (name) => lifecycle.delete(name);

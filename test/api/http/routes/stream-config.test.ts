@@ -1,9 +1,11 @@
 import { describe, expect, test } from "bun:test";
+import { OPTION_DEFAULTS } from "../../../support/option-defaults.ts";
 import { useServedNodes } from "../../../support/served-node.ts";
 
 const serve = useServedNodes();
 
-const NO_LIMITS = { kafkaTopic: "s", contentType: "text/plain", partitions: 1, retentionMs: null, retentionBytes: null };
+const BASICS = { kafkaTopic: "s", contentType: "text/plain", partitions: 1, retentionMs: null, retentionBytes: null };
+const NO_LIMITS = { ...BASICS, ...OPTION_DEFAULTS };
 const HOUR_MS = 3_600_000;
 
 const patch = (url: string, body: string | Uint8Array, headers: Record<string, string> = {}) =>
@@ -79,7 +81,7 @@ describe.each([
     expect(limitsOf(await fetch(`${origin}/s`, { method: "HEAD" }))).toEqual(["3600000", "9"]);
     expect(await change({ retentionMs: null })).toEqual({ ...NO_LIMITS, retentionBytes: 9 });
     expect(await change({})).toEqual({ ...NO_LIMITS, retentionBytes: 9 });
-    expect(await change(NO_LIMITS)).toEqual(NO_LIMITS);
+    expect(await change(BASICS)).toEqual(NO_LIMITS);
   });
 
   test.each([

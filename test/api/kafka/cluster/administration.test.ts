@@ -63,8 +63,7 @@ test.each([1, 3])("a topic with %i partitions is created, changed, grown and del
 });
 
 test.each<[NewTopic, KafkaErrorName, string]>([
-  [{ configs: configs({ "cleanup.policy": "compact" }) }, "INVALID_CONFIG", "compacted topics are not offered"],
-  [{ configs: configs({ "cleanup.policy": "delete, compact" }) }, "INVALID_CONFIG", "compacted topics are not offered"],
+  [{ configs: configs({ "cleanup.policy": "compact,never" }) }, "INVALID_CONFIG", "expected delete, compact or both"],
   [{ configs: configs({ "message.timestamp.type": "LogAppendTime" }) }, "INVALID_CONFIG", "producer's timestamp"],
   [{ configs: configs({ "max.message.bytes": "999999999" }) }, "INVALID_CONFIG", "the limit is"],
   [{ configs: configs({ "message.timestamp.after.max.ms": "3600001" }) }, "INVALID_CONFIG", "the limit is"],

@@ -53,7 +53,7 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
     diverges: true,
     matches: ({ ours, kafka, request }) =>
       (ours === "INVALID_REPLICA_ASSIGNMENT" && request.includes('"brokerIds"')) ||
-      (ours === "INVALID_CONFIG" && kafka === "NONE" && /"compact"|"LogAppendTime"|"delete","configOperation":3/.test(request)),
+      (ours === "INVALID_CONFIG" && kafka === "NONE" && /"LogAppendTime"|"delete","configOperation":3/.test(request)),
   },
   {
     name: "any-replication-factor",

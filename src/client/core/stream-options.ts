@@ -1,0 +1,22 @@
+/** The settings that every stream and topic has, besides its content type and its retention. */
+
+export interface Compaction {
+  /** Whether the server removes the records that have a later one with the same key. Every record then needs a key. */
+  readonly compact: boolean;
+}
+
+export interface StreamOptions extends Compaction {
+  /** How long a tombstone stays after compaction has removed its key's values. One day by default. */
+  readonly tombstoneRetentionMs: number;
+  /** Compaction leaves a record alone until it is this old. 0 by default. */
+  readonly compactMinLagMs: number;
+  /** Compaction starts once a new record is this old, however few there are. Null, the default, for no limit. */
+  readonly compactMaxLagMs: number | null;
+  /** Compaction starts once new records make up this share of the stream's bytes. 0.5 by default. */
+  readonly compactDirtyRatio: number;
+  /** Retention also trims a compacted stream, unless this is `ignore`. Null by default; Kafka's `cleanup.policy` sets it. */
+  readonly compactRetention: "apply" | "ignore" | null;
+}
+
+/** An absent member keeps its value, and null restores its default. */
+export type StreamOptionsChanges = { readonly [Name in keyof StreamOptions]?: StreamOptions[Name] | null };
