@@ -17,6 +17,8 @@ export interface View {
   readonly appliedAtMs: number;
   /** Includes the segments of topics. */
   readonly streamCount: number;
+  /** Plain streams, without hidden and deleted ones. */
+  readonly listedStreamCount: number;
   readonly topics: TopicView;
   /** The highest version of an applied command. A node that does not support it cannot register. */
   readonly commandVersion: number;

@@ -91,6 +91,10 @@ export class MetadataState implements View {
     return this.#streams.size;
   }
 
+  get listedStreamCount(): number {
+    return this.#streams.counts.listedCount;
+  }
+
   streamByName(name: string): StreamEntry | null {
     return this.#streams.byName(name);
   }

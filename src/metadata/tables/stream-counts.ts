@@ -7,6 +7,8 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { StreamEntry } from "../state/entries.ts";
 
 export class StreamCounts {
+  /** The plain streams that users can list. */
+  listedCount = 0;
   /** Keyed by the interned name of the stored owner, including ended registrations. */
   readonly #owned = new Map<RegistrationName, number>();
   readonly #transferring = new Set<number>();
@@ -17,6 +19,7 @@ export class StreamCounts {
 
   /** Records a change. `before` is null for a new stream, and `after` is null for a removed one. */
   change(before: StreamEntry | null, after: StreamEntry | null): void {
+    this.listedCount += Number(isListed(after)) - Number(isListed(before));
     const oldOwner = countedOwner(before);
     const newOwner = countedOwner(after);
     if (oldOwner !== newOwner) {
@@ -87,6 +90,11 @@ export class StreamCounts {
 /** A deleted stream that is retained for its forks is neither served nor moved, so it is not counted. */
 function countedOwner(entry: StreamEntry | null): RegistrationName | null {
   return entry === null || entry.isDeleted ? null : entry.owner;
+}
+
+/** Hidden streams have no leading slash. */
+function isListed(entry: StreamEntry | null): boolean {
+  return entry !== null && !entry.isDeleted && entry.segment === undefined && entry.name.startsWith("/");
 }
 
 function canExpire({ isDeleted, settings }: StreamEntry): boolean {

@@ -10,6 +10,7 @@ export const ADMIN_ROUTES: Readonly<Record<string, Permission | "open" | "any">>
   "GET /ready": "open",
   "GET /openapi.json": "open",
   "GET /admin/identity": "any",
+  "GET /admin/settings": "any",
   "GET /metrics": "cluster_read",
   "GET /admin/cluster": "cluster_read",
   "GET /admin/activity": "cluster_read",

@@ -7,6 +7,7 @@
  */
 
 import type { RequestStats } from "../../../api/http/server/request-stats.ts";
+import type { StoreStats } from "../../../io/storage/metered-object-store.ts";
 import { type Clock, POLL_TICK_MS, type Timer } from "../../../lib/clock.ts";
 import { DurationHistogram, DurationWindow } from "../../../lib/telemetry/duration-histogram.ts";
 import type { StreamStats } from "../../../services/streams/stats/stream-stats.ts";
@@ -28,6 +29,8 @@ interface Counts {
   readonly readBytes: number;
   readonly refused: number;
   readonly failed: number;
+  readonly storeReads: number;
+  readonly storeWrites: number;
 }
 
 /** Counts and durations since the previous sample. A duration is null if nothing was measured. */
@@ -67,7 +70,12 @@ export class ActivitySampler {
   #offsetMs: number;
   #timer: Timer | null = null;
 
-  constructor(clock: Clock, streams: StreamStats, traffic: readonly RequestStats[]) {
+  constructor(
+    clock: Clock,
+    streams: StreamStats,
+    traffic: readonly RequestStats[],
+    private readonly store: () => StoreStats | null = () => null,
+  ) {
     this.#clock = clock;
     this.#streams = streams;
     this.#traffic = traffic;
@@ -154,7 +162,21 @@ export class ActivitySampler {
     const { appendCount, appendRecords, appendBytes, readCount, readRecords, readBytes } = this.#streams;
     const refused = this.#traffic.reduce((sum, { overloadCount }) => sum + overloadCount, 0);
     const failed = this.#traffic.reduce((sum, { failureCount }) => sum + failureCount, 0);
-    return { appends: appendCount, appendRecords, appendBytes, reads: readCount, readRecords, readBytes, refused, failed };
+    const store = this.store();
+    const storeReads = store === null ? 0 : store.read.durations.count + store.size.durations.count + store.list.durations.count;
+    const storeWrites = store === null ? 0 : store.create.durations.count + store.delete.durations.count;
+    return {
+      appends: appendCount,
+      appendRecords,
+      appendBytes,
+      reads: readCount,
+      readRecords,
+      readBytes,
+      refused,
+      failed,
+      storeReads,
+      storeWrites,
+    };
   }
 }
 
@@ -168,5 +190,7 @@ function differences(now: Counts, before: Counts): Counts {
     readBytes: now.readBytes - before.readBytes,
     refused: now.refused - before.refused,
     failed: now.failed - before.failed,
+    storeReads: now.storeReads - before.storeReads,
+    storeWrites: now.storeWrites - before.storeWrites,
   };
 }

@@ -47,7 +47,7 @@ export class MetricsCollector {
   constructor(deps: MetricsCollectorDeps) {
     this.#deps = deps;
     this.#startedAtMs = deps.clock.nowMs();
-    this.#sampler = new ActivitySampler(deps.clock, this.streams, Object.values(this.traffic));
+    this.#sampler = new ActivitySampler(deps.clock, this.streams, Object.values(this.traffic), deps.storeStats);
     this.#groupSampler = new GroupSampler(deps.clock, deps.log, deps.core);
   }
 

@@ -36,6 +36,8 @@ const ACTIVITY_EXAMPLE: Activity = {
       readBytes: 1_048_576,
       refused: 0,
       failed: 0,
+      storeReads: 0,
+      storeWrites: 12,
       appendP50Ms: 1.25,
       appendP99Ms: 4.5,
       appendMaxMs: 9,

@@ -11,6 +11,7 @@ import { metricsRoutes } from "./metrics.ts";
 import { nodeRoutes } from "./nodes.ts";
 import { documentRoutes } from "./openapi.ts";
 import { scrubRoutes } from "./scrub.ts";
+import { settingRoutes } from "./settings.ts";
 import { streamRoutes } from "./streams.ts";
 import { tokenRoutes } from "./tokens.ts";
 import { transferRoutes } from "./transfers.ts";
@@ -25,6 +26,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(transferRoutes(source))
     .use(catalogRoutes(source))
     .use(streamRoutes(source))
+    .use(settingRoutes())
     .use(tokenRoutes(source))
     .use(scrubRoutes(source))
     .use(gcRoutes(source))

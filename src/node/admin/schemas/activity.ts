@@ -16,6 +16,8 @@ const Sample = t.Object({
   readBytes: Count("Key, body and header bytes in those pages"),
   refused: Count("Requests rejected with 429 or 503 because the node could not serve them at the time"),
   failed: Count("Requests that failed with any other 5xx status"),
+  storeReads: Count("Requests that read or listed objects in the data and WAL stores"),
+  storeWrites: Count("Requests that created or deleted objects in those stores"),
   appendP50Ms: Duration("Median time until an append was durable"),
   appendP99Ms: Duration("99th percentile of the time until an append was durable"),
   appendMaxMs: Duration("Longest time until an append was durable"),

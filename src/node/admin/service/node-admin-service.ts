@@ -148,6 +148,7 @@ function describeCluster({ settings, core, advertisedAddress }: AdminServiceDeps
     registered: node?.isReady ?? false,
     appliedIndex: view?.appliedIndex ?? 0,
     streamCount: view?.streamCount ?? 0,
+    plainStreamCount: view?.listedStreamCount ?? 0,
     topicCount: view?.topics.size ?? 0,
     segmentCount: view?.topics.segmentCount ?? 0,
     objectCount: live,
