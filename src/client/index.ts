@@ -43,7 +43,7 @@ export {
 } from "./durable-streams/stream.ts";
 export type { GroupBatch } from "./group/batch.ts";
 export type { GroupDescription, GroupMember, GroupOffset, GroupUnit } from "./group/documents.ts";
-export type { GroupStart } from "./group/options.ts";
+export type { GroupStart, GroupTarget } from "./group/options.ts";
 export type { GroupListOptions } from "./group/routes.ts";
 export type { PayloadUrl, PayloadUrlOptions, SignedToken, SignedUrl, SignedUrlOptions, SignOptions, StreamOperation } from "./http/sign.ts";
 export { PayloadDownload, type PayloadReference } from "./payload/download.ts";

@@ -14,6 +14,9 @@ const RETRY_PAUSE_MS_MAX = 1000;
 /** The oldest record, the next new one, or the first record appended at or after a time (a `Date` or milliseconds since 1970). */
 export type GroupStart = "start" | "tail" | { readonly since: Date | number };
 
+/** Where a reset moves a group: a start, or the sequence number of the next record to read in one unit. */
+export type GroupTarget = GroupStart | { readonly seq: number };
+
 export interface ConsumerOptions extends CallOptions {
   /** Where to start in a stream or topic for which the group has no offsets. @default "start" */
   readonly from?: GroupStart;

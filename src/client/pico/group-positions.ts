@@ -1,8 +1,8 @@
 /** Finds the position of a group's start in every unit of a stream or topic. */
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError } from "../core/stream-error.ts";
-import type { GroupStart } from "../group/options.ts";
+import { isStreamError, StreamError } from "../core/stream-error.ts";
+import type { GroupStart, GroupTarget } from "../group/options.ts";
 import type { UnitCommit } from "../group/routes.ts";
 import { formatUnit } from "../group/unit-name.ts";
 import type { TopicLayout } from "../topic/layout.ts";
@@ -26,6 +26,26 @@ export async function findPositions(topic: PicoTopic, start: GroupStart, options
     }
   });
   return found.flat();
+}
+
+/** Finds the position in one unit. `segment` may be null if the name has only one. Throws `bad_request` for an offset out of range. */
+export async function findUnitPosition(
+  topic: PicoTopic,
+  segment: number | null,
+  target: GroupTarget,
+  options: CallOptions,
+): Promise<UnitCommit> {
+  const layout = await topic.describe(options);
+  const ids = segmentIds(layout);
+  const [id = 0] = segment === null ? ids : [segment];
+  const unit = formatUnit(topic.name, layout.kind, id);
+  if (segment === null && ids.length > 1) {
+    throw new StreamError("bad_request", `${topic.name} is a topic, and an offset belongs to one of its units; name one, such as ${unit}`);
+  }
+  if (typeof target === "string" || "since" in target) return { unit, position: await findPosition(topic.segment(id), target, options) };
+  const { start, tail } = await topic.segment(id).head(options);
+  if (target.seq >= start && target.seq <= tail) return { unit, position: target.seq };
+  throw new StreamError("bad_request", `offset ${target.seq} is outside ${unit}; use one from ${start} to ${tail}`);
 }
 
 function segmentIds({ kind, segments, omittedSegments }: TopicLayout): number[] {

@@ -6,11 +6,18 @@ import { normalizeName, partPathOf } from "../core/stream-path.ts";
 import type { GroupBatch } from "../group/batch.ts";
 import { consumeBatches } from "../group/consumer.ts";
 import type { GroupDescription, GroupOffset } from "../group/documents.ts";
-import { type ConsumerOptions, checkGroupStart, checkInteger, type GroupStart, toConsumerSettings } from "../group/options.ts";
+import {
+  type ConsumerOptions,
+  checkGroupStart,
+  checkInteger,
+  type GroupStart,
+  type GroupTarget,
+  toConsumerSettings,
+} from "../group/options.ts";
 import { GroupRoutes, type UnitCommit } from "../group/routes.ts";
 import { parseUnit, type UnitLocation } from "../group/unit-name.ts";
 import type { Transport } from "../http/transport.ts";
-import { findPositions } from "./group-positions.ts";
+import { findPositions, findUnitPosition } from "./group-positions.ts";
 import { PicoLiveSource } from "./live-source.ts";
 import type { PicoPageOptions } from "./page.ts";
 import type { PicoRecord } from "./records.ts";
@@ -27,9 +34,12 @@ export interface GroupOffsetsOptions extends CallOptions {
 }
 
 export interface GroupResetOptions extends CallOptions {
-  readonly to: GroupStart;
-  /** Streams and topics. @default all for which the group has offsets */
+  /** `{ seq }` needs exactly one unit, or the name of one plain stream. */
+  readonly to: GroupTarget;
+  /** Streams and topics. @default all for which the group has offsets, or none if `units` is given */
   readonly names?: readonly string[];
+  /** Single units, as `describe` spells them, such as `/orders?partition=1`. */
+  readonly units?: readonly string[];
 }
 
 /**
@@ -116,20 +126,33 @@ export class PicoGroup {
   }
 
   /**
-   * Moves the group to the start, the tail or a time, and returns the new positions by unit. Creates the group if needed.
+   * Moves the group to the start, the tail, a time or an offset, and returns the new positions by unit. Creates the group if needed.
    *
-   * Errors: `conflict` while the group has members; `not_found` if a name does not exist, or if there are neither names nor offsets.
+   * Errors: `conflict` while the group has members; `not_found` if a name does not exist, or if there are neither names nor offsets;
+   * `bad_request` for an offset that the unit does not have.
    */
   async reset(options: GroupResetOptions): Promise<Record<string, number>> {
     const call = callOptions(options);
-    checkGroupStart("to", options.to);
+    const { to, units = [] } = options;
+    const isOffset = typeof to === "object" && to !== null && "seq" in to;
+    if (isOffset) checkInteger("seq", to.seq, 0);
+    else checkGroupStart("to", to);
     await this.#assertNoMembers(call);
-    const names = normalizeNames(options.names ?? Object.keys(await this.offsets(call)).map((unit) => parseUnit(unit).name));
-    if (names.length === 0) {
+    const given = options.names ?? (options.units === undefined ? null : []);
+    const names = normalizeNames(given ?? Object.keys(await this.offsets(call)).map((unit) => parseUnit(unit).name));
+    if (names.length + units.length === 0) {
       throw new StreamError("not_found", `group ${JSON.stringify(this.name)} has no offsets; name the streams or topics to reset`);
     }
+    if (isOffset && names.length + units.length > 1) {
+      throw new StreamError("bad_request", `an offset belongs to one unit; name one of ${[...names, ...units].join(", ")}`);
+    }
+    const topicOf = (name: string) => new PicoTopic(this.#transport, normalizeName(name));
     const commits: UnitCommit[] = [];
-    for (const name of names) commits.push(...(await findPositions(new PicoTopic(this.#transport, name), options.to, call)));
+    for (const name of names) {
+      commits.push(...(isOffset ? [await findUnitPosition(topicOf(name), null, to, call)] : await findPositions(topicOf(name), to, call)));
+    }
+    for (const { name, segment } of units.map((unit) => parseUnit(unit)))
+      commits.push(await findUnitPosition(topicOf(name), segment, to, call));
     // The search can take a while, and the server does not check for members.
     await this.#assertNoMembers(call);
     await this.#store(commits, call);

@@ -1,12 +1,19 @@
 /** Describes a group for operators: its members, and how far it has come in each unit. */
-import type { View } from "../../metadata/state/view.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { ListenerKind } from "../ownership/router.ts";
 import { liveEntry } from "../topics/live-entry.ts";
+import type { TopicService } from "../topics/topic-service.ts";
 import type { Coordinator } from "./coordinator.ts";
-import type { GroupDescription, GroupSummary, UnitDescription } from "./group-service.ts";
+import type { DescribeOptions, GroupDescription, GroupSummary, UnitDescription } from "./group-service.ts";
 import { unitName, unitsOf } from "./units.ts";
 
-/** Returns the durable tails of those of the streams whose owners respond, by stream id. */
-export type FindTails = (streamIds: readonly number[]) => Promise<ReadonlyMap<number, number>>;
+/** A lag in time may cost a read from the store, so only the units with the most unread records get one. */
+const TIMED_UNITS_MAX = 256;
+
+export interface DescribeDeps {
+  readonly metadata: Pick<Metadata, "view" | "databaseNowMs">;
+  readonly topics: Pick<TopicService, "tailsOf" | "timestampsAt">;
+}
 
 export function summarize({ kind, classic, membership }: Coordinator): GroupSummary {
   if (kind === "kafka") return { kind, ...classic.current };
@@ -15,7 +22,13 @@ export function summarize({ kind, classic, membership }: Coordinator): GroupSumm
   return { kind, state, generation, protocolType: members.length === 0 ? "" : "consumer", protocolName: null, leaderId: null, members };
 }
 
-export async function describeGroup(view: View, coordinator: Coordinator, findTails: FindTails): Promise<GroupDescription> {
+export async function describeGroup(
+  { metadata, topics }: DescribeDeps,
+  coordinator: Coordinator,
+  listener: ListenerKind,
+  { stream, withTimes = false }: DescribeOptions,
+): Promise<GroupDescription> {
+  const { view } = metadata;
   const { membership, offsets } = coordinator;
   const { units, ...group } = await coordinator.respond(() => {
     const { kind, state, generation, protocolType, members } = summarize(coordinator);
@@ -30,18 +43,24 @@ export async function describeGroup(view: View, coordinator: Coordinator, findTa
         const entries = assigned.flatMap((streamId) => liveEntry(view, streamId) ?? []);
         return { memberId, instanceId, clientId, subscription, assignment: entries.map((entry) => unitName(view, entry)).sort() };
       }),
-      units: coordinator.streamNames().flatMap((name) =>
-        unitsOf(view, name, offsets.byStreamId).map(({ entry, blockedBy }) => ({
-          entry,
-          unit: unitName(view, entry),
-          memberId: holders.get(entry.streamId) ?? null,
-          position: offsets.byStreamId.get(entry.streamId)?.position ?? null,
-          blockedBy: blockedBy.map((parent) => unitName(view, parent)),
-        })),
-      ),
+      units: coordinator
+        .streamNames()
+        .filter((name) => name === (stream ?? name))
+        .flatMap((name) =>
+          unitsOf(view, name, offsets.byStreamId).map(({ entry, blockedBy }) => ({
+            entry,
+            unit: unitName(view, entry),
+            memberId: holders.get(entry.streamId) ?? null,
+            position: offsets.byStreamId.get(entry.streamId)?.position ?? null,
+            blockedBy: blockedBy.map((parent) => unitName(view, parent)),
+          })),
+        ),
     };
   });
-  const tails = await findTails(units.flatMap(({ entry }) => (entry.segment?.seal ? [] : [entry.streamId])));
+  const tails = await topics.tailsOf(
+    units.flatMap(({ entry }) => (entry.segment?.seal ? [] : [entry.streamId])),
+    listener,
+  );
   const described = units.map(({ entry, ...unit }): UnitDescription => {
     const nextOffset = entry.segment?.seal?.finalOffset ?? tails.get(entry.streamId) ?? null;
     const beyondTail = nextOffset === null ? 0 : (unit.position ?? 0) - nextOffset;
@@ -52,5 +71,19 @@ export async function describeGroup(view: View, coordinator: Coordinator, findTa
       lag: nextOffset === null ? null : Math.max(0, nextOffset - Math.max(entry.startOffset, unit.position ?? 0)),
     };
   });
-  return { ...group, units: described };
+  if (!withTimes) return { ...group, units: described };
+
+  const rows = described.map((unit, at) => ({ unit, streamId: units[at]?.entry.streamId ?? 0, lag: unit.lag ?? 0 }));
+  const behind = rows
+    .filter(({ lag }) => lag > 0)
+    .sort((left, right) => right.lag - left.lag)
+    .slice(0, TIMED_UNITS_MAX);
+  const timestamps = await topics.timestampsAt(new Map(behind.map(({ streamId, unit }) => [streamId, unit.position ?? 0])), listener);
+  const nowMs = metadata.databaseNowMs();
+  const timed = rows.map(({ unit, streamId }) => {
+    const timestampMs = timestamps.get(streamId);
+    if (timestampMs === undefined) return { ...unit, lagMs: unit.lag === 0 ? 0 : null };
+    return { ...unit, lagMs: Math.max(0, Math.round(nowMs - timestampMs)) };
+  });
+  return { ...group, units: timed };
 }

@@ -110,6 +110,8 @@ export interface UnitDescription {
   /** The unit's tail and its unread records. Both are null if its owner does not respond. */
   readonly nextOffset: number | null;
   readonly lag: number | null;
+  /** Present on request: the age of the oldest unread record, 0 if there is none, or null if it is unknown. */
+  readonly lagMs?: number | null;
   /** Present if the position is beyond the tail: the number of new records that the group would skip. */
   readonly beyondTail?: number;
   /** The parents that must be finished before the unit is assigned. */
@@ -125,6 +127,13 @@ export interface GroupDescription {
   readonly members: readonly MemberDescription[];
   /** The unfinished units of everything that the group subscribes to or has committed for. */
   readonly units: readonly UnitDescription[];
+}
+
+export interface DescribeOptions {
+  /** Describes only the units of this stream or topic. */
+  readonly stream?: string | undefined;
+  /** Adds `lagMs` to the units, which may read from the store. */
+  readonly withTimes?: boolean;
 }
 
 /** A group in the terms of Kafka's protocol. The members of an HTTP group have no protocols and no opaque assignment. */
@@ -176,7 +185,7 @@ export interface GroupService {
   commit(group: string, commits: readonly UnitCommit[], claim: MemberClaim | null): Promise<void>;
   /** Returns the offsets by unit. `names` are streams, topics or units; none means all. An unknown group has no offsets. */
   offsets(group: string, names: readonly string[]): Promise<ReadonlyMap<string, CommittedOffset>>;
-  describe(group: string, listener: ListenerKind): Promise<GroupDescription>;
+  describe(group: string, listener: ListenerKind, options?: DescribeOptions): Promise<GroupDescription>;
   /** Throws `conflict` while the group has members. */
   delete(group: string): Promise<void>;
   /** Lists the cluster's groups in byte order, on any node. */

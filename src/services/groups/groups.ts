@@ -15,6 +15,7 @@ import {
   type Assignment,
   type ClassicGroupService,
   type CommittedOffset,
+  type DescribeOptions,
   type GroupDescription,
   type GroupGuard,
   type GroupService,
@@ -33,7 +34,7 @@ export interface GroupsDeps extends CoordinatorTableDeps {
   readonly random: Random;
   readonly metadata: Metadata;
   readonly streams: StreamService;
-  readonly topics: Pick<TopicService, "tailsOf" | "firstOffsetsSince">;
+  readonly topics: Pick<TopicService, "tailsOf" | "timestampsAt" | "firstOffsetsSince">;
 }
 
 export class Groups implements GroupService {
@@ -110,9 +111,8 @@ export class Groups implements GroupService {
     });
   }
 
-  async describe(group: string, listener: ListenerKind): Promise<GroupDescription> {
-    const { metadata, topics } = this.deps;
-    return describeGroup(metadata.view, await this.lookup.require(group), (streamIds) => topics.tailsOf(streamIds, listener));
+  async describe(group: string, listener: ListenerKind, options: DescribeOptions = {}): Promise<GroupDescription> {
+    return describeGroup(this.deps, await this.lookup.require(group), listener, options);
   }
 
   async delete(group: string): Promise<void> {

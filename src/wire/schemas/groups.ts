@@ -72,6 +72,12 @@ export const Group = t.Object(
         position: Position,
         nextSeq: Nullable(Count("The unit's tail"), NO_OWNER),
         lag: Nullable(Count("Records that the group has not committed"), NO_OWNER),
+        lagMs: t.Optional(
+          Nullable(
+            Count("With `times=true`: the age in ms of the oldest record that the group has not committed, or 0 if there is none"),
+            "if it is unknown, or 256 other units have a greater lag",
+          ),
+        ),
         beyondTail: t.Optional(Count("Present if the position is beyond the tail: the new records that the group would skip")),
         blockedBy: Texts("The parents that must be finished before it is assigned"),
       }),

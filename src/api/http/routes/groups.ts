@@ -130,11 +130,20 @@ const describe = route({
   owner: coordinator,
   summary: "Describe a group",
   description: "Returns the members, and the position and lag in each unit.",
+  query: {
+    stream: { description: "Only the units of this stream or topic.", schema: t.String() },
+    times: {
+      description: "`true` adds each unit's lag in time, which may read from the object store.",
+      schema: Expecting("true, or absent", t.String({ pattern: "^(true)?$" })),
+    },
+  },
   responses: { ...OF_GROUP, 200: { description: "The group", schema: Group, example: GROUP } },
   async handle(call) {
     const { access, groups } = scopeOf(call);
     const { group } = call.params;
-    return groupDocument(access.listedName(group), await groups.describe(group, call.protocol.listener), access.shown);
+    const { stream, times } = call.query();
+    const options = { stream: stream ? access.streamName(stream) : undefined, withTimes: times === "true" };
+    return groupDocument(access.listedName(group), await groups.describe(group, call.protocol.listener, options), access.shown);
   },
 });
 

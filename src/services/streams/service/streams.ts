@@ -224,6 +224,11 @@ export class Streams implements StreamService {
     return this.#engine.sizes.sizeOf(entry);
   }
 
+  /** Returns the timestamp of a durable record of an open stream. Unlike a read, it does not renew the TTL. */
+  timestampAt(entry: StreamEntry, offset: number): Promise<number> {
+    return this.#engine.timestampAt(entry, offset);
+  }
+
   /** Whether the stream is past its deadline, as far as this node knows. */
   isExpired(entry: StreamEntry): boolean {
     return this.#deadlines.isExpired(entry);

@@ -38,7 +38,10 @@ export interface LocalSegmentsDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly view: View;
-  readonly streams: Pick<Streams, "append" | "head" | "read" | "wait" | "inspect" | "peek" | "scanPayloads" | "delete" | "setRetention">;
+  readonly streams: Pick<
+    Streams,
+    "append" | "head" | "read" | "wait" | "inspect" | "peek" | "timestampAt" | "scanPayloads" | "delete" | "setRetention"
+  >;
   /** Gives a plain stream partitions. */
   readonly grow: (name: string, partitions: number) => Promise<unknown>;
 }
@@ -147,6 +150,9 @@ export class LocalSegments implements SegmentHandlers {
           sinceMs === null ? null : await this.deps.streams.read({ name: entry.name, from: { sinceMs }, recordsMax: 1, bytesMax: 1 });
         const info = page === null ? await this.#head(entry) : checkIdentity(page.info, entry.streamId);
         const position = { offset: page?.from ?? info.nextOffset, isSealed: this.#isSealed(info) };
+        if (part.timeAt !== undefined && part.timeAt < info.nextOffset) {
+          return { ...position, timestampMs: await this.deps.streams.timestampAt(entry, Math.max(part.timeAt, entry.startOffset)) };
+        }
         return listsImports === true ? { ...position, imports: this.#importsOf(entry) } : position;
       }),
     );

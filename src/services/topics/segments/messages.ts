@@ -20,6 +20,11 @@ export interface ReadPart extends SegmentPart {
   readonly from: number;
 }
 
+export interface LocatePart extends SegmentPart {
+  /** Also returns the timestamp of the record at this offset. An older owner ignores it. */
+  readonly timeAt?: number;
+}
+
 export interface SegmentRequests {
   readonly append: {
     readonly parts: readonly AppendPart[];
@@ -35,7 +40,7 @@ export interface SegmentRequests {
     readonly isStrict: boolean;
   };
   /** Finds the first record at or after `sinceMs`, or the durable tail if that is null. An older owner ignores `listsImports`. */
-  readonly locate: { readonly parts: readonly SegmentPart[]; readonly sinceMs: number | null; readonly listsImports?: true };
+  readonly locate: { readonly parts: readonly LocatePart[]; readonly sinceMs: number | null; readonly listsImports?: true };
   /** Returns when any part has something new, or after `timeoutMs`. */
   readonly wait: { readonly parts: readonly ReadPart[]; readonly timeoutMs: number };
   /** Finds the durable tail without opening the stream. */
@@ -62,7 +67,12 @@ export interface SegmentRun {
 export interface SegmentValues {
   readonly append: AppendResult;
   readonly read: SegmentRun;
-  readonly locate: { readonly offset: number; readonly isSealed: boolean; readonly imports?: readonly ImportProducer[] };
+  readonly locate: {
+    readonly offset: number;
+    readonly isSealed: boolean;
+    readonly imports?: readonly ImportProducer[];
+    readonly timestampMs?: number;
+  };
   readonly wait: null;
   readonly peek: TailSummary;
   readonly scanPayloads: PayloadScanPage;

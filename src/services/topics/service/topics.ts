@@ -107,6 +107,17 @@ export class Topics implements TopicService {
     return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value.offset]] : [])));
   }
 
+  async timestampsAt(offsets: ReadonlyMap<number, number>, listener: ListenerKind): Promise<ReadonlyMap<number, number>> {
+    const parts = Array.from(offsets, ([streamId, timeAt]) => ({ streamId, timeAt }));
+    const results = await this.#dispatcher.send("locate", { parts, sinceMs: null }, listener);
+    const found = new Map<number, number>();
+    for (const [at, { streamId }] of parts.entries()) {
+      const result = results[at];
+      if (result?.kind === "done" && result.value.timestampMs !== undefined) found.set(streamId, result.value.timestampMs);
+    }
+    return found;
+  }
+
   async firstOffsetsSince(streamIds: readonly number[], sinceMs: number | null): Promise<ReadonlyMap<number, number | PicoError>> {
     const found = new Map<number, number | PicoError>();
     for (let from = 0; from < streamIds.length; from += LOOKUP_BATCH_SIZE) {
