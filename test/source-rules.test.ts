@@ -118,6 +118,7 @@ const FOLDER_ORDER: readonly string[] = [
   "cli/streams",
   "cli/topic",
   "cli/group",
+  "cli/subscription",
   "cli/append",
   "cli/export",
   "cli/import/input",

@@ -21,6 +21,7 @@ import { LS_COMMAND } from "./streams/ls.ts";
 import { READ_COMMAND } from "./streams/read.ts";
 import { TAIL_COMMAND } from "./streams/tail.ts";
 import { TRIM_COMMAND } from "./streams/trim.ts";
+import { SUBSCRIPTION_COMMANDS } from "./subscription/subscription.ts";
 import { TOPIC_GROUP } from "./topic/topic.ts";
 
 /** In help order. */
@@ -39,6 +40,7 @@ export const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
   IMPORT_COMMAND,
   TOPIC_GROUP,
   GROUP_COMMANDS,
+  SUBSCRIPTION_COMMANDS,
   AUTH_GROUP,
   CONFIG_GROUP,
   ADMIN_GROUP,

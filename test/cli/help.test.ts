@@ -7,7 +7,7 @@ import { runProgram } from "../../src/cli/program.ts";
 import { FakeProcess, type FakeProcessOptions } from "./fake-process.ts";
 
 const COMMANDS =
-  "serve create head append read tail ls close delete trim export import topic group auth config admin backup restore doctor bench completion".split(
+  "serve create head append read tail ls close delete trim export import topic group subscription auth config admin backup restore doctor bench completion".split(
     " ",
   );
 const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
@@ -32,9 +32,10 @@ test("the help lists every command", async () => {
 
 /** The commands that have their own examples: every command except the groups. */
 const LEAVES = [
-  ...COMMANDS.filter((name) => !["admin", "topic", "group", "auth", "config"].includes(name)),
+  ...COMMANDS.filter((name) => !["admin", "topic", "group", "subscription", "auth", "config"].includes(name)),
   ...TOPIC_COMMANDS.map((name) => `topic ${name}`),
   ...GROUP_COMMANDS.map((name) => `group ${name}`),
+  ...["ls", "describe", "create", "delete"].map((name) => `subscription ${name}`),
   ...AUTH_COMMANDS.map((name) => `auth ${name}`),
   ...CONFIG_COMMANDS.map((name) => `config ${name}`),
   ...ADMIN_COMMANDS.filter((name) => name !== "tokens").map((name) => `admin ${name}`),

@@ -47,7 +47,9 @@ test("the page names every command, and only flags that exist", async () => {
     const names = [...output.matchAll(/^ {2}([a-z][a-z-]*) .*$/gm)].map(([, name = ""]) => name).filter((name) => name !== "help");
     return names.map((name) => [...words, name].join(" "));
   };
-  const commands = (await Promise.all([[], ["topic"], ["group"], ["auth"], ["config"], ["admin"], ["admin", "tokens"]].map(listed))).flat();
+  const commands = (
+    await Promise.all([[], ["topic"], ["group"], ["subscription"], ["auth"], ["config"], ["admin"], ["admin", "tokens"]].map(listed))
+  ).flat();
   expect(commands.length).toBeGreaterThan(15);
   const rows = page.split("\n").filter((line) => line.startsWith("| `"));
   expect(commands.filter((command) => !rows.some((row) => new RegExp(`^\\| [^|]*\`${command}[ \`]`).test(row)))).toEqual([]);

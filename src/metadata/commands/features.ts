@@ -19,6 +19,7 @@ const FEATURES = {
   relativeReads: { version: 4, label: "the parameters since and last" },
   groups: { version: 4, label: "groups" },
   subscriptions: { version: 4, label: "subscriptions" },
+  subscriptionRoutes: { version: 9, label: "the routes under /_sys/subscriptions" },
   payloads: { version: 5, label: "payloads" },
   files: { version: 5, label: "files" },
   tokens: { version: 6, label: "tokens" },

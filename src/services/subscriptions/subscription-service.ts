@@ -20,6 +20,15 @@ export function subscriptionStreamName({ root, id }: SubscriptionName): string {
   return `${SUBSCRIPTION_STREAM_PREFIX}${root}/__ds/${encodeURIComponent(id)}`;
 }
 
+/** The inverse of `subscriptionStreamName`. */
+export function subscriptionOfStream(streamName: string): SubscriptionName {
+  const at = streamName.lastIndexOf("/");
+  return {
+    root: streamName.slice(SUBSCRIPTION_STREAM_PREFIX.length, at - "/__ds".length),
+    id: decodeURIComponent(streamName.slice(at + 1)),
+  };
+}
+
 export type Delivery = { readonly type: "webhook"; readonly url: string } | { readonly type: "pull-wake"; readonly wakeStream: string };
 
 /** What a subscription was created with. It never changes. */
@@ -91,12 +100,12 @@ export interface SigningKey {
 export interface SubscriptionService {
   /**
    * Creates the subscription, or confirms that it exists with this configuration. `baseUrl` is where the client reached the cluster;
-   * webhooks name it for their callbacks.
+   * webhooks name it for their callbacks. If it is undefined, an existing subscription keeps its own.
    */
-  create(config: SubscriptionConfig, baseUrl: string | null): Promise<SubscriptionDescription & { readonly isNew: boolean }>;
+  create(config: SubscriptionConfig, baseUrl: string | null | undefined): Promise<SubscriptionDescription & { readonly isNew: boolean }>;
   describe(name: SubscriptionName): Promise<SubscriptionDescription>;
-  /** Succeeds if the subscription does not exist. */
-  delete(name: SubscriptionName): Promise<void>;
+  /** Returns false if the subscription does not exist. */
+  delete(name: SubscriptionName): Promise<boolean>;
   /** Links streams at their current tails. They need not exist yet. */
   addStreams(name: SubscriptionName, streams: readonly string[]): Promise<void>;
   removeStream(name: SubscriptionName, stream: string): Promise<void>;
@@ -105,6 +114,12 @@ export interface SubscriptionService {
   acknowledge(name: SubscriptionName, claim: WakeClaim, acks: readonly Ack[], isDone: boolean): Promise<boolean>;
   /** Lists the ids under a root, on any node. */
   list(root: string, after: string | null, limit: number): Promise<{ readonly ids: readonly string[]; readonly hasMore: boolean }>;
+  /** Lists the subscriptions of all roots that `isListed` accepts, in the order of their streams' names, on any node. */
+  listAll(after: string | null, limit: number, isListed: (name: SubscriptionName) => boolean): Promise<readonly SubscriptionName[]>;
+  /** Throws `unavailable` while a live node lacks the routes under `/_sys/subscriptions`. */
+  requireSysRoutes(): void;
+  /** The address of this node's Durable Streams listener, or null if it has none. */
+  ownUrl(): string | null;
   /** The same on every node. Throws `unavailable` until the cluster secret is loaded. */
   signingKey(): SigningKey;
   /** Whether a stream or topic has this name, in this node's view. */

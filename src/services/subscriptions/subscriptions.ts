@@ -21,10 +21,12 @@ import {
   type Offer,
   rejection,
   type SigningKey,
+  SUBSCRIPTION_STREAM_PREFIX,
   type SubscriptionConfig,
   type SubscriptionDescription,
   type SubscriptionName,
   type SubscriptionService,
+  subscriptionOfStream,
   subscriptionStreamName,
   type WakeClaim,
   type WebhookTransport,
@@ -90,13 +92,16 @@ export class Subscriptions implements SubscriptionService {
     };
   }
 
-  async create(config: SubscriptionConfig, reachedAt: string | null): Promise<SubscriptionDescription & { readonly isNew: boolean }> {
+  async create(
+    config: SubscriptionConfig,
+    reachedAt: string | null | undefined,
+  ): Promise<SubscriptionDescription & { readonly isNew: boolean }> {
     // A node's own address would be useless after a failover.
     const isNodeAddress = [...this.deps.metadata.view.unendedRegistrations()].some(
       ({ addresses }) => addresses.durableStreams === reachedAt,
     );
     const baseUrl = isNodeAddress ? null : reachedAt;
-    const isNew = (await this.#find(config)) === null && (await this.#store(config, baseUrl));
+    const isNew = (await this.#find(config)) === null && (await this.#store(config, baseUrl ?? null));
     const runner = await this.#find(config);
     if (runner === null) throw unavailable(`subscription ${JSON.stringify(config.id)} was deleted while it was being created`);
     if (Bun.deepEquals(runner.config, config)) return { ...(await runner.describe(baseUrl)), isNew };
@@ -145,11 +150,13 @@ export class Subscriptions implements SubscriptionService {
     return (await this.#require(name)).describe();
   }
 
-  async delete(name: SubscriptionName): Promise<void> {
+  async delete(name: SubscriptionName): Promise<boolean> {
     try {
       await this.deps.streams.delete(subscriptionStreamName(name));
+      return true;
     } catch (error) {
       if (!isPicoError(error, "not_found")) throw error;
+      return false;
     }
   }
 
@@ -206,6 +213,28 @@ export class Subscriptions implements SubscriptionService {
       ids: entries.slice(0, limit).map((entry) => decodeURIComponent(entry.name.slice(prefix.length))),
       hasMore: entries.length > limit,
     };
+  }
+
+  async listAll(after: string | null, limit: number, isListed: (name: SubscriptionName) => boolean): Promise<readonly SubscriptionName[]> {
+    const { metadata } = this.deps;
+    await refreshView(metadata);
+    const found: SubscriptionName[] = [];
+    let last = after;
+    do {
+      const entries = metadata.view.listStreams(SUBSCRIPTION_STREAM_PREFIX, last, limit);
+      found.push(...entries.map(({ name }) => subscriptionOfStream(name)).filter(isListed));
+      last = entries.at(-1)?.name ?? null;
+    } while (last !== null && found.length < limit);
+    return found.slice(0, limit);
+  }
+
+  requireSysRoutes(): void {
+    requireFeature(this.deps.metadata.view, "subscriptionRoutes");
+  }
+
+  ownUrl(): string | null {
+    const { view, registration } = this.deps.metadata;
+    return registration === null ? null : (view.registration(registration)?.addresses.durableStreams ?? null);
   }
 
   signingKey(): SigningKey {

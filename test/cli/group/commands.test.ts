@@ -1,4 +1,4 @@
-/** `pico read --group` and the group commands, against a real node. */
+/** `pico read --group` and the group and subscription commands, against a real node. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
 import { OutputClosed } from "../../../src/cli/framework/program-process.ts";
@@ -116,7 +116,72 @@ test(
   TEST_MS_MAX,
 );
 
+test(
+  "reset moves one unit to an offset or an end, and leaves the others",
+  async () => {
+    await succeed("create /parts --partitions 2");
+    await succeed("append /parts --key a", "bad\ngood\n");
+    const [partition] = await succeed("read /parts");
+    await succeed("group reset skipper /parts --to start");
+    const unit = `/parts?partition=${partition}`;
+    const described = await (await fetch(`${node.picoUrl}/_groups/skipper?times=true&stream=/parts`)).json();
+    expect(described.units.map(({ lagMs }: { lagMs: unknown }) => typeof lagMs)).toEqual(["number", "number"]);
+    expect((await (await fetch(`${node.picoUrl}/_groups/skipper?stream=/other`)).json()).units).toEqual([]);
+
+    expect(await succeed(`group reset skipper /parts --partition ${partition} --offset 1`)).toBe(`${unit} position=1\n`);
+    expect(await succeed("read /parts --group skipper --raw")).toBe("good\n");
+    expect(await succeed(`group reset skipper ${unit} --to start`)).toBe(`${unit} position=0\n`);
+    expect((await pico(`group reset skipper ${unit} --offset 3`)).errors).toContain(`offset 3 is outside ${unit}; use one from 0 to 2`);
+    expect((await pico("group reset skipper /parts --offset 1")).errors).toContain("name one, such as /parts?partition=0");
+    expect(await pico("group reset skipper /parts --partition 7 --to end")).toMatchObject({ exitCode: 1, output: "" });
+    expect(await succeed("read /parts --group skipper --raw")).toBe("bad\ngood\n");
+
+    await succeed("create /plain");
+    await succeed("append /plain", "a\n");
+    expect(await succeed("group reset skipper /plain --offset 1")).toBe("/plain position=1\n");
+    expect((await pico("group reset skipper --offset 1")).errors).toContain("an offset belongs to one unit; name one of");
+  },
+  TEST_MS_MAX,
+);
+
+test(
+  "subscriptions of any root are created, listed, described and deleted",
+  async () => {
+    await succeed("create /v1/50%");
+    const create = "subscription create a/b --root v1/ --stream 50% --pattern /events/* --wake-stream wakes --lease 1m";
+    await succeed("create /v1/wakes --content-type application/json");
+    expect((await pico(create)).errors).toBe("created=true\n");
+    expect((await pico(create)).errors).toBe("created=false\n");
+    expect((await pico(`${create} --description other`)).errors).toContain("exists with a different configuration");
+    await succeed("subscription create top --pattern /nothing/* --wake-stream /v1/wakes");
+    expect(await succeed("subscription ls")).toBe("top\na/b\t/v1\n");
+    const first = await (await fetch(`${node.picoUrl}/_sys/subscriptions?limit=1`)).json();
+    const second = await fetch(`${node.picoUrl}/_sys/subscriptions?limit=1&cursor=${first.next}`);
+    expect(await second.json()).toEqual({ items: [{ root: "/v1", id: "a/b" }] });
+    expect((await fetch(`${node.durableStreamsUrl}/v1/__ds/subscriptions/a%2Fb`)).status).toBe(200);
+    expect((await succeed("subscription describe a/b --root /v1")).split("\n")).toEqual([
+      "id=a/b type=pull-wake status=active lag=0",
+      "pattern=events/*",
+      "wakeStream=wakes",
+      "lease=1m",
+      "",
+      "STREAM  POSITION  NEXT  LAG",
+      "50%25   0         0     0",
+      "",
+    ]);
+    expect((await pico("subscription delete a/b")).errors).toBe("deleted=false\n");
+    expect((await pico("subscription delete a/b --root /v1")).errors).toBe("deleted=true\n");
+    expect(await succeed("subscription ls --json")).toBe('{"id":"top","root":""}\n');
+  },
+  TEST_MS_MAX,
+);
+
 test.each([
+  ["group reset g --to end --offset 1", 2, "--to cannot be combined with --offset"],
+  ["group reset g --partition 1 --offset 1", 2, "--partition and --segment need a STREAM"],
+  ["subscription describe s", 1, 'there is no subscription "s"; pico subscription ls'],
+  ["subscription create s --wake-stream w", 2, "there is nothing to follow; add --pattern"],
+  ["subscription create s --pattern *", 2, "add --webhook URL or --wake-stream STREAM"],
   ["read /missing --group g", 1, "there is no stream /missing; create it with pico create"],
   ["read /s --group g --since 5m", 2, "move them with pico group reset g /s --to start|end|TIME"],
   ["read /s --group g --partition 1", 2, "--partition cannot be combined with --group"],

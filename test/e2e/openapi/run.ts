@@ -116,7 +116,7 @@ async function targetsOf(ports: { readonly admin: number; readonly durableStream
   // A join waits for the group's earlier members to join again, which the fuzzer never does.
   const joinPath = "/pico/_groups/{group}/members";
   // The fuzzer would invent webhook URLs, which the server would resolve and call.
-  const subscriptions = Object.keys(document.paths).filter((path) => path.startsWith("/__ds/"));
+  const subscriptions = Object.keys(document.paths).filter((path) => path.startsWith("/__ds/") || path.includes("/_sys/subscriptions"));
   const excluded = [...durableStreams, joinPath, ...subscriptions];
   return [
     {

@@ -3,6 +3,7 @@ import { type Static, Type as t } from "@sinclair/typebox";
 import type { Permission } from "../../../lib/auth/scope.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { MIB, SUBSCRIPTION_ID_BYTES_MAX } from "../../../lib/limits.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
 import { requireConsume } from "../../../services/groups/group-access.ts";
 import { linkDocument } from "../../../services/subscriptions/documents.ts";
 import {
@@ -36,11 +37,11 @@ import {
 } from "./subscription-documents.ts";
 import { readAck, readConfig, readStreamPath, readStreamPaths, readToken } from "./subscription-requests.ts";
 
-const CONFIG = { type: "pull-wake", pattern: "events/*", wake_stream: "wake" } as const;
+export const CONFIG = { type: "pull-wake", pattern: "events/*", wake_stream: "wake" } as const;
 const WAKE = { wake_id: "w_5d1c0a7be2944f03a1b6c8de", generation: 1 };
 const TAIL = "00000000000000000002";
 const STREAMS = [{ path: "events/a", link_type: "glob", acked_offset: "00000000000000000000", tail_offset: TAIL, has_pending: true }];
-const SUBSCRIPTION = {
+export const SUBSCRIPTION = {
   id: "indexer",
   subscription_id: "indexer",
   ...CONFIG,
@@ -54,7 +55,7 @@ const SUBSCRIPTION = {
   next_attempt_at: null,
 };
 
-const FAMILY = {
+export const FAMILY = {
   listeners: ["durableStreams"],
   tag: "Subscriptions",
   bodyBytesMax: 2 * MIB,
@@ -125,13 +126,15 @@ const AT_LIMIT = failure("Too many streams or subscriptions", "CAPACITY_EXCEEDED
 const route = routeOf(FAMILY);
 
 /** A subscription can link any stream under its root, so the token must cover the root. Roots are always absolute. */
+export function requireRoot(grant: Grant, permission: Permission, root: string): void {
+  requireConsume(grant);
+  grant.require(permission);
+  const prefix = `${root}/`;
+  if (!grant.coversPrefix(prefix)) throw grant.notCovered(`all streams under ${JSON.stringify(prefix)}, the path before __ds`);
+}
+
 function underRoot(permission: Permission): Check {
-  return (grant, _, { root }) => {
-    requireConsume(grant);
-    grant.require(permission);
-    const prefix = `${root ? parseStreamName(root) : ""}/`;
-    if (!grant.coversPrefix(prefix)) throw grant.notCovered(`all streams under ${JSON.stringify(prefix)}, the path before __ds`);
-  };
+  return (grant, _, { root }) => requireRoot(grant, permission, root ? parseStreamName(root) : "");
 }
 
 type SubscriptionCall = Pick<Call<{ readonly id: string }>, "context" | "exchange" | "root" | "params">;
@@ -222,7 +225,9 @@ const remove = route({
   summary: "Delete a subscription",
   description: "Deletes the subscription and its cursors. Requests for a wake in progress then fail.",
   responses: { ...ON_OWNER, 204: { description: "It does not exist now" } },
-  handle: (call) => call.context.subscriptions.delete(nameOf(call)),
+  async handle(call) {
+    await call.context.subscriptions.delete(nameOf(call));
+  },
 });
 
 const link = route({

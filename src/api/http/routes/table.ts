@@ -9,6 +9,7 @@ import { PAYLOAD_ROUTES } from "./payloads.ts";
 import { PEER_ROUTES } from "./peer.ts";
 import { SIGN_ROUTES } from "./sign.ts";
 import { CONFIG_ROUTES } from "./stream-config.ts";
+import { SUBSCRIPTION_ADMIN_ROUTES } from "./subscription-admin.ts";
 import { SUBSCRIPTION_ROUTES } from "./subscriptions.ts";
 import { LAYOUT_ROUTES } from "./topic-layout.ts";
 
@@ -16,6 +17,7 @@ import { LAYOUT_ROUTES } from "./topic-layout.ts";
 export const ROUTE_FAMILIES: readonly RouteFamily[] = [
   GROUP_ROUTES,
   SUBSCRIPTION_ROUTES,
+  SUBSCRIPTION_ADMIN_ROUTES,
   CONFIG_ROUTES,
   LAYOUT_ROUTES,
   SIGN_ROUTES,

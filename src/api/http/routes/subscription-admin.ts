@@ -1,0 +1,139 @@
+/** `/_sys/subscriptions`: lets operators list, create, describe and delete the subscriptions of all roots on the Pico listener. */
+import { Type as t } from "@sinclair/typebox";
+import type { Permission } from "../../../lib/auth/scope.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { requireConsume } from "../../../services/groups/group-access.ts";
+import {
+  type SubscriptionDescription,
+  type SubscriptionName,
+  subscriptionStreamName,
+} from "../../../services/subscriptions/subscription-service.ts";
+import type { Document } from "../../../wire/schemas/parts.ts";
+import { checkStreamName } from "../../../wire/stream-name.ts";
+import type { Check } from "../access/permissions.ts";
+import { type Exchange, queryOf } from "../server/exchange.ts";
+import type { Call } from "./framework/call.ts";
+import { failure, invalid, REDIRECT } from "./framework/operation-spec.ts";
+import { listDocument, listQuery, readListPage } from "./framework/parameters.ts";
+import { type RouteFamily, routeOf } from "./framework/route.ts";
+import { NewSubscription, Subscription, subscriptionDocument } from "./subscription-documents.ts";
+import { readConfig } from "./subscription-requests.ts";
+import { CONFIG, FAMILY as PROTOCOL_FAMILY, requireRoot, SUBSCRIPTION } from "./subscriptions.ts";
+
+const FAMILY = {
+  listeners: ["pico"],
+  tag: PROTOCOL_FAMILY.tag,
+  bodyBytesMax: PROTOCOL_FAMILY.bodyBytesMax,
+  parameters: { id: PROTOCOL_FAMILY.parameters.id },
+} as const;
+
+const QUERY = { root: { description: "The path before `/__ds`, such as `/v1/stream`. By default there is none.", schema: t.String() } };
+
+const AllSubscriptions = t.Object({
+  items: t.Array(t.Object({ root: t.String({ description: "The path before `/__ds`, which may be empty" }), id: t.String() })),
+  next: t.Optional(t.String({ description: "The `cursor` of the next page" })),
+});
+
+const INVALID = invalid('stream name "v1" must begin with a slash');
+const ON_OWNER = { 307: { ...REDIRECT, description: "Another node runs the subscription. Repeat the request there" }, 400: INVALID };
+const NOT_FOUND = failure("No such subscription", "not_found", 'there is no subscription "indexer"');
+
+type SubscriptionCall = Pick<Call<{ readonly id: string }>, "context" | "exchange" | "params">;
+
+const route = routeOf(FAMILY);
+
+function rootOf(exchange: Exchange): string {
+  const root = queryOf(exchange).get("root") ?? "";
+  if (root !== "") checkStreamName(root);
+  return root;
+}
+
+function underRoot(permission: Permission): Check {
+  return (grant, exchange) => requireRoot(grant, permission, rootOf(exchange));
+}
+
+const nameOf = ({ exchange, params }: SubscriptionCall): SubscriptionName => ({ root: rootOf(exchange), id: params.id });
+
+/** An older node would take the path for a reserved stream name. */
+function runner(call: SubscriptionCall): string {
+  call.context.subscriptions.requireSysRoutes();
+  return subscriptionStreamName(nameOf(call));
+}
+
+function documentOf({ context: { subscriptions } }: SubscriptionCall, description: SubscriptionDescription): Document<typeof Subscription> {
+  return subscriptionDocument(description, subscriptions.ownUrl() ?? "", () => subscriptions.signingKey());
+}
+
+const list = route({
+  method: "GET",
+  path: "/_sys/subscriptions",
+  permission: requireConsume,
+  summary: "List the subscriptions of all roots",
+  description: "Returns one page of those whose root the token covers. Any node can respond.",
+  query: listQuery("Subscriptions", t.String()),
+  responses: {
+    200: { description: "A page", schema: AllSubscriptions, example: { items: [{ root: "", id: "indexer" }] } },
+    400: invalid("parameter cursor must be the next field of the previous response; it is x"),
+  },
+  async handle({ context, exchange: { grant }, query }) {
+    const { after, limit } = readListPage(query());
+    const found = await context.subscriptions.listAll(after, limit + 1, ({ root }) => grant?.coversPrefix(`${root}/`) ?? true);
+    const items = found.slice(0, limit);
+    return { ...listDocument(items.map(subscriptionStreamName), found.length > limit), items };
+  },
+});
+
+const create = route({
+  method: "PUT",
+  path: "/_sys/subscriptions/{id}",
+  permission: underRoot("create"),
+  owner: runner,
+  summary: "Create a subscription from the Pico listener",
+  description: "Like `PUT /__ds/subscriptions/{id}`. Webhooks name the Durable Streams address of the node that runs it for callbacks.",
+  query: QUERY,
+  body: { description: "The configuration, which cannot be changed later.", schema: NewSubscription, example: CONFIG },
+  responses: {
+    ...ON_OWNER,
+    200: { description: "It exists with this configuration", schema: Subscription, example: SUBSCRIPTION },
+    201: { description: "Created", schema: Subscription, example: SUBSCRIPTION },
+    409: failure("It exists with another configuration", "conflict", 'subscription "indexer" exists with a different configuration'),
+    413: failure("The body is larger than 2 MiB", "internal", "request body has 2097153 bytes, the limit is 2097152"),
+    429: failure("Too many streams or subscriptions", "capacity_exceeded", "the subscription would name 10001 streams"),
+  },
+  async handle(call) {
+    const config = readConfig(nameOf(call), await call.fields());
+    if (config.delivery.type === "pull-wake") call.exchange.grant?.require("append", config.delivery.wakeStream);
+    const description = await call.context.subscriptions.create(config, undefined);
+    return call.respond(description.isNew ? 201 : 200, documentOf(call, description));
+  },
+});
+
+const describe = route({
+  method: "GET",
+  path: "/_sys/subscriptions/{id}",
+  permission: underRoot("read"),
+  owner: runner,
+  summary: "Describe a subscription from the Pico listener",
+  description: "Returns the configuration, the state of delivery, and the cursor in each stream.",
+  query: QUERY,
+  responses: { ...ON_OWNER, 200: { description: "The subscription", schema: Subscription, example: SUBSCRIPTION }, 404: NOT_FOUND },
+  handle: async (call) => documentOf(call, await call.context.subscriptions.describe(nameOf(call))),
+});
+
+const remove = route({
+  method: "DELETE",
+  path: "/_sys/subscriptions/{id}",
+  permission: underRoot("delete"),
+  owner: runner,
+  summary: "Delete a subscription from the Pico listener",
+  description: "Deletes the subscription and its cursors. Requests for a wake in progress then fail.",
+  query: QUERY,
+  responses: { ...ON_OWNER, 204: { description: "Deleted" }, 404: NOT_FOUND },
+  async handle(call) {
+    const name = nameOf(call);
+    if (await call.context.subscriptions.delete(name)) return;
+    throw new PicoError("not_found", `there is no subscription ${JSON.stringify(name.id)}`);
+  },
+});
+
+export const SUBSCRIPTION_ADMIN_ROUTES: RouteFamily = { ...FAMILY, routes: [list, create, describe, remove] };
