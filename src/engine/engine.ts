@@ -185,6 +185,11 @@ export class Engine {
     return [this.#deps.uploader.loopStats, this.trimmer.loopStats];
   }
 
+  /** The time until `--wal-writes-per-sec` allows another write to the WAL. */
+  get walBudgetWaitMs(): number {
+    return this.#writer?.budgetWaitMs ?? 0;
+  }
+
   /** True while WAL writes are being retried or hang. Appends are rejected meanwhile. */
   get isStalled(): boolean {
     return this.#writer?.isStalled ?? true;

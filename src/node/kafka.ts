@@ -74,6 +74,7 @@ function createContext({ createsTopics }: KafkaListenerSettings, deps: KafkaDeps
     notices,
     settings: { clusterId: settings.clusterId, createsTopics, requestBytesMax: settings.requestBytesMax },
     metadata,
+    engine: core.engine,
     streams: core.streams,
     topics: core.topics,
     groups: core.groups,

@@ -1,5 +1,6 @@
 /** What the handler of a Kafka API is given, and what it must do. */
 
+import type { Engine } from "../../engine/engine.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { WorkQueue } from "../../lib/async/work-queue.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -40,6 +41,7 @@ export interface KafkaContext extends FailureReporter {
   readonly groups: GroupService;
   readonly partitions: Partitions;
   readonly brokers: Brokers;
+  readonly engine: Pick<Engine, "walBudgetWaitMs">;
   /** Runs costly work in slices. Shared by all listeners of the node. */
   readonly work: WorkQueue;
   /** A response should stay within `shareBytes`, and needs `Call.reserveResponse` if it is larger. */

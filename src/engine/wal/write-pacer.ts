@@ -6,11 +6,12 @@
  * - With a budget of writes per second, a segment also waits until the budget allows it. Up to a second's worth can be saved up,
  *   so a node that stays under its budget never waits.
  */
-import { MIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/limits.ts";
 
 /** A bucket is slow if its writes typically take this long. With a faster one, waiting would cost more time than it is worth. */
 export const SLOW_WRITE_MS = 10;
-export const LARGE_SEGMENT_BYTES = 1 * MIB;
+/** A segment is large if it has this many bytes for each write in flight. So the more requests are made, the more each one carries. */
+export const LARGE_SEGMENT_BYTES = 80 * KIB;
 /** A write is overdue after this many typical durations. */
 const OVERDUE_FACTOR = 2;
 /** The typical duration is the median of this many recent writes. */
@@ -35,9 +36,18 @@ export class WritePacer {
 
   /** Returns how long a segment of this size should still wait. Ask again when it grows, or when a write has ended. */
   waitMs(nowMs: number, bytes: number, inFlightCount: number): number {
-    const waitsForWrites = this.isSlow && inFlightCount > 0 && bytes < LARGE_SEGMENT_BYTES;
+    const waitsForWrites = this.isSlow && !this.isLarge(bytes, inFlightCount);
     const overdueMs = waitsForWrites ? this.#lastSentMs + OVERDUE_FACTOR * this.#typicalMs : nowMs;
-    return Math.max(0, overdueMs - nowMs, this.#affordableMs - nowMs);
+    return Math.max(overdueMs - nowMs, this.budgetWaitMs(nowMs));
+  }
+
+  isLarge(bytes: number, inFlightCount: number): boolean {
+    return bytes >= inFlightCount * LARGE_SEGMENT_BYTES;
+  }
+
+  /** Returns the time until the budget allows another write. */
+  budgetWaitMs(nowMs: number): number {
+    return Math.max(0, this.#affordableMs - nowMs);
   }
 
   /** Call for every write, including those that could not wait, such as that of a full segment. They run up no debt. */

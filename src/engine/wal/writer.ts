@@ -45,7 +45,7 @@ import { describeSegment, encodeSegmentHeader, SEGMENT_HEADER_BYTES } from "./se
 import { putSegment } from "./segment-put.ts";
 import { StaleAckGuard, type StaleAckGuardOptions } from "./stale-ack-guard.ts";
 import type { WalStore } from "./wal-store.ts";
-import { LARGE_SEGMENT_BYTES, WritePacer } from "./write-pacer.ts";
+import { WritePacer } from "./write-pacer.ts";
 
 /** Maximum group-commit delay: how long a segment waits for the clients that the previous segment acknowledged. */
 export const COMMIT_DELAY_MS_MAX = 5;
@@ -168,6 +168,11 @@ export class WalWriter {
     };
   }
 
+  /** The time until the budget of writes allows another. */
+  get budgetWaitMs(): number {
+    return this.#pacer.budgetWaitMs(this.#options.clock.monotonicMs());
+  }
+
   /** The error that stopped the writer, or null while it is running. */
   get failure(): PicoError | null {
     return this.#failure;
@@ -279,7 +284,7 @@ export class WalWriter {
   #sealSoon(): void {
     if (this.#commitDelay !== null && this.#open.entryCount < this.#commitDelay.entryCount) return;
     if (this.#sealIsDue || !this.#canSendNow()) return;
-    if (this.#paceTimer !== null && this.#open.length < LARGE_SEGMENT_BYTES) return;
+    if (this.#paceTimer !== null && (this.budgetWaitMs > 0 || !this.#pacer.isLarge(this.#open.length, this.#inFlight))) return;
     if (this.#lingerMs > 0 && this.#paceTimer === null) {
       this.#delayCommit(this.#lingerMs, Number.POSITIVE_INFINITY);
     } else {

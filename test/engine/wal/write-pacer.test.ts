@@ -70,7 +70,12 @@ test.each([
 });
 
 test("large segments are written concurrently", async () => {
-  expect(await (await setUp(30)).load(10, 5, LARGE_SEGMENT_BYTES)).toEqual({ writes: 10, worstMs: 30 });
+  expect(await (await setUp(30)).load(10, 5, 6 * LARGE_SEGMENT_BYTES)).toEqual({ writes: 10, worstMs: 30 });
+});
+
+test("each further concurrent write needs a larger segment", async () => {
+  // The segments hold one, one, two and three appends.
+  expect(await (await setUp(30)).load(7, 2, LARGE_SEGMENT_BYTES)).toMatchObject({ writes: 4 });
 });
 
 test("the next write starts once the previous one is overdue", async () => {

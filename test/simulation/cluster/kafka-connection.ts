@@ -25,6 +25,7 @@ export function connectKafka(core: NodeCore, clock: Clock, world: World): Produc
   const { metadata, streams, router, gate } = core;
   const producing = new Producing({
     clock,
+    engine: core.engine,
     metadata,
     streams,
     partitions: new Partitions({ clock, metadata, router, gate }),

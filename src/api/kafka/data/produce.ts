@@ -35,10 +35,15 @@ import { checkPartitionCount } from "./request-size.ts";
 const INLINE_BYTES_MAX = 128 * KIB;
 /** The converted records that all requests together hold until their submission. Beyond it, a request submits what it has so far. */
 const HELD_BYTES_MAX = 32 * MIB;
+/**
+ * While the WAL waits for its budget, producers are asked to pause until this long before its next write. A producer has only five
+ * requests in flight. It would otherwise use them up at once, and its later records would miss that write and wait for another.
+ */
+const SEND_WINDOW_MS = 60;
 
 type PartitionResponse = ResponseBody<"Produce">["responses"][number]["partitionResponses"][number];
 
-type ProduceContext = FailureReporter & Pick<KafkaContext, "clock" | "metadata" | "streams" | "partitions" | "work">;
+type ProduceContext = FailureReporter & Pick<KafkaContext, "clock" | "engine" | "metadata" | "streams" | "partitions" | "work">;
 type ProduceRequest = Pick<KafkaRequest<"Produce">, "version" | "body">;
 type ProduceCall = Pick<Call, "grant" | "startNext">;
 
@@ -112,7 +117,8 @@ export class Producing {
         end += count;
         return results.slice(end - count, end);
       };
-      return { responses: topicData.map(({ name, partitionData }) => ({ name, partitionResponses: take(partitionData.length) })) };
+      const responses = topicData.map(({ name, partitionData }) => ({ name, partitionResponses: take(partitionData.length) }));
+      return { responses, throttleTimeMs: Math.max(0, Math.floor(this.context.engine.walBudgetWaitMs) - SEND_WINDOW_MS) };
     }
     // As in Kafka, a closed connection is all that tells such a producer to refresh its metadata.
     const failed = results.find(({ errorCode }) => errorCode !== undefined);

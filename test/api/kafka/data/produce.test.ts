@@ -321,3 +321,13 @@ describe("an idempotent producer", () => {
     expect([await forgotten(), await forgotten()]).toEqual([NOT_LEADER, 5]);
   });
 });
+
+test("a producer is asked to pause only while the WAL waits for its budget", async () => {
+  const pauseAfterProducing = async (connection: RawKafkaClient) =>
+    (await connection.request("Produce", 12, produceBody("paced", buildBatch([textRecord("a")])))).throttleTimeMs;
+  await createStream(node, "/paced");
+  expect(await pauseAfterProducing(client)).toBe(0);
+  await using paced = await startKafkaNode({ walWritesPerSecond: 0.001 });
+  await createStream(paced, "/paced");
+  expect(await pauseAfterProducing(await paced.connect())).toBeGreaterThan(900_000);
+});
