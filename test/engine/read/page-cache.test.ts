@@ -63,6 +63,18 @@ test("a page is charged once for each buffer that it uses", () => {
   expect(cache.sizeBytes).toBeLessThan(3 * MIB + KIB);
 });
 
+test("a buffer that several pages share is charged once, until the last of them is removed", () => {
+  const cache = new PageCache(2 * MIB);
+  const [list, buffer] = [holders(3), new ArrayBuffer(MIB)];
+  for (const holder of list) cache.add(holder, [sliceOf(buffer)], 0);
+  expect(releasedOf(list)).toEqual([0, 0, 0]);
+  for (const holder of list) {
+    expect(cache.sizeBytes).toBeGreaterThan(MIB);
+    cache.remove(holder);
+  }
+  expect(cache.sizeBytes).toBe(0);
+});
+
 test("a page replaces its holder's previous one, and a removed page no longer counts", () => {
   const cache = new PageCache();
   const holder = new Holder();

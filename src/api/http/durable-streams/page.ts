@@ -2,11 +2,11 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { runInline, type Steps, type WorkQueue } from "../../../lib/async/work-queue.ts";
-import { concatBytes, EMPTY_BYTES } from "../../../lib/bytes.ts";
+import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
 import type { ReadPage, ReadRequest } from "../../../services/streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
-import { isOversized, PageCache, partsOf, runEncoder, SteppedPageCache } from "../codec/page-encoding.ts";
+import { PageCache, partsOf, runEncoder, SteppedPageCache } from "../codec/page-encoding.ts";
 import { resumeBytes } from "../codec/text-carry.ts";
 import { formatOffset } from "../server/durable-streams-offset.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
@@ -29,9 +29,7 @@ export type PageEnd = Pick<ReadPage, "next" | "isUpToDate" | "isEnd">;
 /** Encoded once for all readers of a page. */
 const jsonParts = new WeakMap<ReadPage, readonly Uint8Array[]>();
 const jsonBodies = new SteppedPageCache(function* (page) {
-  const parts = yield* new JsonArrayEncoder().encode(page, true);
-  // A `Blob` is slow to build from many small parts.
-  return sharedBody(isOversized(page) ? parts : [concatBytes(parts)]);
+  return sharedBody(yield* new JsonArrayEncoder().encode(page, true));
 });
 const rawBodies = new PageCache((page) => sharedBody(partsOf(page)));
 

@@ -3,6 +3,7 @@ import { concatBytes } from "../../../lib/bytes.ts";
 import { KIB } from "../../../lib/limits.ts";
 import type { Exchange, ResponseHeaders } from "./exchange.ts";
 import { reserveUntilSent } from "./response-budget.ts";
+import { compressPage } from "./response-compression.ts";
 
 /**
  * Only a full page below the tail is cacheable, because it cannot change while its stream exists. Caches must revalidate it on
@@ -31,8 +32,10 @@ export function buildResponse(exchange: Exchange, status: number, body: Body, he
   if (exchange.grant !== null) keepPrivate(head);
   if (status === 401) head["www-authenticate"] = "Bearer";
   // The runtime sets `Content-Length` only for a non-streamed body, and an HTTP/1.0 proxy needs it to detect truncation.
-  reserveUntilSent(exchange, sizeOf(body));
-  return new Response(body, { status, headers: head });
+  const sizeBytes = sizeOf(body);
+  reserveUntilSent(exchange, sizeBytes);
+  const isPage = status === 200 && exchange.method === "GET" && exchange.name !== null;
+  return new Response(isPage ? compressPage(exchange, body, sizeBytes, head) : body, { status, headers: head });
 }
 
 /** The runtime copies these several times faster than it converts a record. Never modified. */
@@ -85,7 +88,9 @@ export function bodyOf(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
 export function sharedBody(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> | Blob {
   let size = 0;
   for (const part of parts) size += part.length;
-  if (size >= SHARED_BODY_BYTES_MIN) return new Blob(parts.map(bodyOf));
+  // A `Blob` is slow to build from many small parts.
+  if (size >= SHARED_BODY_BYTES_MIN)
+    return new Blob(size < parts.length * SHARED_BODY_BYTES_MIN ? [concatBytes(parts)] : parts.map(bodyOf));
   const [only] = parts;
   return parts.length === 1 && only !== undefined ? bodyOf(only) : concatBytes(parts);
 }
