@@ -149,7 +149,7 @@ test("a JSON page of a large record has a length, and an unlimited read is strea
   stream.push("small");
   const listeners = listenTo(stream);
   const read = async (query: string) => {
-    const response = await fetch(`${listeners.pico}/a?seq=0&${query}`);
+    const response = await fetch(`${listeners.pico}/a?seq=0&${query}`, { headers: { "accept-encoding": "identity" } });
     const text = await response.text();
     const bodies = (JSON.parse(text) as { body: string }[]).map((record) => (record.body === body ? "large" : record.body.slice(0, 9)));
     const length = response.headers.get("content-length");

@@ -8,19 +8,22 @@
 import { promisify } from "node:util";
 import { constants, crc32, deflateRaw } from "node:zlib";
 import { concatBytes } from "../../../lib/bytes.ts";
-import { KIB } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/limits.ts";
 import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
 import { type Exchange, needsContentLength, type ResponseHeaders } from "./exchange.ts";
-import type { Body } from "./response.ts";
 import { pacedBody } from "./response-budget.ts";
 
 /** A smaller page arrives in the first few packets anyway. */
 const COMPRESSED_BYTES_MIN = 16 * KIB;
+/** Compressing a body in one part copies it. */
+const COMPRESSED_BYTES_MAX = 8 * MIB;
 const RUNNING_MAX = 2;
 const DEFLATE_OPTIONS = { level: 2, finishFlush: constants.Z_SYNC_FLUSH, chunkSize: 128 * KIB };
 const GZIP_HEADER = Uint8Array.of(0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff);
 const EMPTY_LAST_BLOCK = [3, 0];
 const ACCEPTS_GZIP = /(^|,)\s*gzip\s*(,|$|;\s*q=(1|0\.\d*[1-9]))/i;
+
+type Body = string | Uint8Array<ArrayBuffer> | Blob | ReadableStream<Uint8Array>;
 
 const deflate = promisify(deflateRaw);
 /** Counted for the whole process, as the threads are. */
@@ -28,8 +31,8 @@ let runningCount = 0;
 
 /** Returns the body of a successful read of a stream or topic, compressed or not, and adds the headers that say which. */
 export function compressPage(exchange: Exchange, body: Body, sizeBytes: number, head: ResponseHeaders): Body {
-  const isLarge = sizeBytes >= COMPRESSED_BYTES_MIN || body instanceof ReadableStream;
-  if (!isLarge || !isJsonMime(mimeOf(head["content-type"] ?? ""))) return body;
+  const hasSize = body instanceof ReadableStream || (sizeBytes >= COMPRESSED_BYTES_MIN && sizeBytes <= COMPRESSED_BYTES_MAX);
+  if (!hasSize || !isJsonMime(mimeOf(head["content-type"] ?? ""))) return body;
   const isWanted = ACCEPTS_GZIP.test(exchange.headers["accept-encoding"] ?? "") && !needsContentLength(exchange);
   if (!isWanted || runningCount >= RUNNING_MAX) return body;
   head["content-encoding"] = "gzip";

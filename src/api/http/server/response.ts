@@ -34,7 +34,7 @@ export function buildResponse(exchange: Exchange, status: number, body: Body, he
   // The runtime sets `Content-Length` only for a non-streamed body, and an HTTP/1.0 proxy needs it to detect truncation.
   const sizeBytes = sizeOf(body);
   reserveUntilSent(exchange, sizeBytes);
-  const isPage = status === 200 && exchange.method === "GET" && exchange.name !== null;
+  const isPage = body !== null && status === 200 && exchange.method === "GET" && exchange.name !== null;
   return new Response(isPage ? compressPage(exchange, body, sizeBytes, head) : body, { status, headers: head });
 }
 

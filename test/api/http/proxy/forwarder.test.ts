@@ -595,7 +595,8 @@ test("the edge stops reading from the owner while the client is not reading", as
 });
 
 describe("a client that stalls on a large response", () => {
-  const size = 32 * MIB;
+  // More than the buffers of both connections hold, which Linux lets grow to 32 MiB each.
+  const size = 96 * MIB;
   async function hold(options: EdgeOptions) {
     const server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response(new Uint8Array(size)) });
     cleanups.push(() => server.stop(true));
