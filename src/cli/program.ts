@@ -122,7 +122,8 @@ function addCommand(parent: Command, definition: CommandDefinition, groupFlags: 
   const style = { ...helpStyle(self), showGlobalOptions: shared.length > 0 };
   command.configureHelp({ ...style, visibleGlobalOptions: () => shared.map(toOption) });
   for (const operand of operands) {
-    const argument = new Argument(operand.isOptional === true ? `[${operand.name}]` : `<${operand.name}>`, operand.help);
+    const placeholder = operand.isVariadic === true ? `${operand.name}...` : operand.name;
+    const argument = new Argument(operand.isOptional === true ? `[${placeholder}]` : `<${placeholder}>`, operand.help);
     command.addArgument(operand.words === undefined ? argument : argument.choices(operand.words));
   }
   for (const flag of flags) command.addOption(toOption(flag));

@@ -5,6 +5,7 @@
 // Only the names exported here are public.
 // biome-ignore-start lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.
 
+export type { QueueSettings, QueueSettingsInput } from "../wire/queue-settings.ts";
 export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit, Upload, UploadInit } from "./core/environment.ts";
 export type { FileFormat, FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus } from "./core/files.ts";
 export type { BytesInput } from "./core/input.ts";
@@ -48,7 +49,6 @@ export type { GroupListOptions } from "./group/routes.ts";
 export type { PayloadUrl, PayloadUrlOptions, SignedToken, SignedUrl, SignedUrlOptions, SignOptions, StreamOperation } from "./http/sign.ts";
 export { PayloadDownload, type PayloadReference } from "./payload/download.ts";
 export type { PayloadProgress, PayloadSource, PayloadTransferOptions, PayloadUploadOptions } from "./payload/source.ts";
-export { PicoClient, type PicoListOptions } from "./pico/client.ts";
 export {
   type GroupConsumeOptions,
   type GroupOffsetsOptions,
@@ -84,7 +84,13 @@ export {
   type TopicSegmentReader,
 } from "./pico/topic.ts";
 export { type TopicPage, TopicRecord } from "./pico/topic-page.ts";
+export { PicoClient, type PicoListOptions } from "./pico-client.ts";
 export { Producer, type ProducerLink, type ProducerOptions, type TakenBatch } from "./producer/producer.ts";
+export { DeadLetter, PermanentError, QueueMessage, QueueRecord, RetryLaterError } from "./queue/message.ts";
+export { PicoQueue, type QueueCreateResult, type ReceiveOptions } from "./queue/queue.ts";
+export type { QueueSettlement, QueueStatus } from "./queue/routes.ts";
+export type { SendOptions } from "./queue/send-options.ts";
+export type { QueueHandler, WorkOptions } from "./queue/work-options.ts";
 export type { TopicAck, TopicAppendPart, TopicAppendResult } from "./topic/append.ts";
 export type { TopicCreateOptions, TopicCreateResult, TopicDescribeOptions, TopicState } from "./topic/handle.ts";
 export type { TopicDecision, TopicLayout, TopicSegment } from "./topic/layout.ts";

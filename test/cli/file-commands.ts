@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect } from "bun:test";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { runProgram } from "../../src/cli/program.ts";
-import { PicoClient } from "../../src/client/pico/client.ts";
+import { PicoClient } from "../../src/client/pico-client.ts";
 import type { NewRecord } from "../../src/engine/records/record.ts";
 import { type ServingNode, serveNode } from "../support/command.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../support/temporary-folder.ts";

@@ -7,11 +7,12 @@ import { runProgram } from "../../src/cli/program.ts";
 import { FakeProcess, type FakeProcessOptions } from "./fake-process.ts";
 
 const COMMANDS =
-  "serve create head append read tail ls close delete trim export import topic group subscription auth config admin backup restore doctor bench completion".split(
+  "serve create head append read tail ls close delete trim export import topic group subscription queue auth config admin backup restore doctor bench completion".split(
     " ",
   );
 const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
 const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
+const QUEUE_COMMANDS = "create set ls describe send work dead redrive purge delete".split(" ");
 const AUTH_COMMANDS = ["init", "login", "logout", "status", "generate", "sign"];
 const CONFIG_COMMANDS = ["set", "get", "ls", "use", "rm", "path"];
 const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc tokens".split(" ");
@@ -32,10 +33,11 @@ test("the help lists every command", async () => {
 
 /** The commands that have their own examples: every command except the groups. */
 const LEAVES = [
-  ...COMMANDS.filter((name) => !["admin", "topic", "group", "subscription", "auth", "config"].includes(name)),
+  ...COMMANDS.filter((name) => !["admin", "topic", "group", "subscription", "queue", "auth", "config"].includes(name)),
   ...TOPIC_COMMANDS.map((name) => `topic ${name}`),
   ...GROUP_COMMANDS.map((name) => `group ${name}`),
   ...["ls", "describe", "create", "delete"].map((name) => `subscription ${name}`),
+  ...QUEUE_COMMANDS.map((name) => `queue ${name}`),
   ...AUTH_COMMANDS.map((name) => `auth ${name}`),
   ...CONFIG_COMMANDS.map((name) => `config ${name}`),
   ...ADMIN_COMMANDS.filter((name) => name !== "tokens").map((name) => `admin ${name}`),
@@ -57,7 +59,7 @@ test.each(LEAVES)("%s --help shows its flags and an example, and matches pico he
   const examples = output.split("Examples:\n")[1] ?? "";
   expect(examples).toMatch(new RegExp(`^  # .+\n  .*pico ${name}\\b`));
   expect(output).not.toContain("\u001b");
-  if (/^(admin|topic|group) /.test(name))
+  if (/^(admin|topic|group|queue) /.test(name))
     expect(output).toContain(name.startsWith("admin") ? "--admin-endpoint <URL>" : "--endpoint <URL>");
   else if (!name.includes(" ")) expect((await run(`help ${name}`)).output).toBe(output);
 });
@@ -142,6 +144,8 @@ const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico import /s --key", ["--key-column"]],
   ["pico topic ", [...TOPIC_COMMANDS, "help"]],
   ["pico group ", [...GROUP_COMMANDS, "help"]],
+  ["pico queue ", [...QUEUE_COMMANDS, "help"]],
+  ["pico queue create jobs --start ", ["oldest", "now"]],
   ["pico topic set --ret", ["--retention", "--retention-bytes"]],
   ["pico topic set /s --files ", ["parquet", "jsonl", "off"]],
   ["pico create --seg", ["--segments"]],

@@ -48,7 +48,9 @@ test("the page names every command, and only flags that exist", async () => {
     return names.map((name) => [...words, name].join(" "));
   };
   const commands = (
-    await Promise.all([[], ["topic"], ["group"], ["subscription"], ["auth"], ["config"], ["admin"], ["admin", "tokens"]].map(listed))
+    await Promise.all(
+      [[], ["topic"], ["group"], ["subscription"], ["queue"], ["auth"], ["config"], ["admin"], ["admin", "tokens"]].map(listed),
+    )
   ).flat();
   expect(commands.length).toBeGreaterThan(15);
   const rows = page.split("\n").filter((line) => line.startsWith("| `"));

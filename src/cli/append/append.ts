@@ -111,14 +111,25 @@ async function append({ operands: [name = ""], values, self }: CommandCall): Pro
   const hints = new AppendHints(name, values);
   const open = () => stream.openLines(options);
   const run = new AppendRun({ input: self.input, encoding, fromLine, key, allowsEmptyRecords: isPico, hints, acks, open });
+  const exitCode = await runUntilInterrupted(self, run, stopping, () => acks.progress.clear());
+  if (exitCode === 0) acks.finish();
+  return exitCode;
+}
+
+/** Resolves with the exit code. `onFailure` is called before a failure is reported. */
+export async function runUntilInterrupted(
+  self: ProgramProcess,
+  run: AppendRun,
+  stopping: AbortController,
+  onFailure: () => void,
+): Promise<number> {
   watchSignals(self, run, stopping);
   if (self.input.isTerminal && self.isErrorsTerminal) self.errors.write("type one record per line; press Ctrl-D to finish\n");
   try {
     await run.run();
-    acks.finish();
     return 0;
   } catch (error) {
-    acks.progress.clear();
+    onFailure();
     if (!(error instanceof AppendStopped && error.isInterrupted)) throw error;
     self.errors.write(`${formatError(error)}\n`);
     return EXIT_CODE_INTERRUPTED;

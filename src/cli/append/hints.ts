@@ -11,10 +11,13 @@ import type { InputRemedy } from "./invalid-input.ts";
 export class AppendHints {
   readonly #name: string;
   readonly #values: FlagValues;
+  readonly #command: string;
 
-  constructor(name: string, values: FlagValues) {
+  /** With `queue`, the commands are those of `pico queue send`, and `name` is that queue's source. */
+  constructor(name: string, values: FlagValues, queue: string | null = null) {
     this.#name = shellQuote(name.startsWith("/") ? name : `/${name}`);
     this.#values = values;
+    this.#command = queue === null ? `pico append ${this.#name}` : `pico queue send ${shellQuote(queue)}`;
   }
 
   /** The command that prints the stream from `position`, or from its start if that is null. */
@@ -49,9 +52,9 @@ export class AppendHints {
 
   #append(inputFlags: string): string {
     const headers = this.#values.list("--header").map(({ text }) => ` --header ${shellQuote(text)}`);
-    const recordFlags = this.#repeat("--key", "--key-field", "--partition") + headers.join("");
+    const recordFlags = this.#repeat("--key", "--key-field", "--partition", "--delay", "--format") + headers.join("");
     const requestFlags = this.#repeat("--batch", "--content-type", "--retry-sec");
-    return `pico append ${this.#name}${inputFlags}${recordFlags}${requestFlags}${this.#serverFlags()}`;
+    return `${this.#command}${inputFlags}${recordFlags}${requestFlags}${this.#serverFlags()}`;
   }
 
   /** The token is a secret, so it is only a placeholder. */

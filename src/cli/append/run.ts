@@ -41,9 +41,11 @@ export interface AppendRunOptions extends InputOptions {
   readonly hints: AppendHints;
   /** False over Durable Streams, which rejects an empty body and an empty JSON array. */
   readonly allowsEmptyRecords: boolean;
-  readonly acks: AppendAcks;
+  readonly acks: Pick<AppendAcks, "count" | "next" | "recordRead">;
+  /** Changes a line before it is used, or returns null to skip it. */
+  readonly cleanLine?: (line: Uint8Array) => Uint8Array | null;
   /** Called for the first line, so empty input sends no request. */
-  readonly open: () => Promise<LineTarget>;
+  readonly open: (firstLine: Uint8Array) => Promise<LineTarget>;
 }
 
 /** The input cannot be read. The records before the failure still become durable. */
@@ -114,8 +116,10 @@ export class AppendRun {
   }
 
   /** Still writes after an interrupt, which only stops reading. A failed producer rejects the line itself. */
-  async #write(line: Uint8Array): Promise<void> {
-    this.#producer ??= await this.#open();
+  async #write(given: Uint8Array): Promise<void> {
+    const line = this.#options.cleanLine === undefined ? given : this.#options.cleanLine(given);
+    if (line === null) return;
+    this.#producer ??= await this.#open(line);
     const lastLine = this.#lines.number;
     const firstLine = this.#json?.openLine ?? lastLine;
     const record = this.#json === null ? line : this.#json.add(line, lastLine);
@@ -131,8 +135,8 @@ export class AppendRun {
     await this.#producer.write(record, key);
   }
 
-  async #open(): Promise<LineProducer> {
-    const { producer, isJson } = await this.#unlessFailed(this.#options.open);
+  async #open(firstLine: Uint8Array): Promise<LineProducer> {
+    const { producer, isJson } = await this.#unlessFailed(() => this.#options.open(firstLine));
     if (isJson || "field" in this.#options.key) this.#json = new JsonValues(CLI_LINE_BYTES_MAX);
     return producer;
   }

@@ -1,7 +1,7 @@
 /** `pico auth sign`: asks a node for a short-lived token, or for a URL that carries one. */
 import { pathOf, withQuery } from "../../client/core/stream-path.ts";
 import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
-import { PicoClient } from "../../client/pico/client.ts";
+import { PicoClient } from "../../client/pico-client.ts";
 import { OPERATION_GROUPS } from "../../lib/auth/scope.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { SIGNED_TOKEN_SECONDS_MAX } from "../../lib/limits.ts";

@@ -1,7 +1,7 @@
 /** `pico auth status`: shows the token in use, and asks the server whether it is valid. */
 import { isStreamError, type StreamError } from "../../client/core/stream-error.ts";
 import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
-import { PicoClient } from "../../client/pico/client.ts";
+import { PicoClient } from "../../client/pico-client.ts";
 import { formatToken, generateToken, parseToken } from "../../lib/auth/token-format.ts";
 import { type ClientSettings, readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { readGivenToken } from "../connection/credential.ts";

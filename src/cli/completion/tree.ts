@@ -7,7 +7,7 @@ export interface CompletionCommand {
   readonly flags: readonly CompletionFlag[];
   /** The words that can follow: its subcommands, or the choices of its operand. */
   readonly words: readonly string[];
-  /** Whether the command has a `FILE` operand. */
+  /** Whether the command has a `FILE` operand, or takes a program to run. */
   readonly takesFiles: boolean;
   readonly commands: readonly CompletionCommand[];
 }
@@ -36,7 +36,7 @@ function readCommand(command: Command, inherited: readonly CompletionFlag[]): Co
   const words =
     visible.length > 0 ? visible.map((one) => one.name()) : command.registeredArguments.flatMap(({ argChoices }) => argChoices ?? []);
   const commands = visible.map((one) => (one.name() === "help" ? { ...readCommand(one, []), words } : readCommand(one, shared)));
-  const takesFiles = command.registeredArguments.some((operand) => operand.name() === "FILE");
+  const takesFiles = command.registeredArguments.some((operand) => operand.name() === "FILE" || operand.variadic);
   return { name: command.name(), summary: command.summary() || command.description(), flags, words, takesFiles, commands };
 }
 

@@ -1,7 +1,7 @@
 /** Opens a consumer group. Only the Pico protocol has groups. */
 import { isStreamError } from "../../client/core/stream-error.ts";
-import { PicoClient } from "../../client/pico/client.ts";
 import type { PicoGroup } from "../../client/pico/group.ts";
+import { PicoClient } from "../../client/pico-client.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { RawValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";

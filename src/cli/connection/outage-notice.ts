@@ -26,7 +26,7 @@ export class OutageNotice {
   /** Whether any response has arrived, regardless of its status. */
   #hasResponded = false;
 
-  /** `progress` is cleared before a notice is printed. */
+  /** A `retryMs` of `OFFSET_MAX` is no limit. `progress` is cleared before a notice is printed. */
   constructor(self: ProgramProcess, retryMs: number, progress: ProgressLine | null = null) {
     this.#self = self;
     this.#retryMs = retryMs;
@@ -59,7 +59,7 @@ export class OutageNotice {
     this.#sinceMs ??= nowMs;
     if (this.#isReported || nowMs - this.#sinceMs < QUIET_MS) return;
     this.#isReported = true;
-    this.#print(`${describeError(error)}; retrying for up to ${this.#retryMs / 1000} s`);
+    this.#print(`${describeError(error)}; retrying${this.#retryMs === OFFSET_MAX ? "" : ` for up to ${this.#retryMs / 1000} s`}`);
   }
 
   #recovered(): void {

@@ -27,6 +27,8 @@ export interface OperandDefinition {
   readonly help: string;
   /** Only the last operand can be optional. @default false */
   readonly isOptional?: boolean;
+  /** The last operand can take all remaining words. @default false */
+  readonly isVariadic?: boolean;
   /** The allowed values. If omitted, any value is allowed. */
   readonly words?: readonly string[];
 }

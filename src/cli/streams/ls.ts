@@ -1,6 +1,7 @@
 /** `pico ls`: lists streams. */
-import { PicoClient } from "../../client/pico/client.ts";
+
 import type { PicoListItem } from "../../client/pico/list.ts";
+import { PicoClient } from "../../client/pico-client.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { LIST_LIMIT_MAX, OFFSET_MAX } from "../../lib/limits.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";

@@ -93,6 +93,11 @@ export function nativeSha256(): Hasher | null {
   return crypto?.createHash("sha256") ?? null;
 }
 
+/** The default for errors that no caller waits for. */
+export function printWarning(text: string): void {
+  console.warn(text);
+}
+
 /** Resolves after `delayMs`; rejects with the signal's reason as soon as it aborts. */
 export function pause(clock: ClientClock, delayMs: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {

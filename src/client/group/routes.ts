@@ -111,11 +111,16 @@ export class GroupRoutes {
   }
 }
 
-export async function* listGroups(transport: Transport, options: GroupListOptions): AsyncGenerator<string, void, undefined> {
+/** Yields the names in the list of groups or of queues, whichever `listPath` is. */
+export async function* listNames(
+  transport: Transport,
+  listPath: string,
+  options: GroupListOptions,
+): AsyncGenerator<string, void, undefined> {
   const { prefix, pageSize, signal } = options;
   let cursor: string | undefined;
   do {
-    const path = `/_groups${queryOf({ prefix, limit: pageSize, cursor })}`;
+    const path = `${listPath}${queryOf({ prefix, limit: pageSize, cursor })}`;
     const page = readGroupList(readDocument((await transport.request({ method: "GET", path, isRepeatable: true, signal })).body));
     yield* page.names;
     cursor = page.next ?? undefined;

@@ -36,6 +36,8 @@ export interface HttpRequest {
   readonly isRepeatable: boolean;
   /** A redirect leads to the object store, which must not get the token. @default false */
   readonly mayLeaveCluster?: boolean;
+  /** Replaces the client's timeout in `attempt`. */
+  readonly timeoutMs?: number;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -142,11 +144,12 @@ export class Transport {
   async attempt(request: HttpRequest): Promise<HttpResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
     const trail: string[] = [];
-    deadline.set(this.timeoutMs);
+    const { timeoutMs = this.timeoutMs } = request;
+    deadline.set(timeoutMs);
     try {
       const response = await this.#send(request, deadline.signal, trail);
       // A large page on a slow link would otherwise time out on every attempt.
-      const body = await readBody(response, CLIENT_RESPONSE_BYTES_MAX, () => deadline.set(this.timeoutMs));
+      const body = await readBody(response, CLIENT_RESPONSE_BYTES_MAX, () => deadline.set(timeoutMs));
       return { status: response.status, headers: response.headers, body, isRedirected: trail.length > 1 || response.redirected };
     } catch (error) {
       throw this.#failure(error, request, deadline, trail);

@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { DurableStreamTestServer } from "@durable-streams/server";
 import { runProgram } from "../../../src/cli/program.ts";
-import { PicoClient } from "../../../src/client/pico/client.ts";
+import { PicoClient } from "../../../src/client/pico-client.ts";
 import { ALL, issue, ROOT, type SecureCluster, startSecureCluster } from "../../services/auth/secure-cluster.ts";
 import { TestAuthority } from "../../support/certificates.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

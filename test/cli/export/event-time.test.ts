@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram } from "../../../src/cli/program.ts";
-import { PicoClient } from "../../../src/client/pico/client.ts";
+import { PicoClient } from "../../../src/client/pico-client.ts";
 import { decodePeerMessage, encodePeerMessage } from "../../../src/services/ownership/peer-format.ts";
 import type { PeerReply } from "../../../src/services/topics/segments/dispatcher.ts";
 import { createStream, produce } from "../../api/kafka/data/requests.ts";

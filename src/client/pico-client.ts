@@ -1,9 +1,9 @@
-/** The Pico protocol client: opens streams, topics and consumer groups by name, and lists them. */
+/** The Pico protocol client: opens streams, topics, consumer groups and queues by name, and lists them. */
 
-import type { CallOptions, ClientOptions } from "../core/options.ts";
-import type { From } from "../core/stream-handle.ts";
-import { normalizeName, queryOf } from "../core/stream-path.ts";
-import { type GroupListOptions, listGroups } from "../group/routes.ts";
+import type { CallOptions, ClientOptions } from "./core/options.ts";
+import type { From } from "./core/stream-handle.ts";
+import { normalizeName, queryOf } from "./core/stream-path.ts";
+import { type GroupListOptions, listNames } from "./group/routes.ts";
 import {
   type PayloadUrl,
   type PayloadUrlOptions,
@@ -14,16 +14,18 @@ import {
   sign,
   signEventStreamUrl,
   signPayloadUrl,
-} from "../http/sign.ts";
-import { Transport } from "../http/transport.ts";
-import { toSearchParameters } from "../live/start-search.ts";
-import { PayloadDownload, type PayloadReference, urlOfPayload } from "../payload/download.ts";
-import type { PayloadTransferOptions } from "../payload/source.ts";
-import { picoError } from "./errors.ts";
-import { PicoGroup } from "./group.ts";
-import { type PicoListItem, type PicoListPage, readListPage } from "./list.ts";
-import { PicoStream } from "./stream.ts";
-import { PicoTopic } from "./topic.ts";
+} from "./http/sign.ts";
+import { Transport } from "./http/transport.ts";
+import { toSearchParameters } from "./live/start-search.ts";
+import { PayloadDownload, type PayloadReference, urlOfPayload } from "./payload/download.ts";
+import type { PayloadTransferOptions } from "./payload/source.ts";
+import { picoError } from "./pico/errors.ts";
+import { PicoGroup } from "./pico/group.ts";
+import { type PicoListItem, type PicoListPage, readListPage } from "./pico/list.ts";
+import { PicoStream } from "./pico/stream.ts";
+import { PicoTopic } from "./pico/topic.ts";
+import { PicoQueue, type QueueSenders } from "./queue/queue.ts";
+import { QUEUES_PATH } from "./queue/routes.ts";
 
 export interface PicoListOptions extends CallOptions {
   /** Lists only names that start with this literal prefix, including the leading slash. @default "/" */
@@ -51,6 +53,7 @@ export interface PicoListOptions extends CallOptions {
  */
 export class PicoClient {
   readonly #transport: Transport;
+  readonly #queueSenders: QueueSenders = new Map();
 
   /** Throws `bad_request` if `url` is invalid. */
   constructor(options: ClientOptions) {
@@ -103,7 +106,20 @@ export class PicoClient {
 
   /** Yields the names of the cluster's consumer groups, in byte order. Pages are fetched on demand. */
   listGroups(options: GroupListOptions = {}): AsyncGenerator<string, void, undefined> {
-    return listGroups(this.#transport, options);
+    return listNames(this.#transport, "/_groups", options);
+  }
+
+  /**
+   * Returns the handle of a work queue without sending a request. `Value` is the type of its messages. Throws `bad_request` if the name
+   * is invalid.
+   */
+  queue<Value = unknown>(name: string): PicoQueue<Value> {
+    return new PicoQueue(this.#transport, name, this.#queueSenders);
+  }
+
+  /** Like `listGroups`, for work queues. */
+  listQueues(options: GroupListOptions = {}): AsyncGenerator<string, void, undefined> {
+    return listNames(this.#transport, QUEUES_PATH, options);
   }
 
   /** Yields all streams and topics whose names start with the prefix, in byte order. Pages are fetched on demand. */

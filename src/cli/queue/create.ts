@@ -1,0 +1,44 @@
+/** `pico queue create` and `pico queue set`. */
+import { PicoError } from "../../lib/errors.ts";
+import type { CommandDefinition } from "../framework/command-definition.ts";
+import { printLines } from "../output/stream-lines.ts";
+import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
+import { describeQueueSettings, queueSettingFlags, readQueueSettings } from "./setting-flags.ts";
+
+export const QUEUE_CREATE_COMMAND: CommandDefinition = {
+  name: "create",
+  summary: "create a queue, and its source if needed",
+  description: [
+    'Prints "created=true" on stderr, or "created=false" if the queue exists with the settings given; both count as success. It fails ' +
+      "if one of them differs; pico queue set changes them.",
+  ],
+  operands: [QUEUE_OPERAND],
+  flags: queueSettingFlags("create"),
+  isClient: true,
+  examples: [
+    { line: "pico queue create emails", description: "create a queue with its own stream, /emails" },
+    {
+      line: "pico queue create invoices --source /orders --ordered",
+      description: "work off an existing topic, one message per key at a time",
+    },
+  ],
+  run(call) {
+    const settings = readQueueSettings(call.values);
+    return withQueue(call, async ({ queue }) => call.self.errors.write(`created=${(await queue.create(settings)).isNew}\n`));
+  },
+};
+
+export const QUEUE_SET_COMMAND: CommandDefinition = {
+  name: "set",
+  summary: "change a queue's settings",
+  description: ["Changes the settings given, keeps the others, and prints them all."],
+  operands: [QUEUE_OPERAND],
+  flags: queueSettingFlags("set"),
+  isClient: true,
+  examples: [{ line: "pico queue set emails --attempts-max 10 --backoff 5s", description: "retry more often, and more slowly" }],
+  run(call) {
+    const changes = readQueueSettings(call.values);
+    if (Object.keys(changes).length === 0) throw new PicoError("settings", "no setting is given; see pico queue set --help");
+    return withQueue(call, async ({ queue }) => printLines(call.self, [describeQueueSettings(await queue.updateSettings(changes))]));
+  },
+};

@@ -1,0 +1,66 @@
+/** `pico queue dead` and `pico queue redrive`. */
+import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
+import type { DeadLetter } from "../../client/queue/message.ts";
+import { OFFSET_MAX } from "../../lib/limits.ts";
+import type { CommandDefinition } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
+import { escapeField } from "../output/escaped-bytes.ts";
+import { printLines } from "../output/stream-lines.ts";
+import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
+
+export const QUEUE_DEAD_COMMAND: CommandDefinition = {
+  name: "dead",
+  summary: "print the dead letters, with their errors",
+  description: [
+    "Prints one line for each dead letter, oldest first, in five columns that tabs separate: the message's position in the source, " +
+      "when it became a dead letter, its attempts, its last error and its body.",
+  ],
+  operands: [QUEUE_OPERAND],
+  flags: [
+    defineCallFlag("--json", null, "print one JSON object per line, with the key and headers", null),
+    defineCallFlag("--limit", "NUMBER", "print at most this many", "all"),
+  ],
+  isClient: true,
+  examples: [
+    { line: "pico queue dead emails", description: "show what failed, and why" },
+    { line: "pico queue dead emails --json | jq -r .error | sort | uniq -c", description: "count the dead letters by error" },
+  ],
+  run(call) {
+    let left = call.values.number("--limit", 1, OFFSET_MAX) ?? OFFSET_MAX;
+    const format = call.values.isOn("--json") ? toJson : toLine;
+    return withQueue(call, async ({ queue }) => {
+      for await (const letter of queue.deadLetters()) {
+        await printLines(call.self, [format(letter)]);
+        if (--left === 0) break;
+      }
+    });
+  },
+};
+
+export const QUEUE_REDRIVE_COMMAND: CommandDefinition = {
+  name: "redrive",
+  summary: "deliver all dead letters again",
+  description: ['Makes every dead letter a message again, with fresh attempts. Prints their number on stderr, as in "redriven=3".'],
+  operands: [QUEUE_OPERAND],
+  flags: [],
+  isClient: true,
+  examples: [{ line: "pico queue redrive emails", description: "retry the dead letters after a fix" }],
+  run: (call) => withQueue(call, async ({ queue }) => call.self.errors.write(`redriven=${await queue.redrive()}\n`)),
+};
+
+function toLine({ label, deadAtMs, attempts, error, body }: DeadLetter): string {
+  return [label, new Date(deadAtMs).toISOString(), attempts, escapeField(error), body === null ? "<null>" : escapeField(body)].join("\t");
+}
+
+function toJson(letter: DeadLetter): string {
+  const { segment, attempts, error, deadAtMs: deadAt, payload } = letter;
+  const record: object = JSON.parse(encodePicoJsonRecord({ ...letter, offset: letter.seq }));
+  return JSON.stringify({
+    ...(segment === null ? {} : { segment }),
+    ...record,
+    ...(payload === null ? {} : { payload }),
+    attempts,
+    error,
+    deadAt,
+  });
+}

@@ -1,0 +1,58 @@
+/** `pico queue ls` and `pico queue describe`. */
+import { formatCount } from "../../lib/format-count.ts";
+import { readClientSettings } from "../connection/client-flags.ts";
+import type { CommandDefinition } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
+import { invalidFlagValue } from "../framework/flag-values.ts";
+import { printNote } from "../framework/print-note.ts";
+import { formatDuration } from "../framework/quantities.ts";
+import { printLines } from "../output/stream-lines.ts";
+import { openQueueClient, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
+import { describeQueueSettings } from "./setting-flags.ts";
+
+export const QUEUE_LS_COMMAND: CommandDefinition = {
+  name: "ls",
+  summary: "list the queues",
+  description: ["Prints the name of each queue in the cluster, one per line and in byte order."],
+  operands: [{ name: "PREFIX", help: "list only names that start with this prefix", isOptional: true }],
+  flags: [defineCallFlag("--json", null, "print one JSON object per line", null)],
+  isClient: true,
+  examples: [{ line: "pico queue ls", description: "list all queues" }],
+  async run({ operands: [prefix], values, self }) {
+    // An unset shell variable must not select every queue.
+    if (prefix === "") throw invalidFlagValue({ text: prefix, origin: "PREFIX" }, "is empty; provide a value or omit it");
+    const isJson = values.isOn("--json");
+    for await (const name of openQueueClient(await readClientSettings(values, self)).listQueues(prefix === undefined ? {} : { prefix })) {
+      await printLines(self, [isJson ? JSON.stringify({ name }) : name]);
+    }
+    return 0;
+  },
+};
+
+export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
+  name: "describe",
+  summary: "print the number of messages in each state, and the settings",
+  description: [
+    'Prints a line such as "name=emails ready=40 leased=8 delayed=2 dead=0 oldest=1m5s", and a line of settings. Ready messages wait ' +
+      "for a worker, leased ones are with a worker, and delayed ones wait for their delay or backoff. The oldest is the time since the " +
+      "oldest unfinished message became due.",
+  ],
+  operands: [QUEUE_OPERAND],
+  flags: [defineCallFlag("--json", null, "print everything as one JSON object", null)],
+  isClient: true,
+  examples: [
+    { line: "pico queue describe emails", description: "show how much is waiting" },
+    { line: "pico queue describe emails --json | jq .dead", description: "print the number of dead letters" },
+  ],
+  run: (call) =>
+    withQueue(call, async ({ queue }) => {
+      const status = await queue.describe();
+      const { ready, leased, delayed, dead, oldestAgeMs, lost, stalled } = status;
+      const oldest = formatDuration(oldestAgeMs - (oldestAgeMs % 1000));
+      const counts = `name=${queue.name} ready=${ready} leased=${leased} delayed=${delayed} dead=${dead} oldest=${oldest}`;
+      await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(status)] : [counts, describeQueueSettings(status)]);
+      if (stalled !== null) printNote(call.self, `the queue is stalled: ${stalled}`);
+      if (lost > 0)
+        printNote(call.self, `a trim, retention or a delete removed ${formatCount(lost, "unfinished message")} from the source`);
+    }),
+};

@@ -1,0 +1,139 @@
+/**
+ * Runs the command of `pico queue work`. A message reaches it only through stdin and the environment, never through its arguments.
+ *
+ * Each run has its own process group. So a Ctrl-C at the terminal does not reach it, and ending it also ends what it has started.
+ */
+import { type ChildProcessByStdio, spawn } from "node:child_process";
+import type { Readable, Writable } from "node:stream";
+import type { PicoClient } from "../../client/pico-client.ts";
+import { PermanentError, type QueueMessage } from "../../client/queue/message.ts";
+import { decodeUtf8, EMPTY_BYTES } from "../../lib/bytes.ts";
+import { messageOf, PicoError } from "../../lib/errors.ts";
+import { KIB } from "../../lib/limits.ts";
+import type { ProgramProcess } from "../framework/program-process.ts";
+
+/** EX_DATAERR of `sysexits.h`: the input is wrong, so a retry cannot help. */
+export const EXIT_CODE_REJECT = 65;
+const ERROR_TAIL_CHARACTERS = 500;
+/** The time between SIGTERM and SIGKILL. */
+const END_GRACE_MS = 5000;
+/** A process that the command left in the background may keep stderr open. */
+const STDERR_GRACE_MS = 200;
+/** A longer key could exceed the system's limit for the environment. */
+const KEY_BYTES_MAX = 32 * KIB;
+
+type Child = ChildProcessByStdio<Writable, null, Readable>;
+
+export class MessageCommand {
+  /** Each promise resolves with the exit code or signal. */
+  readonly #running = new Map<Child, Promise<number | string>>();
+
+  constructor(
+    private readonly self: ProgramProcess,
+    private readonly queue: string,
+    private readonly program: string,
+    private readonly programArguments: readonly string[],
+  ) {}
+
+  get runningCount(): number {
+    return this.#running.size;
+  }
+
+  /** Rejects unless the command exits with 0, and with a `PicoError` if it cannot be started. */
+  async run(message: QueueMessage, client: PicoClient): Promise<void> {
+    const child = await this.#start(message);
+    let errorTail = "";
+    child.stderr.setEncoding("utf8").on("data", (text: string) => {
+      this.self.errors.write(text);
+      errorTail = (errorTail + text).slice(-ERROR_TAIL_CHARACTERS);
+    });
+    const exited = this.#watch(child);
+    message.signal.addEventListener("abort", () => this.#end(child), { once: true });
+    const inputFailure = this.#writeInput(child, message, client).then(
+      () => null,
+      (error: unknown) => {
+        // Closing stdin instead would pass a part of the payload off as the whole.
+        this.#signal(child, "SIGKILL");
+        return new Error(`failed to download the payload: ${messageOf(error)}`, { cause: error });
+      },
+    );
+    const exit = await exited;
+    if (exit === 0) return;
+    const text = `${typeof exit === "number" ? `exit code ${exit}` : `ended by ${exit}`}${errorTail.trim() === "" ? "" : `: ${errorTail.trim()}`}`;
+    throw exit === EXIT_CODE_REJECT ? new PermanentError(text) : ((await inputFailure) ?? new Error(text));
+  }
+
+  endAll(): void {
+    for (const child of this.#running.keys()) this.#end(child);
+  }
+
+  /** Resolves once no command runs, including those that timed out. */
+  async whenIdle(): Promise<void> {
+    await Promise.all(this.#running.values());
+  }
+
+  async #start({ label, attempt, key }: QueueMessage): Promise<Child> {
+    const keyText = key === null || key.length > KEY_BYTES_MAX || key.includes(0) ? null : decodeUtf8(key);
+    const env = {
+      ...this.self.environment,
+      PICO_QUEUE: this.queue,
+      PICO_MESSAGE_POSITION: label,
+      PICO_MESSAGE_ATTEMPT: String(attempt),
+      PICO_MESSAGE_KEY: keyText ?? undefined,
+    };
+    try {
+      const child = spawn(this.program, this.programArguments, { env, detached: true, stdio: ["pipe", "inherit", "pipe"] });
+      await new Promise((resolve, reject) => child.once("spawn", resolve).on("error", reject));
+      return child;
+    } catch (error) {
+      const remedy = "a script needs a first line such as #!/bin/sh that names an existing program, and Unix line endings";
+      throw new PicoError(
+        "settings",
+        `cannot run ${JSON.stringify(this.program)} (${messageOf(error)}); ${remedy}`,
+        { isStartup: true },
+        error,
+      );
+    }
+  }
+
+  #watch(child: Child): Promise<number | string> {
+    const exited = new Promise<number | string>((resolve) => {
+      child.once("exit", (code, signal) => {
+        const finish = () => {
+          timer.cancel();
+          this.#running.delete(child);
+          resolve(code ?? signal ?? "a signal");
+        };
+        const timer = this.self.clock.schedule(STDERR_GRACE_MS, finish);
+        child.once("close", finish);
+      });
+    });
+    this.#running.set(child, exited);
+    return exited;
+  }
+
+  /** A command need not read its input, so a failed write is no error. */
+  async #writeInput({ stdin }: Child, { body, payload, signal }: QueueMessage, client: PicoClient): Promise<void> {
+    stdin.on("error", () => {});
+    for await (const chunk of payload === null ? [body ?? EMPTY_BYTES] : client.payload(payload, { signal }).stream()) {
+      if (await new Promise((resolve) => stdin.write(chunk, resolve))) return;
+    }
+    stdin.end();
+  }
+
+  #end(child: Child): void {
+    this.#signal(child, "SIGTERM");
+    const timer = this.self.clock.schedule(END_GRACE_MS, () => this.#signal(child, "SIGKILL"));
+    void Promise.resolve(this.#running.get(child)).then(() => timer.cancel());
+  }
+
+  #signal(child: Child, signal: NodeJS.Signals): void {
+    if (child.pid === undefined || !this.#running.has(child)) return;
+    try {
+      process.kill(-child.pid, signal);
+    } catch {
+      // The group has just ended, or the system has no process groups.
+      child.kill(signal);
+    }
+  }
+}

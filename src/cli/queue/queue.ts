@@ -1,0 +1,34 @@
+/** `pico queue`: creates work queues, sends to them and works them off. */
+import type { CommandGroup } from "../framework/command-group.ts";
+import { QUEUE_CREATE_COMMAND, QUEUE_SET_COMMAND } from "./create.ts";
+import { QUEUE_DEAD_COMMAND, QUEUE_REDRIVE_COMMAND } from "./dead.ts";
+import { QUEUE_DELETE_COMMAND, QUEUE_PURGE_COMMAND } from "./delete.ts";
+import { QUEUE_DESCRIBE_COMMAND, QUEUE_LS_COMMAND } from "./describe.ts";
+import { QUEUE_SEND_COMMAND } from "./send.ts";
+import { QUEUE_WORK_COMMAND } from "./work.ts";
+
+export const QUEUE_COMMANDS: CommandGroup = {
+  name: "queue",
+  summary: "send jobs to work queues, and run them",
+  description: [
+    "A queue hands each message to one worker. A message that fails is retried after a backoff, and becomes a dead letter after its " +
+      "last attempt. The messages are the records of a stream or topic, the queue's source.",
+  ],
+  flags: [],
+  commands: [
+    QUEUE_CREATE_COMMAND,
+    QUEUE_SET_COMMAND,
+    QUEUE_LS_COMMAND,
+    QUEUE_DESCRIBE_COMMAND,
+    QUEUE_SEND_COMMAND,
+    QUEUE_WORK_COMMAND,
+    QUEUE_DEAD_COMMAND,
+    QUEUE_REDRIVE_COMMAND,
+    QUEUE_PURGE_COMMAND,
+    QUEUE_DELETE_COMMAND,
+  ],
+  misplaced: new Map([
+    ["list", "use pico queue ls"],
+    ["receive", "use pico queue work QUEUE -- cat"],
+  ]),
+};

@@ -1,0 +1,137 @@
+/** `pico queue send`: one message, or one for each line or JSON value of the input, which it reads as `pico append` does. */
+import { PRODUCER_QUEUE_BYTES } from "../../client/core/limits.ts";
+import { Transport } from "../../client/http/transport.ts";
+import { picoError } from "../../client/pico/errors.ts";
+import { steeringHeaders } from "../../client/queue/send-options.ts";
+import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { BATCH_RECORDS_MAX, OFFSET_MAX } from "../../lib/limits.ts";
+import { randomBelow } from "../../lib/random.ts";
+import { QUEUE_DELAY_MS_MAX } from "../../wire/queue-settings.ts";
+import { CLI_PRODUCER_IDS, runUntilInterrupted } from "../append/append.ts";
+import { AppendHints } from "../append/hints.ts";
+import { INPUT_ENCODINGS } from "../append/input-encoding.ts";
+import { RECORD_FLAGS, readRecordFlags } from "../append/record-flags.ts";
+import { AppendRun } from "../append/run.ts";
+import { RETRY_FLAG, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
+import { OutageNotice } from "../connection/outage-notice.ts";
+import type { LineOptions } from "../connection/stream-client.ts";
+import { openWriteOnlyLines } from "../connection/write-only-lines.ts";
+import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
+import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
+import { type OpenQueue, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
+import { readDuration } from "./setting-flags.ts";
+
+const FORMATS = ["auto", "lines", "json"] as const;
+/** The flags that apply only to stdin. */
+const INPUT_FLAGS = ["--key-field", "--format", "--encoding", "--from-line"];
+const BYTE_ORDER_MARK = [0xef, 0xbb, 0xbf];
+/** Space, tab and carriage return. */
+const BLANKS = [0x20, 0x09, 0x0d];
+
+export const QUEUE_SEND_COMMAND: CommandDefinition = {
+  name: "send",
+  summary: "send a message, or one for each line of stdin",
+  description: [
+    "Without MESSAGE, each line of stdin is a message, and blank lines are skipped. If the input starts with a JSON object, each JSON " +
+      "value is a message instead, and may span several lines.",
+    'Prints the number of durable messages on stderr, as in "sent=3". A lost response causes no duplicates. On failure, the command ' +
+      "reports how many lines are durable and how to resume.",
+  ],
+  operands: [QUEUE_OPERAND, { name: "MESSAGE", help: "the body of one message; without it, stdin is read", isOptional: true }],
+  flags: [
+    defineCallFlag("--delay", "DURATION", "deliver this long after sending, up to 30d", null),
+    defineCallFlag("--id", "ID", "drop MESSAGE if one with this id was sent recently", null),
+    ...RECORD_FLAGS,
+    defineCallFlag("--format", FORMATS.join("|"), "whether stdin holds lines of text or JSON values", "auto"),
+    defineCallFlag("--encoding", INPUT_ENCODINGS.join("|"), `encoding of stdin: ${INPUT_ENCODINGS.join(", ")}`, "utf-8"),
+    defineCallFlag("--from-line", "NUMBER", "skip the lines of stdin before this one", 1),
+    RETRY_FLAG,
+  ],
+  isClient: true,
+  examples: [
+    { line: `pico queue send emails '{"to":"ada@example.com"}' --delay 10m`, description: "send one message, for delivery in ten minutes" },
+    { line: "jq -c '.[]' users.json | pico queue send emails", description: "send each element of an array" },
+  ],
+  async run(call) {
+    const { values, self } = call;
+    const [, message] = call.operands;
+    checkFlags(values, message);
+    const notice = new OutageNotice(self, readRetryMs(values));
+    let exitCode = 0;
+    const send = async (open: OpenQueue) => {
+      if (message === undefined) exitCode = await sendInput(call, open, notice);
+      else await sendOne(call, open, message);
+    };
+    await withQueue(call, send, notice);
+    return exitCode;
+  },
+};
+
+function checkFlags(values: FlagValues, message: string | undefined): void {
+  // An unset shell variable must not become a job.
+  if (message === "") throw invalidFlagValue({ text: message, origin: "MESSAGE" }, "is empty; provide a value, or omit it to read stdin");
+  const flag = (message === undefined ? ["--id"] : INPUT_FLAGS).find((name) => values.isGiven(name));
+  if (flag === undefined) return;
+  const problem =
+    message === undefined
+      ? "needs MESSAGE, because all lines of stdin but the first would be dropped"
+      : "applies only to stdin; omit MESSAGE";
+  throw new PicoError("settings", `${flag} ${problem}`, { flag });
+}
+
+function readDelay(values: FlagValues): { readonly delayMs?: number } {
+  const delayMs = readDuration(values, "--delay", 0, QUEUE_DELAY_MS_MAX);
+  return delayMs === undefined ? {} : { delayMs };
+}
+
+async function sendOne({ values, self }: CommandCall, { queue }: OpenQueue, message: string): Promise<void> {
+  const { key, headers } = readRecordFlags(values, "pico");
+  const id = values.text("--id")?.text;
+  const options = { key: "fixed" in key ? key.fixed : null, headers, ...readDelay(values), ...(id === undefined ? {} : { id }) };
+  await queue.send(utf8Encoder.encode(message), options);
+  self.errors.write("sent=1\n");
+}
+
+async function sendInput({ values, self }: CommandCall, { settings, queue }: OpenQueue, notice: OutageNotice): Promise<number> {
+  const { key, headers } = readRecordFlags(values, "pico");
+  const delay = readDelay(values);
+  const format = values.choice("--format", FORMATS) ?? "auto";
+  const encoding = values.choice("--encoding", INPUT_ENCODINGS);
+  const fromLine = values.number("--from-line", 1, OFFSET_MAX) ?? 1;
+  const { source } = await queue.describe();
+  const stopping = new AbortController();
+  const acks = { count: 0, next: null, recordRead: () => {} };
+  const producerId = `pico-append-${randomBelow(self.random, CLI_PRODUCER_IDS)}`;
+  const options: LineOptions = {
+    contentType: null,
+    // A delay counts from when its line is read.
+    get headers() {
+      return [...headers, ...steeringHeaders(delay, self.clock.nowMs())];
+    },
+    producerId,
+    topicProducerId: producerId,
+    batchRecordsMax: BATCH_RECORDS_MAX,
+    signal: stopping.signal,
+    onAck: ({ count }) => {
+      acks.count += count;
+    },
+  };
+  const open = async (firstLine: Uint8Array) => ({
+    producer: openWriteOnlyLines(new Transport(toClientOptions(settings, notice), picoError), source, options, PRODUCER_QUEUE_BYTES),
+    // A line of a log may start with a bracket too.
+    isJson: format === "json" || (format === "auto" && /^\s*(\[\s*)?(\{\s*("|\}|$)|(?<=\[\s*)$)/.test(utf8Decoder.decode(firstLine))),
+  });
+  const hints = new AppendHints(source, values, queue.name);
+  const run = new AppendRun({ input: self.input, encoding, fromLine, key, allowsEmptyRecords: true, hints, acks, open, cleanLine });
+  const exitCode = await runUntilInterrupted(self, run, stopping, () => {});
+  if (exitCode === 0) self.errors.write(`sent=${acks.count}\n`);
+  return exitCode;
+}
+
+/** Neither a blank line nor a byte order mark is a job. Joined files have a mark at the start of each. */
+function cleanLine(line: Uint8Array): Uint8Array | null {
+  const text = BYTE_ORDER_MARK.every((byte, at) => line[at] === byte) ? line.subarray(BYTE_ORDER_MARK.length) : line;
+  return text.every((byte) => BLANKS.includes(byte)) ? null : text;
+}

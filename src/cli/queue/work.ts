@@ -1,0 +1,93 @@
+/** `pico queue work`: runs a command for each message. */
+import { resolve } from "node:path";
+import type { QueueMessage } from "../../client/queue/message.ts";
+import { WORK_CONCURRENCY_MAX } from "../../client/queue/work-options.ts";
+import { messageOf, PicoError } from "../../lib/errors.ts";
+import { OFFSET_MAX } from "../../lib/limits.ts";
+import { QUEUE_DELAY_MS_MAX, QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../wire/queue-settings.ts";
+import { RETRY_FLAG, readRetryMs } from "../connection/client-flags.ts";
+import { OutageNotice } from "../connection/outage-notice.ts";
+import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
+import { printNote } from "../framework/print-note.ts";
+import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
+import { EXIT_CODE_REJECT, MessageCommand } from "./message-command.ts";
+import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
+import { readDuration } from "./setting-flags.ts";
+
+export const QUEUE_WORK_COMMAND: CommandDefinition = {
+  name: "work",
+  summary: "run a command for each message",
+  description: [
+    "Runs COMMAND without a shell, with the message's body or payload on stdin. The environment has PICO_QUEUE, PICO_MESSAGE_POSITION, " +
+      "PICO_MESSAGE_ATTEMPT, and PICO_MESSAGE_KEY if the key is text.",
+    `Exit code 0 acknowledges the message, and ${EXIT_CODE_REJECT} makes it a dead letter at once. After any other, it is retried. The ` +
+      "end of the command's stderr becomes the error of a dead letter.",
+    "The first Ctrl-C or SIGTERM lets the running commands finish. A second one ends them, and their messages are retried.",
+  ],
+  operands: [QUEUE_OPERAND, { name: "COMMAND", help: "the program and its arguments, after --", isVariadic: true }],
+  flags: [
+    { ...defineCallFlag("--concurrency", "NUMBER", "commands that run at a time", 1), short: "-c" },
+    defineCallFlag("--timeout", "DURATION", "end a command after this long, and retry its message", "no limit"),
+    defineCallFlag("--lease", "DURATION", "how long messages wait if this worker dies", "the queue's lease"),
+    defineCallFlag("--until-empty", null, "exit once the queue has no ready, leased or delayed message", null),
+    { ...RETRY_FLAG, defaultText: "no limit" },
+  ],
+  isClient: true,
+  examples: [
+    { line: "pico queue work emails -c 8 -- ./send.sh", description: "run the script for each message, eight at a time" },
+    { line: "pico queue work emails --until-empty -- jq -r .to", description: "print a field of each message, then exit" },
+  ],
+  run: work,
+};
+
+async function work(call: CommandCall): Promise<number> {
+  const { values, self } = call;
+  const [queueName = "", program = "", ...programArguments] = call.operands;
+  const concurrency = values.number("--concurrency", 1, WORK_CONCURRENCY_MAX) ?? 1;
+  const timeoutMs = readDuration(values, "--timeout", 1, QUEUE_DELAY_MS_MAX);
+  const leaseMs = readDuration(values, "--lease", QUEUE_LEASE_MS_MIN, QUEUE_LEASE_MS_MAX);
+  const notice = new OutageNotice(self, values.text(RETRY_FLAG.flag) === null ? OFFSET_MAX : readRetryMs(values));
+  const command = new MessageCommand(self, queueName, findProgram(call, program), programArguments);
+  const stopping = new AbortController();
+  let exitCode = 0;
+  self.onStopSignal(() => {
+    if (stopping.signal.aborted) {
+      exitCode = EXIT_CODE_INTERRUPTED;
+      command.endAll();
+    } else if (command.runningCount > 0) printNote(self, "waiting for the running commands; press Ctrl-C again to end them");
+    stopping.abort();
+  });
+  const onError = (error: unknown, message: QueueMessage | null): void => {
+    // The program cannot be started, which would use up the attempts of every message.
+    if (error instanceof PicoError) throw error;
+    if (message !== null) printNote(self, `attempt ${message.attempt} of message ${message.label} failed: ${messageOf(error)}`);
+  };
+  const options = {
+    concurrency,
+    untilEmpty: values.isOn("--until-empty"),
+    signal: stopping.signal,
+    onError,
+    ...(timeoutMs === undefined ? {} : { timeoutMs }),
+    ...(leaseMs === undefined ? {} : { leaseMs }),
+  };
+  try {
+    await withQueue(call, ({ client, queue }) => queue.work((message) => command.run(message, client), options), notice);
+  } finally {
+    await command.whenIdle();
+  }
+  return exitCode;
+}
+
+/** Fails before a message is received, so that a typing error costs no attempts. */
+function findProgram({ self }: CommandCall, program: string): string {
+  const name = program.includes("/") ? resolve(self.workingDirectory, program) : program;
+  const path = program === "" ? null : Bun.which(name, { PATH: self.environment.PATH ?? "" });
+  if (path !== null) return path;
+  const remedy = /\s/.test(program)
+    ? "give the program and its arguments as separate words, or use -- sh -c 'COMMAND LINE'"
+    : program.includes("/")
+      ? "check the path, and that the file is executable (chmod +x)"
+      : `it is not in PATH; for a file in this directory, write ./${program}`;
+  throw new PicoError("settings", `cannot run ${JSON.stringify(program)}: ${remedy}`, { flag: "COMMAND" });
+}

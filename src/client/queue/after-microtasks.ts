@@ -1,0 +1,7 @@
+/** Enough for a caller that is a few `await`s away from its next call. */
+const TURNS = 8;
+
+/** Lets short chains of promises finish, so that their calls can share a request. A timer would too, but takes a millisecond. */
+export async function afterMicrotasks(): Promise<void> {
+  for (let turn = 0; turn < TURNS; turn++) await undefined;
+}

@@ -1,0 +1,85 @@
+/** A queue's messages as programs receive them, and the errors with which a handler decides what happens to one. */
+import { PicoRecord } from "../pico/records.ts";
+
+/** A record of a queue's source. `Value` is what the program says that it sent; nothing checks it. */
+export class QueueRecord<Value = unknown> extends PicoRecord {
+  constructor(
+    { seq, timestampMs, key, headers, body, payload, eventTimeMs }: PicoRecord,
+    /** The segment or partition that holds the record, or null if the source is a stream. */
+    readonly segment: number | null,
+  ) {
+    super(seq, timestampMs, key, headers, body, payload, eventTimeMs);
+  }
+
+  /** Its position in the source, such as `17`, or `2:17` in a topic. It is the same in every attempt. */
+  get label(): string {
+    return this.segment === null ? String(this.seq) : `${this.segment}:${this.seq}`;
+  }
+
+  override json(): Value {
+    return super.json() as Value;
+  }
+}
+
+/** One delivery of a message. */
+export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
+  /** Created on first use, because most handlers never ask for it. */
+  #lease: AbortController | null = null;
+
+  constructor(
+    record: PicoRecord,
+    segment: number | null,
+    /** Identifies this delivery in `settle`. */
+    readonly receipt: string,
+    /** 1 for the first attempt. */
+    readonly attempt: number,
+    /** The length of the lease, in milliseconds. */
+    readonly leaseMs: number,
+  ) {
+    super(record, segment);
+  }
+
+  /** In `work`, aborts if the lease is lost or the handler times out. Another worker may then get the message. */
+  get signal(): AbortSignal {
+    this.#lease ??= new AbortController();
+    return this.#lease.signal;
+  }
+
+  /** Used by `work`. */
+  static abort(message: QueueMessage, reason: Error): void {
+    message.#lease ??= new AbortController();
+    message.#lease.abort(reason);
+  }
+}
+
+/** A message that failed its last attempt or was rejected. */
+export class DeadLetter<Value = unknown> extends QueueRecord<Value> {
+  constructor(
+    record: PicoRecord,
+    segment: number | null,
+    readonly attempts: number,
+    /** The error of the last attempt. */
+    readonly error: string,
+    /** When it became a dead letter, in milliseconds since 1970. */
+    readonly deadAtMs: number,
+  ) {
+    super(record, segment);
+  }
+}
+
+/** Thrown by a handler to make the message a dead letter at once, because no retry can succeed. */
+export class PermanentError extends Error {
+  override readonly name = "PermanentError";
+}
+
+/** Thrown by a handler to choose the delay of the retry, in place of the queue's backoff. The attempt still counts. */
+export class RetryLaterError extends Error {
+  override readonly name = "RetryLaterError";
+
+  constructor(
+    message: string,
+    readonly delayMs: number,
+  ) {
+    super(message);
+  }
+}

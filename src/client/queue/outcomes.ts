@@ -1,0 +1,58 @@
+/** What a worker has to tell the queue, until a request takes it. */
+import { QUEUE_DELAY_MS_MAX, QUEUE_ERROR_CHARACTERS_MAX } from "../../wire/queue-settings.ts";
+import type { Extension } from "./leases.ts";
+import type { QueueSettlement } from "./routes.ts";
+
+/** These keep a request below the server's limit of 1 MiB, even if JSON escapes every character of the errors. */
+const RECEIPTS_MAX = 1000;
+const FAILURES_MAX = 50;
+
+export class Outcomes {
+  readonly #ack: string[] = [];
+  readonly #release: string[] = [];
+  readonly #extend: Extension[] = [];
+  readonly #retry: { receipt: string; error: string; delayMs?: number }[] = [];
+  readonly #reject: { receipt: string; error: string }[] = [];
+
+  get isEmpty(): boolean {
+    return this.#ack.length + this.#release.length + this.#extend.length + this.#retry.length + this.#reject.length === 0;
+  }
+
+  ack(receipt: string): void {
+    this.#ack.push(receipt);
+  }
+
+  release(receipt: string): void {
+    this.#release.push(receipt);
+  }
+
+  extend(extension: Extension): void {
+    this.#extend.push(extension);
+  }
+
+  /** The delay often comes from another service's header. An invalid one must not fail the request that other outcomes share. */
+  retry(receipt: string, error: string, delayMs = Number.NaN): void {
+    const wholeMs = Math.min(Math.max(0, Math.ceil(delayMs)), QUEUE_DELAY_MS_MAX);
+    this.#retry.push({ receipt, error: shorten(error), ...(Number.isNaN(wholeMs) ? {} : { delayMs: wholeMs }) });
+  }
+
+  reject(receipt: string, error: string): void {
+    this.#reject.push({ receipt, error: shorten(error) });
+  }
+
+  /** Removes as much as one request can carry. Empty lists are left out. */
+  take(): QueueSettlement {
+    const lists = {
+      ack: this.#ack.splice(0, RECEIPTS_MAX),
+      release: this.#release.splice(0, RECEIPTS_MAX),
+      extend: this.#extend.splice(0, RECEIPTS_MAX),
+      retry: this.#retry.splice(0, FAILURES_MAX),
+      reject: this.#reject.splice(0, FAILURES_MAX),
+    };
+    return Object.fromEntries(Object.entries(lists).filter(([, list]) => list.length > 0));
+  }
+}
+
+function shorten(error: string): string {
+  return error.slice(0, QUEUE_ERROR_CHARACTERS_MAX).toWellFormed();
+}

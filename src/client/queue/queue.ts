@@ -1,0 +1,173 @@
+/** A work queue over the Pico protocol: it hands out single messages of a stream or topic to any number of workers. */
+import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
+import type { QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { describeValue, invalidInput } from "../core/input.ts";
+import type { CallOptions } from "../core/options.ts";
+import { isStreamError } from "../core/stream-error.ts";
+import type { Transport } from "../http/transport.ts";
+import type { DeadLetter, QueueMessage } from "./message.ts";
+import { QueueRoutes, type QueueSettlement, type QueueStatus } from "./routes.ts";
+import { type SendOptions, toMessageRecord } from "./send-options.ts";
+import { QueueSender } from "./sender.ts";
+import { type QueueHandler, toWorkSettings, type WorkOptions } from "./work-options.ts";
+import { QueueWorker } from "./worker.ts";
+
+export interface QueueCreateResult extends QueueStatus {
+  /** False if the queue already existed with the settings named. */
+  readonly isNew: boolean;
+}
+
+export interface ReceiveOptions extends CallOptions {
+  /** The most messages to return, 1 to 1,000. @default 1 */
+  readonly max?: number;
+  /** How long to wait if no message is ready, in milliseconds. The server waits 30 s at most. @default 0 */
+  readonly waitMs?: number;
+  /** @default the queue's `leaseMs` */
+  readonly leaseMs?: number;
+}
+
+/** Kept per client and name, so that `client.queue(name).send(…)` in a request handler shares requests too. */
+export type QueueSenders = Map<string, QueueSender>;
+const SENDERS_MAX = 1000;
+
+/**
+ * A handle to one queue, returned by `PicoClient.queue`.
+ *
+ * Methods reject with `StreamError`: `not_found` if the queue does not exist, and `unavailable` or `transport` once the retry limits
+ * are reached.
+ *
+ * @example
+ * ```ts
+ * import { PicoClient } from "picomq/client";
+ *
+ * const thumbnails = new PicoClient({ url: "http://127.0.0.1:4437" }).queue<{ image: string }>("thumbnails");
+ * await thumbnails.create({ attemptsMax: 3 });
+ * await thumbnails.send({ image: "cat.png" });
+ * await thumbnails.work((message) => console.log(message.json().image), { concurrency: 8, untilEmpty: true });
+ * ```
+ */
+export class PicoQueue<Value = unknown> {
+  readonly #transport: Transport;
+  readonly #routes: QueueRoutes;
+  readonly #senders: QueueSenders;
+
+  /** Use `PicoClient.queue` instead of calling this constructor. */
+  constructor(
+    transport: Transport,
+    readonly name: string,
+    senders: QueueSenders,
+  ) {
+    this.#transport = transport;
+    this.#routes = new QueueRoutes(transport, name);
+    this.#senders = senders;
+  }
+
+  /**
+   * Creates the queue, and its source if that is missing. Also succeeds if the queue exists with the settings named.
+   *
+   * Errors: `conflict` if one of them differs; `bad_request` for an invalid setting.
+   */
+  create({ signal, ...settings }: QueueSettingsInput & CallOptions = {}): Promise<QueueCreateResult> {
+    this.#senders.get(this.name)?.forgetSource();
+    return this.#transport.repeat(() => this.#routes.create(settings, signal), signal);
+  }
+
+  /**
+   * Changes the given settings, and keeps the others.
+   *
+   * Errors: `conflict` for `source`, `start` and `ordered`, which are fixed.
+   */
+  updateSettings(changes: QueueSettingsInput, { signal }: CallOptions = {}): Promise<QueueStatus> {
+    return this.#transport.repeat(() => this.#routes.update(changes, signal), signal);
+  }
+
+  /** Returns the settings, and the number of messages in each state. */
+  describe({ signal }: CallOptions = {}): Promise<QueueStatus> {
+    return this.#transport.repeat(() => this.#routes.describe(signal), signal);
+  }
+
+  /**
+   * Sends one message, and resolves once it is durable. Bytes are sent as they are, and any other value as JSON. Concurrent calls share
+   * requests and keep their order. A request whose response is lost is retried without creating a duplicate.
+   *
+   * Errors: `bad_request` for a value that JSON cannot represent, or an invalid option; `payload_too_large`.
+   */
+  async send(value: Value | Uint8Array, options: SendOptions = {}): Promise<void> {
+    const record = toMessageRecord(value, options, this.#transport.seams.clock.nowMs());
+    return this.#sender().send(encodePicoNewRecord(record));
+  }
+
+  /**
+   * Calls `handler` for each message, until `signal` aborts. The message is acknowledged if the handler returns, and retried after a
+   * backoff if it throws. Its lease is extended while the handler runs. The worker retries through outages and failovers.
+   *
+   * Errors: `not_found` or `permission_denied`, after the running handlers have finished.
+   */
+  async work(handler: QueueHandler<Value>, options: WorkOptions<Value> = {}): Promise<void> {
+    if (typeof handler !== "function") throw invalidInput(`the handler is ${describeValue(handler)}; call work(handler, options)`);
+    const settings = toWorkSettings(this.name, options as WorkOptions, this.#transport.retry);
+    await new QueueWorker(this.#transport, this.#routes, handler as QueueHandler, settings).run();
+  }
+
+  /** Leases messages, for programs that cannot use `work`. Each is delivered again unless it is settled within its lease. */
+  async receive({ max, waitMs = 0, leaseMs, signal }: ReceiveOptions = {}): Promise<readonly QueueMessage<Value>[]> {
+    const { messages } = await this.#transport.repeat(() => this.#routes.receive({ max, waitMs, leaseMs }, signal), signal);
+    return messages as readonly QueueMessage<Value>[];
+  }
+
+  /**
+   * Reports what became of received messages, and resolves once that is durable. `stale` has the receipts that had no effect, because
+   * the message has been settled or delivered again. After a lost response, that includes those that the first attempt settled.
+   */
+  async settle(settlement: QueueSettlement, { signal }: CallOptions = {}): Promise<{ readonly stale: readonly string[] }> {
+    return { stale: await this.#transport.repeat(() => this.#routes.settle(settlement, signal), signal) };
+  }
+
+  /** Yields the dead letters, oldest first. Pages are fetched on demand. */
+  async *deadLetters({
+    pageSize,
+    signal,
+  }: CallOptions & { readonly pageSize?: number } = {}): AsyncGenerator<DeadLetter<Value>, void, undefined> {
+    let cursor: string | undefined;
+    do {
+      const { letters, next } = await this.#transport.repeat(() => this.#routes.deadLetters(pageSize, cursor, signal), signal);
+      yield* letters as DeadLetter<Value>[];
+      cursor = next;
+    } while (cursor !== undefined);
+  }
+
+  /** Makes all dead letters messages again, with fresh attempts. Returns their number. */
+  redrive({ signal }: CallOptions = {}): Promise<number> {
+    return this.#transport.repeat(() => this.#routes.redrive(signal), signal);
+  }
+
+  /** Discards all messages, or with `dead` all dead letters instead. Returns their number. It is not retried if its response is lost. */
+  purge({ dead = false, signal }: CallOptions & { readonly dead?: boolean } = {}): Promise<number> {
+    return this.#transport.repeat(() => this.#routes.purge(dead, signal), signal);
+  }
+
+  /**
+   * Deletes the queue. If it created its source and trims it, the source and the dead letters go too, unless `keepSource` is set.
+   * Returns false if the queue did not exist, and true if it is missing after an attempt whose response was lost.
+   */
+  async delete({ keepSource = false, signal }: CallOptions & { readonly keepSource?: boolean } = {}): Promise<boolean> {
+    try {
+      await this.#transport.repeat(() => this.#routes.delete(keepSource, signal), signal);
+      return true;
+    } catch (error) {
+      if (isStreamError(error, "not_found")) return error.isOutcomeUnknown;
+      throw error;
+    } finally {
+      this.#senders.get(this.name)?.forgetSource();
+    }
+  }
+
+  #sender(): QueueSender {
+    let sender = this.#senders.get(this.name);
+    if (sender !== undefined) return sender;
+    if (this.#senders.size >= SENDERS_MAX) for (const [name, { isIdle }] of this.#senders) if (isIdle) this.#senders.delete(name);
+    sender = new QueueSender(this.#transport, async () => (await this.describe()).source);
+    this.#senders.set(this.name, sender);
+    return sender;
+  }
+}

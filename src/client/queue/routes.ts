@@ -1,0 +1,178 @@
+/** The requests under `/_sys/queues`, and their documents. Each method of `QueueRoutes` makes one attempt. */
+import { utf8Encoder } from "../../lib/bytes.ts";
+import type { JsonObject } from "../../lib/json-value.ts";
+import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { malformed, StreamError } from "../core/stream-error.ts";
+import { queryOf } from "../core/stream-path.ts";
+import { readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
+import { readDocument } from "../group/documents.ts";
+import type { HttpRequest, Transport } from "../http/transport.ts";
+import { readJsonRecord } from "../pico/records.ts";
+import { DeadLetter, QueueMessage } from "./message.ts";
+
+export const QUEUES_PATH = "/_sys/queues";
+/** The time for a receive or settle, apart from its wait. It is well below the default lease, so that one retry can still extend it. */
+const EXCHANGE_MS_MAX = 10_000;
+
+type Signal = AbortSignal | undefined;
+
+export interface QueueStatus extends QueueSettings {
+  /** The queue's name. */
+  readonly queue: string;
+  /** Messages that wait for a worker, or for an earlier message of their key. */
+  readonly ready: number;
+  /** Messages that workers have. */
+  readonly leased: number;
+  /** Messages that wait for their delay or backoff. */
+  readonly delayed: number;
+  /** Dead letters that have not been redriven or purged. */
+  readonly dead: number;
+  /** How long ago the oldest unsettled message first became due, or 0 if there is none. */
+  readonly oldestAgeMs: number;
+  /** Messages that were removed from the source before they were settled. */
+  readonly lost: number;
+  /** Why the queue cannot take new messages or store dead letters, or null if it can. */
+  readonly stalled: string | null;
+}
+
+export interface QueueSettlement {
+  /** Messages that are done. */
+  readonly ack?: readonly string[];
+  /** Messages whose attempt failed. `delayMs` replaces the backoff. */
+  readonly retry?: readonly { readonly receipt: string; readonly delayMs?: number; readonly error?: string }[];
+  /** Messages that become dead letters now. */
+  readonly reject?: readonly { readonly receipt: string; readonly error?: string }[];
+  /** Messages that were not attempted. Each is ready again at once, and the attempt does not count. */
+  readonly release?: readonly string[];
+  /** Messages that need more time, counted from this call. */
+  readonly extend?: readonly { readonly receipt: string; readonly leaseMs: number }[];
+}
+
+export interface SettleRequest extends QueueSettlement {
+  /** Ends the waiting receives that have this `receiverId`. */
+  readonly interrupt?: string;
+}
+
+export interface ReceiveRequest extends SettleRequest {
+  readonly max: number | undefined;
+  readonly waitMs: number;
+  readonly leaseMs: number | undefined;
+  readonly receiverId?: string;
+}
+
+export interface Received {
+  readonly messages: readonly QueueMessage[];
+  readonly stale: readonly string[];
+}
+
+export class QueueRoutes {
+  readonly #transport: Transport;
+  readonly #path: string;
+
+  /** Throws `bad_request` if the name is invalid. */
+  constructor(transport: Transport, queue: string) {
+    // A URL cannot have "." or ".." as a path segment.
+    if (typeof queue !== "string" || /^\.{0,2}$|[\p{Cc}\p{Cs}]/u.test(queue) || utf8Encoder.encode(queue).length > QUEUE_NAME_BYTES_MAX) {
+      const expected = `1 to ${QUEUE_NAME_BYTES_MAX} bytes without control characters, and not "." or ".."`;
+      throw new StreamError("bad_request", `invalid queue name ${JSON.stringify(queue)}: expected ${expected}`);
+    }
+    this.#transport = transport;
+    this.#path = `${QUEUES_PATH}/${encodeURIComponent(queue)}`;
+  }
+
+  async create(settings: QueueSettingsInput, signal: Signal): Promise<QueueStatus & { readonly isNew: boolean }> {
+    const { status, body } = await this.#transport.attempt(this.#request("PUT", "", signal, settings));
+    return { ...readStatus(readDocument(body)), isNew: status === 201 };
+  }
+
+  async update(changes: QueueSettingsInput, signal: Signal): Promise<QueueStatus> {
+    return readStatus(await this.#call(this.#request("PATCH", "", signal, changes)));
+  }
+
+  async describe(signal: Signal): Promise<QueueStatus> {
+    return readStatus(await this.#call(this.#request("GET", "", signal)));
+  }
+
+  /** If the response is lost, its messages are delivered again once their leases expire. */
+  async receive(request: ReceiveRequest, signal?: Signal): Promise<Received> {
+    const timeoutMs = Math.min(request.waitMs, QUEUE_WAIT_MS_MAX) + this.#exchangeMs;
+    const document = await this.#call({ ...this.#request("POST", "/receive", signal, request), timeoutMs });
+    return { messages: readObjects(document, "messages").map(readMessage), stale: readStale(document) };
+  }
+
+  /** Returns the stale receipts. */
+  async settle(request: SettleRequest, signal?: Signal): Promise<readonly string[]> {
+    return readStale(await this.#call({ ...this.#request("POST", "/settle", signal, request), timeoutMs: this.#exchangeMs }));
+  }
+
+  async deadLetters(
+    limit: number | undefined,
+    cursor: string | undefined,
+    signal: Signal,
+  ): Promise<{ letters: DeadLetter[]; next?: string }> {
+    const document = await this.#call(this.#request("GET", `/dead${queryOf({ limit, cursor })}`, signal));
+    const letters = readObjects(document, "messages").map(readDeadLetter);
+    return typeof document.next === "string" ? { letters, next: document.next } : { letters };
+  }
+
+  async redrive(signal: Signal): Promise<number> {
+    return readInteger(await this.#call(this.#request("POST", "/redrive", signal, {})), "redriven");
+  }
+
+  /** Not repeatable, because a second purge would discard what was sent after the first. */
+  async purge(dead: boolean, signal: Signal): Promise<number> {
+    return readInteger(await this.#call({ ...this.#request("POST", "/purge", signal, { dead }), isRepeatable: false }), "purged");
+  }
+
+  async delete(keepSource: boolean, signal: Signal): Promise<void> {
+    await this.#transport.attempt(this.#request("DELETE", keepSource ? "?keepSource=true" : "", signal));
+  }
+
+  get #exchangeMs(): number {
+    return Math.min(EXCHANGE_MS_MAX, this.#transport.timeoutMs);
+  }
+
+  #request(method: HttpRequest["method"], route: string, signal: Signal, document?: object): HttpRequest {
+    const content =
+      document === undefined ? {} : { headers: { "content-type": "application/json" }, body: utf8Encoder.encode(JSON.stringify(document)) };
+    return { method, path: this.#path + route, ...content, isRepeatable: true, signal };
+  }
+
+  async #call(request: HttpRequest): Promise<JsonObject> {
+    return readDocument((await this.#transport.attempt(request)).body);
+  }
+}
+
+/** Checks the members that the client itself relies on. */
+function readStatus(document: JsonObject): QueueStatus {
+  for (const name of ["ready", "leased", "delayed", "dead"]) readInteger(document, name);
+  readText(document, "source");
+  return document as unknown as QueueStatus;
+}
+
+function readMessage(item: JsonObject): QueueMessage {
+  const segment = readOptionalInteger(item, "segment");
+  return new QueueMessage(
+    readJsonRecord(item),
+    segment,
+    readText(item, "receipt"),
+    readInteger(item, "attempt"),
+    readInteger(item, "leaseMs"),
+  );
+}
+
+function readDeadLetter(item: JsonObject): DeadLetter {
+  const segment = readOptionalInteger(item, "segment");
+  return new DeadLetter(readJsonRecord(item), segment, readInteger(item, "attempts"), readText(item, "error"), readInteger(item, "deadAt"));
+}
+
+function readStale({ stale = [] }: JsonObject): readonly string[] {
+  if (Array.isArray(stale) && stale.every((receipt) => typeof receipt === "string")) return stale;
+  throw malformed("stale is not an array of strings");
+}
+
+function readText(item: JsonObject, name: string): string {
+  const value = item[name];
+  if (typeof value === "string") return value;
+  throw malformed(`${name} is not a string`);
+}

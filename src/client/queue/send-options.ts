@@ -1,0 +1,57 @@
+/** Turns the arguments of `send` into a record. */
+import type { NewRecord } from "../../engine/records/record.ts";
+import { utf8Encoder } from "../../lib/bytes.ts";
+import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX } from "../../wire/queue-settings.ts";
+import { binaryOf, describeValue, invalidInput } from "../core/input.ts";
+import { encodeJson } from "../core/json-input.ts";
+import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../pico/record-input.ts";
+
+export interface SendOptions extends PicoRecordFields {
+  /** Delays the message by up to 30 days. It counts from the call, on this machine's clock. */
+  readonly delayMs?: number;
+  /** Delays the message until this time, a date or milliseconds since 1970. A time in the past means no delay. */
+  readonly deliverAt?: Date | number;
+  /** The message is dropped if one with this id was sent within the queue's `deduplicationMs`. */
+  readonly id?: string;
+}
+
+const OPTION_NAMES: readonly string[] = ["key", "headers", "delayMs", "deliverAt", "id"] satisfies (keyof SendOptions)[];
+
+/** Throws `bad_request`. An unknown option is an error, because `{ delay: 5000 }` would otherwise be delivered at once. */
+export function toMessageRecord(value: unknown, options: SendOptions, nowMs: number): NewRecord {
+  if (typeof options !== "object" || options === null)
+    throw invalidInput(`the options of send are ${describeValue(options)}; pass an object`);
+  const unknown = Object.keys(options).find((name) => !OPTION_NAMES.includes(name));
+  if (unknown !== undefined) throw invalidInput(`send has no option ${JSON.stringify(unknown)}; use ${OPTION_NAMES.join(", ")}`);
+  const body = binaryOf(value, "the message") ?? encodeJson(value);
+  const { key = null, headers = [] } = options;
+  const steering = steeringHeaders(options, nowMs);
+  return toNewRecord({ key, headers: Array.isArray(headers) ? [...headers, ...steering] : headers, body }, "the message");
+}
+
+/** Throws `bad_request`. */
+export function steeringHeaders({ delayMs, deliverAt, id }: SendOptions, nowMs: number): PicoHeaderInput[] {
+  const headers: PicoHeaderInput[] = [];
+  if (delayMs !== undefined && deliverAt !== undefined) throw invalidInput("delayMs cannot be combined with deliverAt; use one of them");
+  if (delayMs !== undefined) {
+    if (typeof delayMs !== "number" || !(delayMs >= 0 && delayMs <= QUEUE_DELAY_MS_MAX)) {
+      throw invalidInput(`invalid delayMs ${delayMs}: expected a number from 0 to ${QUEUE_DELAY_MS_MAX} (30 days)`);
+    }
+    // 0 must not become a delay if this machine's clock is ahead.
+    headers.push({ name: MESSAGE_HEADERS.deliverAt, value: delayMs === 0 ? "0" : String(Math.ceil(nowMs + delayMs)) });
+  }
+  if (deliverAt !== undefined) {
+    const atMs = deliverAt === null ? Number.NaN : Number(deliverAt);
+    if (!(atMs >= 0 && atMs <= nowMs + QUEUE_DELAY_MS_MAX)) {
+      throw invalidInput(`invalid deliverAt ${String(deliverAt)}: expected a Date or milliseconds since 1970, at most 30 days from now`);
+    }
+    headers.push({ name: MESSAGE_HEADERS.deliverAt, value: String(Math.ceil(atMs)) });
+  }
+  if (id !== undefined) {
+    if (typeof id !== "string" || id === "" || utf8Encoder.encode(id).length > QUEUE_MESSAGE_ID_BYTES_MAX) {
+      throw invalidInput(`option id must be a string of 1 to ${QUEUE_MESSAGE_ID_BYTES_MAX} bytes`);
+    }
+    headers.push({ name: MESSAGE_HEADERS.messageId, value: id });
+  }
+  return headers;
+}

@@ -1,0 +1,56 @@
+/** The options of `work`, and their defaults. */
+import { messageOf } from "../../lib/errors.ts";
+import { QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../wire/queue-settings.ts";
+import { printWarning } from "../core/environment.ts";
+import type { RetryOptions } from "../core/retry.ts";
+import { checkInteger } from "../group/options.ts";
+import type { QueueMessage } from "./message.ts";
+
+export const WORK_CONCURRENCY_MAX = 10_000;
+/** Short, so that work resumes soon after a failover. */
+const RETRY_PAUSE_MS_MAX = 1000;
+
+/** Returning acknowledges the message, and throwing fails the attempt. */
+export type QueueHandler<Value = unknown> = (message: QueueMessage<Value>) => unknown;
+
+export interface WorkOptions<Value = unknown> {
+  /** The most handlers that run at a time, 1 to 10,000. @default 1 */
+  readonly concurrency?: number;
+  /** Stops the worker. Running handlers finish and are acknowledged, and then `work` resolves. */
+  readonly signal?: AbortSignal;
+  /** Also stops once the queue has no ready, leased or delayed message. @default false */
+  readonly untilEmpty?: boolean;
+  /** Fails an attempt that takes longer than this many milliseconds, and aborts `message.signal`. @default no limit */
+  readonly timeoutMs?: number;
+  /** If this worker dies, its messages wait this many milliseconds at most. @default the queue's `leaseMs` */
+  readonly leaseMs?: number;
+  /**
+   * Called when a handler fails, and with a null message when an outage begins. If it throws, the worker stops and rejects.
+   * @default prints one line with `console.warn`
+   */
+  readonly onError?: (error: unknown, message: QueueMessage<Value> | null) => void;
+  /** Retry limits for each outage. @default the client's `retry`, and otherwise no limit */
+  readonly retry?: RetryOptions;
+}
+
+export type WorkSettings = WorkOptions & Required<Pick<WorkOptions, "concurrency" | "untilEmpty" | "onError" | "retry">>;
+
+/** Throws `bad_request`. */
+export function toWorkSettings(queue: string, options: WorkOptions, clientRetry: RetryOptions): WorkSettings {
+  const { concurrency = 1, untilEmpty = false, timeoutMs = 1, leaseMs = QUEUE_LEASE_MS_MIN } = options;
+  checkInteger("concurrency", concurrency, 1, WORK_CONCURRENCY_MAX);
+  checkInteger("timeoutMs", timeoutMs, 1);
+  checkInteger("leaseMs", leaseMs, QUEUE_LEASE_MS_MIN, QUEUE_LEASE_MS_MAX);
+  const unlimited = { attemptsMax: Number.POSITIVE_INFINITY, totalMs: Number.POSITIVE_INFINITY, pauseMsMax: RETRY_PAUSE_MS_MAX };
+  const warn = (error: unknown, message: QueueMessage | null): void => {
+    const what = message === null ? "retrying" : `attempt ${message.attempt} of message ${message.label} failed`;
+    printWarning(`queue ${queue}: ${what}: ${messageOf(error)}`);
+  };
+  return {
+    ...options,
+    concurrency,
+    untilEmpty,
+    onError: options.onError ?? warn,
+    retry: { ...unlimited, ...clientRetry, ...options.retry },
+  };
+}

@@ -1,0 +1,260 @@
+/**
+ * The loop behind `work`.
+ *
+ * - It never prefetches: it asks for as many messages as it has free slots, and starts each at once. So a message never waits behind a
+ *   slow one while another worker is idle.
+ * - An *exchange* reports the outcomes so far and refills their slots, in one request that does not wait. Outcomes that arrive while
+ *   all exchanges are in flight share the next.
+ * - One *poll* at a time waits for the slots that exchanges could not fill. It carries no outcomes, so it delays none.
+ */
+import { messageOf } from "../../lib/errors.ts";
+import { QUEUE_RECEIVE_MAX } from "../../wire/queue-settings.ts";
+import type { ClientClock, ClientTimer } from "../core/environment.ts";
+import { isStreamError } from "../core/stream-error.ts";
+import type { Transport } from "../http/transport.ts";
+import { afterMicrotasks } from "./after-microtasks.ts";
+import { Leases } from "./leases.ts";
+import { PermanentError, QueueMessage, RetryLaterError } from "./message.ts";
+import { Outcomes } from "./outcomes.ts";
+import type { QueueRoutes, Received, ReceiveRequest } from "./routes.ts";
+import type { QueueHandler, WorkSettings } from "./work-options.ts";
+
+/** With the poll, this stays below a browser's six connections per host. */
+const EXCHANGES_MAX = 3;
+const POLL_MS = 20_000;
+/** The wait of a poll with `untilEmpty`, after which the worker checks whether anything is left. */
+const EMPTY_POLL_MS = 200;
+/** How long a stop waits for the server to end the poll, before it closes the connection. */
+const INTERRUPT_MS_MAX = 2000;
+/** How long a stop retries its last outcomes. The leases then expire, and the messages are delivered again. */
+const STOP_RETRY_MS = 10_000;
+
+interface Poll {
+  readonly slots: number;
+  readonly abort: AbortController;
+  isInterrupted: boolean;
+  timer: ClientTimer | null;
+}
+
+export class QueueWorker {
+  readonly #transport: Transport;
+  readonly #clock: ClientClock;
+  readonly #routes: QueueRoutes;
+  readonly #handler: QueueHandler;
+  readonly #settings: WorkSettings;
+  readonly #receiverId: string;
+  readonly #leases: Leases;
+  readonly #outcomes = new Outcomes();
+  /** The slots that have no handler, and that no request in flight may fill. */
+  #freeSlots: number;
+  #exchangeCount = 0;
+  #poll: Poll | null = null;
+  /** True while an exchange that ends the poll is in flight. The next poll waits for that exchange's slots. */
+  #isInterrupting = false;
+  #isPumpDue = false;
+  #isInOutage = false;
+  #stoppedAtMs: number | null = null;
+  #failure: { readonly reason: unknown } | null = null;
+  #finish: () => void = () => {};
+
+  constructor(transport: Transport, routes: QueueRoutes, handler: QueueHandler, settings: WorkSettings) {
+    const { clock, random } = transport.seams;
+    this.#transport = transport;
+    this.#clock = clock;
+    this.#routes = routes;
+    this.#handler = handler;
+    this.#settings = settings;
+    this.#receiverId = `${clock.nowMs().toString(36)}-${random.fraction().toString(36).slice(2)}`;
+    this.#freeSlots = settings.concurrency;
+    this.#leases = new Leases(clock, (extension) => {
+      this.#outcomes.extend(extension);
+      this.#schedulePump();
+    });
+  }
+
+  /** Resolves after a stop, once every handler has ended and its outcome is durable. */
+  async run(): Promise<void> {
+    const { signal } = this.#settings;
+    if (signal?.aborted) return;
+    const stop = () => this.#stop();
+    signal?.addEventListener("abort", stop, { once: true });
+    await new Promise<void>((resolve) => {
+      this.#finish = resolve;
+      this.#pump();
+    });
+    signal?.removeEventListener("abort", stop);
+    this.#leases.close();
+    if (this.#failure !== null) throw this.#failure.reason;
+  }
+
+  #stop(): void {
+    this.#stoppedAtMs ??= this.#clock.monotonicMs();
+    const poll = this.#poll;
+    if (poll !== null && poll.timer === null) {
+      // An earlier interrupt may have overtaken the poll.
+      poll.isInterrupted = false;
+      poll.timer = this.#clock.schedule(INTERRUPT_MS_MAX, () => poll.abort.abort());
+    }
+    this.#schedulePump();
+  }
+
+  #fail(reason: unknown): void {
+    this.#failure ??= { reason };
+    this.#stop();
+  }
+
+  /** Handlers that end together then share a request. */
+  #schedulePump(): void {
+    if (this.#isPumpDue) return;
+    this.#isPumpDue = true;
+    void afterMicrotasks().then(() => {
+      this.#isPumpDue = false;
+      this.#pump();
+    });
+  }
+
+  #pump(): void {
+    const isStopped = this.#stoppedAtMs !== null;
+    const mustInterrupt = isStopped && this.#poll?.isInterrupted === false;
+    if (mustInterrupt && this.#exchangeCount < EXCHANGES_MAX) void this.#exchange();
+    while (!this.#outcomes.isEmpty && this.#exchangeCount < EXCHANGES_MAX) void this.#exchange();
+    if (!isStopped && this.#poll === null && this.#freeSlots > 0 && this.#outcomes.isEmpty && !this.#isInterrupting) void this.#runPoll();
+    if (isStopped && this.#poll === null && this.#isIdle) this.#finish();
+  }
+
+  get #isIdle(): boolean {
+    return this.#leases.count === 0 && this.#exchangeCount === 0 && this.#outcomes.isEmpty;
+  }
+
+  #takeSlots(): number {
+    const slots = this.#stoppedAtMs === null ? Math.min(this.#freeSlots, QUEUE_RECEIVE_MAX) : 0;
+    this.#freeSlots -= slots;
+    return slots;
+  }
+
+  async #exchange(): Promise<void> {
+    const settlement = this.#outcomes.take();
+    const slots = this.#takeSlots();
+    const poll = this.#poll;
+    // A poll from when the worker was busy asks for too little, and would give it less than its share of the next burst.
+    const interrupts = poll !== null && !poll.isInterrupted && (this.#stoppedAtMs !== null || slots >= poll.slots);
+    if (interrupts) {
+      poll.isInterrupted = true;
+      this.#isInterrupting = true;
+    }
+    const outcomes = interrupts ? { ...settlement, interrupt: this.#receiverId } : settlement;
+    this.#exchangeCount += 1;
+    try {
+      const received = await this.#repeat(async () => {
+        const sentAtMs = this.#clock.monotonicMs();
+        const result =
+          slots > 0 && this.#stoppedAtMs === null
+            ? await this.#routes.receive({ ...outcomes, ...this.#receiveRequest(slots, 0) })
+            : { messages: [], stale: await this.#routes.settle(outcomes) };
+        this.#leases.confirm(settlement.extend ?? [], result.stale, sentAtMs);
+        return result;
+      }, Object.keys(settlement).length > 0);
+      if (received !== null) this.#start(received);
+    } catch (error) {
+      this.#fail(error);
+    }
+    this.#freeSlots += slots;
+    this.#exchangeCount -= 1;
+    if (interrupts) this.#isInterrupting = false;
+    this.#schedulePump();
+  }
+
+  async #runPoll(): Promise<void> {
+    const { untilEmpty } = this.#settings;
+    const poll: Poll = { slots: this.#takeSlots(), abort: new AbortController(), isInterrupted: false, timer: null };
+    const { signal } = poll.abort;
+    this.#poll = poll;
+    try {
+      const request = this.#receiveRequest(poll.slots, untilEmpty ? EMPTY_POLL_MS : POLL_MS);
+      const received = await this.#repeat(async () => (this.#stoppedAtMs === null ? this.#routes.receive(request, signal) : null), false);
+      if (received !== null) this.#start(received);
+      if (untilEmpty && this.#isIdle && this.#stoppedAtMs === null) {
+        const status = await this.#repeat(() => this.#routes.describe(signal), false);
+        if (status !== null && status.ready + status.leased + status.delayed === 0) this.#stoppedAtMs ??= this.#clock.monotonicMs();
+      }
+    } catch (error) {
+      if (!signal.aborted) this.#fail(error);
+    }
+    poll.timer?.cancel();
+    this.#freeSlots += poll.slots;
+    this.#poll = null;
+    this.#schedulePump();
+  }
+
+  #receiveRequest(max: number, waitMs: number): ReceiveRequest {
+    return { max, waitMs, leaseMs: this.#settings.leaseMs, receiverId: this.#receiverId };
+  }
+
+  /** Retries through an outage. After a stop, returns null instead unless the request `hasOutcomes`. */
+  async #repeat<T>(attempt: () => Promise<T>, hasOutcomes: boolean): Promise<T | null> {
+    const budget = this.#transport.budget(this.#settings.retry);
+    for (let firstFailureMs: number | null = null; ; ) {
+      try {
+        const result = await attempt();
+        this.#isInOutage = false;
+        return result;
+      } catch (error) {
+        const nowMs = this.#clock.monotonicMs();
+        firstFailureMs ??= nowMs;
+        if (this.#stoppedAtMs !== null && !hasOutcomes) return null;
+        if (this.#stoppedAtMs !== null && nowMs > Math.max(this.#stoppedAtMs, firstFailureMs) + STOP_RETRY_MS) throw error;
+        await budget.again(error);
+        if (!this.#isInOutage && isStreamError(error)) this.#report(error, null);
+        this.#isInOutage = true;
+      }
+    }
+  }
+
+  #start({ messages }: Received): void {
+    for (const message of messages) {
+      if (this.#stoppedAtMs === null) void this.#handle(message);
+      else this.#outcomes.release(message.receipt);
+    }
+  }
+
+  async #handle(message: QueueMessage): Promise<void> {
+    const { receipt } = message;
+    this.#freeSlots -= 1;
+    this.#leases.add(message);
+    try {
+      await this.#call(message);
+      this.#outcomes.ack(receipt);
+    } catch (error) {
+      if (error instanceof PermanentError) this.#outcomes.reject(receipt, messageOf(error));
+      else this.#outcomes.retry(receipt, messageOf(error), error instanceof RetryLaterError ? error.delayMs : undefined);
+      this.#report(error, message);
+    }
+    this.#leases.remove(receipt);
+    this.#freeSlots += 1;
+    this.#schedulePump();
+  }
+
+  /** A handler that times out loses its slot even if it never returns, or else a few hung ones would end all work. */
+  #call(message: QueueMessage): unknown {
+    const { timeoutMs } = this.#settings;
+    if (timeoutMs === undefined) return this.#handler(message);
+    return new Promise((resolve, reject) => {
+      const timer = this.#clock.schedule(timeoutMs, () => {
+        const error = new Error(`the handler timed out after ${timeoutMs} ms`);
+        reject(error);
+        QueueMessage.abort(message, error);
+      });
+      (async () => this.#handler(message))()
+        .then(resolve, reject)
+        .finally(() => timer.cancel());
+    });
+  }
+
+  #report(error: unknown, message: QueueMessage | null): void {
+    try {
+      this.#settings.onError(error, message);
+    } catch (failure) {
+      this.#fail(failure);
+    }
+  }
+}
