@@ -65,6 +65,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/export",
   "services/groups/classic",
   "services/groups",
+  "services/queues",
   "services/subscriptions",
   "api/http/codec",
   "api/http/server",

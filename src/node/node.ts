@@ -315,6 +315,7 @@ class Node implements RunningNode {
       payloads: core.payloads,
       files: core.files,
       groups: core.groups,
+      queues: core.queues,
       subscriptions: core.subscriptions,
       peers: core.peers,
       committed: core.committed,

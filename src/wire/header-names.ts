@@ -25,6 +25,8 @@ export const PICO_HEADERS = {
   partial: "pico-partial",
   key: "pico-key",
   payload: "pico-payload",
+  delayMs: "pico-delay-ms",
+  messageId: "pico-message-id",
   matchSeq: "pico-match-seq",
   trimSeq: "pico-trim-seq",
   producerId: "pico-producer-id",

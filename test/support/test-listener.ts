@@ -57,6 +57,7 @@ export function testContext(
     subscriptions: fakeService("subscriptions", { isNameTaken: () => false }),
     payloads: fakeService("payloads"),
     groups: fakeService("groups"),
+    queues: fakeService("queues"),
     router: { route: () => ({ kind: "here" }), isLost: () => false },
     committed: NOTHING_COMMITTED,
     clock,

@@ -40,6 +40,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   reserve_ids: applyReserveIds,
   enable_kafka: () => done(),
   enable_compression: () => done(),
+  enable_queues: () => done(),
   hold_removal: applyGcHold,
   raise_ids: applyRaiseIds,
   create_stream: applyCreate,

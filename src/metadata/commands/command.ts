@@ -143,6 +143,8 @@ export const COMMANDS = {
   enable_kafka: { number: 9, feature: "kafka", fields: {} },
   /** Likewise keeps out the nodes that cannot read wrapped batches and compressed blocks. */
   enable_compression: { number: 10, feature: "compression", fields: {} },
+  /** Likewise keeps out the nodes that could be given a queue's stream, and would not coordinate it. */
+  enable_queues: { number: 132, feature: "queues", fields: {} },
 
   // Streams.
   create_stream: {

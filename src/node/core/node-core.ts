@@ -45,6 +45,7 @@ import { isStepDown, type StoreWatch } from "../../services/ownership/step-down/
 import { Transfers } from "../../services/ownership/transfers.ts";
 import { ViewRouter } from "../../services/ownership/view-router.ts";
 import { Payloads } from "../../services/payloads/payloads.ts";
+import { Queues } from "../../services/queues/queues.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
 import { CommittedReads } from "../../services/streams/service/committed-reads.ts";
 import { Streams } from "../../services/streams/service/streams.ts";
@@ -86,6 +87,7 @@ export class NodeCore {
   readonly files: Files;
   readonly exporter: Exporter;
   readonly groups: Groups;
+  readonly queues: Queues;
   readonly subscriptions: Subscriptions;
   readonly peers: PeerChannel;
   readonly tokens: Tokens;
@@ -243,6 +245,7 @@ export class NodeCore {
       secret: context.secret,
     });
     this.payloads = new Payloads({ ...context, clusterId: settings.clusterId, endpoint: settings.payloadEndpoint ?? null });
+    this.queues = new Queues({ ...shared, router, peers, payloads: this.payloads, onFatal });
     const { fileStore: store = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
     const { clusterId, fileBytes } = settings;
     this.files = new Files({ ...shared, store });

@@ -38,8 +38,8 @@ export interface PeerTransport {
   send(to: RouteElsewhere, message: Uint8Array, signal: AbortSignal): Promise<Uint8Array>;
 }
 
-/** Rejects as `PeerTransport.send` does. */
-export type PeerSender<Request, Reply> = (to: RouteElsewhere, request: Request) => Promise<Reply>;
+/** Rejects as `PeerTransport.send` does. An abort of `signal` also aborts that of the handler. */
+export type PeerSender<Request, Reply> = (to: RouteElsewhere, request: Request, signal?: AbortSignal) => Promise<Reply>;
 
 type Handler<Request, Reply> = (request: Request, signal: AbortSignal) => Promise<Reply>;
 
@@ -60,10 +60,10 @@ export class PeerChannel {
   define<Request extends object, Reply extends object>(type: string, handler: Handler<Request, Reply>): PeerSender<Request, Reply> {
     assert(!this.#handlers.has(type), "a message type has one handler");
     this.#handlers.set(type, handler);
-    return async (to, request) => {
+    return async (to, request, signal) => {
       const receiver = this.deps.view.registration(to.node);
       const format = type === UNNAMED_TYPE || (receiver !== null && supports(receiver, "peerMessageTypes")) ? FORMAT : BARE_JSON;
-      return format.decode<Reply>(await this.#send(to, format.encode({ type, ...request })));
+      return format.decode<Reply>(await this.#send(to, format.encode({ type, ...request }), signal));
     };
   }
 
@@ -77,7 +77,7 @@ export class PeerChannel {
   }
 
   /** Stops waiting for the reply once none can be expected. */
-  #send(to: RouteElsewhere, message: Uint8Array): Promise<Uint8Array> {
+  #send(to: RouteElsewhere, message: Uint8Array, signal: AbortSignal | undefined): Promise<Uint8Array> {
     const { clock, router, transport, stopping } = this.deps;
     const abort = new AbortController();
     const giveUpAtMs = clock.monotonicMs() + REPLY_WAIT_MS;
@@ -86,6 +86,11 @@ export class PeerChannel {
       else timer = clock.schedule(RECEIVER_CHECK_MS, check);
     };
     let timer: Timer = clock.schedule(RECEIVER_CHECK_MS, check);
-    return transport.send(to, message, abort.signal).finally(() => timer.cancel());
+    const giveUp = () => abort.abort();
+    signal?.addEventListener("abort", giveUp, { once: true });
+    return transport.send(to, message, abort.signal).finally(() => {
+      timer.cancel();
+      signal?.removeEventListener("abort", giveUp);
+    });
   }
 }

@@ -4,14 +4,26 @@
  *
  * Every result is durable. Any method that takes a queue may throw `not_found`, `unavailable` or `unknown_outcome`.
  */
-import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
+import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
+
+const STREAM_PREFIX = "queue ";
+
+/** A client's stream name begins with a slash, so it cannot be this one. */
+export function queueStreamName(queue: string): string {
+  return STREAM_PREFIX + queue;
+}
+
+export function queueOfStream(streamName: string): string {
+  return streamName.slice(STREAM_PREFIX.length);
+}
 
 export interface QueueInfo {
   /** A queue that is created again has another id. */
   readonly queueId: number;
   readonly settings: QueueSettings;
+  readonly hasCreatedSource: boolean;
   readonly createdAtMs: number;
   readonly updatedAtMs: number;
 }
@@ -42,6 +54,8 @@ export interface Settlement {
   readonly extend?: readonly { readonly receipt: string; readonly leaseMs: number }[];
   /** An earlier receipt acknowledges a message too, even if another worker now has it. @default false */
   readonly acceptsOldReceipts?: boolean;
+  /** A `receiverId`. Its receives, including later ones, return at once without messages. */
+  readonly interrupt?: string;
 }
 
 export interface ReceiveRequest {
@@ -51,18 +65,20 @@ export interface ReceiveRequest {
   readonly leaseMs: number | null;
   /** An ordered queue may return several consecutive messages of a key. The key is blocked while any of them is leased. @default false */
   readonly keyRuns?: boolean;
+  /** Lets `Settlement.interrupt` end the wait. */
+  readonly receiverId?: string;
   /** Applied first, and stored in the same write as the new leases unless the call has to wait. */
   readonly settle?: Settlement;
 }
 
-export interface QueueRecord {
+export interface SentMessage {
   /** As it was sent, also after a redrive. A payload is a reference, as in a read. */
   readonly record: StoredRecord;
   /** Null unless the source is a topic. */
   readonly segmentId: number | null;
 }
 
-export interface Message extends QueueRecord {
+export interface Message extends SentMessage {
   readonly receipt: string;
   /** From 1. */
   readonly attempt: number;
@@ -76,7 +92,7 @@ export interface Received {
   readonly stale: readonly string[];
 }
 
-export interface DeadLetter extends QueueRecord {
+export interface DeadLetter extends SentMessage {
   readonly attempts: number;
   readonly error: string;
   readonly deadAtMs: number;
@@ -108,6 +124,8 @@ export interface QueueService {
   info(queue: string): Promise<QueueInfo>;
   /** The counts include every message that was sent before the call. */
   describe(queue: string): Promise<QueueDescription>;
+  /** Returns the record headers that delay or identify a message. The delay counts from now, by the cluster's clock. */
+  messageHeaders(delayMs: number | null, messageId: Uint8Array | null): RecordHeader[];
   /** Appends to the queue's source, wherever that is. */
   send(queue: string, records: readonly NewRecord[]): Promise<Sent>;
   /** Sees every message that was sent before the call. Once `signal` aborts, it leases nothing and returns no messages. */

@@ -1,5 +1,5 @@
 /**
- * A hidden stream that stores the state of a consumer group or a subscription, as its one writer uses it. Records are written without
+ * A hidden stream that stores the state of a group, a subscription or a queue, as its one writer uses it. Records are written without
  * waiting for each other. Each is stored only directly after the one before it, so once one fails, or another writer has written, no
  * later one is stored.
  *
@@ -11,11 +11,10 @@ import { KIB, PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Precondition, ReadPage, StreamService } from "./stream-service.ts";
 
-/** A snapshot is due once the records after the last one exceed both this size and twice that snapshot's. */
 const SNAPSHOT_AFTER_BYTES = 256 * KIB;
 
 export interface StateLogDeps {
-  readonly streams: Pick<StreamService, "append" | "head" | "read" | "trim">;
+  readonly streams: Pick<StreamService, "append" | "head" | "read" | "trimWithoutPause">;
   readonly log: Pick<Logger, "debug">;
 }
 
@@ -23,12 +22,17 @@ export interface StateLogDeps {
 export const STATE_STREAM = { contentType: "application/json", ttlSeconds: null, expiresAtMs: null, isClosed: false, fork: null };
 
 export class StateLog<Change extends object> {
+  /** A snapshot is due once the records after the last one exceed both this size and twice that snapshot's. */
+  snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
   /** Includes the records in flight. */
   #tail: number;
   /** The end of the records that this log has read, or that the stream has accepted from it. */
   #acceptedTail: number;
   #written: Promise<unknown> = Promise.resolve();
   #snapshotBytes = 0;
+  /** The start of the latest durable snapshot. */
+  #trimOffset = 0;
+  #isTrimming = false;
 
   private constructor(
     private readonly deps: StateLogDeps,
@@ -52,7 +56,14 @@ export class StateLog<Change extends object> {
     apply: (record: Change) => void,
     versionOf: (record: Change) => number = () => version,
   ): Promise<StateLog<Change>> {
-    const read = (from: number | "start") => deps.streams.read({ name, from, recordsMax: 0, bytesMax: PAGE_BYTES_MAX });
+    const read = async (from: number | "start"): Promise<ReadPage> => {
+      try {
+        return await deps.streams.read({ name, from, recordsMax: 0, bytesMax: PAGE_BYTES_MAX });
+      } catch (error) {
+        // The trim of an earlier writer has overtaken the read.
+        throw isPicoError(error, "offset_gone") ? changed(name) : error;
+      }
+    };
     let page: ReadPage = await read("start");
     const { streamId } = page.info;
     let lastWrittenAtMs = 0;
@@ -74,7 +85,7 @@ export class StateLog<Change extends object> {
   }
 
   get isSnapshotDue(): boolean {
-    return this.bytesSinceSnapshot > Math.max(SNAPSHOT_AFTER_BYTES, 2 * this.#snapshotBytes);
+    return this.bytesSinceSnapshot > Math.max(this.snapshotAfterBytes, 2 * this.#snapshotBytes);
   }
 
   /** Resolves when everything written so far is durable. After a failure it always rejects. */
@@ -119,18 +130,29 @@ export class StateLog<Change extends object> {
   }
 
   /** The records must hold the whole state. A trim that fails is made up for by the next snapshot's. */
-  writeSnapshot(records: readonly Change[]): void {
-    const { streams, log } = this.deps;
-    const { name, streamId } = this;
-    const offset = BigInt(this.#tail);
-    this.#snapshotBytes = records.reduce((sizeBytes, record) => sizeBytes + this.write(record), 0);
+  writeSnapshot(records: Iterable<Change>): void {
+    const offset = this.#tail;
+    this.#snapshotBytes = 0;
+    for (const record of records) this.#snapshotBytes += this.write(record);
     this.bytesSinceSnapshot = 0;
-    const precondition = (info: { readonly streamId: number }) => {
-      if (info.streamId !== streamId) throw changed(name);
-    };
     this.#written
-      .then(() => streams.trim(name, offset, precondition))
-      .catch((error: unknown) => log.debug("failed to trim a hidden stream", { stream: name, error }));
+      .then(() => this.#trimTo(offset))
+      .catch((error: unknown) => this.deps.log.debug("failed to trim a hidden stream", { stream: this.name, error }));
+  }
+
+  /** Writes go on meanwhile. Only one trim is in flight, so that they do not pile up while the database is down. */
+  async #trimTo(offset: number): Promise<void> {
+    this.#trimOffset = offset;
+    if (this.#isTrimming) return;
+    this.#isTrimming = true;
+    try {
+      for (let trimmed = -1; trimmed < this.#trimOffset; ) {
+        trimmed = this.#trimOffset;
+        await this.deps.streams.trimWithoutPause(this.streamId, trimmed);
+      }
+    } finally {
+      this.#isTrimming = false;
+    }
   }
 
   /**

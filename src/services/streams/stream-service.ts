@@ -242,6 +242,11 @@ export interface StreamService {
   submit(request: AppendRequest): MaybePromise<SubmittedAppend>;
   /** Moves the trim point to `offset`, clamped to [trim point, durable tail], and returns the new trim point. */
   trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }>;
+  /**
+   * Trims records that are durable and that nobody needs any more. Unlike `trim`, it does not hold up the stream's requests, so they
+   * go on while the database is down. It waits for the outcome however long that takes.
+   */
+  trimWithoutPause(streamId: number, offset: number): Promise<void>;
   /** Returns the new settings. Does not renew a TTL. Records outside the new limits are trimmed later. */
   setRetention(name: string, change: RetentionChange): Promise<StreamSettings>;
   /** A stream whose state cannot be read (`corrupt`) can be deleted only without a precondition. */

@@ -69,13 +69,19 @@ const settleFields = {
   ),
 };
 
-export const Settle = t.Object(settleFields, CLOSED);
+const ReceiverId = (description: string) => Omissible(t.String({ maxLength: 255, description }));
+
+export const Settle = t.Object(
+  { ...settleFields, interrupt: ReceiverId("A `receiverId`. Its receives, including later ones, return at once without messages") },
+  CLOSED,
+);
 
 export const Receive = t.Object(
   {
     max: Omissible(t.Integer({ minimum: 1, maximum: QUEUE_RECEIVE_MAX, default: 1, description: "The most messages to return" })),
     waitMs: Omissible(Count(`How long to wait if no message is ready; 0 by default. The wait ends after ${QUEUE_WAIT_MS_MAX} at most`)),
     leaseMs: Omissible(LeaseMs("Replaces the queue's `leaseMs`")),
+    receiverId: ReceiverId("Any unique text. A worker that stops passes it to `interrupt`, so that no response with messages is lost"),
     ...settleFields,
   },
   CLOSED,

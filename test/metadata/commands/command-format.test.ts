@@ -124,6 +124,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "revoke_token", id: "é", verifier: "ab" }, "7102c3a9026162"],
   [{ type: "enable_kafka" }, "09"],
   [{ type: "enable_compression" }, "0a"],
+  [{ type: "enable_queues" }, "84"],
   [{ type: "set_content_type", scopeId: 7, contentType: "t" }, "1d070174"],
   [
     { type: "set_options", scopeId: 7, options: { f: "t", e: 0.5, d: 300, c: true, b: false, a: null }, retention: { ms: 5 } },
@@ -196,7 +197,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [112, 113],
     [9],
     [29],
-    [10, 120, 121, 122],
+    [10, 120, 121, 122, 132],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -131,6 +131,8 @@ export class PayloadCluster {
   readonly store = new FaultyStore(this.clock);
   /** Messages to these nodes fail. */
   readonly unreachable = new Set<number>();
+  /** While it is true, every call of the database fails. */
+  isDatabaseDown = false;
   readonly #database = new MemoryDatabase(this.clock);
   readonly #cores = new Map<number, NodeCore>();
   readonly #listeners: HttpListener[] = [];
@@ -140,11 +142,13 @@ export class PayloadCluster {
   async start(nodeId = 1, commandVersion?: number): Promise<PayloadNode> {
     const { clock, store } = this;
     this.#cores.get(nodeId)?.abandon();
+    const sql = new MemorySqlStore(this.#database);
+    sql.faultOf = () => (this.isDatabaseDown ? "refuse" : null);
     const core = await NodeCore.open({
       clock,
       random: new SeededRandom(this.#listeners.length + 1),
       log: silentLog,
-      sql: new MemorySqlStore(this.#database),
+      sql,
       store,
       wal: new ObjectWal(store, "c"),
       settings: coreSettings({ nodeId }),
@@ -154,8 +158,8 @@ export class PayloadCluster {
     this.#cores.set(nodeId, core);
     const register = core.metadata.register.bind(core.metadata);
     if (commandVersion !== undefined) core.metadata.register = (command, ...rest) => register({ ...command, commandVersion }, ...rest);
-    const { topics, payloads, router, committed } = core;
-    const context = { ...testContext(core.streams, this.#stopping.signal, { router, committed }), topics, payloads };
+    const { topics, payloads, queues, router, committed } = core;
+    const context = { ...testContext(core.streams, this.#stopping.signal, { router, committed }), topics, payloads, queues };
     const listeners = [createPicoListener(context), createDurableStreamsListener(context)];
     this.#listeners.push(...listeners);
     const [pico = "", durableStreams = ""] = listeners.map((listener) => listener.listen({ hostname: "127.0.0.1", port: 0 }).address);

@@ -1,9 +1,8 @@
 /** `POST /{name}`: append, close and trim. */
 
 import { PackedRecords } from "../../../engine/records/packed-records.ts";
-import type { NewRecord } from "../../../engine/records/record.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
-import { parseBody, type Steps, type WorkQueue } from "../../../lib/async/work-queue.ts";
+import { parseBody, type Steps } from "../../../lib/async/work-queue.ts";
 import { invalidBody } from "../../../lib/errors.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { mimeOf } from "../../../lib/mime.ts";
@@ -22,17 +21,17 @@ import { headerBytes, readProducer, readU64 } from "../server/header-values.ts";
 import { preconditionOf } from "../server/preconditions.ts";
 import { NO_STORE } from "../server/response.ts";
 import type { PicoContext } from "./context.ts";
+import { messageHeadersOf } from "./message-headers.ts";
 import { checkTickets, hasTickets } from "./payload-records.ts";
 import { picoAck, picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
 import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.ts";
 
-const NO_HEADERS: NewRecord["headers"] = [];
-
 export function appendToPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
   return context.bodies.readThen(exchange, (body) => append(context, exchange, name, body));
 }
 
+type DecodeContext = Pick<PicoContext, "work" | "queues">;
 type SentRecords = readonly SentRecord[] | PackedRecords;
 
 /** A parser for each batch format. */
@@ -53,26 +52,27 @@ const PACKERS: BatchParsers<SentRecords> = {
 };
 
 /** Decodes a body into records according to its content type. An empty body has no records, unless it stands for a payload. */
-export function decodePicoBody(work: WorkQueue, headers: HeaderRecord, body: Uint8Array): MaybePromise<readonly SentRecord[]> {
-  return decodeWith(DECODERS, work, headers, body);
+export function decodePicoBody(context: DecodeContext, headers: HeaderRecord, body: Uint8Array): MaybePromise<readonly SentRecord[]> {
+  return decodeWith(DECODERS, context, headers, body);
 }
 
 function decodeWith<Records>(
   parsers: BatchParsers<Records>,
-  work: WorkQueue,
+  context: DecodeContext,
   headers: HeaderRecord,
   body: Uint8Array,
 ): Promise<Records> | Records | readonly SentRecord[] {
+  const recordHeaders = messageHeadersOf(context, headers);
   const ticket = headers[PICO_HEADERS.payload];
   if (ticket !== undefined && ticket !== "") {
     if (body.length > 0) throw invalidBody("body must be empty with Pico-Payload");
-    return [{ key: keyOf(headers), headers: NO_HEADERS, body: null, ticket }];
+    return [{ key: keyOf(headers), headers: recordHeaders, body: null, ticket }];
   }
   if (body.length === 0) return [];
   const mime = mimeOf(headers["content-type"] ?? "");
-  if (mime === PICO_JSON_BATCH_TYPE) return parseBody(work, body, parsers.json);
-  if (mime === PICO_BINARY_BATCH_TYPE) return parseBody(work, body, parsers.binary);
-  return [{ key: keyOf(headers), headers: NO_HEADERS, body }];
+  if (mime === PICO_JSON_BATCH_TYPE) return parseBody(context.work, body, parsers.json);
+  if (mime === PICO_BINARY_BATCH_TYPE) return parseBody(context.work, body, parsers.binary);
+  return [{ key: keyOf(headers), headers: recordHeaders, body }];
 }
 
 function keyOf(headers: HeaderRecord): Uint8Array | null {
@@ -89,7 +89,7 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   rejectRetentionHeaders(headers);
   const request = readAppendRequest(headers, name);
   const attempt = (next: UndecodedAppend) => {
-    const records = decodeWith(PACKERS, context.work, headers, body);
+    const records = decodeWith(PACKERS, context, headers, body);
     return records instanceof Promise
       ? records.then((ready) => submit(context, exchange, next, ready))
       : submit(context, exchange, next, records);

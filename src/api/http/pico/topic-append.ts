@@ -22,13 +22,13 @@ import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.
 const BATCH_TYPES: readonly string[] = [PICO_JSON_BATCH_TYPE, PICO_BINARY_BATCH_TYPE];
 
 export async function appendToPicoTopic(protocol: StreamProtocol, exchange: Exchange, topic: TopicEntry): Promise<Response> {
-  const { bodies, work } = protocol.context;
+  const { bodies } = protocol.context;
   const { headers } = exchange;
   const body = await bodies.read(exchange);
   checkHeaders(headers, topic);
   const producer = readProducer(headers, PICO_HEADERS, U64_MAX);
   const close = isFlagSet(headers[PICO_HEADERS.closed]);
-  const records = await decodePicoBody(work, headers, body);
+  const records = await decodePicoBody(protocol.context, headers, body);
   if (records.length === 0 && !close) {
     throw invalidBody("body holds no record; send one, or Pico-Closed: true to close the topic");
   }

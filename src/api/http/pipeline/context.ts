@@ -10,6 +10,7 @@ import type { GroupService } from "../../../services/groups/group-service.ts";
 import type { PeerChannel } from "../../../services/ownership/peer-channel.ts";
 import type { Router } from "../../../services/ownership/router.ts";
 import type { PayloadService } from "../../../services/payloads/payload-service.ts";
+import type { QueueService } from "../../../services/queues/queue-service.ts";
 import type { OwnershipGate } from "../../../services/streams/ownership-gate.ts";
 import type { CommittedService, StreamService } from "../../../services/streams/stream-service.ts";
 import type { SubscriptionService } from "../../../services/subscriptions/subscription-service.ts";
@@ -47,6 +48,7 @@ export interface ProtocolContext {
   readonly topics: TopicService;
   readonly payloads: PayloadService;
   readonly groups: GroupService;
+  readonly queues: QueueService;
   readonly files: FileService;
   readonly subscriptions: SubscriptionService;
   readonly peers: Pick<PeerChannel, "serve">;

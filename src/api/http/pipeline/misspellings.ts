@@ -35,6 +35,8 @@ export const IGNORED_BY_DURABLE_STREAMS: HeaderSpellings = new Map<string, strin
   [PICO.partitions, DS.partitions],
   [PICO.key, null],
   [PICO.payload, null],
+  [PICO.delayMs, null],
+  [PICO.messageId, null],
   [PICO.matchSeq, null],
   [PICO.trimSeq, null],
 ]);

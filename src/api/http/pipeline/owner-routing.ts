@@ -129,6 +129,7 @@ function newerFeatureOf(exchange: Exchange, listener: ListenerKind): Feature | n
   if (reservedSegmentOf(rawPath) === "_streams") return "streamConfig";
   if (reservedSegmentOf(rawPath) === "_groups") return "groups";
   if (method === "GET") return ["since", "last"].some((name) => queryOf(exchange).get(name) !== undefined) ? "relativeReads" : null;
+  if (listener === "pico" && (headers[PICO_HEADERS.delayMs] || headers[PICO_HEADERS.messageId])) return "queues";
   if (method !== "PUT") return null;
   const names = listener === "pico" ? PICO_HEADERS : DURABLE_STREAMS_HEADERS;
   const given = HEADER_SETTINGS.filter((setting) => headers[settingHeader(names, setting)]);

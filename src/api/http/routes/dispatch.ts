@@ -57,7 +57,7 @@ function serveMatch(
   const root = rawRoot ? parseStreamName(rawRoot) : "";
   const params = Object.entries(rawParams).map(([name, raw = ""]) => [name, family.parameters[name]?.parse(raw, exchange)]);
   const { schema, example } = route.body !== undefined && "schema" in route.body ? route.body : NO_BODY;
-  const expected = { query: route.query ?? {}, schema, example, bodyBytesMax: family.bodyBytesMax };
+  const expected = { query: route.query ?? {}, schema, example, bodyBytesMax: family.bodyBytesMax, isBodyOptional: family.isBodyOptional };
   // `routeOf` has checked the handler against the family's parameters.
   const call = new Call(protocol, exchange, root, Object.fromEntries(params) as never, expected);
   const serve = async (): Promise<Response> => {

@@ -7,6 +7,7 @@ import { METHODS, type Route, type RouteFamily } from "./framework/route.ts";
 import { GROUP_ROUTES } from "./groups.ts";
 import { PAYLOAD_ROUTES } from "./payloads.ts";
 import { PEER_ROUTES } from "./peer.ts";
+import { QUEUE_ROUTES } from "./queues.ts";
 import { SIGN_ROUTES } from "./sign.ts";
 import { CONFIG_ROUTES } from "./stream-config.ts";
 import { SUBSCRIPTION_ADMIN_ROUTES } from "./subscription-admin.ts";
@@ -16,6 +17,7 @@ import { LAYOUT_ROUTES } from "./topic-layout.ts";
 /** The first family that has a path serves it. Every path has a segment that begins with `_`. */
 export const ROUTE_FAMILIES: readonly RouteFamily[] = [
   GROUP_ROUTES,
+  QUEUE_ROUTES,
   SUBSCRIPTION_ROUTES,
   SUBSCRIPTION_ADMIN_ROUTES,
   CONFIG_ROUTES,

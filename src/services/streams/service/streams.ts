@@ -350,6 +350,15 @@ export class Streams implements StreamService {
     return { startOffset: outcome.details.startOffset ?? session.entry.startOffset };
   }
 
+  /** The retention trimmer updates the session when the command is applied, as it does for its own trims. */
+  async trimWithoutPause(streamId: number, startOffset: number): Promise<void> {
+    const entry = this.#metadata.view.streamById(streamId);
+    if (entry === null || entry.isDeleted || startOffset <= entry.startOffset) return;
+    // This acquires a stream that has no owner.
+    const { nextOffset } = await this.head(entry.name);
+    await this.#metadata.propose({ type: "trim_stream", streamId, startOffset: Math.min(startOffset, nextOffset) }).outcome;
+  }
+
   /** The stream is not frozen: until the change is applied, the old settings hold. */
   async setRetention(name: string, change: RetentionChange): Promise<StreamSettings> {
     const { streamId, outcome } = await this.#access.use(name, async ({ streamId }) => {

@@ -71,8 +71,9 @@ export class Topics implements TopicService {
   readonly read: TopicService["read"];
   readonly wait: TopicService["wait"];
   readonly importsOf: TopicService["importsOf"];
+  /** Reaches the owner of any stream, not only of a segment. */
+  readonly dispatcher: Dispatcher;
   readonly #deps: TopicsDeps;
-  readonly #dispatcher: Dispatcher;
 
   constructor(deps: TopicsDeps) {
     const { clock, metadata, streams } = deps;
@@ -82,7 +83,7 @@ export class Topics implements TopicService {
     const grow = (name: string, partitions: number) => this.configure(name, { retention: {}, scaling: {}, partitions });
     const local = new LocalSegments({ ...deps, view, grow });
     const dispatcher = new Dispatcher({ ...deps, local, isInUse: (streamId) => streams.isNeeded(streamId) });
-    this.#dispatcher = dispatcher;
+    this.dispatcher = dispatcher;
     const lifecycle = new TopicLifecycle({ ...deps, watch, changes: streams.segments });
     const appender = new TopicAppender({ ...deps, dispatcher });
     const reader = new TopicReader({ clock, metadata, dispatcher });
@@ -103,13 +104,13 @@ export class Topics implements TopicService {
   }
 
   async tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>> {
-    const results = await this.#dispatcher.send("locate", { parts: streamIds.map((streamId) => ({ streamId })), sinceMs: null }, listener);
+    const results = await this.dispatcher.send("locate", { parts: streamIds.map((streamId) => ({ streamId })), sinceMs: null }, listener);
     return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value.offset]] : [])));
   }
 
   async timestampsAt(offsets: ReadonlyMap<number, number>, listener: ListenerKind): Promise<ReadonlyMap<number, number>> {
     const parts = Array.from(offsets, ([streamId, timeAt]) => ({ streamId, timeAt }));
-    const results = await this.#dispatcher.send("locate", { parts, sinceMs: null }, listener);
+    const results = await this.dispatcher.send("locate", { parts, sinceMs: null }, listener);
     const found = new Map<number, number>();
     for (const [at, { streamId }] of parts.entries()) {
       const result = results[at];
@@ -123,7 +124,7 @@ export class Topics implements TopicService {
     for (let from = 0; from < streamIds.length; from += LOOKUP_BATCH_SIZE) {
       const batches = Map.groupBy(streamIds.slice(from, from + LOOKUP_BATCH_SIZE), (streamId) => this.#ownerListener(streamId));
       for (const [listener, batch] of batches) {
-        const results = await this.#dispatcher.send("locate", { parts: batch.map((streamId) => ({ streamId })), sinceMs }, listener);
+        const results = await this.dispatcher.send("locate", { parts: batch.map((streamId) => ({ streamId })), sinceMs }, listener);
         for (const [at, result] of results.entries()) {
           if (result.kind === "done") found.set(batch[at] ?? 0, result.value.offset);
           else found.set(batch[at] ?? 0, result.kind === "failed" ? result.error : unavailable("the stream has just moved"));
@@ -142,7 +143,7 @@ export class Topics implements TopicService {
 
   /** Runs `Streams.peek` on the owners of any streams. Leaves out those for which it fails. */
   async peekTails(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, TailSummary>> {
-    const results = await this.#dispatcher.send("peek", { parts: streamIds.map((streamId) => ({ streamId })) }, listener);
+    const results = await this.dispatcher.send("peek", { parts: streamIds.map((streamId) => ({ streamId })) }, listener);
     return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value]] : [])));
   }
 
@@ -150,7 +151,7 @@ export class Topics implements TopicService {
   async scanPayloads(request: PayloadScanRequest): Promise<PayloadScanPage> {
     const { view } = this.#deps.metadata;
     const entry = view.streamById(request.streamId);
-    const [result] = await this.#dispatcher.send("scanPayloads", { parts: [request] }, this.#ownerListener(request.streamId));
+    const [result] = await this.dispatcher.send("scanPayloads", { parts: [request] }, this.#ownerListener(request.streamId));
     if (result?.kind === "done") return result.value;
     throw result?.kind === "failed"
       ? result.error
@@ -162,7 +163,7 @@ export class Topics implements TopicService {
     const entry = metadata.view.streamById(streamId);
     const owner = entry === null ? undefined : metadata.view.ownerOf(entry)?.owner;
     if (owner !== undefined && !supports(owner, "remoteStreamChange")) throw olderNodeError("remoteStreamChange", owner.name.nodeId);
-    const [result] = await this.#dispatcher.send("change", { parts: [{ streamId }], change }, this.#ownerListener(streamId));
+    const [result] = await this.dispatcher.send("change", { parts: [{ streamId }], change }, this.#ownerListener(streamId));
     if (result?.kind === "failed") throw result.error;
     if (result?.kind !== "done") throw unavailable("the stream was moved or changed by another request");
   }

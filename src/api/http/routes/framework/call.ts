@@ -15,6 +15,7 @@ interface Expectations<Query, Body> {
   readonly schema: Body;
   readonly example: unknown;
   readonly bodyBytesMax: number | undefined;
+  readonly isBodyOptional?: boolean | undefined;
 }
 
 export type FieldReader<Value> = <Name extends keyof Value & string>(name: Name) => Value[Name];
@@ -47,8 +48,9 @@ export class Call<Params, Query extends QuerySpec = QuerySpec, Body extends TSch
 
   /** Checks only that the body is a JSON object. */
   readonly uncheckedBody = async (): Promise<JsonObject> => {
-    const { example, bodyBytesMax } = this.expected;
-    return parseObject(await this.context.bodies.read(this.exchange), JSON.stringify(example), bodyBytesMax);
+    const { example, bodyBytesMax, isBodyOptional } = this.expected;
+    const body = await this.context.bodies.read(this.exchange);
+    return isBodyOptional === true && body.length === 0 ? {} : parseObject(body, JSON.stringify(example), bodyBytesMax);
   };
 
   /** Builds a response with a status or headers of the handler's choice. It has no body if `document` is undefined. */

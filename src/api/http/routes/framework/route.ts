@@ -31,6 +31,8 @@ export interface FamilyOptions<Parameters extends PathParameters = PathParameter
   readonly parameters: Parameters;
   /** @default 16 KiB */
   readonly bodyBytesMax?: number;
+  /** If true, an empty body stands for `{}`. */
+  readonly isBodyOptional?: boolean;
   /**
    * Returns the path to compare with the routes' paths, and the `root` in front of it, or null if the request is not for this family.
    * `context` is null if only the path counts, as in a preflight. @default the whole path

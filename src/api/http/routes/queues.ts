@@ -1,0 +1,331 @@
+/** The routes under `/_sys/queues`. Any node serves them, because the service passes a call on to the queue's coordinator. */
+import { type Static, Type as t } from "@sinclair/typebox";
+import { MIB } from "../../../lib/limits.ts";
+import { GroupAccess, requireConsume } from "../../../services/groups/group-access.ts";
+import { requireAction } from "../../../services/queues/queue-access.ts";
+import type { QueueDescription, QueueService, SentMessage, Settlement } from "../../../services/queues/queue-service.ts";
+import { QUEUE_NAME_BYTES_MAX, QUEUE_RECEIVE_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import type { Document } from "../../../wire/schemas/parts.ts";
+import {
+  DeadLetters,
+  Purge,
+  Purged,
+  Queue,
+  QueueList,
+  Receive,
+  Received,
+  Redriven,
+  SettingsInput,
+  Settle,
+  Settled,
+} from "../../../wire/schemas/queues.ts";
+import { Expecting } from "../../../wire/schemas/read-value.ts";
+import type { Check } from "../access/permissions.ts";
+import { encodePicoJsonRecord } from "../codec/pico-json-batch.ts";
+import type { Exchange } from "../server/exchange.ts";
+import { NO_STORE } from "../server/response.ts";
+import type { Call } from "./framework/call.ts";
+import { failure, invalid, RETRY_AFTER } from "./framework/operation-spec.ts";
+import { listDocument, listQuery, parseNameSegment, readListPage } from "./framework/parameters.ts";
+import { type RouteFamily, routeOf } from "./framework/route.ts";
+
+const ROOT = /^\/_sys\/queues(?:\/|$)/;
+const DEAD_LETTERS_DEFAULT = 100;
+
+const RECEIPT = "12-11-0-1";
+const SENT_AT_MS = 1_790_000_000_000;
+const RECORD = { seq: 0, timestamp: SENT_AT_MS, body: "hello" };
+const QUEUE = {
+  queue: "emails",
+  ready: 3,
+  leased: 1,
+  delayed: 0,
+  dead: 0,
+  oldestAgeMs: 250,
+  lost: 0,
+  stalled: null,
+  createdAtMs: SENT_AT_MS,
+  updatedAtMs: SENT_AT_MS,
+  source: "/emails",
+  start: "oldest",
+  leaseMs: 30_000,
+  attemptsMax: 5,
+  backoffMs: 1000,
+  backoffMaxMs: 300_000,
+  deadLetters: "/emails/dead",
+  ordered: false,
+  trim: true,
+  delayMs: 0,
+  deduplicationMs: 300_000,
+  labels: {},
+};
+
+const FAMILY = {
+  listeners: ["pico"],
+  tag: "Queues",
+  bodyBytesMax: 4 * MIB,
+  isBodyOptional: true,
+  locate: ({ rawPath }: Exchange) => (ROOT.test(rawPath) ? { path: rawPath.replace(/\/$/, "") } : null),
+  unknownPath: {
+    message: "a queue has only /receive, /settle, /dead, /redrive and /purge; write a slash in its name as %2F",
+    allow: "GET, HEAD",
+  },
+  parameters: {
+    queue: {
+      description: `The queue's name: one percent-encoded path segment of at most ${QUEUE_NAME_BYTES_MAX} bytes, without control characters.`,
+      schema: t.String({ minLength: 1, maxLength: QUEUE_NAME_BYTES_MAX }),
+      example: "emails",
+      parse: (raw: string, { grant }: Exchange) => {
+        const name = parseNameSegment("queue name", raw, QUEUE_NAME_BYTES_MAX);
+        return grant?.resolve(name) ?? name;
+      },
+    },
+  },
+} as const;
+
+const ANY_QUEUE = {
+  400: invalid('queue name "%ff" has a malformed percent escape'),
+  500: failure("Internal error; a change may or may not have taken effect", "unknown_outcome", "the node stopped"),
+  503: failure("The queue is moving or being recovered; retry", "unavailable", "this node is stopping", RETRY_AFTER),
+};
+const OF_QUEUE = { ...ANY_QUEUE, 404: failure("No such queue or route", "not_found", 'there is no queue "emails"; create it first') };
+const TOO_LARGE = failure("The body is larger than 4 MiB", "internal", "request body has 4194305 bytes, the limit is 4194304");
+const WITH_BODY = { ...OF_QUEUE, 413: TOO_LARGE };
+const THE_QUEUE = { description: "The queue", schema: Queue, example: QUEUE };
+
+const route = routeOf(FAMILY);
+
+const requireInspect: Check = (grant) => requireAction(grant, "inspect");
+
+type AnyCall = Pick<Call<unknown>, "context" | "exchange" | "protocol">;
+
+function queuesOf({ context, exchange }: AnyCall): QueueService {
+  return context.queues.authorizedBy(exchange.grant);
+}
+
+/** Applies a token's automatic prefix. */
+function withAbsoluteNames({ exchange: { grant } }: AnyCall, input: QueueSettingsInput): QueueSettingsInput {
+  const { source, deadLetters } = input;
+  if (grant === null) return input;
+  return { ...input, ...(source && { source: grant.resolve(source) }), ...(deadLetters && { deadLetters: grant.resolve(deadLetters) }) };
+}
+
+function queueDocument({ exchange }: AnyCall, queue: string, description: QueueDescription): Document<typeof Queue> {
+  const access = new GroupAccess(exchange.grant);
+  const { settings, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, createdAtMs, updatedAtMs } = description;
+  const names = { source: access.shown(settings.source), deadLetters: access.shown(settings.deadLetters) };
+  const counts = { ready, leased, delayed, dead, oldestAgeMs, lost, stalled };
+  return { queue: access.listedName(queue), ...counts, createdAtMs, updatedAtMs, ...settings, ...names };
+}
+
+function settlementOf({ ack, retry, reject, release, extend, interrupt }: Static<typeof Settle>): Settlement | null {
+  const lists = Object.entries({ ack, retry, reject, release, extend, interrupt }).filter(
+    ([, list]) => list !== undefined && list !== null,
+  );
+  return lists.length === 0 ? null : Object.fromEntries(lists);
+}
+
+/** The records are encoded as in a read. `membersOf` returns the JSON members that precede a record's own. */
+function messagesResponse<Item extends SentMessage>(
+  { protocol, exchange }: AnyCall,
+  messages: readonly Item[],
+  membersOf: (message: Item) => string,
+  others: object,
+): Response {
+  const items = messages.map((message) => {
+    const segment = message.segmentId === null ? "" : `"segment":${message.segmentId},`;
+    return `{${membersOf(message)},${segment}${encodePicoJsonRecord(message.record).slice(1)}`;
+  });
+  const rest = JSON.stringify(others).slice(1);
+  const body = `{"messages":[${items.join(",")}]${rest === "}" ? "" : ","}${rest}`;
+  return protocol.respond(exchange, 200, body, { "content-type": "application/json", "cache-control": NO_STORE });
+}
+
+const list = route({
+  method: "GET",
+  path: "/_sys/queues",
+  permission: requireInspect,
+  summary: "List queues",
+  description: "Returns one page of the queues whose sources the token covers.",
+  query: {
+    prefix: { description: "Only names that start with this.", schema: t.String() },
+    ...listQuery("Names", Expecting("a whole number in plain digits", t.String({ pattern: "^\\+?[0-9]*$" }))),
+  },
+  responses: { ...ANY_QUEUE, 200: { description: "A page", schema: QueueList, example: { items: ["emails"] } } },
+  async handle(call) {
+    const { grant } = call.exchange;
+    const { prefix = "", ...paging } = call.query();
+    const { after, limit } = readListPage(paging);
+    const absolute = (name: string) => grant?.resolve(name) ?? name;
+    const { queues, hasMore } = await queuesOf(call).list(absolute(prefix), after === null ? null : absolute(after), limit);
+    const access = new GroupAccess(grant);
+    return listDocument(
+      queues.map((queue) => access.listedName(queue)),
+      hasMore,
+    );
+  },
+});
+
+const create = route({
+  method: "PUT",
+  path: "/_sys/queues/{queue}",
+  permission: requireConsume,
+  summary: "Create a queue",
+  description: "Also creates the source if it does not exist. A message is sent by appending it to the source.",
+  body: { description: "The settings, all of which are optional.", schema: SettingsInput, example: { attemptsMax: 5 } },
+  responses: {
+    ...WITH_BODY,
+    200: { ...THE_QUEUE, description: "The queue exists with the settings named" },
+    201: { ...THE_QUEUE, description: "Created" },
+    409: failure("The queue exists with other settings", "conflict", 'queue "emails" already exists with attemptsMax 3'),
+  },
+  async handle(call) {
+    const { queue } = call.params;
+    const { isNew } = await queuesOf(call).create(queue, withAbsoluteNames(call, await call.body()));
+    return call.respond(isNew ? 201 : 200, queueDocument(call, queue, await queuesOf(call).describe(queue)));
+  },
+});
+
+const update = route({
+  method: "PATCH",
+  path: "/_sys/queues/{queue}",
+  permission: requireConsume,
+  summary: "Change a queue's settings",
+  description: "The settings that the body does not name keep their values.",
+  body: { description: "The settings to change.", schema: SettingsInput, example: { leaseMs: 60_000 } },
+  responses: {
+    ...WITH_BODY,
+    200: THE_QUEUE,
+    409: failure("`source`, `start` and `ordered` are fixed", "conflict", 'ordered of queue "emails" is false and cannot be changed'),
+  },
+  async handle(call) {
+    const { queue } = call.params;
+    await queuesOf(call).update(queue, withAbsoluteNames(call, await call.body()));
+    return queueDocument(call, queue, await queuesOf(call).describe(queue));
+  },
+});
+
+const describe = route({
+  method: "GET",
+  path: "/_sys/queues/{queue}",
+  permission: requireInspect,
+  summary: "Describe a queue",
+  description: "Returns the settings, and the number of messages in each state.",
+  responses: { ...OF_QUEUE, 200: THE_QUEUE },
+  handle: async (call) => queueDocument(call, call.params.queue, await queuesOf(call).describe(call.params.queue)),
+});
+
+const remove = route({
+  method: "DELETE",
+  path: "/_sys/queues/{queue}",
+  permission: requireConsume,
+  summary: "Delete a queue",
+  description: "If the queue created and trims its source, and no other queue reads it, this also deletes the source and `{source}/dead`.",
+  query: {
+    keepSource: { description: "`true` keeps both streams.", schema: Expecting("true or false", t.String({ pattern: "^(true|false)$" })) },
+  },
+  responses: { ...OF_QUEUE, 204: { description: "Deleted" } },
+  handle: (call) => queuesOf(call).delete(call.params.queue, call.query().keepSource === "true"),
+});
+
+const receive = route({
+  method: "POST",
+  path: "/_sys/queues/{queue}/receive",
+  permission: requireConsume,
+  summary: "Receive messages",
+  description: "Leases messages that are ready. It can first settle earlier ones, which saves a request and a write.",
+  body: { description: "How many messages, and how long to wait.", schema: Receive, example: { max: 10, waitMs: 0 } },
+  responses: {
+    ...WITH_BODY,
+    200: {
+      description: "The leases are durable. `stale` is present if the request settled anything",
+      schema: Received,
+      example: { messages: [{ receipt: RECEIPT, attempt: 1, leaseMs: 30_000, ...RECORD }] },
+    },
+  },
+  async handle(call) {
+    const body = await call.body();
+    const { receiverId } = body;
+    const settle = settlementOf(body);
+    const limits = { max: body.max ?? 1, waitMs: body.waitMs ?? 0, leaseMs: body.leaseMs ?? null };
+    const request = { ...limits, ...(receiverId && { receiverId }), ...(settle && { settle }) };
+    const { messages, stale } = await call.holdOpen((signal) => queuesOf(call).receive(call.params.queue, request, signal));
+    return messagesResponse(
+      call,
+      messages,
+      ({ receipt, attempt, leaseMs }) => `"receipt":"${receipt}","attempt":${attempt},"leaseMs":${leaseMs}`,
+      settle === null ? {} : { stale },
+    );
+  },
+});
+
+const settle = route({
+  method: "POST",
+  path: "/_sys/queues/{queue}/settle",
+  permission: requireConsume,
+  summary: "Settle messages",
+  description: "Acknowledges, retries, rejects or releases messages, or extends their leases. If a receipt is malformed, nothing is done.",
+  body: { description: "Lists of receipts.", schema: Settle, example: { ack: [] } },
+  responses: { ...WITH_BODY, 200: { description: "The changes are durable", schema: Settled, example: { stale: [] } } },
+  handle: async (call) => ({ stale: await queuesOf(call).settle(call.params.queue, settlementOf(await call.body()) ?? {}) }),
+});
+
+const dead = route({
+  method: "GET",
+  path: "/_sys/queues/{queue}/dead",
+  permission: requireConsume,
+  summary: "List dead letters",
+  description: "Returns one page of the dead letters that have not been redriven or purged, as they were sent.",
+  query: {
+    limit: { description: `${DEAD_LETTERS_DEFAULT} by default.`, schema: t.Integer({ minimum: 1, maximum: QUEUE_RECEIVE_MAX }) },
+    cursor: { description: "The `next` of the previous page.", schema: t.String() },
+  },
+  responses: {
+    ...OF_QUEUE,
+    200: {
+      description: "A page",
+      schema: DeadLetters,
+      example: { messages: [{ attempts: 5, error: "mailbox full", deadAt: SENT_AT_MS + 20_000, ...RECORD }] },
+    },
+  },
+  async handle(call) {
+    const { limit = DEAD_LETTERS_DEFAULT, cursor } = call.query();
+    const { messages, next } = await queuesOf(call).deadLetters(call.params.queue, cursor || null, limit);
+    return messagesResponse(
+      call,
+      messages,
+      ({ attempts, error, deadAtMs }) => `"attempts":${attempts},"error":${JSON.stringify(error)},"deadAt":${deadAtMs}`,
+      next === null ? {} : { next },
+    );
+  },
+});
+
+const redrive = route({
+  method: "POST",
+  path: "/_sys/queues/{queue}/redrive",
+  permission: requireConsume,
+  summary: "Redrive the dead letters",
+  description: "Makes all dead letters messages of this queue again, with no attempts. Nothing is appended to the source.",
+  responses: { ...OF_QUEUE, 200: { description: "They are ready", schema: Redriven, example: { redriven: 2 } } },
+  handle: async (call) => ({ redriven: await queuesOf(call).redrive(call.params.queue) }),
+});
+
+const purge = route({
+  method: "POST",
+  path: "/_sys/queues/{queue}/purge",
+  permission: requireConsume,
+  summary: "Purge a queue",
+  description: "Discards all messages that were sent before the request, including leased and delayed ones.",
+  body: { description: "What to discard.", schema: Purge, example: { dead: false } },
+  responses: {
+    ...WITH_BODY,
+    200: { description: "They are discarded", schema: Purged, example: { purged: 4 } },
+    409: failure("A redrive is in progress", "conflict", "the queue is still taking the dead letters of a redrive"),
+  },
+  handle: async (call) => ({ purged: await queuesOf(call).purge(call.params.queue, (await call.body()).dead ? "dead" : "messages") }),
+});
+
+export const QUEUE_ROUTES: RouteFamily = {
+  ...FAMILY,
+  routes: [list, create, update, describe, remove, receive, settle, dead, redrive, purge],
+};

@@ -1,0 +1,37 @@
+/** What the parts of one queue's coordinator share. */
+import type { StoredRecord } from "../../engine/records/record.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { View } from "../../metadata/state/view.ts";
+import type { Entry } from "./entries.ts";
+import { fromDeadLetter } from "./message-format.ts";
+import type { SentMessage } from "./queue-service.ts";
+import type { Records } from "./records.ts";
+import type { SourceReader } from "./source-reader.ts";
+import type { QueueState } from "./state.ts";
+
+export interface QueueContext {
+  readonly queue: string;
+  readonly queueId: number;
+  readonly clock: Clock;
+  readonly view: View;
+  readonly state: QueueState;
+  readonly reader: SourceReader;
+  readonly records: Records;
+  /** Aborts when the coordinator ends. */
+  readonly ended: AbortSignal;
+  /** The cluster's time, by which records get their timestamps too. */
+  nowMs(): number;
+  /** Writes what has changed, and resolves when the state is durable and known to be current. Ends the coordinator if it is not. */
+  store(): Promise<void>;
+  /** Call it after a change of the state that no request follows up, such as a message that has become ready or dead. */
+  react(): void;
+  /** Runs work that no request waits for. A `PicoError` is dropped, so the work must be tried again by some later event. */
+  inBackground(work: Promise<unknown>): void;
+}
+
+/** The record of a redriven entry is a dead letter. */
+export function messageOfEntry({ state, view }: QueueContext, { streamId }: Entry, record: StoredRecord): SentMessage {
+  if (state.cursors.get(streamId)?.end === null) return { record, segmentId: view.streamById(streamId)?.segment?.segmentId ?? null };
+  const letter = fromDeadLetter(record);
+  return { record: letter.record, segmentId: letter.segmentId };
+}

@@ -1,0 +1,421 @@
+/**
+ * Runs one queue on the owner of its hidden stream.
+ *
+ * The state in memory runs ahead of the stream. So every response waits until all earlier changes are durable, and a coordinator whose
+ * write fails ends. The next request then starts a new one from what is stored. A lease is durable before its message is delivered, so
+ * attempts and the order of keys survive a failover.
+ */
+import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { MIB } from "../../lib/limits.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { refreshView } from "../../metadata/log/refresh-view.ts";
+import { QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { findRewinds, type RestoreCheckDeps } from "../groups/restore-check.ts";
+import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
+import { sizeOf } from "../topics/segments/merge-runs.ts";
+import { messageOfEntry, type QueueContext } from "./context.ts";
+import { DeadLetters } from "./dead-letters.ts";
+import type { Entry } from "./entries.ts";
+import { Intake } from "./intake.ts";
+import {
+  type DeadLetterPage,
+  type Message,
+  type QueueDescription,
+  type QueueInfo,
+  queueOfStream,
+  type Received,
+  type ReceiveRequest,
+  type Settlement,
+} from "./queue-service.ts";
+import { formatReceipt } from "./receipt.ts";
+import { Receivers } from "./receivers.ts";
+import { QUEUE_RECORD_VERSION, type QueueRecord } from "./record-format.ts";
+import { Records } from "./records.ts";
+import { changedSettings } from "./settings.ts";
+import { advance, applySettlement, releaseLease } from "./settlement.ts";
+import type { SourceReader } from "./source-reader.ts";
+import { QueueState } from "./state.ts";
+import type { StreamWriter } from "./stream-writer.ts";
+import { durableFloors, type Floors, type TrimmerDeps, trimSettled } from "./trimmer.ts";
+
+/** A coordinator without leases leaves memory after this long without a request. */
+const IDLE_MS = 60_000;
+/** The interval between trims of the source. */
+const UPKEEP_MS = 10_000;
+/** While receives wait, new partitions are looked for this often. */
+const LAYOUT_CHECK_MS = 1000;
+/** Workers could not extend their leases while the queue had no coordinator, so a new one gives them this long. */
+const LEASE_GRACE_MS = 3000;
+/** How long a description waits for the look ahead, which then goes on in the background. */
+const LOOKAHEAD_WAIT_MS = 2000;
+/** A receive without a wait gives up after this long, if all that it finds is delayed. */
+const SEARCH_MS_MAX = 10_000;
+/** A message whose record cannot be read is tried again after this long. */
+const UNREADABLE_MS = 1000;
+/** A receive returns no more messages once it has this size. */
+const RECEIVE_BYTES = 4 * MIB;
+/** Each snapshot costs a trim, and a busy queue writes this much in about a second. */
+const SNAPSHOT_AFTER_BYTES = 2 * MIB;
+
+export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, TrimmerDeps {
+  readonly log: Logger;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly metadata: Metadata;
+  readonly reader: SourceReader;
+  readonly writer: StreamWriter;
+  readonly onEnded: (coordinator: Coordinator) => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
+export class Coordinator {
+  readonly #context: QueueContext;
+  readonly #intake: Intake;
+  readonly #receivers: Receivers;
+  readonly #deadLetters: DeadLetters;
+  readonly #ended = new AbortController();
+  #timer: Timer | null = null;
+  /** Monotonic times. */
+  #timerAtMs = Number.POSITIVE_INFINITY;
+  #upkeepAtMs: number;
+  #lastUsedMs: number;
+  #isFilling = false;
+  #isTrimming = false;
+  #lastStall: string | null = null;
+
+  private constructor(
+    private readonly deps: CoordinatorDeps,
+    readonly log: StateLog<QueueRecord>,
+    private readonly state: QueueState,
+  ) {
+    const { clock, metadata, reader } = deps;
+    this.#context = {
+      queue: queueOfStream(log.name),
+      queueId: log.streamId,
+      clock,
+      view: metadata.view,
+      state,
+      reader,
+      records: new Records(reader),
+      ended: this.#ended.signal,
+      nowMs: () => Math.floor(metadata.databaseNowMs()),
+      store: () => this.#store(),
+      react: () => this.react(),
+      inBackground: (work) => void work.catch((error: unknown) => this.#noteFailure(error)),
+    };
+    this.#intake = new Intake(this.#context);
+    this.#receivers = new Receivers(clock, state.entries);
+    this.#deadLetters = new DeadLetters(this.#context, deps.writer);
+    this.#lastUsedMs = clock.monotonicMs();
+    this.#upkeepAtMs = this.#lastUsedMs + UPKEEP_MS;
+  }
+
+  /** Call `react` to start it. */
+  static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
+    const { metadata } = deps;
+    const state = new QueueState();
+    const log = await StateLog.open<QueueRecord>(deps, streamName, QUEUE_RECORD_VERSION, (record) => state.apply(record));
+    log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
+    const positions = Array.from(state.cursors, ([streamId, { position, end }]) => [streamId, end ?? position] as const);
+    const rewinds = await findRewinds(deps, log, positions);
+    const nowMs = Math.floor(metadata.databaseNowMs());
+    const depthOf = (streamId: number) =>
+      state.cursors.get(streamId)?.end === null ? (metadata.view.streamById(streamId)?.segment?.segmentId ?? 0) : Number.MAX_SAFE_INTEGER;
+    state.finishLoad(nowMs, nowMs + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs), depthOf);
+    // A restore has lost these records, and new messages get their offsets.
+    for (const [streamId, to] of rewinds) {
+      const { position = to, end = null } = state.cursors.get(streamId) ?? {};
+      state.discard(streamId, (offset) => offset >= to);
+      state.moveCursor(streamId, Math.min(position, to), end === null ? null : to);
+    }
+    const change = state.takeChange();
+    if (change !== null) log.write(change);
+    await log.whenDurable();
+    return new Coordinator(deps, log, state);
+  }
+
+  /** Requests that are waiting get `unavailable`. */
+  end(): void {
+    if (this.#ended.signal.aborted) return;
+    this.#ended.abort();
+    this.#timer?.cancel();
+    this.#receivers.endAll();
+    this.deps.onEnded(this);
+  }
+
+  async info(): Promise<QueueInfo> {
+    this.#begin();
+    return this.#stored(this.#info());
+  }
+
+  async update(input: QueueSettingsInput): Promise<QueueInfo> {
+    const { state } = this;
+    this.#begin();
+    // The messages that have been sent keep the old delay and deduplication, as far as the queue reads ahead.
+    if (input.delayMs !== undefined || input.deduplicationMs !== undefined) await this.#lookAhead();
+    const settings = changedSettings(this.#context.queue, state.config.settings, input);
+    if (settings.deadLetters !== state.config.settings.deadLetters) state.setTotals({ dead: 0 });
+    state.configure({ ...state.config, settings, updatedAtMs: this.#context.nowMs() });
+    return this.#stored(this.#info());
+  }
+
+  async describe(): Promise<QueueDescription> {
+    const { state, reader, nowMs, view } = this.#context;
+    this.#begin();
+    await refreshView(this.deps.metadata);
+    await this.#lookAhead();
+    await this.#deadLetters.catchUp();
+    this.#intake.followView();
+    const sealedEndOf = (streamId: number) => view.streamById(streamId)?.segment?.seal?.finalOffset;
+    const growing = [...state.cursors].filter(([streamId, { end }]) => end === null && sealedEndOf(streamId) === undefined);
+    const [tails, dead] = await Promise.all([reader.tails(growing.map(([streamId]) => ({ streamId }))), this.#deadLetters.count()]);
+    let untaken = 0;
+    for (const [streamId, { position, end }] of state.cursors) {
+      const tail = end ?? sealedEndOf(streamId) ?? tails.get(streamId);
+      if (typeof tail === "number") untaken += Math.max(0, tail - position);
+    }
+    const counts = state.count(nowMs());
+    const stalled = this.#intake.stall ?? this.#deadLetters.failure ?? this.#intake.failure;
+    return this.#stored({ ...this.#info(), ...counts, ready: counts.ready + untaken, dead, lost: state.totals.lost, stalled });
+  }
+
+  async settle(settlement: Settlement): Promise<readonly string[]> {
+    this.#begin();
+    return this.#stored(this.#settle(settlement));
+  }
+
+  async receive(request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
+    const { clock, state } = this.#context;
+    const { counts } = state.entries;
+    this.#begin();
+    const stale = request.settle === undefined ? [] : this.#settle(request.settle);
+    const startedMs = clock.monotonicMs();
+    const untilMs = startedMs + Math.min(request.waitMs, QUEUE_WAIT_MS_MAX);
+    const isOver = () => signal.aborted || this.#ended.signal.aborted || this.#receivers.isInterrupted(request);
+    const isSearchOver = () => isOver() || clock.monotonicMs() >= Math.max(untilMs, startedMs + SEARCH_MS_MAX);
+    let leased: Map<Entry, Message> = new Map();
+    while (leased.size === 0 && !isSearchOver()) {
+      // If others wait, the source is being watched for them, and they come first.
+      const mayWait = untilMs - clock.monotonicMs() >= 1;
+      if (counts.ready < request.max && !(mayWait && this.#receivers.size > 0)) {
+        await this.#intake.fill(() => counts.ready > 0 || isSearchOver());
+      }
+      if (isOver()) break;
+      this.react();
+      let reserved = state.entries.reserve(request.max, request.keyRuns === true);
+      const waitMs = untilMs - clock.monotonicMs();
+      if (reserved.length === 0 && waitMs >= 1) {
+        this.#write();
+        const waited = this.#receivers.wait(request, waitMs, signal);
+        this.react();
+        reserved = await waited;
+      }
+      if (reserved.length === 0) break;
+      leased = await this.#lease(reserved, request.leaseMs, isOver);
+    }
+    await this.#store();
+    if (!signal.aborted) return { messages: [...leased.values()], stale };
+    // The client has left during the write.
+    for (const [entry, { receipt }] of leased) {
+      if (entry.state === "leased" && receipt === this.#receiptOf(entry)) releaseLease(state, entry, this.#context.nowMs());
+    }
+    return this.#stored({ messages: [], stale });
+  }
+
+  /** Reads the records of the reserved entries, and leases as many as fit in a response. The others are put back. */
+  async #lease(reserved: readonly Entry[], wantedMs: number | null, isOver: () => boolean): Promise<Map<Entry, Message>> {
+    const { state, records } = this.#context;
+    const found = await records.load(reserved, RECEIVE_BYTES);
+    const nowMs = this.#context.nowMs();
+    const leaseMs = wantedMs ?? state.config.settings.leaseMs;
+    const leased = new Map<Entry, Message>();
+    let roomBytes = isOver() ? 0 : RECEIVE_BYTES;
+    for (const entry of reserved) {
+      const record = found.get(entry);
+      // An acknowledgement or a purge has overtaken the read.
+      if (entry.state !== "reserved") continue;
+      if (record === "lost") {
+        state.entries.remove(entry);
+        state.noteLost(1);
+      } else if (
+        record === undefined ||
+        record instanceof PicoError ||
+        roomBytes <= 0 ||
+        !(entry.previous === null || leased.has(entry.previous))
+      ) {
+        state.entries.putBack(entry, nowMs, record instanceof PicoError ? UNREADABLE_MS : 0);
+      } else {
+        // Each delivery of a message is in a later record of the log, so the tail is a new id.
+        state.entries.lease(entry, this.log.tail, nowMs, leaseMs);
+        roomBytes -= sizeOf(record);
+        const { attempts: attempt, firstReceivedAtMs } = entry;
+        const { record: sent, segmentId } = messageOfEntry(this.#context, entry, record);
+        leased.set(entry, { record: sent, segmentId, receipt: this.#receiptOf(entry), attempt, leaseMs, firstReceivedAtMs });
+      }
+    }
+    this.#write();
+    return leased;
+  }
+
+  async purge(what: "messages" | "dead"): Promise<number> {
+    const { state, reader } = this.#context;
+    this.#begin();
+    await refreshView(this.deps.metadata);
+    if (what === "dead") return this.#stored(await this.#deadLetters.takeAll("purge"));
+    const tails = await reader.requireTails(state.config.settings.source);
+    this.#intake.followView();
+    let count = 0;
+    for (const [streamId, { position, end }] of state.cursors) {
+      const tail = end ?? tails.get(streamId) ?? 0;
+      count += state.discard(streamId, (offset, entry) => offset < tail && entry?.state !== "dead") + Math.max(0, tail - position);
+      if (tail > position) state.moveCursor(streamId, tail);
+    }
+    this.#intake.noteMove();
+    return this.#stored(count);
+  }
+
+  async redrive(): Promise<number> {
+    this.#begin();
+    await refreshView(this.deps.metadata);
+    const count = await this.#deadLetters.takeAll("redrive");
+    this.#intake.noteMove();
+    return this.#stored(count);
+  }
+
+  async deadLetters(cursor: string | null, limit: number): Promise<DeadLetterPage> {
+    this.#begin();
+    return this.#stored(await this.#deadLetters.list(cursor, limit));
+  }
+
+  async floors(): Promise<Floors> {
+    this.#intake.followView();
+    return durableFloors(this.#context);
+  }
+
+  /** Does whatever the state calls for now, and sets the timer for what it will call for next. */
+  react(): void {
+    if (this.#ended.signal.aborted) return;
+    const { clock, state } = this.#context;
+    const nowMs = this.#context.nowMs();
+    advance(state, nowMs);
+    this.#receivers.distribute();
+    this.#deadLetters.move();
+    let dueInMs = state.entries.nextDueAtMs - nowMs;
+    if (this.#receivers.size > 0) {
+      const isBlockDue = state.blocks.nextDueAtMs <= nowMs;
+      if (this.#intake.hasDueBlocks && !this.#isFilling) this.#fillInBackground();
+      this.#intake.watch(() => this.#fillForWaiters());
+      dueInMs = Math.min(dueInMs, LAYOUT_CHECK_MS, isBlockDue ? LAYOUT_CHECK_MS : state.blocks.nextDueAtMs - nowMs);
+    }
+    const monotonicMs = clock.monotonicMs();
+    const atMs = Math.min(monotonicMs + dueInMs, this.#upkeepAtMs);
+    if (atMs > this.#timerAtMs - 1) return;
+    this.#timer?.cancel();
+    this.#timerAtMs = atMs;
+    this.#timer = clock.schedule(Math.max(1, atMs - monotonicMs), () => this.#tick());
+  }
+
+  async #fillForWaiters(): Promise<void> {
+    if (this.#receivers.size > 0) await this.#intake.fill(() => this.#receivers.size === 0);
+  }
+
+  #fillInBackground(): void {
+    this.#isFilling = true;
+    const filled = this.#fillForWaiters().finally(() => {
+      this.#isFilling = false;
+    });
+    this.#context.inBackground(filled);
+  }
+
+  #tick(): void {
+    const nowMs = this.deps.clock.monotonicMs();
+    this.#timerAtMs = Number.POSITIVE_INFINITY;
+    if (nowMs >= this.#upkeepAtMs - 1) {
+      this.#upkeepAtMs = nowMs + UPKEEP_MS;
+      this.#keepUp(nowMs);
+    }
+    this.react();
+  }
+
+  #keepUp(monotonicMs: number): void {
+    const { state, records, queue, inBackground } = this.#context;
+    const { leased, reserved, dead } = state.entries.counts;
+    const isBusy = this.#isTrimming || leased + reserved + dead + this.#receivers.size > 0;
+    if (isBusy) this.#lastUsedMs = monotonicMs;
+    this.#intake.followView();
+    this.#write();
+    if (monotonicMs - this.#lastUsedMs >= IDLE_MS) {
+      this.end();
+      return;
+    }
+    records.clear();
+    state.ids.forgetBefore(this.#intake.horizonMs - state.config.settings.deduplicationMs - UPKEEP_MS);
+    const reason = this.#intake.stall ?? this.#deadLetters.failure;
+    if (reason !== null && this.#lastStall === null) this.deps.log.warn("a queue is stalled", { queue, reason });
+    this.#lastStall = reason;
+    if (this.#isTrimming) return;
+    this.#isTrimming = true;
+    const trimmed = trimSettled(this.#context, this.deps).finally(() => {
+      this.#isTrimming = false;
+    });
+    inBackground(trimmed);
+  }
+
+  #begin(): void {
+    if (this.#ended.signal.aborted) throw changed(this.log.name);
+    this.#lastUsedMs = this.deps.clock.monotonicMs();
+    advance(this.state, this.#context.nowMs());
+  }
+
+  #info(): QueueInfo {
+    return { queueId: this.log.streamId, ...this.state.config };
+  }
+
+  #receiptOf({ streamId, offset, leaseId }: Entry): string {
+    return formatReceipt({ queueId: this.log.streamId, streamId, offset, leaseId });
+  }
+
+  #settle(settlement: Settlement): string[] {
+    const stale = applySettlement(this.state, this.log.streamId, settlement, this.#context.nowMs(), () => this.deps.random.fraction());
+    if (settlement.interrupt !== undefined) this.#receivers.interrupt(settlement.interrupt);
+    return stale;
+  }
+
+  async #lookAhead(): Promise<void> {
+    const looked = this.#intake.lookAhead();
+    this.#context.inBackground(looked);
+    await settlesWithin(this.deps.clock, looked, LOOKAHEAD_WAIT_MS);
+  }
+
+  #write(): void {
+    const { log, state } = this;
+    const change = this.#ended.signal.aborted ? null : state.takeChange();
+    if (change === null) return;
+    log.write(change);
+    if (log.isSnapshotDue) log.writeSnapshot(state.snapshot());
+    log.whenDurable().catch(() => this.end());
+  }
+
+  #store(): Promise<void> {
+    if (this.#ended.signal.aborted) return Promise.reject(changed(this.log.name));
+    const stored = this.log.confirm(
+      () => this.#write(),
+      () => this.end(),
+    );
+    this.react();
+    return stored;
+  }
+
+  async #stored<Result>(result: Result): Promise<Result> {
+    await this.#store();
+    return result;
+  }
+
+  #noteFailure(error: unknown): void {
+    if (isPicoError(error)) this.deps.log.debug("background work of a queue failed", { queue: this.#context.queue, error });
+    else this.deps.onFatal(error);
+  }
+}

@@ -1,0 +1,191 @@
+/**
+ * Moves dead entries to the stream of dead letters, lists them there, and brings them back.
+ *
+ * Each is appended exactly once. The entries of a batch are stored with its number first, and that number is the epoch of the queue as
+ * an idempotent producer. A new epoch starts at sequence 0, so it does not matter whether the stream has seen the earlier ones.
+ *
+ * A redrive appends nothing to the source, which other readers may share. The queue instead takes the dead letters as it takes the
+ * source's records, up to the tail at the time of the redrive.
+ */
+import { settlesWithin, sleep } from "../../lib/clock.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { BATCH_PAYLOADS_MAX, MIB } from "../../lib/limits.ts";
+import { invalidField } from "../../wire/schema-check.ts";
+import { sizeOf } from "../topics/segments/merge-runs.ts";
+import { messageOfEntry, type QueueContext } from "./context.ts";
+import type { Entry } from "./entries.ts";
+import { fromDeadLetter, isDeadLetterOf, toDeadLetter } from "./message-format.ts";
+import type { DeadLetter, DeadLetterPage } from "./queue-service.ts";
+import type { Found } from "./records.ts";
+import { streamsOf } from "./source-reader.ts";
+import type { StreamWriter } from "./stream-writer.ts";
+
+const BATCH_BYTES = MIB;
+const RETRY_MS = 2000;
+/** How long a request waits for the dead entries to be appended, so that it sees them. */
+const CATCH_UP_MS = 2000;
+const PAGE_BYTES = 4 * MIB;
+/** The reads for one page of the list. The page may be empty if they find only the dead letters of other queues. */
+const PAGE_READS_MAX = 64;
+
+export class DeadLetters {
+  /** Why the last append failed, or null if it did not. */
+  failure: string | null = null;
+  #moving: Promise<void> | null = null;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly writer: StreamWriter,
+  ) {}
+
+  get #name(): string {
+    return this.context.state.config.settings.deadLetters;
+  }
+
+  /** Starts to append the dead entries, unless that is in progress. */
+  move(): void {
+    const { state, ended, inBackground } = this.context;
+    if (this.#moving !== null || state.entries.dead.size === 0 || ended.aborted) return;
+    this.#moving = this.#moveAll().finally(() => {
+      this.#moving = null;
+    });
+    inBackground(this.#moving);
+  }
+
+  async catchUp(): Promise<void> {
+    this.move();
+    if (this.#moving !== null && this.failure === null) await settlesWithin(this.context.clock, this.#moving, CATCH_UP_MS);
+  }
+
+  async #moveAll(): Promise<void> {
+    const { clock, state, ended } = this.context;
+    while (state.entries.dead.size > 0 && !ended.aborted) {
+      try {
+        await this.#moveBatch();
+        this.failure = null;
+      } catch (error) {
+        if (!isPicoError(error)) throw error;
+        this.failure = `dead letters cannot be appended to ${this.#name}: ${error.message}`;
+        await sleep(clock, RETRY_MS, ended);
+      }
+    }
+    this.failure = null;
+  }
+
+  async #moveBatch(): Promise<void> {
+    const { state, queue, queueId, store } = this.context;
+    const { source } = state.config.settings;
+    const batch = await this.#nextBatch();
+    const epoch = state.totals.lastBatch;
+    const name = this.#name;
+    await store();
+    const letters = Array.from(batch).flatMap(([entry, record]) => {
+      if (record instanceof PicoError) throw record;
+      if (record === "lost") return [];
+      const letter = toDeadLetter(
+        { queue, queueId, source },
+        messageOfEntry(this.context, entry, record),
+        entry.attempts,
+        entry.error ?? "",
+      );
+      return [record.isReference === true ? { ...letter, isReference: record.isReference } : letter];
+    });
+    try {
+      if (letters.length > 0) await this.writer.appendCopies(name, source, letters, { id: `pico-queue-${queueId}`, epoch });
+    } catch (error) {
+      // After a restore, the stream may know a higher number. A coordinator that has been replaced cannot store the next one.
+      if (isPicoError(error, "fenced")) for (const entry of batch.keys()) state.entries.assignBatch(entry, 0);
+      throw error;
+    }
+    state.noteLost(Array.from(batch).filter(([entry, record]) => record === "lost" && entry.state === "dead").length);
+    for (const entry of batch.keys()) state.entries.remove(entry);
+    if (name === this.#name) state.setTotals({ dead: state.totals.dead + letters.length });
+    await store();
+  }
+
+  /** Returns the batch that was begun earlier, or else begins one. */
+  async #nextBatch(): Promise<Map<Entry, Found>> {
+    const { state, records, nowMs } = this.context;
+    const { dead } = state.entries;
+    const begun = Array.from(dead.values().filter(({ dueAtMs }) => dueAtMs !== 0));
+    if (begun.length > 0) return records.load(begun, Number.POSITIVE_INFINITY);
+    const batch = new Map<Entry, Found>();
+    // The time is part of it, so that a number is not used again after a restore.
+    const number = Math.max(state.totals.lastBatch + 1, nowMs());
+    let sizeBytes = 0;
+    let failure: PicoError | null = null;
+    for (const [entry, record] of await records.load(Array.from(dead.values().take(BATCH_PAYLOADS_MAX)), BATCH_BYTES)) {
+      if (record instanceof PicoError) failure = record;
+      else if (sizeBytes < BATCH_BYTES && entry.state === "dead") {
+        sizeBytes += record === "lost" ? 0 : sizeOf(record);
+        batch.set(entry, record);
+        state.entries.assignBatch(entry, number);
+      }
+    }
+    if (batch.size === 0 && failure !== null) throw failure;
+    state.setTotals({ lastBatch: number });
+    return batch;
+  }
+
+  /** The stream may have been trimmed, or consumed by another queue, so its size limits the count. */
+  async count(): Promise<number> {
+    const { state, view, reader } = this.context;
+    const tails = await reader.tails(state.totals.dead === 0 ? [] : streamsOf(view, this.#name));
+    const sizes = Array.from(tails, ([streamId, tail]) => (tail instanceof PicoError ? state.totals.dead : tail - this.#startOf(streamId)));
+    const size = sizes.reduce((sum, each) => sum + Math.max(0, each), 0);
+    return Math.min(state.totals.dead, size) + state.entries.dead.size;
+  }
+
+  /** The first offset that has not been redriven or purged. */
+  #startOf(streamId: number): number {
+    const { state, view } = this.context;
+    return Math.max(state.cursors.get(streamId)?.end ?? 0, view.streamById(streamId)?.startOffset ?? 0);
+  }
+
+  /** Redrives or purges the dead letters, and returns their number. */
+  async takeAll(action: "redrive" | "purge"): Promise<number> {
+    const { state, reader } = this.context;
+    await this.catchUp();
+    const counted = state.totals.dead;
+    const tails = await reader.requireTails(this.#name);
+    let size = 0;
+    for (const [streamId, tail] of tails) {
+      const start = this.#startOf(streamId);
+      const { position = start, end = start } = state.cursors.get(streamId) ?? {};
+      if (tail <= start || end === null) continue;
+      // One cursor cannot skip the purged records and still take the earlier ones.
+      if (action === "purge" && position < end) {
+        throw new PicoError("conflict", "the queue is still taking the dead letters of a redrive; purge the newer ones after that");
+      }
+      size += tail - start;
+      state.moveCursor(streamId, action === "purge" ? tail : position, tail);
+    }
+    state.setTotals({ dead: Math.max(0, state.totals.dead - counted) });
+    return Math.min(counted, size);
+  }
+
+  async list(cursor: string | null, limit: number): Promise<DeadLetterPage> {
+    const { reader, queueId } = this.context;
+    if (cursor !== null && !/^\d{1,16}-\d{1,16}$/.test(cursor)) {
+      throw invalidField("parameter", "cursor", "the next field of the previous response", cursor);
+    }
+    const [firstId = 0, firstOffset = 0] = cursor?.split("-").map(Number) ?? [];
+    await this.catchUp();
+    const messages: DeadLetter[] = [];
+    let [sizeBytes, readCount] = [0, 0];
+    for (const [streamId, tail] of [...(await reader.requireTails(this.#name))].sort(([left], [right]) => left - right)) {
+      let from = streamId < firstId ? tail : Math.max(this.#startOf(streamId), streamId === firstId ? firstOffset : 0);
+      while (from < tail) {
+        if (messages.length >= limit || sizeBytes >= PAGE_BYTES || ++readCount > PAGE_READS_MAX)
+          return { messages, next: `${streamId}-${from}` };
+        const page = await reader.readRange(streamId, from, Math.min(tail, from + limit - messages.length));
+        for (const record of page.records.filter((each) => isDeadLetterOf(queueId, each))) {
+          messages.push(fromDeadLetter(record));
+          sizeBytes += sizeOf(record);
+        }
+        from = page.next;
+      }
+    }
+    return { messages, next: null };
+  }
+}

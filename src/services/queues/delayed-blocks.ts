@@ -1,0 +1,106 @@
+/**
+ * The delayed messages that have no entry yet. A block has one bit for each of 32 consecutive offsets, and the earliest of their due
+ * times. The records are read again when that time comes, so a message costs a few bytes however long it waits. Pure.
+ */
+import { IndexedHeap } from "../../lib/collections/indexed-heap.ts";
+import type { StoredBlock } from "./record-format.ts";
+
+const BLOCK_OFFSETS = 32;
+
+export interface Block {
+  readonly streamId: number;
+  /** The offset of the lowest bit. */
+  readonly base: number;
+  mask: number;
+  dueAtMs: number;
+  /** -1 while the block's records are being read. */
+  heapIndex: number;
+}
+
+export class DelayedBlocks {
+  readonly #byStream = new Map<number, Map<number, Block>>();
+  readonly #byDueTime = new IndexedHeap<Block>((block) => block.dueAtMs);
+  readonly #changed = new Set<Block>();
+
+  /** Does not count the blocks that are being read. */
+  get size(): number {
+    return this.#byDueTime.size;
+  }
+
+  get changedCount(): number {
+    return this.#changed.size;
+  }
+
+  get nextDueAtMs(): number {
+    return this.#byDueTime.peek()?.dueAtMs ?? Number.POSITIVE_INFINITY;
+  }
+
+  of(streamId: number): Iterable<Block> {
+    return this.#byStream.get(streamId)?.values() ?? [];
+  }
+
+  *all(): Generator<Block> {
+    for (const blocks of this.#byStream.values()) yield* blocks.values();
+  }
+
+  takeChanged(): StoredBlock[] {
+    const changed = Array.from(this.#changed, storedBlock);
+    this.#changed.clear();
+    return changed;
+  }
+
+  add(streamId: number, offset: number, dueAtMs: number): void {
+    const base = offset - (offset % BLOCK_OFFSETS);
+    const known = this.#byStream.get(streamId)?.get(base);
+    this.put([streamId, base, (known?.mask ?? 0) | (1 << (offset - base)), Math.min(known?.dueAtMs ?? dueAtMs, dueAtMs)]);
+  }
+
+  put([streamId, base, mask, dueAtMs]: StoredBlock): void {
+    const blocks = this.#byStream.get(streamId) ?? new Map<number, Block>();
+    const block = blocks.get(base) ?? { streamId, base, mask, dueAtMs, heapIndex: -1 };
+    this.#byDueTime.remove(block);
+    block.mask = mask;
+    block.dueAtMs = dueAtMs;
+    this.#changed.add(block);
+    if (mask === 0) blocks.delete(base);
+    else {
+      blocks.set(base, block);
+      this.#byDueTime.push(block);
+    }
+    if (blocks.size === 0) this.#byStream.delete(streamId);
+    else this.#byStream.set(streamId, blocks);
+  }
+
+  /** Keeps only the offsets for which `isKept` returns true. Returns how many it has removed. */
+  retain(block: Block, isKept: (offset: number) => boolean, dueAtMs: number = block.dueAtMs): number {
+    const removed = offsetsOf(block).filter((offset) => !isKept(offset));
+    const mask = removed.reduce((bits, offset) => bits & ~(1 << (offset - block.base)), block.mask);
+    // An empty block has been removed, and another may have taken its place.
+    if (block.mask !== 0) this.put([block.streamId, block.base, mask, dueAtMs]);
+    return removed.length;
+  }
+
+  /** Returns a block that is due. It is not returned again until it is changed. */
+  takeDue(nowMs: number): Block | null {
+    const block = this.#byDueTime.peek();
+    if (block === undefined || block.dueAtMs > nowMs) return null;
+    this.#byDueTime.remove(block);
+    return block;
+  }
+}
+
+export function storedBlock({ streamId, base, mask, dueAtMs }: Block): StoredBlock {
+  return [streamId, base, mask, dueAtMs];
+}
+
+export function offsetsOf({ base, mask }: Block): number[] {
+  const offsets: number[] = [];
+  for (let bit = 0; bit < BLOCK_OFFSETS; bit++) if ((mask & (1 << bit)) !== 0) offsets.push(base + bit);
+  return offsets;
+}
+
+export function countOf({ mask }: Block): number {
+  let count = 0;
+  for (let bits = mask; bits !== 0; bits &= bits - 1) count += 1;
+  return count;
+}

@@ -1,0 +1,238 @@
+/**
+ * The messages that a queue has taken from its source and not yet settled, with the order in which they are delivered. Pure.
+ *
+ * In an ordered queue, the entries of one key form a chain, oldest first:
+ * - Only the head of a chain can be ready, and only while no entry of the chain is reserved or leased.
+ * - The entries that are reserved or have ever been leased form a prefix of the chain. It is no longer than one receive.
+ */
+import { IndexedHeap } from "../../lib/collections/indexed-heap.ts";
+
+/**
+ * - `blocked`: due, but waits for an earlier message of its key.
+ * - `reserved`: a receive is reading its record, and will then lease it. It is stored as waiting.
+ * - `dead`: waits to be appended to the dead letters.
+ */
+export type EntryState = "ready" | "blocked" | "delayed" | "reserved" | "leased" | "dead" | "settled";
+
+export class Entry {
+  state: EntryState = "settled";
+  attempts = 0;
+  /** That of the latest delivery, or 0 if there has been none. */
+  leaseId = 0;
+  /** The end of the delay or of the lease. For a dead entry, the number of its batch of dead letters, or 0 if it has none yet. */
+  dueAtMs = 0;
+  firstReceivedAtMs = 0;
+  /** Only for a dead entry. */
+  error: string | null = null;
+  /** Ready entries are delivered in this order. */
+  rank = 0;
+  heapIndex = -1;
+  isChanged = false;
+  previous: Entry | null = null;
+  next: Entry | null = null;
+
+  constructor(
+    readonly streamId: number,
+    readonly offset: number,
+    /** When the message first became due. */
+    readonly sinceMs: number,
+    /** 0 if the message has no key, or the queue is not ordered. */
+    readonly keyHash: number,
+  ) {}
+}
+
+export class EntryTable {
+  /** In the order in which they died. */
+  readonly dead = new Set<Entry>();
+  readonly counts: Record<EntryState, number> = { ready: 0, blocked: 0, delayed: 0, reserved: 0, leased: 0, dead: 0, settled: 0 };
+  readonly #byStream = new Map<number, Map<number, Entry>>();
+  readonly #ready = new IndexedHeap<Entry>((entry) => entry.rank);
+  /** The delayed and the leased entries. */
+  readonly #timers = new IndexedHeap<Entry>((entry) => entry.dueAtMs);
+  readonly #chainTails = new Map<number, Entry>();
+  #changed: Entry[] = [];
+  #nextRank = 0;
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  get changedCount(): number {
+    return this.#changed.length;
+  }
+
+  get nextDueAtMs(): number {
+    return this.#timers.peek()?.dueAtMs ?? Number.POSITIVE_INFINITY;
+  }
+
+  find(streamId: number, offset: number): Entry | undefined {
+    return this.#byStream.get(streamId)?.get(offset);
+  }
+
+  of(streamId: number): Iterable<Entry> {
+    return this.#byStream.get(streamId)?.values() ?? [];
+  }
+
+  *all(): Generator<Entry> {
+    for (const entries of this.#byStream.values()) yield* entries.values();
+  }
+
+  /** Returns the entries whose stored state has changed since the last call. */
+  takeChanged(): readonly Entry[] {
+    const changed = this.#changed;
+    this.#changed = [];
+    for (const entry of changed) entry.isChanged = false;
+    return changed;
+  }
+
+  /** Adds the entry after all others of its key. A waiting entry is delayed until its `dueAtMs`. */
+  add(entry: Entry, kind: "waiting" | "leased" | "dead", nowMs: number): void {
+    const entries = this.#byStream.get(entry.streamId) ?? new Map<number, Entry>();
+    if (entries.size === 0) this.#byStream.set(entry.streamId, entries);
+    entries.set(entry.offset, entry);
+    this.#size += 1;
+    this.counts.settled += 1;
+    entry.rank = this.#nextRank++;
+    if (entry.keyHash !== 0 && kind !== "dead") this.#link(entry);
+    this.#move(entry, kind === "waiting" ? this.#waitingState(entry, nowMs) : kind);
+    this.#noteChange(entry);
+  }
+
+  /** Ends the delays that are over, and calls `onExpired` for each lease that is. That must end the lease. */
+  advance(nowMs: number, onExpired: (entry: Entry) => void): void {
+    for (let entry = this.#timers.peek(); entry !== undefined && entry.dueAtMs <= nowMs; entry = this.#timers.peek()) {
+      if (entry.state === "leased") onExpired(entry);
+      else this.#move(entry, this.#waitingState(entry, nowMs));
+    }
+  }
+
+  /** Reserves up to `max` ready entries. With `keyRuns`, each is followed by the due entries of its key. */
+  reserve(max: number, keyRuns: boolean): Entry[] {
+    const reserved: Entry[] = [];
+    for (let head = this.#ready.peek(); head !== undefined && reserved.length < max; head = this.#ready.peek()) {
+      let entry: Entry | null = head;
+      do {
+        this.#move(entry, "reserved");
+        reserved.push(entry);
+        entry = entry.next;
+      } while (keyRuns && entry?.state === "blocked" && reserved.length < max);
+    }
+    return reserved;
+  }
+
+  lease(entry: Entry, leaseId: number, nowMs: number, leaseMs: number): void {
+    entry.attempts += 1;
+    entry.leaseId = leaseId;
+    entry.firstReceivedAtMs ||= nowMs;
+    this.extend(entry, nowMs + leaseMs);
+  }
+
+  extend(entry: Entry, untilMs: number): void {
+    this.#move(entry, "leased", untilMs);
+    this.#noteChange(entry);
+  }
+
+  /** Ends a reservation or a lease. */
+  putBack(entry: Entry, nowMs: number, delayMs: number): void {
+    if (entry.state === "leased") this.#noteChange(entry);
+    this.#move(entry, delayMs > 0 ? "delayed" : entry.keyHash === 0 ? "ready" : "blocked", delayMs > 0 ? nowMs + delayMs : 0);
+    this.#unblock(headOf(entry));
+  }
+
+  kill(entry: Entry, error: string): void {
+    entry.error = error;
+    this.#leave(entry, "dead");
+  }
+
+  assignBatch(entry: Entry, batch: number): void {
+    entry.dueAtMs = batch;
+    this.#noteChange(entry);
+  }
+
+  remove(entry: Entry): void {
+    if (entry.state === "settled") return;
+    const entries = this.#byStream.get(entry.streamId);
+    entries?.delete(entry.offset);
+    if (entries?.size === 0) this.#byStream.delete(entry.streamId);
+    this.#size -= 1;
+    this.#leave(entry, "settled");
+    this.counts.settled -= 1;
+  }
+
+  #leave(entry: Entry, state: "dead" | "settled"): void {
+    const { previous, next, keyHash } = entry;
+    const isChained = keyHash !== 0 && entry.state !== "dead";
+    const wasOut = isOut(entry);
+    this.#move(entry, state, 0);
+    this.#noteChange(entry);
+    if (!isChained) return;
+    if (previous !== null) previous.next = next;
+    if (next !== null) next.previous = previous;
+    else if (previous !== null) this.#chainTails.set(keyHash, previous);
+    else this.#chainTails.delete(keyHash);
+    entry.previous = null;
+    entry.next = null;
+    if (previous === null) this.#unblock(next);
+    else if (wasOut) this.#unblock(headOf(previous));
+  }
+
+  #link(entry: Entry): void {
+    const tail = this.#chainTails.get(entry.keyHash) ?? null;
+    this.#chainTails.set(entry.keyHash, entry);
+    entry.previous = tail;
+    if (tail !== null) tail.next = entry;
+  }
+
+  #unblock(head: Entry | null): void {
+    if (head?.state === "blocked" && isKeyFree(head)) this.#move(head, "ready");
+  }
+
+  #waitingState(entry: Entry, nowMs: number): EntryState {
+    if (entry.dueAtMs > nowMs) return "delayed";
+    return entry.previous === null && isKeyFree(entry) ? "ready" : "blocked";
+  }
+
+  /** Call it after stored entries have been added. The head of a chain was added before the leased entries that follow it. */
+  blockLeasedKeys(): void {
+    for (const entry of this.all()) {
+      const head = entry.state === "leased" ? headOf(entry) : entry;
+      if (head !== entry && head.state === "ready") this.#move(head, "blocked");
+    }
+  }
+
+  #move(entry: Entry, state: EntryState, dueAtMs: number = entry.dueAtMs): void {
+    if (entry.state === "dead") this.dead.delete(entry);
+    else (entry.state === "ready" ? this.#ready : this.#timers).remove(entry);
+    this.counts[entry.state] -= 1;
+    this.counts[state] += 1;
+    entry.state = state;
+    entry.dueAtMs = dueAtMs;
+    if (state === "ready") this.#ready.push(entry);
+    else if (state === "delayed" || state === "leased") this.#timers.push(entry);
+    else if (state === "dead") this.dead.add(entry);
+  }
+
+  #noteChange(entry: Entry): void {
+    if (!entry.isChanged) this.#changed.push(entry);
+    entry.isChanged = true;
+  }
+}
+
+function isOut({ state }: Entry): boolean {
+  return state === "reserved" || state === "leased";
+}
+
+function headOf(entry: Entry): Entry {
+  let head = entry;
+  while (head.previous !== null) head = head.previous;
+  return head;
+}
+
+function isKeyFree(head: Entry): boolean {
+  for (let entry = head.next; entry !== null; entry = entry.next) {
+    if (isOut(entry)) return false;
+    if (entry.leaseId === 0) break;
+  }
+  return true;
+}

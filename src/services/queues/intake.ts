@@ -1,0 +1,322 @@
+/**
+ * Takes messages from the source into the queue's state, and turns delayed blocks that are due into entries. It works in rounds, and only
+ * on demand. A round reads one page from each owner, and does not wait long for one that is slow.
+ *
+ * A segment is read once its parents have been taken to their ends, settled or not. The chains of keys keep the order from there.
+ */
+import type { StoredRecord } from "../../engine/records/record.ts";
+import { settlesWithin, sleep } from "../../lib/clock.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { hashKey } from "../../lib/key-hash.ts";
+import { MIB } from "../../lib/limits.ts";
+import { QUEUE_BLOCKS_MAX, QUEUE_ENTRIES_MAX, QUEUE_LOOKAHEAD } from "../../wire/queue-settings.ts";
+import { unitsOf } from "../groups/units.ts";
+import { liveEntry } from "../topics/live-entry.ts";
+import { sizeOf } from "../topics/segments/merge-runs.ts";
+import type { ReadPart } from "../topics/segments/messages.ts";
+import type { QueueContext } from "./context.ts";
+import { type Block, offsetsOf } from "./delayed-blocks.ts";
+import { Entry } from "./entries.ts";
+import { dueTimeOf, isDeadLetterOf, messageIdOf } from "./message-format.ts";
+import { type SourcePage, streamsOf } from "./source-reader.ts";
+
+const PAGE_RECORDS = 1000;
+const BLOCKS_PER_ROUND = 32;
+const ROUND_WAIT_MS = 1000;
+const WATCH_MS = 20_000;
+/** The pause before a stream is watched or a block is read again, if that brought nothing. */
+const RETRY_MS = 250;
+/** A message that is due this soon gets an entry, so that a block is not read once for each of its messages. */
+const SOON_MS = 1000;
+/** Changes are normally stored with the next lease. A round stores them itself once there are this many. */
+const UNSTORED_ROWS_MAX = 2000;
+/** Limits one look ahead, if the messages are large. */
+const LOOKAHEAD_BYTES = 256 * MIB;
+
+/** What is known about a stream, and not stored. */
+interface Progress {
+  isBeingRead: boolean;
+  isWatched: boolean;
+  isEnd: boolean;
+  /** The trim point that has been applied to the state. */
+  startOffset: number;
+  /** No record that has not been taken is older than this. */
+  horizonMs: number;
+  failure: PicoError | null;
+}
+
+export class Intake {
+  readonly #progress = new Map<number, Progress>();
+  /** The streams that may be read now. */
+  #openIds: readonly number[] = [];
+  /** The position in the command log for which `#openIds` holds, or -1 if it is outdated. */
+  #viewIndex = -1;
+  #round: Promise<boolean> | null = null;
+  #nextRound: Promise<boolean> | null = null;
+  #lookahead: Promise<void> | null = null;
+  #takenBytes = 0;
+
+  constructor(private readonly context: QueueContext) {}
+
+  /** Why no more messages are taken, or null. */
+  get stall(): string | null {
+    const { entries, blocks } = this.context.state;
+    if (entries.size >= QUEUE_ENTRIES_MAX) {
+      return `${QUEUE_ENTRIES_MAX} messages are leased, or wait for a retry or for their key, which is the limit; settle or purge them`;
+    }
+    return blocks.size >= QUEUE_BLOCKS_MAX ? "the queue has reached its limit of delayed messages; wait for them, or purge it" : null;
+  }
+
+  /** Why a stream of the source cannot be read, or null. */
+  get failure(): string | null {
+    const failure = this.#openIds.map((streamId) => this.#progressOf(streamId).failure).find((each) => each !== null);
+    return failure === undefined ? null : `the source cannot be read: ${failure.message}`;
+  }
+
+  /** No record of the source that has not been taken is older than this. */
+  get horizonMs(): number {
+    const horizons = this.#openIds.map((streamId) => this.#progressOf(streamId)).map(({ isEnd, horizonMs }) => (isEnd ? null : horizonMs));
+    return horizons.reduce<number>((lowest, horizonMs) => Math.min(lowest, horizonMs ?? lowest), this.context.nowMs());
+  }
+
+  get hasDueBlocks(): boolean {
+    const { state, nowMs } = this.context;
+    return state.blocks.nextDueAtMs <= nowMs() && state.entries.size < QUEUE_ENTRIES_MAX;
+  }
+
+  /** Runs a round that starts after this call, and then others until `isEnough` or until there is nothing left to take. */
+  async fill(isEnough: () => boolean): Promise<void> {
+    const { clock, ended } = this.context;
+    // Reads from the cache never wait for I/O, so the rounds would block the event loop.
+    while ((await this.#joinRound()) && !isEnough() && !ended.aborted) await new Promise<void>((resolve) => clock.soon(resolve));
+  }
+
+  /** Takes messages although nobody has asked for them, so that delayed ones and duplicates can be told from those that are ready. */
+  async lookAhead(): Promise<void> {
+    const { counts } = this.context.state.entries;
+    const bytesMax = this.#takenBytes + LOOKAHEAD_BYTES;
+    const isEnough = () => counts.ready + counts.blocked >= QUEUE_LOOKAHEAD || this.#takenBytes >= bytesMax;
+    // One that is in progress may have begun its last round before this call.
+    await this.#lookahead;
+    if (isEnough()) return;
+    this.#lookahead ??= this.fill(isEnough).finally(() => {
+      this.#lookahead = null;
+    });
+    await this.#lookahead;
+  }
+
+  /** Waits at the owners of the streams that are not watched yet, and calls `onData` when there may be something to take. */
+  watch(onData: () => Promise<void>): void {
+    const { reader, inBackground } = this.context;
+    if (this.stall !== null) return;
+    const parts = this.#readableParts().filter(({ streamId }) => !this.#progressOf(streamId).isWatched);
+    for (const group of reader.byOwner(parts)) inBackground(this.#watchGroup(group, onData));
+  }
+
+  async #watchGroup(parts: readonly ReadPart[], onData: () => Promise<void>): Promise<void> {
+    const { clock, reader, state, ended, react } = this.context;
+    const watched = parts.map(({ streamId }) => this.#progressOf(streamId));
+    const startedMs = clock.monotonicMs();
+    for (const progress of watched) progress.isWatched = true;
+    try {
+      await reader.wait(parts, WATCH_MS);
+      await onData();
+      const pauseMs = startedMs + RETRY_MS - clock.monotonicMs();
+      const hasMoved = parts.some(({ streamId, from }) => state.cursors.get(streamId)?.position !== from);
+      if (!hasMoved && pauseMs > 0) await sleep(clock, pauseMs, ended);
+    } finally {
+      for (const progress of watched) progress.isWatched = false;
+    }
+    react();
+  }
+
+  /** Call it after a cursor has been moved from outside. */
+  noteMove(): void {
+    this.#viewIndex = -1;
+  }
+
+  /** Follows the view: new segments, trims and deletes. Messages that have been removed from the source count as lost. */
+  followView(): void {
+    const { view, state } = this.context;
+    if (this.#viewIndex === view.appliedIndex) return;
+    this.#viewIndex = view.appliedIndex;
+    const { source } = state.config.settings;
+    for (const { streamId, fork } of streamsOf(view, source)) {
+      if (!state.cursors.has(streamId)) state.moveCursor(streamId, fork?.offset ?? 0, null);
+    }
+    const redriven: number[] = [];
+    for (const [streamId, { position, end }] of state.cursors) {
+      const entry = liveEntry(view, streamId);
+      if (entry === null) {
+        state.drop(streamId);
+        this.#progress.delete(streamId);
+        continue;
+      }
+      const { startOffset } = entry;
+      const progress = this.#progressOf(streamId);
+      // A worker that has a message can still settle it.
+      const isLost = (offset: number, message: Entry | null) => offset < startOffset && message?.state !== "leased";
+      if (startOffset > progress.startOffset) state.noteLost(state.discard(streamId, isLost));
+      progress.startOffset = startOffset;
+      if (position < startOffset) {
+        if (end === null) state.noteLost(startOffset - position);
+        state.moveCursor(streamId, startOffset);
+      }
+      if (end !== null && Math.max(position, startOffset) < end) redriven.push(streamId);
+    }
+    const units = unitsOf(view, source, state.cursors).filter(({ blockedBy }) => blockedBy.length === 0);
+    this.#openIds = [...units.map(({ entry }) => entry.streamId), ...redriven];
+  }
+
+  #progressOf(streamId: number): Progress {
+    let progress = this.#progress.get(streamId);
+    if (progress === undefined) {
+      progress = { isBeingRead: false, isWatched: false, isEnd: false, startOffset: 0, horizonMs: 0, failure: null };
+      this.#progress.set(streamId, progress);
+    }
+    return progress;
+  }
+
+  #readableParts(): ReadPart[] {
+    this.followView();
+    return this.#openIds.flatMap((streamId) => {
+      const { position = 0, end = null } = this.context.state.cursors.get(streamId) ?? {};
+      return end === null && this.#progressOf(streamId).isEnd ? [] : [{ streamId, from: position }];
+    });
+  }
+
+  #joinRound(): Promise<boolean> {
+    if (this.#round === null) {
+      this.#round = this.#runRound().finally(() => {
+        this.#round = null;
+      });
+      return this.#round;
+    }
+    const startNext = () => {
+      this.#nextRound = null;
+      return this.#round ?? this.#joinRound();
+    };
+    this.#nextRound ??= this.#round.then(startNext, startNext);
+    return this.#nextRound;
+  }
+
+  /** Returns whether another round may find more. */
+  async #runRound(): Promise<boolean> {
+    const { clock, state, reader, nowMs, store, inBackground } = this.context;
+    const readable = this.#readableParts();
+    const parts = this.stall === null ? readable.filter(({ streamId }) => !this.#progressOf(streamId).isBeingRead) : [];
+    let hasMore = false;
+    const reads = reader.byOwner(parts).map(async (group) => {
+      if (await this.#readGroup(group)) hasMore = true;
+    });
+    for (let count = 0; count < BLOCKS_PER_ROUND && this.hasDueBlocks; count++) {
+      const block = state.blocks.takeDue(nowMs());
+      if (block !== null) reads.push(this.#readBlock(block));
+    }
+    const done = Promise.all(reads);
+    inBackground(done);
+    await settlesWithin(clock, done, ROUND_WAIT_MS);
+    if (state.changedCount >= UNSTORED_ROWS_MAX) await store();
+    const known = new Set(readable.map(({ streamId }) => streamId));
+    return hasMore || this.hasDueBlocks || this.#readableParts().some(({ streamId }) => !known.has(streamId));
+  }
+
+  /** Returns whether the streams have more. */
+  async #readGroup(parts: readonly ReadPart[]): Promise<boolean> {
+    const { reader, state, nowMs, react } = this.context;
+    const startedMs = nowMs();
+    const read = parts.map(({ streamId }) => this.#progressOf(streamId));
+    for (const progress of read) progress.isBeingRead = true;
+    const pages = await reader.read(parts, PAGE_RECORDS).finally(() => {
+      for (const progress of read) progress.isBeingRead = false;
+    });
+    this.followView();
+    let hasMore = false;
+    let hasMoved = false;
+    for (const [at, { streamId, from }] of parts.entries()) {
+      const [page, progress] = [pages[at], read[at]];
+      if (page === undefined || progress === undefined) continue;
+      // A purge or a trim has overtaken the read.
+      if (state.cursors.get(streamId)?.position !== from) hasMore = true;
+      else if (page instanceof PicoError) progress.failure = page;
+      else {
+        this.#takePage(streamId, from, page);
+        progress.failure = null;
+        progress.isEnd = page.isEnd;
+        progress.horizonMs = page.isUpToDate ? startedMs : (page.records.at(-1)?.timestampMs ?? progress.horizonMs);
+        hasMore ||= !page.isUpToDate;
+        hasMoved ||= page.next > from;
+      }
+    }
+    if (hasMoved) react();
+    return hasMore && (hasMoved || parts.some(({ streamId, from }) => state.cursors.get(streamId)?.position !== from));
+  }
+
+  #takePage(streamId: number, from: number, { records, next }: SourcePage): void {
+    const { state, view, queueId } = this.context;
+    const { deduplicationMs, delayMs } = state.config.settings;
+    const end = state.cursors.get(streamId)?.end ?? null;
+    const nowMs = this.context.nowMs();
+    for (const record of records) {
+      this.#takenBytes += sizeOf(record);
+      if (end !== null) {
+        if (record.offset < end && isDeadLetterOf(queueId, record)) this.#addEntry(streamId, record, nowMs, nowMs);
+        continue;
+      }
+      const id = deduplicationMs === 0 ? null : messageIdOf(record);
+      if (id !== null && !state.ids.admit(id, record.timestampMs, deduplicationMs)) continue;
+      const due = dueTimeOf(record, delayMs);
+      // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
+      const isFar = typeof due === "number" && due > nowMs + SOON_MS && this.#keyHashOf(record) === 0;
+      if (isFar) state.blocks.add(streamId, record.offset, due);
+      else this.#addEntry(streamId, record, due, nowMs);
+    }
+    if (next > from) state.moveCursor(streamId, Math.min(next, end ?? next));
+    if (next >= (end ?? view.streamById(streamId)?.segment?.seal?.finalOffset ?? Number.POSITIVE_INFINITY)) this.noteMove();
+  }
+
+  /** `due` is as `dueTimeOf` returns it. A message with an invalid delay becomes a dead letter, where its sender can see why. */
+  #addEntry(streamId: number, record: StoredRecord, due: number | string, nowMs: number): void {
+    const { state, records } = this.context;
+    const dueAtMs = typeof due === "number" ? due : 0;
+    const entry = new Entry(streamId, record.offset, Math.max(record.timestampMs, dueAtMs), this.#keyHashOf(record));
+    if (dueAtMs > nowMs) entry.dueAtMs = dueAtMs;
+    if (typeof due === "string") entry.error = due;
+    state.entries.add(entry, entry.error === null ? "waiting" : "dead", nowMs);
+    if (entry.state === "ready") records.remember(entry, record);
+  }
+
+  /** Two hashes make 52 bits. Keys that still collide only wait for each other. */
+  #keyHashOf({ key }: StoredRecord): number {
+    if (key === null || !this.context.state.config.settings.ordered) return 0;
+    return 1 + hashKey(key) * 2 ** 20 + (Bun.hash.crc32(key) >>> 12);
+  }
+
+  async #readBlock(block: Block): Promise<void> {
+    const { state, records, react } = this.context;
+    const { streamId } = block;
+    const positions = offsetsOf(block).map((offset) => ({ streamId, offset }));
+    const found = await records.load(positions, Number.POSITIVE_INFINITY);
+    const byOffset = new Map(Array.from(found, ([{ offset }, record]) => [offset, record]));
+    const nowMs = this.context.nowMs();
+    const kept = new Set<number>();
+    let dueAtMs = Number.POSITIVE_INFINITY;
+    // The block may have gained or lost messages during the read.
+    for (const offset of offsetsOf(block)) {
+      const record = byOffset.get(offset);
+      if (record === "lost") {
+        state.noteLost(1);
+        continue;
+      }
+      const isRead = record !== undefined && !(record instanceof PicoError);
+      const due = isRead ? dueTimeOf(record, state.config.settings.delayMs) : nowMs + RETRY_MS;
+      if (isRead && (typeof due === "string" || due <= nowMs + SOON_MS)) this.#addEntry(streamId, record, due, nowMs);
+      else {
+        kept.add(offset);
+        dueAtMs = Math.min(dueAtMs, Number(due));
+      }
+    }
+    state.blocks.retain(block, (offset) => kept.has(offset), kept.size === 0 ? 0 : dueAtMs);
+    react();
+  }
+}

@@ -1,0 +1,89 @@
+/** The record headers that a queue reads and writes: those that steer a message, and those of a dead letter. Pure. */
+import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
+import { utf8Encoder } from "../../lib/bytes.ts";
+import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
+import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX } from "../../wire/queue-settings.ts";
+import { quoteInput } from "../../wire/quote-input.ts";
+import type { DeadLetter, SentMessage } from "./queue-service.ts";
+
+/** Allows a sender's clock to be ahead, so that the longest delay is not rejected. */
+const CLOCK_MARGIN_MS = 3600 * 1000;
+const DEAD_NAMES: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER_HEADERS));
+const STEERING_NAMES: ReadonlySet<string> = new Set(Object.values(MESSAGE_HEADERS));
+
+export function textHeader(name: string, value: string | number): RecordHeader {
+  return { name, value: utf8Encoder.encode(String(value)) };
+}
+
+function headerValue({ headers }: NewRecord, name: string): Uint8Array | null {
+  return headers.length === 0 ? null : (headers.findLast((header) => header.name === name)?.value ?? null);
+}
+
+function headerText(record: NewRecord, name: string): string | null {
+  const value = headerValue(record, name);
+  return value === null ? null : Buffer.from(value.buffer, value.byteOffset, value.length).toString();
+}
+
+/** An empty id counts as none. */
+export function messageIdOf(record: NewRecord): Uint8Array | null {
+  const id = headerValue(record, MESSAGE_HEADERS.messageId);
+  return id?.length === 0 ? null : id;
+}
+
+/** Returns when the message becomes due, which is 0 if it has no delay, or why its header is invalid. */
+export function dueTimeOf(record: StoredRecord, queueDelayMs: number): number | string {
+  const text = headerText(record, MESSAGE_HEADERS.deliverAt);
+  if (text === null) return queueDelayMs === 0 ? 0 : record.timestampMs + queueDelayMs;
+  const dueAtMs = Number(text);
+  if (/^\d+$/.test(text) && dueAtMs <= record.timestampMs + QUEUE_DELAY_MS_MAX + CLOCK_MARGIN_MS) return dueAtMs;
+  return `header ${MESSAGE_HEADERS.deliverAt} must be a time in ms since 1970, at most 30 days ahead; it is ${quoteInput(text)}`;
+}
+
+export interface Origin {
+  readonly queue: string;
+  readonly queueId: number;
+  readonly source: string;
+}
+
+export function toDeadLetter(origin: Origin, { record, segmentId }: SentMessage, attempts: number, error: string): NewRecord {
+  const names = DEAD_LETTER_HEADERS;
+  const messageId = messageIdOf(record);
+  const added = [
+    textHeader(names.queue, origin.queue),
+    textHeader(names.queueId, origin.queueId),
+    textHeader(names.source, origin.source),
+    ...(segmentId === null ? [] : [textHeader(names.segment, segmentId)]),
+    textHeader(names.seq, record.offset),
+    textHeader(names.timestamp, record.timestampMs),
+    textHeader(names.attempts, attempts),
+    textHeader(names.error, error),
+    ...(messageId === null ? [] : [{ name: names.messageId, value: messageId }]),
+  ];
+  const own = record.headers.filter(({ name }) => !DEAD_NAMES.has(name) && !STEERING_NAMES.has(name));
+  return { key: record.key, headers: [...own.slice(0, RECORD_HEADERS_MAX - added.length), ...added], body: record.body };
+}
+
+/** Several queues may share a stream of dead letters. */
+export function isDeadLetterOf(queueId: number, record: NewRecord): boolean {
+  return headerText(record, DEAD_LETTER_HEADERS.queueId) === String(queueId);
+}
+
+/** Restores the message as it was sent, except for its delay. */
+export function fromDeadLetter(letter: StoredRecord): DeadLetter {
+  const names = DEAD_LETTER_HEADERS;
+  const numberOf = (name: string): number | null => {
+    const text = headerText(letter, name) ?? "";
+    return /^\d{1,15}$/.test(text) ? Number(text) : null;
+  };
+  const headers = letter.headers.flatMap(({ name, value }) => {
+    if (name === names.messageId) return [{ name: MESSAGE_HEADERS.messageId, value }];
+    return DEAD_NAMES.has(name) ? [] : [{ name, value }];
+  });
+  return {
+    record: { ...letter, headers, offset: numberOf(names.seq) ?? 0, timestampMs: numberOf(names.timestamp) ?? 0 },
+    segmentId: numberOf(names.segment),
+    attempts: numberOf(names.attempts) ?? 0,
+    error: headerText(letter, names.error) ?? "",
+    deadAtMs: letter.timestampMs,
+  };
+}

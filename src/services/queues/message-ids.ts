@@ -1,0 +1,48 @@
+/** The ids of recent messages, for deduplication. It compares the times at which messages were sent, so a backlog does not defeat it. */
+import { QUEUE_IDS_MAX } from "../../wire/queue-settings.ts";
+import type { StoredId } from "./record-format.ts";
+
+const DIGEST_BYTES = 12;
+
+export class MessageIds {
+  /** By digest, in the order in which they were taken. */
+  readonly #sentAtMs = new Map<string, number>();
+  /** One iterator for all evictions, because a new one would pass over the deleted slots again. */
+  #oldest: MapIterator<string> | null = null;
+  #added: StoredId[] = [];
+
+  /** Returns false for a duplicate. Otherwise it remembers the id. */
+  admit(id: Uint8Array, timestampMs: number, windowMs: number): boolean {
+    const digest = Bun.CryptoHasher.hash("sha256", id).toString("base64", 0, DIGEST_BYTES);
+    const earlierMs = this.#sentAtMs.get(digest);
+    if (earlierMs !== undefined && Math.abs(timestampMs - earlierMs) < windowMs) return false;
+    this.put([digest, timestampMs]);
+    this.#added.push([digest, timestampMs]);
+    return true;
+  }
+
+  put([digest, timestampMs]: StoredId): void {
+    this.#sentAtMs.delete(digest);
+    this.#sentAtMs.set(digest, timestampMs);
+    if (this.#sentAtMs.size <= QUEUE_IDS_MAX) return;
+    this.#oldest ??= this.#sentAtMs.keys();
+    this.#sentAtMs.delete(this.#oldest.next().value ?? "");
+  }
+
+  forgetBefore(timestampMs: number): void {
+    for (const [digest, sentAtMs] of this.#sentAtMs) {
+      if (sentAtMs >= timestampMs) return;
+      this.#sentAtMs.delete(digest);
+    }
+  }
+
+  takeAdded(): readonly StoredId[] {
+    const added = this.#added;
+    this.#added = [];
+    return added;
+  }
+
+  all(): IteratorObject<StoredId> {
+    return this.#sentAtMs.entries();
+  }
+}

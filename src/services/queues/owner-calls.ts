@@ -1,0 +1,115 @@
+/** Runs a function on the owner of a stream, which may be this node. It follows a stream that has moved. */
+import type { NewRecord } from "../../engine/records/record.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { isPicoError, type PicoError, unavailable } from "../../lib/errors.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import type { PeerChannel } from "../ownership/peer-channel.ts";
+import type { Router } from "../ownership/router.ts";
+import { liveEntry } from "../topics/live-entry.ts";
+import { Reroutes } from "../topics/segments/dispatcher.ts";
+import { listenerOf } from "./source-reader.ts";
+
+export interface OwnerCallsDeps {
+  readonly clock: Clock;
+  readonly metadata: Pick<Metadata, "view" | "catchUp">;
+  readonly router: Pick<Router, "route">;
+  readonly peers: Pick<PeerChannel, "define">;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
+}
+
+/** Requests and results are JSON values, in which a member named `record` may be a record. Resolves with null if the stream is gone. */
+export type OwnerCall<Request, Result> = (
+  streamId: number,
+  request: Request,
+  signal?: AbortSignal,
+) => Promise<{ readonly result: Result } | null>;
+
+/** The peer format gives some names of members a meaning, and users' texts may have them, so a value travels as a string. */
+interface Packed {
+  readonly json: string;
+  readonly records: readonly NewRecord[];
+}
+
+/** `index` is how far the sender has applied the command log. */
+interface PeerRequest extends Packed {
+  readonly streamId: number;
+  readonly index: number;
+}
+
+/** Has neither a value nor an error if the stream is not there. */
+interface PeerReply extends Partial<Packed> {
+  readonly error?: PicoError;
+  readonly index: number;
+}
+
+export function defineOwnerCall<Request, Result>(
+  { clock, metadata, router, peers, stopping }: OwnerCallsDeps,
+  type: string,
+  handle: (entry: StreamEntry, request: Request, signal: AbortSignal) => Promise<Result>,
+): OwnerCall<Request, Result> {
+  const { view } = metadata;
+
+  /** Returns null if another node has the stream after all. */
+  const runHere = async (entry: StreamEntry, request: Request, signal: AbortSignal): Promise<{ readonly result: Result } | null> => {
+    try {
+      return { result: await handle(entry, request, signal) };
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      const isRenamed = error.code === "not_found" && liveEntry(view, entry.streamId)?.name !== entry.name;
+      if (isRenamed || error.details.ownedElsewhere !== undefined) return null;
+      throw error;
+    }
+  };
+
+  const serve = async (message: PeerRequest, signal: AbortSignal, mayCatchUp = true): Promise<PeerReply> => {
+    const entry = liveEntry(view, message.streamId);
+    const isHere = entry !== null && (await router.route(entry.name, listenerOf(view, entry.streamId))).kind === "here";
+    if (!isHere && mayCatchUp && message.index > view.appliedIndex) {
+      await metadata.catchUp();
+      return serve(message, signal, false);
+    }
+    try {
+      const done = isHere ? await runHere(entry, unpack(message), signal) : null;
+      return { ...(done !== null && pack(done)), index: view.appliedIndex };
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      return { error, index: view.appliedIndex };
+    }
+  };
+  const send = peers.define<PeerRequest, PeerReply>(type, (message, signal) => serve(message, signal));
+
+  return async (streamId, request, signal) => {
+    for (const reroutes = new Reroutes(clock); ; ) {
+      const entry = liveEntry(view, streamId);
+      if (entry === null) return null;
+      const route = await router.route(entry.name, listenerOf(view, streamId));
+      if (route.kind === "unavailable") throw unavailable(route.reason);
+      if (route.kind === "here") {
+        const done = await runHere(entry, request, signal ?? stopping);
+        if (done !== null) return done;
+      } else {
+        if (signal?.aborted === true) throw unavailable("the request was interrupted");
+        const { error, json, records = [], index } = await send(route, { ...pack(request), streamId, index: view.appliedIndex }, signal);
+        if (error !== undefined) throw error;
+        if (json !== undefined) return unpack({ json, records });
+        if (index > view.appliedIndex) await metadata.catchUp();
+      }
+      if (stopping.aborted || !(await reroutes.next())) throw unavailable(`${entry.name} is moving to another node`);
+    }
+  };
+}
+
+function pack(value: unknown): Packed {
+  const records: NewRecord[] = [];
+  const json = JSON.stringify(value, (member, item) =>
+    member === "record" && item?.headers !== undefined ? records.push(item) - 1 : item,
+  );
+  return { json, records };
+}
+
+function unpack<Value>({ json, records }: Packed): Value {
+  if (records.length === 0) return JSON.parse(json);
+  return JSON.parse(json, (member, item) => (member === "record" && typeof item === "number" ? records[item] : item));
+}

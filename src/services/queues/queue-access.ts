@@ -1,0 +1,54 @@
+/**
+ * Applies a token to a request about a queue. As with a group, the token must be allowed to read the source, and a queue whose name
+ * begins with a slash belongs to that part of the namespace. A token that sets a queue up must also be allowed to do whatever the
+ * queue will do on its behalf.
+ */
+import type { Permission } from "../../lib/auth/scope.ts";
+import type { QueueSettings } from "../../wire/queue-settings.ts";
+import type { Grant } from "../auth/grant.ts";
+import { requireConsume } from "../groups/group-access.ts";
+
+/** A sender may `inspect` the queue, because it needs the name of the source. */
+export type QueueAction = "consume" | "inspect" | "send";
+
+export function requireAction(grant: Grant, action: QueueAction): void {
+  if (action === "send" || (action === "inspect" && grant.allows("append"))) grant.require("append");
+  else requireConsume(grant);
+}
+
+export class QueueAccess {
+  /** `grant` is null if auth is off. */
+  constructor(private readonly grant: Grant | null) {}
+
+  /** Call it before the queue is looked up. */
+  checkName(queue: string, action: QueueAction): void {
+    const { grant } = this;
+    if (grant === null) return;
+    requireAction(grant, action);
+    if (queue.startsWith("/") && !grant.covers(queue)) throw grant.notCovered(`the queue ${JSON.stringify(queue)}`);
+  }
+
+  /** The error does not reveal the name of the source. */
+  checkSource(source: string): void {
+    if (this.grant?.covers(source) === false) throw this.grant.refusal("does not cover the source of this queue");
+  }
+
+  isListed(queue: string, source: string): boolean {
+    const { grant } = this;
+    return grant === null || (grant.covers(source) && (!queue.startsWith("/") || grant.covers(queue)));
+  }
+
+  require(permission: Permission, name: string): void {
+    this.grant?.require(permission, name);
+  }
+
+  /** `before` is null for a new queue. `exists` tells whether there is a stream or topic of a name. */
+  checkSettings(before: QueueSettings | null, { source, deadLetters, trim }: QueueSettings, exists: (name: string) => boolean): void {
+    this.require("read", source);
+    if (before === null && !exists(source)) this.require("create", source);
+    if (trim && before?.trim !== true) this.require("trim", source);
+    if (deadLetters === before?.deadLetters) return;
+    this.require("append", deadLetters);
+    if (!exists(deadLetters)) this.require("create", deadLetters);
+  }
+}

@@ -1,0 +1,218 @@
+/** Implements `QueueService` for one node. It checks the token, creates and deletes queues, and passes the rest on to their coordinators. */
+import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import { requireFeature, supports } from "../../metadata/commands/features.ts";
+import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { defaultDeadLetters, defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../wire/queue-settings.ts";
+import type { Grant } from "../auth/grant.ts";
+import { settle } from "../streams/sessions/session-table.ts";
+import { encodeStateRecord, STATE_STREAM } from "../streams/state-log.ts";
+import { type ArgumentsOf, ClusterQueues, type ClusterQueuesDeps, type Method, type ResultOf } from "./cluster-queues.ts";
+import { queueStreamType, queuesOf, sourceOfQueue } from "./directory.ts";
+import { textHeader } from "./message-format.ts";
+import { QueueAccess, type QueueAction } from "./queue-access.ts";
+import {
+  type DeadLetterPage,
+  type QueueDescription,
+  type QueueInfo,
+  type QueueService,
+  queueOfStream,
+  queueStreamName,
+  type Received,
+  type ReceiveRequest,
+  type Sent,
+  type Settlement,
+} from "./queue-service.ts";
+import { QUEUE_RECORD_VERSION, type QueueRecord } from "./record-format.ts";
+import { changedSettings, checkSameSettings, newSettings } from "./settings.ts";
+import { streamsOf } from "./source-reader.ts";
+
+export class Queues implements QueueService {
+  constructor(
+    private readonly deps: ClusterQueuesDeps,
+    private readonly cluster = new ClusterQueues(deps),
+    private readonly access = new QueueAccess(null),
+  ) {}
+
+  authorizedBy(grant: Grant | null): QueueService {
+    return grant === null ? this : new Queues(this.deps, this.cluster, new QueueAccess(grant));
+  }
+
+  async create(queue: string, input: QueueSettingsInput): Promise<QueueInfo & { readonly isNew: boolean }> {
+    const { writer } = this.cluster;
+    this.access.checkName(queue, "consume");
+    await refreshView(this.deps.metadata);
+    const isNew = this.#entryOf(queue) === null && (await this.#createStream(queue, input));
+    const info = await this.#call(queue, "consume", "info", []);
+    if (!isNew) checkSameSettings(queue, info.settings, input);
+    // The source comes second, so that a create that is repeated after a crash still knows that the source is the queue's own.
+    const { source } = info.settings;
+    if (!writer.exists(source)) this.access.require("create", source);
+    await writer.ensure(source);
+    return { ...info, isNew };
+  }
+
+  /** Returns false if another request has created the queue first. */
+  async #createStream(queue: string, input: QueueSettingsInput): Promise<boolean> {
+    const { metadata, streams } = this.deps;
+    const { reader, writer } = this.cluster;
+    const source = input.source ?? defaultSource(queue);
+    const hasCreatedSource = !writer.exists(source);
+    const settings = newSettings(source, hasCreatedSource, input);
+    this.access.checkSettings(null, settings, (name) => writer.exists(name));
+    const name = queueStreamName(queue);
+    await this.#enable(name);
+    const starts = streamsOf(metadata.view, source).map(({ streamId, startOffset }) => [streamId, startOffset] as const);
+    const positions = settings.start === "now" ? [...(await reader.requireTails(source))] : starts;
+    const nowMs = Math.floor(metadata.databaseNowMs());
+    const first: QueueRecord = {
+      config: { settings, hasCreatedSource, createdAtMs: nowMs, updatedAtMs: nowMs },
+      cursors: positions.map(([streamId, position]) => [streamId, position, null]),
+    };
+    const records = [{ key: null, headers: [], body: encodeStateRecord(QUEUE_RECORD_VERSION, first) }];
+    try {
+      return (await streams.create({ ...STATE_STREAM, name, contentType: queueStreamType(source), records })).isNew;
+    } catch (error) {
+      if (isPicoError(error) && error.code !== "unknown_outcome" && this.#entryOf(queue) !== null) return false;
+      throw error;
+    }
+  }
+
+  /** Keeps out the nodes that could be given a queue's stream, and would not coordinate it. */
+  async #enable(name: string): Promise<void> {
+    const { clock, metadata } = this.deps;
+    requireFeature(metadata.view, "queues");
+    if (supports(metadata.view, "queues")) return;
+    const { applied } = await settle(clock, metadata.propose({ type: "enable_queues" }), name);
+    if (!applied) throw unavailable("this node cannot create queues now");
+  }
+
+  async update(queue: string, input: QueueSettingsInput): Promise<QueueInfo> {
+    const { queueId, settings } = await this.#call(queue, "consume", "info", []);
+    this.access.checkSettings(settings, changedSettings(queue, settings, input), (name) => this.cluster.writer.exists(name));
+    const done = await this.cluster.call(queueId, "update", [input]);
+    if (done === null) throw noSuchQueue(queue);
+    return done.result;
+  }
+
+  info(queue: string): Promise<QueueInfo> {
+    return this.#call(queue, "inspect", "info", []);
+  }
+
+  describe(queue: string): Promise<QueueDescription> {
+    return this.#call(queue, "inspect", "describe", []);
+  }
+
+  messageHeaders(delayMs: number | null, messageId: Uint8Array | null): RecordHeader[] {
+    const { metadata } = this.deps;
+    requireFeature(metadata.view, "queues");
+    return [
+      ...(delayMs === null ? [] : [textHeader(MESSAGE_HEADERS.deliverAt, Math.floor(metadata.databaseNowMs()) + delayMs)]),
+      ...(messageId === null ? [] : [{ name: MESSAGE_HEADERS.messageId, value: messageId }]),
+    ];
+  }
+
+  async send(queue: string, records: readonly NewRecord[]): Promise<Sent> {
+    return this.cluster.writer.append(sourceOfQueue(await this.#find(queue, "send")), records);
+  }
+
+  async receive(queue: string, request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
+    try {
+      return await this.#call(queue, "consume", "receive", [request], signal);
+    } catch (error) {
+      // The abort has closed the connection to the coordinator.
+      if (signal.aborted && request.settle === undefined && isPicoError(error, "unknown_outcome")) return { messages: [], stale: [] };
+      throw error;
+    }
+  }
+
+  settle(queue: string, settlement: Settlement): Promise<readonly string[]> {
+    return this.#call(queue, "consume", "settle", [settlement]);
+  }
+
+  deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage> {
+    return this.#call(queue, "consume", "deadLetters", [cursor, limit]);
+  }
+
+  redrive(queue: string): Promise<number> {
+    return this.#call(queue, "consume", "redrive", []);
+  }
+
+  purge(queue: string, what: "messages" | "dead"): Promise<number> {
+    return this.#call(queue, "consume", "purge", [what]);
+  }
+
+  async delete(queue: string, keepsSource = false): Promise<void> {
+    const { metadata, topics } = this.deps;
+    const { writer } = this.cluster;
+    await refreshView(metadata);
+    const { streamId } = await this.#find(queue, "consume");
+    // The streams come first, so that a delete that is repeated after a crash still finds them.
+    const owned = keepsSource ? [] : this.#ownedStreams(await this.#call(queue, "consume", "info", []));
+    for (const name of owned) this.access.require("delete", name);
+    for (const name of owned) await writer.delete(name);
+    try {
+      await topics.changeStream(streamId, { kind: "delete" });
+    } catch (error) {
+      if (!isPicoError(error) || this.#entryOf(queue)?.streamId === streamId) throw error;
+    }
+  }
+
+  #ownedStreams({ settings: { source, deadLetters, trim }, hasCreatedSource }: QueueInfo): string[] {
+    const { view } = this.deps.metadata;
+    if (!hasCreatedSource || !trim || queuesOf(view, source).length > 1) return [];
+    const ownsDeadLetters = deadLetters === defaultDeadLetters(source) && queuesOf(view, deadLetters).length === 0;
+    return (ownsDeadLetters ? [deadLetters, source] : [source]).filter((name) => this.cluster.writer.exists(name));
+  }
+
+  async list(
+    prefix: string,
+    after: string | null,
+    limit: number,
+  ): Promise<{ readonly queues: readonly string[]; readonly hasMore: boolean }> {
+    const { metadata } = this.deps;
+    this.access.checkName("", "inspect");
+    await refreshView(metadata);
+    const queues: string[] = [];
+    for (let last = after === null ? null : queueStreamName(after); queues.length <= limit; ) {
+      const entries = metadata.view.listStreams(queueStreamName(prefix), last, limit + 1);
+      const listed = entries.filter((entry) => this.access.isListed(queueOfStream(entry.name), sourceOfQueue(entry)));
+      for (const { name } of listed) queues.push(queueOfStream(name));
+      if (entries.length <= limit) break;
+      last = entries.at(-1)?.name ?? null;
+    }
+    return { queues: queues.slice(0, limit), hasMore: queues.length > limit };
+  }
+
+  #entryOf(queue: string): StreamEntry | null {
+    return this.deps.metadata.view.streamByName(queueStreamName(queue));
+  }
+
+  async #find(queue: string, action: QueueAction): Promise<StreamEntry> {
+    this.access.checkName(queue, action);
+    if (this.#entryOf(queue) === null) await requireCurrentView(this.deps.metadata);
+    const entry = this.#entryOf(queue);
+    if (entry === null) throw noSuchQueue(queue);
+    this.access.checkSource(sourceOfQueue(entry));
+    return entry;
+  }
+
+  async #call<Name extends Method>(
+    queue: string,
+    action: QueueAction,
+    method: Name,
+    values: ArgumentsOf<Name>,
+    signal?: AbortSignal,
+  ): Promise<ResultOf<Name>> {
+    // A queue that turns out to be gone may have been created again.
+    for (;;) {
+      const done = await this.cluster.call((await this.#find(queue, action)).streamId, method, values, signal);
+      if (done !== null) return done.result;
+    }
+  }
+}
+
+function noSuchQueue(queue: string): PicoError {
+  return new PicoError("not_found", `there is no queue ${JSON.stringify(queue)}; create it first`);
+}

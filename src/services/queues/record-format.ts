@@ -1,0 +1,64 @@
+/**
+ * The records of a queue's hidden stream, as JSON. Each holds the new state of whatever changed, so applying one twice is harmless. A
+ * snapshot is a series of such records that lists everything, and one that a crash has cut short is harmless too.
+ */
+import type { QueueSettings } from "../../wire/queue-settings.ts";
+
+export const QUEUE_RECORD_VERSION = 1;
+
+export interface QueueConfig {
+  readonly settings: QueueSettings;
+  readonly hasCreatedSource: boolean;
+  readonly createdAtMs: number;
+  readonly updatedAtMs: number;
+}
+
+export interface Totals {
+  /** Dead letters stored since the last redrive or purge. */
+  readonly dead: number;
+  readonly lost: number;
+  /** The number of the latest batch of dead letters. */
+  readonly lastBatch: number;
+}
+
+/** `end` is null for the source. For a stream of dead letters it is the tail at the last redrive or purge. */
+export type StoredCursor = readonly [streamId: number, cursor: number, end: number | null];
+
+export const STORED_WAITING = 0;
+export const STORED_LEASED = 1;
+export const STORED_DEAD = 2;
+
+/** `count` consecutive messages in the same state. `Entry` explains the fields. */
+export type StoredEntries = [
+  streamId: number,
+  offset: number,
+  count: number,
+  kind: typeof STORED_WAITING | typeof STORED_LEASED | typeof STORED_DEAD,
+  attempts: number,
+  leaseId: number,
+  dueAtMs: number,
+  firstReceivedAtMs: number,
+  sinceMs: number,
+  keyHash: number,
+  error: string | null,
+];
+
+export type StoredRange = [streamId: number, offset: number, count: number];
+
+/** A mask of 0 removes the block. */
+export type StoredBlock = readonly [streamId: number, base: number, mask: number, dueAtMs: number];
+
+export type StoredId = readonly [digest: string, timestampMs: number];
+
+/** The members are applied in this order. */
+export interface QueueRecord {
+  readonly config?: QueueConfig;
+  readonly totals?: Totals;
+  readonly cursors?: readonly StoredCursor[];
+  /** Streams that no longer exist. */
+  readonly dropped?: readonly number[];
+  readonly entries?: readonly StoredEntries[];
+  readonly settled?: readonly StoredRange[];
+  readonly blocks?: readonly StoredBlock[];
+  readonly ids?: readonly StoredId[];
+}

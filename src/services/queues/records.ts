@@ -1,0 +1,94 @@
+/** Finds the records of a queue's entries. Those that have just been taken are still in memory, and the others are read again. */
+import type { StoredRecord } from "../../engine/records/record.ts";
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { isPicoError, type PicoError } from "../../lib/errors.ts";
+import { MIB } from "../../lib/limits.ts";
+import { sizeOf } from "../topics/segments/merge-runs.ts";
+import type { SourceReader } from "./source-reader.ts";
+
+const CACHE_BYTES = 4 * MIB;
+/** What a cached record costs beyond its bytes. */
+const RECORD_OVERHEAD_BYTES = 256;
+/** Records that are at most this far apart are read together. */
+const SPAN_GAP = 32;
+const CONCURRENT_READS_MAX = 8;
+
+interface Position {
+  readonly streamId: number;
+  readonly offset: number;
+}
+
+/** `lost` means that the record no longer exists. */
+export type Found = StoredRecord | "lost" | PicoError;
+
+export class Records {
+  readonly #cache = new Map<Position, StoredRecord>();
+  #cachedBytes = 0;
+
+  constructor(private readonly reader: SourceReader) {}
+
+  /** A full cache keeps its older records, because they are delivered first. */
+  remember(position: Position, record: StoredRecord): void {
+    if (this.#cachedBytes >= CACHE_BYTES) return;
+    this.#cache.set(position, record);
+    this.#cachedBytes += sizeOf(record) + RECORD_OVERHEAD_BYTES;
+  }
+
+  /** A cached record keeps the whole page or WAL segment that it is part of in memory, so none may stay for long. */
+  clear(): void {
+    this.#cache.clear();
+    this.#cachedBytes = 0;
+  }
+
+  /** Starts no more reads once it has `bytesMax`, and leaves the remaining positions out. */
+  async load<Wanted extends Position>(positions: readonly Wanted[], bytesMax: number): Promise<Map<Wanted, Found>> {
+    const found = new Map<Wanted, Found>();
+    const missing: Wanted[] = [];
+    let sizeBytes = 0;
+    for (const position of positions) {
+      const record = this.#cache.get(position);
+      if (record === undefined) missing.push(position);
+      else {
+        this.#cache.delete(position);
+        this.#cachedBytes -= sizeOf(record) + RECORD_OVERHEAD_BYTES;
+        found.set(position, record);
+      }
+    }
+    const readSpan = async (span: readonly Wanted[]): Promise<void> => {
+      const end = (span.at(-1)?.offset ?? 0) + 1;
+      for (let rest = span; rest[0] !== undefined && sizeBytes < bytesMax; rest = rest.filter((position) => !found.has(position))) {
+        try {
+          const { records, next } = await this.reader.readRange(rest[0].streamId, rest[0].offset, end);
+          const byOffset = new Map(records.map((record) => [record.offset, record]));
+          for (const position of rest.filter(({ offset }) => offset < next)) {
+            const record = byOffset.get(position.offset);
+            found.set(position, record ?? "lost");
+            sizeBytes += record === undefined ? 0 : sizeOf(record);
+          }
+        } catch (error) {
+          if (!isPicoError(error)) throw error;
+          for (const position of rest) found.set(position, error);
+        }
+      }
+    };
+    if (missing.length > 0) await mapConcurrently(spansOf(missing), CONCURRENT_READS_MAX, readSpan);
+    return found;
+  }
+}
+
+/** Keeps the order of the positions, so that the first ones are read first. */
+function spansOf<Wanted extends Position>(positions: readonly Wanted[]): Wanted[][] {
+  const spans: Wanted[][] = [];
+  const latest = new Map<number, Wanted[]>();
+  for (const position of positions) {
+    const span = latest.get(position.streamId);
+    const distance = position.offset - (span?.at(-1)?.offset ?? 0);
+    if (span !== undefined && distance > 0 && distance <= SPAN_GAP) span.push(position);
+    else {
+      const started = [position];
+      latest.set(position.streamId, started);
+      spans.push(started);
+    }
+  }
+  return spans;
+}

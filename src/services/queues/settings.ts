@@ -1,0 +1,62 @@
+/** Turns the settings that a request names into a queue's settings. Pure. */
+import { PicoError } from "../../lib/errors.ts";
+import {
+  defaultDeadLetters,
+  QUEUE_LABELS_BYTES_MAX,
+  QUEUE_SETTINGS,
+  type QueueSetting,
+  type QueueSettings,
+  type QueueSettingsInput,
+} from "../../wire/queue-settings.ts";
+import { quoteInput } from "../../wire/quote-input.ts";
+import { checkStreamName, reservedSegmentOf, SUBSCRIPTIONS_PATH } from "../../wire/stream-name.ts";
+
+const DECLARED = Object.entries(QUEUE_SETTINGS) as [keyof QueueSettings, QueueSetting][];
+
+export function newSettings(source: string, isSourceNew: boolean, input: QueueSettingsInput): QueueSettings {
+  const defaults = Object.fromEntries(DECLARED.map(([name, setting]) => [name, setting.default]));
+  return withInput({ ...defaults, source, deadLetters: defaultDeadLetters(source), trim: isSourceNew, labels: {} } as QueueSettings, input);
+}
+
+/** Throws `conflict` if the input changes a setting that is fixed. */
+export function changedSettings(queue: string, current: QueueSettings, input: QueueSettingsInput): QueueSettings {
+  const changed = withInput(current, input);
+  const [name] = DECLARED.find(([each, { isFixed }]) => isFixed && changed[each] !== current[each]) ?? [];
+  if (name === undefined) return changed;
+  const message = `${name} of queue ${JSON.stringify(queue)} is ${JSON.stringify(current[name])} and cannot be changed; create another queue`;
+  throw new PicoError("conflict", message, { what: name });
+}
+
+/** Throws `conflict` unless the queue has the settings that the input names. */
+export function checkSameSettings(queue: string, current: QueueSettings, input: QueueSettingsInput): void {
+  const wanted = withInput(current, input);
+  const [name, setting] = DECLARED.find(([each]) => !Bun.deepEquals(wanted[each], current[each])) ?? [];
+  if (name === undefined) return;
+  const difference = name === "labels" ? "other labels" : `${name} ${JSON.stringify(current[name])}`;
+  const remedy = setting?.isFixed ? "choose another name, or delete it first" : "leave that setting out, or change it with PATCH";
+  throw new PicoError("conflict", `queue ${JSON.stringify(queue)} already exists with ${difference}; ${remedy}`, { what: name });
+}
+
+function withInput(base: QueueSettings, input: QueueSettingsInput): QueueSettings {
+  const named = Object.fromEntries(Object.entries(input).filter(([, value]) => value !== undefined));
+  const labels = Object.entries({ ...base.labels, ...input.labels }).filter((label): label is [string, string] => label[1] !== null);
+  const source = input.source ?? base.source;
+  const deadLetters = input.deadLetters === null ? defaultDeadLetters(source) : (input.deadLetters ?? base.deadLetters);
+  checkName("source", source);
+  checkName("deadLetters", deadLetters);
+  if (deadLetters === source) {
+    const message = `deadLetters is the queue's source ${quoteInput(source)}, so a dead letter would be delivered again; choose another stream`;
+    throw new PicoError("bad_request", message, { what: "deadLetters" });
+  }
+  const sizeBytes = labels.reduce((sum, [name, value]) => sum + Buffer.byteLength(name) + Buffer.byteLength(value), 0);
+  if (sizeBytes > QUEUE_LABELS_BYTES_MAX) {
+    throw new PicoError("bad_request", `labels would have ${sizeBytes} bytes, the limit is ${QUEUE_LABELS_BYTES_MAX}`, { what: "labels" });
+  }
+  return { ...base, ...named, deadLetters, labels: Object.fromEntries(labels) };
+}
+
+function checkName(setting: string, name: string): void {
+  checkStreamName(name);
+  if (name !== "/" && reservedSegmentOf(name) === null && !SUBSCRIPTIONS_PATH.test(name)) return;
+  throw new PicoError("bad_request", `${setting} ${quoteInput(name)} is a reserved name; choose another stream`, { what: setting });
+}

@@ -1,0 +1,82 @@
+/** The rules for settling messages, and for leases that expire. Pure. */
+import { PicoError } from "../../lib/errors.ts";
+import { QUEUE_ERROR_CHARACTERS_MAX, type QueueSettings } from "../../wire/queue-settings.ts";
+import { quoteInput } from "../../wire/quote-input.ts";
+import type { Entry } from "./entries.ts";
+import type { Settlement } from "./queue-service.ts";
+import { parseReceipt } from "./receipt.ts";
+import type { QueueState } from "./state.ts";
+
+/** A backoff is longer than its nominal length by up to this share, so that messages that failed together do not return together. */
+const JITTER = 0.25;
+
+/** `fraction` returns a random number in [0, 1). Returns the receipts that had no effect. Changes nothing if it throws. */
+export function applySettlement(
+  state: QueueState,
+  queueId: number,
+  { ack = [], retry = [], reject = [], release = [], extend = [], acceptsOldReceipts = false }: Settlement,
+  nowMs: number,
+  fraction: () => number,
+): string[] {
+  const { entries } = state;
+  const stale: string[] = [];
+  const steps: (() => void)[] = [];
+  const plan = (text: string, isValid: (entry: Entry, leaseId: number) => boolean, apply: (entry: Entry) => void): void => {
+    const receipt = parseReceipt(text);
+    if (receipt?.queueId !== queueId) throw unknownReceipt(text, receipt !== null);
+    const entry = entries.find(receipt.streamId, receipt.offset);
+    steps.push(() => (entry !== undefined && isValid(entry, receipt.leaseId) ? apply(entry) : stale.push(text)));
+  };
+  const isLeased = (entry: Entry, leaseId: number) => entry.state === "leased" && entry.leaseId === leaseId;
+  const isAckable = ({ state, leaseId: latest }: Entry, leaseId: number) =>
+    state !== "dead" && state !== "settled" && leaseId > 0 && (leaseId === latest || (acceptsOldReceipts && leaseId < latest));
+  for (const receipt of ack) plan(receipt, isAckable, (entry) => entries.remove(entry));
+  for (const { receipt, delayMs, error } of retry) {
+    plan(receipt, isLeased, (entry) => {
+      fail(
+        state,
+        entry,
+        error || "the worker gave no error",
+        nowMs,
+        delayMs ?? backoffMs(state.config.settings, entry.attempts, fraction()),
+      );
+    });
+  }
+  for (const { receipt, error } of reject) plan(receipt, isLeased, (entry) => entries.kill(entry, cut(error || "the worker rejected it")));
+  for (const receipt of release) plan(receipt, isLeased, (entry) => releaseLease(state, entry, nowMs));
+  for (const { receipt, leaseMs } of extend) plan(receipt, isLeased, (entry) => entries.extend(entry, nowMs + leaseMs));
+  for (const step of steps) step();
+  return stale;
+}
+
+/** Ends the delays and leases that are over. A message whose lease expired has waited already, so it gets no backoff. */
+export function advance(state: QueueState, nowMs: number): void {
+  if (state.entries.nextDueAtMs <= nowMs) state.entries.advance(nowMs, (entry) => fail(state, entry, "the lease expired", nowMs, 0));
+}
+
+/** Ends a lease without counting its attempt. */
+export function releaseLease({ entries }: QueueState, entry: Entry, nowMs: number): void {
+  entry.attempts -= 1;
+  entries.putBack(entry, nowMs, 0);
+}
+
+function fail({ entries, config }: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number): void {
+  const { attemptsMax } = config.settings;
+  if (attemptsMax !== null && entry.attempts >= attemptsMax) entries.kill(entry, cut(error));
+  else entries.putBack(entry, nowMs, delayMs);
+}
+
+function backoffMs({ backoffMs: firstMs, backoffMaxMs }: QueueSettings, attempts: number, fraction: number): number {
+  const nominalMs = firstMs * 2 ** Math.min(attempts - 1, 40);
+  return Math.floor(Math.min(nominalMs * (1 + JITTER * fraction), Math.max(firstMs, backoffMaxMs)));
+}
+
+function cut(error: string): string {
+  return error.slice(0, QUEUE_ERROR_CHARACTERS_MAX).toWellFormed();
+}
+
+function unknownReceipt(text: string, isWellFormed: boolean): PicoError {
+  const problem = isWellFormed ? "belongs to another queue, or to an earlier one of this name" : "is malformed";
+  const message = `receipt ${quoteInput(text)} ${problem}, so nothing was settled; send receipts as a receive returned them`;
+  return new PicoError("bad_request", message, { what: "receipt" });
+}

@@ -1,0 +1,42 @@
+/** Trims the settled messages from a queue's source, and the redriven or purged ones from its default stream of dead letters. */
+import { defaultDeadLetters } from "../../wire/queue-settings.ts";
+import type { QueueContext } from "./context.ts";
+import { queuesOf } from "./directory.ts";
+import { streamsOf } from "./source-reader.ts";
+import type { StreamWriter } from "./stream-writer.ts";
+
+/** For each stream that a queue reads, the lowest offset that it has not durably settled. */
+export type Floors = readonly (readonly [streamId: number, offset: number])[];
+
+export interface TrimmerDeps {
+  readonly writer: Pick<StreamWriter, "trim">;
+  /** Asks the coordinator of another queue. Resolves with null if that queue is gone. */
+  readonly floorsOf: (queueId: number) => Promise<Floors | null>;
+}
+
+export async function durableFloors({ state, store }: QueueContext): Promise<Floors> {
+  const floors = Array.from(state.cursors.keys(), (streamId) => [streamId, state.floorOf(streamId)] as const);
+  await store();
+  return floors;
+}
+
+/** Keeps what other queues of the same source still need. While the database is down, this waits, and nothing else does. */
+export async function trimSettled(context: QueueContext, { writer, floorsOf }: TrimmerDeps): Promise<void> {
+  const { state, view, queueId } = context;
+  const { source, deadLetters, trim } = state.config.settings;
+  if (!trim) return;
+  const own = new Map(await durableFloors(context));
+  // The other queues of the source have the same default stream of dead letters.
+  const ownsDeadLetters = deadLetters === defaultDeadLetters(source) && queuesOf(view, source).length === 1;
+  for (const name of ownsDeadLetters ? [source, deadLetters] : [source]) {
+    const behind = streamsOf(view, name).filter(({ streamId, startOffset }) => (own.get(streamId) ?? 0) > startOffset);
+    if (behind.length === 0) continue;
+    const others = queuesOf(view, name).filter(({ streamId }) => streamId !== queueId);
+    const floors = (await Promise.all(others.map(({ streamId }) => floorsOf(streamId)))).flatMap((each) => (each ? [new Map(each)] : []));
+    const trims = behind.map(({ streamId, startOffset }) => {
+      const offset = Math.min(...[own, ...floors].map((each) => each.get(streamId) ?? 0));
+      return offset > startOffset ? writer.trim(streamId, offset) : null;
+    });
+    await Promise.all(trims);
+  }
+}
