@@ -82,7 +82,7 @@ export class PicoStreamClient implements StreamClient {
     for (;;) {
       const page = await this.#retrying.read({ from, wait: true, bytesMax });
       yield page;
-      if (page.isUpToDate || page.isEnd || page.records.length === 0) return;
+      if (page.isUpToDate || page.isEnd || page.next === from) return;
       from = page.next;
     }
   }

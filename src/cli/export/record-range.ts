@@ -73,10 +73,9 @@ export async function* streamPages(
   const segment = part === null ? 0 : "segment" in part ? part.segment : part.partition;
   const { tail } = await stream.head();
   const end = Math.min(before ?? tail, tail);
-  for await (const { records: all } of stream.follow({ from: toFrom(start), ...PAGE_OPTIONS })) {
+  for await (const { records: all, next: pageEnd } of stream.follow({ from: toFrom(start), ...PAGE_OPTIONS })) {
     const records = all.filter(({ seq, timestampMs }) => seq < end && timestampMs < (untilMs ?? Number.POSITIVE_INFINITY));
-    // An empty page is at the tail.
-    const next = (all[0]?.seq ?? tail) + records.length;
+    const next = all[records.length]?.seq ?? pageEnd;
     yield { records: records.map((record) => toSegmentRecord(segment, record, clusterId)), continuation: `next=${next}` };
     if (records.length < all.length || next >= end) return;
   }

@@ -13,7 +13,7 @@ import type { UnitLocation } from "./unit-name.ts";
 export interface GroupBatch<Item> extends UnitLocation, AsyncIterable<Item> {
   /** For example `/logs`, `/orders?partition=1` or `/orders?segment=3`. */
   readonly unit: string;
-  /** Empty only if the batch reports `skipped` or, without `autoCommit`, `isEnd`. */
+  /** Empty only if the batch reports `skipped` or if, without `autoCommit`, there is an end or a gap to commit. */
   readonly records: readonly Item[];
   /** The position after the batch. */
   readonly next: number;
@@ -41,6 +41,8 @@ export interface GroupBatch<Item> extends UnitLocation, AsyncIterable<Item> {
 export function toGroupBatch<Item extends { readonly seq: number }>(member: Member<Item>, delivery: Delivery<Item>): GroupBatch<Item> {
   const { unit, name, segment } = delivery.unit;
   const { records, next, isUpToDate, isEnd } = delivery.page;
+  // The last record stands for the gap after it too.
+  const positionAfter = (record: Item): number => (record === records.at(-1) ? next : record.seq + 1);
   const batch: GroupBatch<Item> = {
     unit,
     name,
@@ -56,7 +58,7 @@ export function toGroupBatch<Item extends { readonly seq: number }>(member: Memb
     async commit(options?: { readonly upTo?: Item }): Promise<void> {
       const upTo = options?.upTo;
       if (upTo === undefined) return member.commit(delivery.unit, delivery.end);
-      if (records.includes(upTo)) return member.commit(delivery.unit, upTo.seq + 1);
+      if (records.includes(upTo)) return member.commit(delivery.unit, positionAfter(upTo));
       throw new StreamError("bad_request", `invalid upTo: expected one of the records of this batch of ${unit}`);
     },
     async *[Symbol.asyncIterator](): AsyncGenerator<Item, void, undefined> {
@@ -66,7 +68,7 @@ export function toGroupBatch<Item extends { readonly seq: number }>(member: Memb
           return;
         }
         // A commit from within the loop must not cover the records that the loop has not seen.
-        delivery.end = record.seq + 1;
+        delivery.end = positionAfter(record);
         let isDone = false;
         try {
           yield record;
@@ -74,7 +76,7 @@ export function toGroupBatch<Item extends { readonly seq: number }>(member: Memb
         } finally {
           if (!isDone) delivery.end = record.seq;
         }
-        member.noteDone(delivery, record.seq + 1);
+        member.noteDone(delivery, positionAfter(record));
       }
       delivery.end = next;
     },

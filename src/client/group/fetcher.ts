@@ -25,6 +25,8 @@ const MISSING_READS_MAX = 10;
 
 export interface UnitPage<Item> extends Page<number> {
   readonly records: readonly Item[];
+  /** The number of the page's offsets that lie in gaps, if any do. */
+  readonly skipped?: number;
 }
 
 export type UnitSource<Item> = Pick<LiveSource<number, UnitPage<Item>>, "readPage" | "longPoll">;
@@ -140,7 +142,7 @@ export class Fetcher<Item> {
         if (page.isEnd || (page.isUpToDate && this.#settings.live === "off")) return;
         budget.reset();
         missingReads = 0;
-        idleReads = page.records.length === 0 ? idleReads + 1 : 0;
+        idleReads = page.records.length === 0 && page.skipped === undefined ? idleReads + 1 : 0;
       } catch (error) {
         if (!isMissing(error)) await budget.again(error, signal);
         else if (++missingReads >= MISSING_READS_MAX) throw explainMissing(error, cursor);
@@ -170,7 +172,9 @@ export class Fetcher<Item> {
       cursor.isAtTail = page.isUpToDate;
       // A loop that commits by itself must learn of the end, because the segment's children wait for its commit.
       const isEndNeeded = page.isEnd && cursor.hasDelivered && !this.#settings.autoCommit;
-      if (page.records.length === 0 && fetched.skipped === 0 && !isEndNeeded) return page;
+      // A gap must be committed too, or it would count as lag.
+      const hasAdvanced = page.records.length > 0 || page.skipped !== undefined;
+      if (!hasAdvanced && fetched.skipped === 0 && !isEndNeeded) return page;
       cursor.hasDelivered = true;
       await new Promise<void>((resume) => {
         this.#ready.set(unit, { fetched, resume });

@@ -118,7 +118,10 @@ export class Member<Item> {
       const fetched = canDeliver() ? fetcher.take() : null;
       if (fetched !== null) {
         this.#current = { ...fetched, end: fetched.page.next, loss: null };
-        return this.#current;
+        const isOnlyGap = fetched.page.records.length === 0 && fetched.skipped === 0;
+        if (!isOnlyGap || !this.#settings.autoCommit) return this.#current;
+        this.finish(this.#current);
+        continue;
       }
       if (!isDone()) continue;
       // The last commits may unlock segments, which only a later assignment shows.

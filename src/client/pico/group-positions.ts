@@ -58,5 +58,5 @@ function segmentIds({ kind, segments, omittedSegments }: TopicLayout): number[] 
 async function findPosition(segment: TopicSegmentReader, start: GroupStart, options: CallOptions): Promise<number> {
   if (typeof start === "string") return (await segment.head(options))[start];
   const { records, next } = await segment.read({ ...options, from: start, recordsMax: 1 });
-  return next - records.length;
+  return records[0]?.seq ?? next;
 }

@@ -8,7 +8,7 @@ import type { From } from "../core/stream-handle.ts";
 import type { StreamIdentity } from "../core/stream-identity.ts";
 import { withQuery } from "../core/stream-path.ts";
 import { parseJson, readInteger } from "../core/values.ts";
-import { readFlag, requireNumber } from "../http/headers.ts";
+import { readFlag, readNumber, requireNumber } from "../http/headers.ts";
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";
 import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
@@ -94,8 +94,15 @@ type UntaggedPage = Omit<PicoPage, "streamTag">;
 
 function readPage({ headers }: HttpResponse, records: readonly PicoRecord[], from: number | "tail" | null): UntaggedPage {
   const next = requireNumber(headers, NAMES.nextSeq);
-  checkContiguous(records, from === "tail" ? next : (from ?? next - records.length), next);
-  return { records, next, isUpToDate: readFlag(headers, NAMES.upToDate), isEnd: readFlag(headers, NAMES.closed) };
+  const skipped = readNumber(headers, NAMES.skipped) ?? 0;
+  checkComplete(records, skipped, from === "tail" ? next : (from ?? next - records.length - skipped), next);
+  return {
+    records,
+    ...(skipped > 0 && { skipped }),
+    next,
+    isUpToDate: readFlag(headers, NAMES.upToDate),
+    isEnd: readFlag(headers, NAMES.closed),
+  };
 }
 
 function readEvents(from: number, data: SseEvent | null, control: SseEvent): UntaggedPage {
@@ -103,12 +110,22 @@ function readEvents(from: number, data: SseEvent | null, control: SseEvent): Unt
   if (!isObject(fields)) throw malformed("a control event is not a JSON object");
   const next = readInteger(fields, "next_seq");
   const records = data === null ? [] : readJsonPage(utf8Decoder.decode(data.data));
-  checkContiguous(records, from, next);
-  return { records, next, isUpToDate: fields.up_to_date === true, isEnd: fields.closed === true };
+  const skipped = fields.skipped === undefined ? 0 : readInteger(fields, "skipped");
+  checkComplete(records, skipped, from, next);
+  return { records, ...(skipped > 0 && { skipped }), next, isUpToDate: fields.up_to_date === true, isEnd: fields.closed === true };
 }
 
-/** Checks that the page holds exactly the records from `from` up to `next`. Anything else would be a silent loss or duplicate. */
-function checkContiguous(records: readonly PicoRecord[], from: number, next: number): void {
-  const isContiguous = records.every(({ seq }, index) => seq === from + index) && next === from + records.length;
-  if (!isContiguous) throw malformed(`the page from ${from} on does not hold the records up to ${next} in order`);
+/**
+ * Checks that the page holds the records from `from` up to `next`, except for as many as the server says it has skipped. Anything else
+ * would be a silent loss or duplicate.
+ */
+function checkComplete(records: readonly PicoRecord[], skipped: number, from: number, next: number): void {
+  let lowest = from;
+  const isInOrder = records.every(({ seq }) => {
+    const follows = seq >= lowest && seq < next;
+    lowest = seq + 1;
+    return follows;
+  });
+  if (!isInOrder || next !== from + records.length + skipped)
+    throw malformed(`the page from ${from} on does not hold the records up to ${next} in order`);
 }

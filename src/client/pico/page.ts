@@ -3,8 +3,10 @@ import type { Page } from "../core/stream-handle.ts";
 import type { PicoRecord } from "./records.ts";
 
 export interface PicoPage extends Page<number> {
-  /** The records, in order and without gaps. */
+  /** The records, in order. Their sequence numbers are consecutive unless `skipped` is set. */
   readonly records: readonly PicoRecord[];
+  /** How many sequence numbers up to `next` have no record, because of compaction or an aborted transaction. Absent if none. */
+  readonly skipped?: number;
 }
 
 /** The size and the contents of one page. The server always returns the first record, and at most 4 MiB beyond it. */

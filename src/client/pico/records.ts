@@ -29,7 +29,7 @@ export interface PicoHeader {
  */
 export class PicoRecord {
   constructor(
-    /** The record's position in the stream. Sequence numbers start at 0 and have no gaps. */
+    /** The record's position in the stream. Sequence numbers start at 0. Only compaction and aborted transactions leave gaps. */
     readonly seq: number,
     /** The server's time of the append, in milliseconds since 1970. It never decreases within a stream. */
     readonly timestampMs: number,

@@ -17,7 +17,7 @@ import type { MetadataState } from "../tables/state.ts";
 import { applyGcHold, applyRaiseIds } from "./cluster.ts";
 import { applySetContentType } from "./content-type.ts";
 import type { ApplyContext } from "./context.ts";
-import { applyFailFile, applyFinishFile, applyFlushFiles, applyPlanFile, applySetFiles } from "./files.ts";
+import { applyFailFile, applyFinishFile, applyFlushFiles, applyPlanFile, applySetFiles, applySkipFileGap } from "./files.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./node.ts";
 import { applyCommit, applyDestroy, applyMerge, applyPrepare, applyRemove } from "./object.ts";
 import { applySetOptions } from "./options.ts";
@@ -75,6 +75,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   plan_file: applyPlanFile,
   finish_file: applyFinishFile,
   fail_file: applyFailFile,
+  skip_file_gap: applySkipFileGap,
   issue_token: applyIssueToken,
   revoke_token: applyRevokeToken,
   prepare_objects: applyPrepare,

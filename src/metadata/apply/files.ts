@@ -72,6 +72,12 @@ export function applyFinishFile(context: ApplyContext, { streamId, to, flushedIn
   });
 }
 
+export function applySkipFileGap(context: ApplyContext, { streamId, from, to }: CommandOf<"skip_file_gap">): Outcome {
+  return updateFiles(context, streamId, (files) =>
+    files.plan === null && files.exportedOffset === from && to > from ? { ...files, exportedOffset: to } : null,
+  );
+}
+
 export function applyFailFile(context: ApplyContext, { streamId, reason }: CommandOf<"fail_file">): Outcome {
   return updateFiles(context, streamId, (files) => ({ ...files, error: reason }));
 }

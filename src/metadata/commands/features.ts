@@ -33,6 +33,7 @@ const FEATURES = {
   peerMessageTypes: { version: 8, label: "one format for all messages between nodes" },
   streamOptions: { version: 9, label: "compaction and the other new settings of streams" },
   compression: { version: 9, label: "compressed records" },
+  gaps: { version: 9, label: "gaps in offsets" },
   queues: { version: 9, label: "queues" },
 } as const satisfies Record<string, { version: number; label: string }>;
 

@@ -29,6 +29,8 @@ export const FILE_COMMANDS = {
   plan_file: { number: 98, feature: "files", fields: { streamId: varint, from: varint, plan: FilePlan } },
   /** Moves the watermark to `to`: the end of the planned file, which now exists, or the watermark itself if there is no plan. */
   finish_file: { number: 99, feature: "files", fields: { streamId: varint, to: varint, flushedIndex: varint } },
+  /** Moves the watermark from `from` past offsets that have no records, and so need no file. */
+  skip_file_gap: { number: 127, feature: "gaps", fields: { streamId: varint, from: varint, to: varint } },
   /** Lets every node show why the export is failing. */
   fail_file: { number: 100, feature: "files", fields: { streamId: varint, reason: text } },
 } satisfies CommandDefinitions;

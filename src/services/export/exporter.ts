@@ -69,6 +69,11 @@ interface Sample {
   readonly bytesPerRecord: number;
 }
 
+/** The unexported offsets start with a gap, and no record was found before this offset. */
+interface Gap {
+  readonly gapEnd: number;
+}
+
 interface Watch {
   /** The stream may have changed since it was last looked at. */
   isStale: boolean;
@@ -216,7 +221,7 @@ export class Exporter {
     }
   }
 
-  /** Returns true if it has written a file, and further records wait. */
+  /** Returns true if it has moved the watermark, and there is more to do. */
   async #step(before: ExportedStream, watch: Watch): Promise<boolean> {
     const { streams, metadata } = this.deps;
     const { streamId } = before;
@@ -230,9 +235,16 @@ export class Exporter {
     const end = info.nextOffset;
     const isFlushing = flushIndex > flushedIndex;
     watch.tail = Math.max(watch.tail, end);
-    watch.sample = from >= end ? null : watch.sample?.offset === from ? watch.sample : await this.#sample(entry, from, end);
+    const sample = from >= end ? null : watch.sample?.offset === from ? watch.sample : await this.#sample(entry, from, end);
+    const isGap = sample !== null && "gapEnd" in sample;
+    watch.sample = isGap ? null : sample;
     // The stream may have been deleted during that read.
     if (this.#candidate(streamId) === null) throw new Superseded();
+    if (isGap && plan === null) {
+      await this.#writer.propose({ type: "skip_file_gap", streamId, from, to: sample.gapEnd });
+      watch.isStale = true;
+      return true;
+    }
     // Not taken from the view afterwards: a plan that was recorded late may be there by then, and its file is not written yet.
     let to = plan?.to ?? from;
     if (plan !== null) await this.#writer.resume(entry, from, plan);
@@ -251,10 +263,12 @@ export class Exporter {
     return routes.every(({ kind }) => kind === "here");
   }
 
-  async #sample(entry: StreamEntry, from: number, end: number): Promise<Sample> {
+  async #sample(entry: StreamEntry, from: number, end: number): Promise<Sample | Gap> {
     const { slices, next, bytesLeft } = await this.deps.engine.read(entry, { from, end, recordsMax: 0, bytesMax: SAMPLE_BYTES });
-    const timestampMs = slices[0]?.batch.record(from).timestampMs ?? 0;
-    return { offset: from, timestampMs, bytesPerRecord: (SAMPLE_BYTES - bytesLeft) / (next - from) };
+    const [first] = slices;
+    if (first === undefined) return { gapEnd: next };
+    const { timestampMs } = first.batch.cursorAt(first.from);
+    return { offset: from, timestampMs, bytesPerRecord: (SAMPLE_BYTES - bytesLeft) / (next - first.from) };
   }
 
   /** No failure stops the node, not even corruption: appends must go on, and the records stay until the export works again. */

@@ -37,6 +37,8 @@ export interface StreamInfo {
   readonly fork: ForkOrigin | null;
   /** Set if the content type has changed. */
   readonly isRetyped?: true | undefined;
+  /** Set if some offsets may have no record, so that a difference of offsets is not a count of records. */
+  readonly mayHaveGaps?: true | undefined;
 }
 
 /**

@@ -118,6 +118,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "plan_file", streamId: 7, from: 1, plan: { to: 9, key: "k", format: "jsonl", sizeBytes: 3 } }, "62070109016b0203"],
   [{ type: "finish_file", streamId: 7, to: 9, flushedIndex: 4 }, "63070904"],
   [{ type: "fail_file", streamId: 7, reason: "x" }, "64070178"],
+  [{ type: "skip_file_gap", streamId: 7, from: 1, to: 9 }, "7f070109"],
   [{ type: "mark_topic", topicId: 7, mark: "close" }, "330700"],
   [{ type: "skip_reshape", action: "split", streamIds: [7], reason: "r" }, "350001070172"],
   [{ type: "issue_token", token: { id: "é", verifier: "ab", scope: {} as Scope, issuedBy: "r" } }, "7002c3a9026162027b7d0172"],
@@ -197,7 +198,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [112, 113],
     [9],
     [29],
-    [10, 120, 121, 122, 132],
+    [10, 120, 121, 122, 127, 132],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

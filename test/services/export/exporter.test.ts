@@ -6,6 +6,7 @@ import { PicoError } from "../../../src/lib/errors.ts";
 import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
+import { hideRecords } from "../../support/hidden-records.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
 
@@ -324,4 +325,19 @@ test("new segments and partitions are exported too, and a sealed segment is remo
   await stage.flush();
   expect([...stage.store.files().join("")].sort().join("")).toBe("mnopqrstu");
   expect(stage.store.files().length).toBeGreaterThan(1);
+});
+
+test("gaps are left out of files, and a range without records moves the watermark without a file", async () => {
+  using _ = hideRecords();
+  const stage = await setUp();
+  await stage.append("---");
+  await stage.flush();
+  expect(await stage.status()).toMatchObject({ fileCount: 0, lagRecords: 0 });
+  await stage.append("--a-b--");
+  await stage.append("--");
+  await stage.append("c-");
+  await stage.flush();
+  expect(await stage.status()).toMatchObject({ fileCount: 1, lagRecords: 0 });
+  const lines = [...stage.store.texts.values()].flatMap((text) => text.trimEnd().split("\n"));
+  expect([stage.store.files(), lines.map((line) => JSON.parse(line).seq)]).toEqual([["abc"], [5, 7, 12]]);
 });

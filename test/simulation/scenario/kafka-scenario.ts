@@ -87,10 +87,10 @@ export class KafkaScenario {
     return { page, records };
   }
 
-  #fetchedOf({ slices }: ReadPage): ReadRecord[] {
+  #fetchedOf({ slices, next }: ReadPage): ReadRecord[] {
     const { trace } = this.deps.stage.world;
     for (const { batch } of slices) if (batch.wrapped !== null) trace.count(`kafka batch wrapped, ${compressionOf(batch)}`);
-    const fetched = encodeFetchPage(slices, Number.POSITIVE_INFINITY).batches.flatMap(readFetchedRecords);
+    const fetched = encodeFetchPage({ slices, next }, Number.POSITIVE_INFINITY).batches.flatMap(readFetchedRecords);
     return fetched.map(({ offset, timestampMs, body }) => ({ offset, createTimeMs: timestampMs, label: labelOf(body) }));
   }
 

@@ -29,7 +29,7 @@ const STEP_BYTES = 16 * KIB;
 
 /** Runs the encoder of a page: immediately for a small page, in the work queue for a large one. */
 export function runEncoder<T>(work: WorkQueue, page: ReadPage, steps: Steps<T>): MaybePromise<T> {
-  return isSmallPage(page.next - page.from, page.sizeBytes) ? runInline(steps) : work.run("page", steps);
+  return isSmallPage(page.recordCount, page.sizeBytes) ? runInline(steps) : work.run("page", steps);
 }
 
 export function isSmallPage(recordCount: number, sizeBytes: number): boolean {

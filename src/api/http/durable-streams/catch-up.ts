@@ -86,7 +86,7 @@ async function findEnd(
   while (last < tail && sizeBytes < bytesMax) {
     // Cached pages are read without waiting, so let other requests run in between.
     await takeTurn(deps.work);
-    const request = { name, from: last, recordsMax: tail - last, bytesMax: Math.min(streamedPageBytes(budget), bytesMax - sizeBytes) };
+    const request = { name, from: last, end: tail, recordsMax: 0, bytesMax: Math.min(streamedPageBytes(budget), bytesMax - sizeBytes) };
     const page = await readNextPage(deps, streamId, request);
     budget.check(page.sizeBytes);
     last = page.next;
@@ -97,7 +97,7 @@ async function findEnd(
 
 /** Empty records count too, or a response could hold any number of them. */
 function weightOf(page: ReadPage): number {
-  return Math.max(page.sizeBytes, page.next - page.from);
+  return Math.max(page.sizeBytes, page.recordCount);
 }
 
 function partEncoder(first: ReadPage, firstCarry: Uint8Array): EncodePart {

@@ -118,7 +118,7 @@ export class DurableStreamsEvents implements PageEvents {
   }
 
   #payload(page: ReadPage): CarriedText {
-    const parts = page.next === page.from ? [] : dataParts(page);
+    const parts = page.recordCount === 0 ? [] : dataParts(page);
     return this.#isText ? resumeText(this.#carry, parts, page.isEnd) : { parts, carry: EMPTY_BYTES };
   }
 

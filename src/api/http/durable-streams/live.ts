@@ -29,7 +29,8 @@ export async function longPollDurableStream(
   const page = canRespond ? first : await waitForPage(context, exchange, request, first);
   const head = resumedPageHeaders(page, carry);
   head["Stream-Cursor"] = String(cursorFor(DURABLE_STREAMS_CURSOR, context.clock.nowMs(), cursor, context.random));
-  if (page.next === page.from && !hasUnsentBytes(carry)) return durableStreamsResponse(exchange, 204, null, head);
+  const isEmpty = page.next === page.from || (page.recordCount === 0 && page.isUpToDate);
+  if (isEmpty && !hasUnsentBytes(carry)) return durableStreamsResponse(exchange, 204, null, head);
   if (!isRelativePosition(request.from)) head.etag = durableStreamsEtag(page.info, page.from, page.next, page.isEnd);
   return pageResponse(context.work, exchange, page, carry, head);
 }

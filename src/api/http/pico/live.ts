@@ -17,7 +17,7 @@ import { suspendIdleTimer } from "../server/listener.ts";
 import { EVENT_STREAM_CACHING, NO_STORE } from "../server/response.ts";
 import { budgetOf } from "../server/response-budget.ts";
 import type { PicoContext } from "./context.ts";
-import { type PicoRead, pageHeaders, pageRequest, pageResponse } from "./page.ts";
+import { type PicoRead, pageHeaders, pageRequest, pageResponse, skippedCountOf } from "./page.ts";
 import { bodylessNotFound, picoResponse } from "./responses.ts";
 
 export async function longPollPico(context: PicoContext, exchange: Exchange, name: string, read: PicoRead): Promise<Response> {
@@ -59,10 +59,10 @@ async function readAgain(service: StreamService, empty: ReadPage, read: PicoRead
 }
 
 function livePageResponse(context: PicoContext, exchange: Exchange, read: PicoRead, page: ReadPage): MaybePromise<Response> {
-  const head = pageHeaders(page.next, page.isUpToDate, page.isEnd);
+  const head = pageHeaders(page);
   head["cache-control"] = NO_STORE;
   head["Pico-Cursor"] = String(cursorFor(PICO_CURSOR, context.clock.nowMs(), read.cursor, context.random));
-  if (page.next === page.from) return picoResponse(exchange, 204, null, head);
+  if (page.recordCount === 0) return picoResponse(exchange, 204, null, head);
   return pageResponse(context.work, exchange, page, read.format, head);
 }
 
@@ -77,7 +77,7 @@ export async function followPico(context: PicoContext, exchange: Exchange, name:
   const first = await readFirstPage(context, request);
   // 204 stops `EventSource`, which reconnects after every 200.
   if (read.isHeaderPosition && first?.isEnd && first.next === first.from) {
-    return picoResponse(exchange, 204, null, { ...pageHeaders(first.next, true, true), "cache-control": NO_STORE });
+    return picoResponse(exchange, 204, null, { ...pageHeaders(first), "cache-control": NO_STORE });
   }
   const source = first === null ? endAfterComment() : makePageSource(context, first, request, EVENTS);
   context.liveReads.checkCapacity();
@@ -117,7 +117,7 @@ function endAfterComment(): EventSource {
 
 function encodeEvents(page: ReadPage): Uint8Array {
   const out = new ByteWriter(1024);
-  if (page.next > page.from) writeSseEvent(out, "data", String(page.next), utf8Encoder.encode(runInline(encodePicoJsonPage(page))));
+  if (page.recordCount > 0) writeSseEvent(out, "data", String(page.next), utf8Encoder.encode(runInline(encodePicoJsonPage(page))));
   out.bytes(encodeControl(page));
   return out.copy();
 }
@@ -129,6 +129,8 @@ function* eventChunks(page: ReadPage): Chunks {
 
 function encodeControl(page: ReadPage): Uint8Array {
   const closed = page.isEnd ? ',"closed":true' : "";
-  const control = `{"next_seq":${page.next},"up_to_date":${page.isUpToDate}${closed}}`;
+  const skippedCount = skippedCountOf(page);
+  const skipped = skippedCount > 0 ? `"skipped":${skippedCount},` : "";
+  const control = `{"next_seq":${page.next},${skipped}"up_to_date":${page.isUpToDate}${closed}}`;
   return encodeSseEvent("control", String(page.next), utf8Encoder.encode(control));
 }

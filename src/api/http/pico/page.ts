@@ -26,7 +26,7 @@ const jsonBodies = new SteppedPageCache<Body>(function* (page) {
   return isOversized(page) ? sharedBody(yield* collectPieces(picoJsonChunks(page))) : yield* encodePicoJsonPage(page);
 });
 const binaryBodies = new SteppedPageCache(function* (page) {
-  return sharedBody(yield* encodePicoBinaryItems(page, page.next - page.from));
+  return sharedBody(yield* encodePicoBinaryItems(page, page.recordCount));
 });
 const rawBodies = new PageCache((page) => sharedBody(partsOf(page)));
 
@@ -54,9 +54,20 @@ export function pageRequest(name: string, read: PicoRead): ReadRequest {
   return { name, from: read.from, recordsMax: read.recordsMax, bytesMax: read.bytesMax === 0 ? read.pageBytesMax : read.bytesMax };
 }
 
+/** What a response covers, which is one page or several. */
+export type PageSpan = Pick<ReadPage, "from" | "next" | "recordCount" | "isUpToDate" | "isEnd">;
+
+/** The number of offsets in the span that have no record. With it, a client can tell a gap from a lost record. */
+export function skippedCountOf({ from, next, recordCount }: PageSpan): number {
+  return next - from - recordCount;
+}
+
 /** Headers of every page, live or not. */
-export function pageHeaders(next: number, isUpToDate: boolean, isEnd: boolean): ResponseHeaders {
+export function pageHeaders(span: PageSpan): ResponseHeaders {
+  const { next, isUpToDate, isEnd } = span;
   const head: ResponseHeaders = { "Pico-Next-Seq": String(next) };
+  const skippedCount = skippedCountOf(span);
+  if (skippedCount > 0) head["Pico-Skipped"] = String(skippedCount);
   if (isUpToDate) head["Pico-Up-To-Date"] = "true";
   if (isEnd) head["Pico-Closed"] = "true";
   return head;

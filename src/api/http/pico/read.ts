@@ -12,16 +12,17 @@ import { rejectLiveRead } from "../server/committed-read.ts";
 import { picoEtag } from "../server/etag.ts";
 import { type Exchange, queryOf, type ResponseHeaders } from "../server/exchange.ts";
 import { readU64 } from "../server/header-values.ts";
+import { suspendIdleTimer } from "../server/listener.ts";
 import { isNotModified } from "../server/preconditions.ts";
 import { CACHEABLE, NO_STORE } from "../server/response.ts";
 import { budgetOf } from "../server/response-budget.ts";
-import { type PagedRead, type PageSources, streamPages } from "../server/streamed-pages.ts";
+import { type PageSources, streamPages } from "../server/streamed-pages.ts";
 import type { PicoContext } from "./context.ts";
 import { followPico, longPollPico } from "./live.ts";
-import { addContentHeaders, checkFormat, type PicoRead, pageHeaders, pageRequest, pageResponse } from "./page.ts";
+import { addContentHeaders, checkFormat, type PageSpan, type PicoRead, pageHeaders, pageRequest, pageResponse } from "./page.ts";
 import { picoResponse } from "./responses.ts";
 import { PICO_READ_PARAMETERS, picoReadQuery } from "./schemas.ts";
-import { lastOffsetOf, picoPartEncoder } from "./unbounded-read.ts";
+import { denseSpanOf, measureSpan, picoPartEncoder, recordsMaxOf } from "./unbounded-read.ts";
 import { rejectUnsupportedParameters } from "./unsupported.ts";
 
 export function readFromPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
@@ -29,8 +30,8 @@ export function readFromPico(context: PicoContext, exchange: Exchange, name: str
   if (read.live === "sse") return followPico(context, exchange, name, read);
   if (read.live === "long-poll") return longPollPico(context, exchange, name, read);
   const page = context.service.read(pageRequest(name, read));
-  if (page instanceof Promise) return page.then((ready) => catchUpResponse(context, exchange, read, ready));
-  return catchUpResponse(context, exchange, read, page);
+  if (page instanceof Promise) return page.then((ready) => catchUpResponse(context, context, exchange, read, ready));
+  return catchUpResponse(context, context, exchange, read, page);
 }
 
 /** Reads what is in data objects, whichever node owns the stream. */
@@ -38,7 +39,7 @@ export async function readCommittedFromPico(context: PicoContext, exchange: Exch
   const read = parseRead(context, exchange);
   rejectLiveRead(read.live);
   const { committed, work } = context;
-  return catchUpResponse({ service: committed, committed, work }, exchange, read, await committed.read(pageRequest(name, read)));
+  return catchUpResponse(context, { service: committed, committed, work }, exchange, read, await committed.read(pageRequest(name, read)));
 }
 
 function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
@@ -83,25 +84,33 @@ function readLastEventId(text: string): number {
   return Math.min(position, OFFSET_MAX);
 }
 
-function catchUpResponse(sources: PageSources, exchange: Exchange, read: PicoRead, page: ReadPage): MaybePromise<Response> {
-  if (read.bytesMax === 0 && !page.isUpToDate) {
-    const last = lastOffsetOf(page, read.recordsMax, read.format);
-    if (last > page.next) return unboundedResponse(sources, exchange, read, { page, last });
+function catchUpResponse(
+  context: PicoContext,
+  sources: PageSources,
+  exchange: Exchange,
+  read: PicoRead,
+  page: ReadPage,
+): MaybePromise<Response> {
+  const recordsMax = recordsMaxOf(read.recordsMax, read.format);
+  if (read.bytesMax === 0 && !page.isUpToDate && page.recordCount < recordsMax && page.next < page.info.nextOffset) {
+    const respond = (span: PageSpan) => unboundedResponse(sources, exchange, read, page, span);
+    if (page.info.mayHaveGaps !== true) return respond(denseSpanOf(page, recordsMax));
+    const resume = suspendIdleTimer(context, exchange);
+    return measureSpan(sources, exchange, page, recordsMax).finally(resume).then(respond);
   }
-  const head = pageHeaders(page.next, page.isUpToDate, page.isEnd);
+  const head = pageHeaders(page);
   if (isUnchanged(exchange, read, page, page.next, head)) return picoResponse(exchange, 304, null, head);
   return pageResponse(sources.work, exchange, page, read.format, head);
 }
 
 /** Streams the rest of the stream page by page, without buffering it. */
-function unboundedResponse(sources: PageSources, exchange: Exchange, read: PicoRead, paged: PagedRead): Response {
-  const { page, last } = paged;
-  const isUpToDate = last === page.info.nextOffset;
-  const head = pageHeaders(last, isUpToDate, isUpToDate && page.info.isClosed);
+function unboundedResponse(sources: PageSources, exchange: Exchange, read: PicoRead, page: ReadPage, span: PageSpan): Response {
+  const last = span.next;
+  const head = pageHeaders(span);
   if (isUnchanged(exchange, read, page, last, head)) return picoResponse(exchange, 304, null, head);
   const format = checkFormat(read.format);
   addContentHeaders(head, page, format);
-  return picoResponse(exchange, 200, streamPages(sources, paged, picoPartEncoder(format, page.from, last), budgetOf(exchange)), head);
+  return picoResponse(exchange, 200, streamPages(sources, { page, last }, picoPartEncoder(format, span), budgetOf(exchange)), head);
 }
 
 /** Adds the cache headers to `head`. Returns true if the client already has this page. */

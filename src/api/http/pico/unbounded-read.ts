@@ -1,33 +1,72 @@
 /**
  * Reads without a byte limit (`bytes=0`): the response runs from the first page to the tail as it was when the read began.
- * Offsets have no gaps, so the record count that starts a binary batch is known in advance.
+ *
+ * Its headers, and the start of a binary batch, tell how many records follow. Without gaps, the offsets give that number. Otherwise
+ * the pages are walked twice, and the response is aborted if compaction removes some of its records in between.
  */
+import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
+import { unavailable } from "../../../lib/errors.ts";
 import type { ReadPage } from "../../../services/streams/stream-service.ts";
 import { encodePicoBinaryItems, encodePicoJsonItems, isOversized, partsOf, picoJsonChunks } from "../codec/page-encoding.ts";
-import type { EncodePart } from "../server/streamed-pages.ts";
+import type { Exchange } from "../server/exchange.ts";
+import { budgetOf } from "../server/response-budget.ts";
+import { type EncodePart, type PageSources, readNextPage, streamedPageBytes } from "../server/streamed-pages.ts";
+import type { PageSpan } from "./page.ts";
 
 export type PicoFormat = "json" | "binary" | "raw";
 
 /** A binary batch counts its records in 32 bits. */
 const BINARY_RECORDS_MAX = 2 ** 32 - 1;
 
-/** Where the read ends: at the tail, after `recordsMax` records, or at the most that the format can count. */
-export function lastOffsetOf(page: ReadPage, recordsMax: number, format: string): number {
-  const countMax = Math.min(recordsMax || Number.POSITIVE_INFINITY, format === "binary" ? BINARY_RECORDS_MAX : Number.POSITIVE_INFINITY);
-  return Math.min(page.info.nextOffset, page.from + countMax);
+/** The read ends after `recordsMax` records, or at the most that the format can count. */
+export function recordsMaxOf(recordsMax: number, format: string): number {
+  return Math.min(recordsMax || Number.POSITIVE_INFINITY, format === "binary" ? BINARY_RECORDS_MAX : Number.POSITIVE_INFINITY);
 }
 
-/** Encodes the pages of the range `[from, last)` as one body. */
-export function picoPartEncoder(format: PicoFormat, from: number, last: number): EncodePart {
+/** What the response covers, on a stream without gaps. */
+export function denseSpanOf(first: ReadPage, recordsMax: number): PageSpan {
+  const next = Math.min(first.info.nextOffset, first.from + recordsMax);
+  return spanOf(first, next, next - first.from);
+}
+
+/** Reads all pages to find what the response covers. */
+export async function measureSpan(sources: PageSources, exchange: Exchange, first: ReadPage, recordsMax: number): Promise<PageSpan> {
+  const { name, streamId, nextOffset: end } = first.info;
+  const { signal } = exchange.request;
+  let { next, recordCount } = first;
+  while (next < end && recordCount < recordsMax) {
+    // Cached pages are read without waiting, so let other requests run in between.
+    await takeTurn(sources.work);
+    if (signal.aborted) throw unavailable("the client has closed the connection");
+    const limits = { recordsMax: Math.min(recordsMax - recordCount, end - next), bytesMax: streamedPageBytes(budgetOf(exchange)) };
+    const page = await readNextPage(sources, streamId, { name, from: next, end, ...limits });
+    next = page.next;
+    recordCount += page.recordCount;
+  }
+  return spanOf(first, next, recordCount);
+}
+
+function spanOf({ from, info }: ReadPage, next: number, recordCount: number): PageSpan {
+  const isUpToDate = next === info.nextOffset;
+  return { from, next, recordCount, isUpToDate, isEnd: isUpToDate && info.isClosed };
+}
+
+/** Encodes the pages of the span as one body. */
+export function picoPartEncoder(format: PicoFormat, { from, recordCount }: PageSpan): EncodePart {
+  let sentCount = 0;
   return function* (page, isLast) {
-    const isFirst = page.from === from;
+    const isFirst = sentCount === 0;
+    sentCount += page.recordCount;
+    if (isLast && sentCount !== recordCount) throw unavailable("the stream was compacted during the read");
     switch (format) {
-      case "json":
+      case "json": {
         if (isOversized(page)) return picoJsonChunks(page, { isFirst, isLast });
-        return [utf8Encoder.encode(`${isFirst ? "[" : ","}${yield* encodePicoJsonItems(page)}${isLast ? "]" : ""}`)];
+        const items = page.recordCount === 0 ? "" : `${isFirst ? "[" : ","}${yield* encodePicoJsonItems(page)}`;
+        return [utf8Encoder.encode(isLast ? `${sentCount === 0 ? "[" : items}]` : items)];
+      }
       case "binary":
-        return yield* encodePicoBinaryItems(page, isFirst ? last - from : null);
+        return yield* encodePicoBinaryItems(page, page.from === from ? recordCount : null);
       case "raw":
         return partsOf(page);
     }

@@ -49,7 +49,7 @@ export function streamPages(
   encode: EncodePart,
   budget: ResponseBudget,
 ): ReadableStream<Uint8Array> {
-  assert(page.next > page.from && page.next <= last, "the first page has records and does not pass the end");
+  assert(page.next > page.from && page.next <= last, "the first page advances and does not pass the end");
   // The callbacks must not capture `page`: it would stay in memory until the last byte is sent.
   const { name, streamId } = page.info;
   let current: ReadPage | null = page;
@@ -68,10 +68,10 @@ export function streamPages(
     if (next >= last || isCancelled) return null;
     const read =
       current ??
-      (await readNextPage(sources, streamId, { name, from: next, recordsMax: last - next, bytesMax: streamedPageBytes(budget) }));
+      (await readNextPage(sources, streamId, { name, from: next, end: last, recordsMax: 0, bytesMax: streamedPageBytes(budget) }));
     current = null;
     // A page of several records was cut to the share, which may have shrunk since. Only a single record can be of any size.
-    const reserve = read.next - read.from > 1 ? budget.reserveRegardless.bind(budget) : budget.reserve.bind(budget);
+    const reserve = read.recordCount > 1 ? budget.reserveRegardless.bind(budget) : budget.reserve.bind(budget);
     release = reserve(read.sizeBytes);
     next = read.next;
     const chunks = await runEncoder(sources.work, read, encode(read, next >= last));
@@ -79,7 +79,11 @@ export function streamPages(
       release?.();
       release = reserve(chunks.reduce((sum, { length }) => sum + length, 0));
     }
-    if (!isOversized(read)) return joinParts([...chunks]);
+    if (!isOversized(read)) {
+      const part = joinParts([...chunks]);
+      // A page that lies in a gap may have nothing to send.
+      return part.length === 0 && read.recordCount === 0 ? nextPart() : part;
+    }
     nextPiece = piecesOf(sources.work, chunks);
     return nextPart();
   }
@@ -112,7 +116,7 @@ export async function readNextPage(
 ): Promise<ReadPage> {
   const page = await readAnywhere(sources, request);
   if (page.info.streamId !== streamId) throw new PicoError("not_found", "the stream was deleted while it was read");
-  assert(page.next > request.from, "a page below the tail has records");
+  assert(page.next > request.from, "a page below the tail advances");
   return page;
 }
 

@@ -18,6 +18,11 @@ import { checkPartitionCount } from "./request-size.ts";
 const READ_COMMITTED = 1;
 /** Partitions that are opened at once, and that are read in one turn of the event loop. */
 const PARTITIONS_PER_TURN = 128;
+/**
+ * How long a fetch waits if it has found only a gap at the tail. A consumer that reads to the end needs the empty batch soon, but one
+ * that ignores it, as KafkaJS does, would spin without a wait.
+ */
+const GAP_WAIT_MS_MAX = 250;
 
 export async function fetch(
   context: KafkaContext,
@@ -47,7 +52,7 @@ export async function fetch(
 
 async function gather(context: KafkaContext, request: RequestBody<"Fetch">, call: Call, all: readonly PartitionFetch[]): Promise<void> {
   const { clock, work, responses } = context;
-  const deadlineMs = clock.monotonicMs() + Math.min(request.maxWaitMs, FETCH_WAIT_MS_MAX);
+  let deadlineMs = clock.monotonicMs() + Math.min(request.maxWaitMs, FETCH_WAIT_MS_MAX);
   const bytesMax = Math.min(request.maxBytes, responses.shareBytes);
   let sizeBytes = 0;
   let due = bytesMax < request.maxBytes ? inFairOrder(context, all, bytesMax) : all;
@@ -62,6 +67,7 @@ async function gather(context: KafkaContext, request: RequestBody<"Fetch">, call
         sizeBytes += partition.sizeBytes - before;
       }
     }
+    if (due.some(({ hasOnlyGap }) => hasOnlyGap)) deadlineMs = Math.min(deadlineMs, clock.monotonicMs() + GAP_WAIT_MS_MAX);
     const isFinal = due.some(({ errorCode, isFull }) => errorCode !== null || isFull);
     if (isFinal || sizeBytes >= Math.min(request.minBytes, bytesMax) || call.signal.aborted || clock.monotonicMs() >= deadlineMs) return;
     for (const partition of due) partition.compact();

@@ -9,6 +9,7 @@ import type { ReadPage, StreamInfo } from "../../../services/streams/stream-serv
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { unknownTopic } from "../partitions.ts";
+import { encodeEmptyBatch } from "../records/fetch-batch.ts";
 import { encodeFetchPage, type FetchPage } from "../records/fetch-page.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
 import type { PreparedBatches } from "./prepared-batches.ts";
@@ -57,6 +58,11 @@ export class PartitionFetch {
     this.offset = Number(request.fetchOffset);
   }
 
+  /** True if the fetch has moved past offsets, but has no records. */
+  get hasOnlyGap(): boolean {
+    return this.#batches.length === 0 && this.offset > this.request.fetchOffset;
+  }
+
   /** Checks that this node leads the partition, and gets its watermarks. */
   async open({ grant }: Call): Promise<void> {
     const { partitions, streams } = this.context;
@@ -86,7 +92,7 @@ export class PartitionFetch {
     }
     if (preparing !== undefined) this.prepared.remove(info.streamId, offset);
     // The page may be newer than the watermarks.
-    if (page?.codecs === this.codecs && page.sizeBytes <= limit && offset + page.recordCount <= info.nextOffset) this.#add(page, info);
+    if (page?.codecs === this.codecs && page.sizeBytes <= limit && page.next <= info.nextOffset) this.#add(page, info);
     else await this.#readPage(call, info, limit, takesFirst);
   }
 
@@ -103,24 +109,22 @@ export class PartitionFetch {
       await next.open(call);
       if (next.errorCode === null) await next.#readPage(call, info, limit, false);
       const { sizeBytes } = next;
-      return next.#batches.length === 0 ? null : { batches: next.#batches, sizeBytes, recordCount: next.offset - offset, codecs };
+      return next.#batches.length === 0 ? null : { batches: next.#batches, sizeBytes, next: next.offset, codecs };
     });
   }
 
   async #readPage(call: Call, info: StreamInfo, limit: number, takesFirst: boolean): Promise<void> {
-    const { streams, work } = this.context;
-    const { offset } = this;
+    const { work } = this.context;
     try {
-      const page = await streams.read({ name: info.name, from: offset, ...pageLimitsOf(limit), wrappedCodecs: this.codecs });
-      this.#update(page.info);
-      if (page.next === offset) return;
+      const page = await this.#findRecords(call, info, limit);
+      if (page === null) return;
       this.isFull = true;
       const { wrappedBytes, nativeBytes, nativeRecords } = measure(page);
       if (wrappedBytes + nativeBytes > limit && !takesFirst) return;
       if (wrappedBytes + nativeBytes > limit) call.reserveResponse(wrappedBytes + nativeBytes);
       const isLarge = nativeBytes > INLINE_BYTES_MAX || nativeRecords > INLINE_RECORDS_MAX;
       if (isLarge && !encodedPages.has(page)) await takeTurn(work);
-      const encoded = encodedPages.get(page) ?? encodeFetchPage(page.slices, limit);
+      const encoded = encodedPages.get(page) ?? encodeFetchPage(page, limit);
       encodedPages.set(page, encoded);
       if (encoded.sizeBytes > limit && !takesFirst) return;
       this.#add(encoded, page.info);
@@ -129,10 +133,24 @@ export class PartitionFetch {
     }
   }
 
-  #add({ batches, sizeBytes, recordCount }: FetchPage, { nextOffset }: StreamInfo): void {
+  /** Moves past gaps, however long: KafkaJS ignores an empty batch, and would never get further. Returns null if no record follows. */
+  async #findRecords({ signal }: Call, { name }: StreamInfo, limit: number): Promise<ReadPage | null> {
+    const { streams, work } = this.context;
+    for (;;) {
+      const page = await streams.read({ name, from: this.offset, ...pageLimitsOf(limit), wrappedCodecs: this.codecs });
+      this.#update(page.info);
+      if (page.next === this.offset) return null;
+      if (page.recordCount !== 0) return page;
+      this.offset = page.next;
+      if (page.isUpToDate || signal.aborted) return null;
+      await takeTurn(work);
+    }
+  }
+
+  #add({ batches, sizeBytes, next }: FetchPage, { nextOffset }: StreamInfo): void {
     for (const batch of batches) this.#batches.push(batch);
     this.sizeBytes += sizeBytes;
-    this.offset += recordCount;
+    this.offset = next;
     this.isFull = this.offset < nextOffset;
   }
 
@@ -161,7 +179,7 @@ export class PartitionFetch {
       lastStableOffset: info.nextOffset,
       logStartOffset: info.startOffset,
       abortedTransactions: isReadCommitted ? [] : null,
-      records: this.#batches,
+      records: this.hasOnlyGap ? [encodeEmptyBatch(this.offset)] : this.#batches,
     };
   }
 
@@ -174,7 +192,7 @@ export class PartitionFetch {
 
 /** Splits a page into the wrapped batches, which are sent as they are, and the records that have to be encoded. */
 function measure(page: ReadPage): { readonly wrappedBytes: number; readonly nativeBytes: number; readonly nativeRecords: number } {
-  const sizes = { wrappedBytes: 0, nativeBytes: page.sizeBytes, nativeRecords: page.next - page.from };
+  const sizes = { wrappedBytes: 0, nativeBytes: page.sizeBytes, nativeRecords: page.recordCount };
   for (const { batch } of page.slices) {
     if (batch.wrapped === null) continue;
     sizes.wrappedBytes += batch.end - batch.bodiesStart;

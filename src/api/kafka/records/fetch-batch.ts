@@ -18,7 +18,7 @@ import {
   RECORDS_AT,
 } from "../../../engine/kafka-batch/batch-format.ts";
 import type { PageSlice } from "../../../engine/read/page-builder.ts";
-import { REFERENCE_MARK, type RecordCursor, readU32 } from "../../../engine/records/record-batch-view.ts";
+import { REFERENCE_MARK, type RecordCursor, readU32, readU64 } from "../../../engine/records/record-batch-view.ts";
 import { assert } from "../../../lib/assert.ts";
 import { ByteReader, EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { crc32c } from "./crc32c.ts";
@@ -28,37 +28,61 @@ export interface FetchBatchOptions {
   readonly leaderEpoch?: number;
   /** Records that would exceed it are left out, except for the first. @default no limit */
   readonly bytesMax?: number;
+  /** Where the gap after the last slice ends. The batch covers it, so that consumers move past it. @default no gap follows */
+  readonly endOffset?: number | undefined;
 }
+
+/** Offsets within a batch are 32-bit deltas. */
+const OFFSET_DELTA_MAX = 2 ** 31 - 1;
+const NO_TIMESTAMP = -1;
 
 /** Up to this length, a loop is faster than creating a view to copy from. */
 const SHORT_COPY_BYTES = 48;
 
-/** The slices must be consecutive, like those of a page. Returns no bytes if there are none. The batch names no producer. */
+/**
+ * The slices must be consecutive, like those of a page. Returns no bytes if there are none. The batch names no producer, and ends
+ * early if its records lie too far apart.
+ */
 export function encodeFetchBatch(
   slices: readonly PageSlice[],
-  { leaderEpoch = -1, bytesMax = Infinity }: FetchBatchOptions = {},
+  { leaderEpoch = -1, bytesMax = Infinity, endOffset }: FetchBatchOptions = {},
 ): Uint8Array {
   const [first] = slices;
   if (first === undefined) return EMPTY_BYTES;
-  const count = (slices.at(-1) ?? first).to - first.from;
-  const encoder = new BatchEncoder(count);
+  const countMax = slices.reduce((sum, { batch, from, to }) => sum + Math.min(to - from, batch.recordCount), 0);
+  const encoder = new BatchEncoder(first.from, countMax);
+  let end = endOffset ?? (slices.at(-1) ?? first).to;
   const parts: MeasuredSlice[] = [];
   for (const slice of slices) {
     const part = encoder.measure(slice, bytesMax);
     if (part.to > part.from) parts.push(part);
-    if (part.to < slice.to) break;
+    if (part.next === null) continue;
+    end = part.next;
+    break;
   }
   encoder.startWriting();
   for (const part of parts) encoder.write(part);
-  return encoder.finish(first.from, leaderEpoch);
+  return encoder.finish(end, leaderEpoch);
 }
 
-/** The number of records in an encoded batch. */
-export function countOf(batch: Uint8Array): number {
-  return readU32(batch, COUNT_AT);
+/**
+ * A batch without records, which moves a consumer to `endOffset`. It covers only the last offset of the gap, because some clients
+ * continue after a batch's base offset instead of its last one.
+ */
+export function encodeEmptyBatch(endOffset: number): Uint8Array {
+  const encoder = new BatchEncoder(endOffset - 1, 0);
+  encoder.startWriting();
+  return encoder.finish(endOffset, -1);
+}
+
+/** The first offset after an encoded batch. */
+export function endOffsetOf(batch: Uint8Array): number {
+  return readU64(batch, 0) + readU32(batch, LAST_OFFSET_DELTA_AT) + 1;
 }
 
 interface MeasuredSlice extends PageSlice {
+  /** The offset of the first record that was left out, or null if all fit. */
+  readonly next: number | null;
   readonly bodyBytes: number;
   /** Where its records end in the output. */
   readonly end: number;
@@ -68,14 +92,17 @@ class BatchEncoder {
   /** The length of each record, without the varint that holds it. */
   readonly #lengths: Int32Array;
   #index = 0;
-  #baseTimestampMs = 0;
+  #baseTimestampMs = NO_TIMESTAMP;
   #maxTimestampMs = -Infinity;
   #size = RECORDS_AT;
   #out: Uint8Array = EMPTY_BYTES;
   #at = RECORDS_AT;
 
-  constructor(count: number) {
-    this.#lengths = new Int32Array(count);
+  constructor(
+    private readonly baseOffset: number,
+    countMax: number,
+  ) {
+    this.#lengths = new Int32Array(countMax);
   }
 
   /** Returns the part of the slice that fits. */
@@ -83,20 +110,23 @@ class BatchEncoder {
     const cursor = batch.cursorAt(from);
     const extras = batch.isPlain ? null : new ByteReader(batch.bytes);
     const { bodyStart } = cursor;
+    let measuredTo = from;
     if (this.#index === 0) this.#baseTimestampMs = cursor.createTimeMs;
     do {
       const timestampMs = cursor.createTimeMs;
-      const deltaBytes = varintBytes(timestampMs - this.#baseTimestampMs) + varintBytes(this.#index);
+      const offsetDelta = cursor.offset - this.baseOffset;
+      const deltaBytes = varintBytes(timestampMs - this.#baseTimestampMs) + varintBytes(offsetDelta);
       // A null key and a count of zero headers take one byte each.
       const length = 1 + deltaBytes + fieldBytes(cursor.bodyLength) + (extras === null ? 2 : measureExtras(extras, cursor));
       const size = this.#size + fieldBytes(length);
-      if (size > bytesMax && this.#index > 0)
-        return { batch, from, to: cursor.offset, bodyBytes: cursor.bodyStart - bodyStart, end: this.#size };
+      if ((size > bytesMax && this.#index > 0) || offsetDelta > OFFSET_DELTA_MAX)
+        return { batch, from, to: measuredTo, next: cursor.offset, bodyBytes: cursor.bodyStart - bodyStart, end: this.#size };
       if (timestampMs > this.#maxTimestampMs) this.#maxTimestampMs = timestampMs;
       this.#lengths[this.#index++] = length;
       this.#size = size;
+      measuredTo = cursor.offset + 1;
     } while (cursor.offset + 1 < to && cursor.next());
-    return { batch, from, to, bodyBytes: cursor.bodyStart + Math.max(0, cursor.bodyLength) - bodyStart, end: this.#size };
+    return { batch, from, to, next: null, bodyBytes: cursor.bodyStart + Math.max(0, cursor.bodyLength) - bodyStart, end: this.#size };
   }
 
   startWriting(): void {
@@ -115,10 +145,10 @@ class BatchEncoder {
     let staged = end - bodyBytes;
     out.set(batch.bytes.subarray(cursor.bodyStart, cursor.bodyStart + bodyBytes), staged);
     do {
-      this.#varint(this.#lengths[this.#index] ?? 0);
+      this.#varint(this.#lengths[this.#index++] ?? 0);
       out[this.#at++] = 0;
       this.#varint(cursor.createTimeMs - this.#baseTimestampMs);
-      this.#varint(this.#index++);
+      this.#varint(cursor.offset - this.baseOffset);
       if (extras === null) {
         this.#varint(-1);
       } else {
@@ -137,19 +167,19 @@ class BatchEncoder {
     } while (cursor.offset + 1 < to && cursor.next());
   }
 
-  finish(baseOffset: number, leaderEpoch: number): Uint8Array {
+  finish(endOffset: number, leaderEpoch: number): Uint8Array {
     const out = this.#out;
     assert(this.#at === out.length, "the records fill the batch");
     const header = new DataView(out.buffer, out.byteOffset, RECORDS_AT);
-    header.setBigInt64(0, BigInt(baseOffset));
+    header.setBigInt64(0, BigInt(this.baseOffset));
     header.setInt32(LENGTH_AT, out.length - LEADER_EPOCH_AT);
     header.setInt32(LEADER_EPOCH_AT, leaderEpoch);
     header.setInt8(MAGIC_AT, MAGIC);
     // The timestamp type is CreateTime even for append times. With LogAppendTime, consumers give every record the highest one.
     header.setInt16(ATTRIBUTES_AT, 0);
-    header.setInt32(LAST_OFFSET_DELTA_AT, this.#index - 1);
+    header.setInt32(LAST_OFFSET_DELTA_AT, Math.min(endOffset - 1 - this.baseOffset, OFFSET_DELTA_MAX));
     header.setBigInt64(BASE_TIMESTAMP_AT, BigInt(this.#baseTimestampMs));
-    header.setBigInt64(MAX_TIMESTAMP_AT, BigInt(this.#maxTimestampMs));
+    header.setBigInt64(MAX_TIMESTAMP_AT, BigInt(this.#index === 0 ? NO_TIMESTAMP : this.#maxTimestampMs));
     // The producer's id, epoch and sequence are all -1.
     out.fill(0xff, PRODUCER_ID_AT, COUNT_AT);
     header.setInt32(COUNT_AT, this.#index);

@@ -1,33 +1,36 @@
 /** Turns a page into the batches of a Fetch response: wrapped batches as they are, and each run of other records as one batch. */
 import type { Compression } from "../../../engine/kafka-batch/compression.ts";
 import { kafkaBytesOf } from "../../../engine/kafka-batch/wrapping.ts";
-import type { PageSlice } from "../../../engine/read/page-builder.ts";
-import { countOf, encodeFetchBatch } from "./fetch-batch.ts";
+import type { PageBuilder, PageSlice } from "../../../engine/read/page-builder.ts";
+import { encodeFetchBatch, endOffsetOf } from "./fetch-batch.ts";
 
 export interface FetchPage {
   /** Some share memory with the caches, so they must not be changed. */
   readonly batches: readonly Uint8Array[];
   readonly sizeBytes: number;
-  readonly recordCount: number;
+  /** The first offset after the batches. */
+  readonly next: number;
 }
 
-/** Leaves out what would exceed `bytesMax`, except for the first record or wrapped batch. */
-export function encodeFetchPage(slices: readonly PageSlice[], bytesMax: number): FetchPage {
+/** Leaves out what would exceed `bytesMax`, except for the first record or wrapped batch. The page must have a record. */
+export function encodeFetchPage(page: Pick<PageBuilder, "next"> & { readonly slices: readonly PageSlice[] }, bytesMax: number): FetchPage {
+  const { slices } = page;
   const batches: Uint8Array[] = [];
-  const from = slices[0]?.from ?? 0;
   let sizeBytes = 0;
-  let recordCount = 0;
-  for (let at = 0, slice = slices[0]; slice?.from === from + recordCount; slice = slices[at]) {
+  let next = page.next;
+  for (let at = 0, slice = slices[0]; slice !== undefined; slice = slices[at]) {
     const start = at++;
     const isWrapped = slice.batch.wrapped !== null;
     while (!isWrapped && slices[at]?.batch.wrapped === null) at++;
-    const batch = isWrapped ? kafkaBytesOf(slice.batch) : encodeFetchBatch(slices.slice(start, at), { bytesMax: bytesMax - sizeBytes });
+    const options = { bytesMax: bytesMax - sizeBytes, endOffset: slices[at]?.from ?? page.next };
+    const batch = isWrapped ? kafkaBytesOf(slice.batch) : encodeFetchBatch(slices.slice(start, at), options);
     if (sizeBytes > 0 && sizeBytes + batch.length > bytesMax) break;
     batches.push(batch);
     sizeBytes += batch.length;
-    recordCount += countOf(batch);
+    next = endOffsetOf(batch);
+    if (next < (slices[at - 1] ?? slice).to) break;
   }
-  return { batches, sizeBytes, recordCount };
+  return { batches, sizeBytes, next };
 }
 
 const ZSTD_FETCH_VERSION_MIN = 10;

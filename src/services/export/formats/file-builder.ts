@@ -1,5 +1,6 @@
 /** Builds one file from stored batches. It is given only plain data, so that it can run on another thread. */
 import { RecordBatchView } from "../../../engine/records/record-batch-view.ts";
+import { assert } from "../../../lib/assert.ts";
 import { decodeClaimCheck, pathOfClaimCheck } from "../../../lib/claim-check.ts";
 import type { FileFormat } from "../../../metadata/commands/file-commands.ts";
 import type { FilePayload } from "./columns.ts";
@@ -16,12 +17,13 @@ export interface FileOptions extends EncoderOptions {
   readonly payloadPrefix: string;
 }
 
-/** Batches, one after another, that hold the consecutive records `[from, to)`. */
+/** Batches, one after another, that hold the records `[from, to)`. */
 export interface BatchPage {
   readonly bytes: Uint8Array<ArrayBuffer>;
   /** For each batch, the offset at which its records stop belonging to the stream. */
   readonly ends: readonly number[];
   readonly from: number;
+  readonly to: number;
 }
 
 export interface AddedPage {
@@ -59,7 +61,7 @@ class LocalBuilder implements FileBuilder {
     private readonly options: FileOptions,
   ) {}
 
-  async add({ bytes, ends, from }: BatchPage): Promise<AddedPage> {
+  async add({ bytes, ends, from, to }: BatchPage): Promise<AddedPage> {
     const { endMs, bytesMax, payloadPrefix } = this.options;
     const chunks: Uint8Array[] = [];
     let next = from;
@@ -67,16 +69,17 @@ class LocalBuilder implements FileBuilder {
     for (const end of ends) {
       const batch = new RecordBatchView(bytes, start);
       start = batch.end;
-      const cursor = batch.cursorAt(next);
+      const cursor = batch.seek(next);
+      assert(cursor !== null, "each batch has a record of the page");
       do {
         const record = cursor.record();
-        if (record.timestampMs >= endMs || this.#sizeBytes >= bytesMax) return { chunks, next, isFull: true };
+        if (record.timestampMs >= endMs || this.#sizeBytes >= bytesMax) return { chunks, next: cursor.offset, isFull: true };
         const payload = cursor.isReference && record.body !== null ? payloadOf(record.body, payloadPrefix) : null;
         this.#collect(this.encoder.add(payload === null ? record : { ...record, payload }), chunks);
-        next += 1;
+        next = cursor.offset + 1;
       } while (next < end && cursor.next());
     }
-    return { chunks, next, isFull: false };
+    return { chunks, next: to, isFull: false };
   }
 
   async finish(): Promise<FileEnd> {

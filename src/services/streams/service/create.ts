@@ -213,7 +213,7 @@ export class StreamCreator {
   }
 
   async #bodyAt(source: StreamSession, offset: number): Promise<Uint8Array> {
-    const page = await source.read({ name: source.entry.name, from: offset, recordsMax: 1, bytesMax: PAGE_BYTES_MAX });
+    const page = await source.read({ name: source.entry.name, from: offset, end: offset + 1, recordsMax: 1, bytesMax: PAGE_BYTES_MAX });
     return page.slices[0]?.batch.record(offset).body ?? new Uint8Array(0);
   }
 

@@ -43,7 +43,7 @@ export class StreamStats {
 
   countRead(page: ReadPage, durationMs: number): void {
     this.readCount += 1;
-    this.readRecords += page.next - page.from;
+    this.readRecords += page.recordCount;
     this.readBytes += page.sizeBytes;
     this.reads.record(durationMs);
   }

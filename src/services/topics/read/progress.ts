@@ -12,7 +12,7 @@ import { encodePosition, type Position, type Span } from "./position-format.ts";
 export class ReadProgress {
   private constructor(
     private readonly topic: TopicEntry,
-    /** Includes the records of finished segments. */
+    /** Includes the records of finished segments, and gaps. */
     private passedRecords: number,
     /** The segments from this id on are unread, and not in `offsets` yet. */
     private knownCount: number,
@@ -56,9 +56,9 @@ export class ReadProgress {
     return new ReadProgress(this.topic, this.passedRecords, this.knownCount, new Map(this.offsets));
   }
 
-  advance(segmentId: number, recordCount: number): void {
-    this.offsets.set(segmentId, (this.offsets.get(segmentId) ?? 0) + recordCount);
-    this.passedRecords += recordCount;
+  advance(segmentId: number, offsetCount: number): void {
+    this.offsets.set(segmentId, (this.offsets.get(segmentId) ?? 0) + offsetCount);
+    this.passedRecords += offsetCount;
   }
 
   /** Takes in new, sealed, trimmed and removed segments. Returns the number of unread records that it skips because they are gone. */

@@ -110,10 +110,13 @@ export class TopicReader {
       draft.records.push({ segmentId: read[runIndex]?.entry.segment.segmentId ?? 0, record });
     draft.sizeBytes += merged.sizeBytes;
     const tails: ReadPart[] = [];
+    let hasAdvanced = false;
     for (const [at, { entry, from, run }] of read.entries()) {
-      const count = merged.runs[at]?.records.length ?? 0;
-      draft.progress.advance(entry.segment.segmentId, count);
-      if (!run.isClosed) tails.push({ streamId: entry.streamId, from: from + count });
+      const taken = merged.runs[at];
+      const next = taken?.next ?? from + (taken?.records.length ?? 0);
+      draft.progress.advance(entry.segment.segmentId, next - from);
+      hasAdvanced ||= next > from;
+      if (!run.isClosed) tails.push({ streamId: entry.streamId, from: next });
     }
     const failure = results.find((result) => result.kind === "failed");
     if (failure !== undefined) return failure;
@@ -125,7 +128,7 @@ export class TopicReader {
       draft.sizeBytes >= request.bytesMax * FULL_SHARE
     )
       return { kind: "full" };
-    return { kind: isComplete && merged.records.length > 0 ? "more" : "outdated" };
+    return { kind: isComplete && hasAdvanced ? "more" : "outdated" };
   }
 }
 

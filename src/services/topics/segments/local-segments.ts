@@ -93,7 +93,7 @@ export class LocalSegments implements SegmentHandlers {
   /** Each segment's share of the page follows its backlog, which tends to make the runs end at about the same time. */
   async read({ parts, ...limits }: SegmentRequests["read"]): Promise<PartResults<"read">> {
     const heads = await mapConcurrently(parts, CONCURRENT_READS_MAX, (part) => this.#attempt(part, (entry) => this.#head(entry)));
-    const backlogs = heads.map((head, at) => (head.kind === "done" ? head.value.nextOffset - (parts[at]?.from ?? 0) : 0));
+    const backlogs = heads.map((head, at) => (head.kind === "done" ? backlogOf(head.value, parts[at]?.from ?? 0, limits) : 0));
     const totalBacklog = backlogs.reduce((sum, backlog) => sum + Math.abs(backlog), 0);
     let results = heads.map((head, at): PartResult<SegmentRun> => {
       if (head.kind !== "done") return head;
@@ -106,7 +106,7 @@ export class LocalSegments implements SegmentHandlers {
       const result = await this.#attempt(part, async (entry) => {
         const page = await this.#readPage(entry, part, { recordsMax: share * limits.recordsMax, bytesMax: share * limits.bytesMax });
         heldBytes += page.sizeBytes;
-        return this.#runOf(page.info, recordsOf(page), page.isUpToDate);
+        return { ...this.#runOf(page.info, recordsOf(page), page.isUpToDate), next: page.next };
       });
       results[at] = result;
       // Every run has at least one record, however large.
@@ -224,6 +224,11 @@ function toFailure(error: unknown): PartResult<never> {
 function checkIdentity(info: StreamInfo, streamId: number): StreamInfo {
   if (info.streamId !== streamId) throw notFound(info.name);
   return info;
+}
+
+/** Offsets say little about the number of records if there are gaps, so such segments get equal shares until they near their tails. */
+function backlogOf({ nextOffset, mayHaveGaps }: StreamInfo, from: number, { recordsMax }: MergeLimits): number {
+  return mayHaveGaps === true ? Math.min(nextOffset - from, recordsMax) : nextOffset - from;
 }
 
 function recordsOf({ slices }: ReadPage): StoredRecord[] {

@@ -53,5 +53,6 @@ export function sizeOf({ key, headers, body }: NewRecord): number {
 
 function firstOf(run: SegmentRun, count: number): SegmentRun {
   const next = run.records[count];
-  return next === undefined ? run : { ...run, records: run.records.slice(0, count), horizonMs: next.timestampMs, isUpToDate: false };
+  if (next === undefined) return run;
+  return { ...run, records: run.records.slice(0, count), next: next.offset, horizonMs: next.timestampMs, isUpToDate: false };
 }

@@ -55,6 +55,8 @@ export type SegmentOperation = keyof SegmentRequests;
 /** Consecutive records of one segment, from the requested offset on. */
 export interface SegmentRun {
   readonly records: readonly StoredRecord[];
+  /** Where the next read starts, which may be beyond a gap. An older owner, whose segments have no gaps, leaves it out. */
+  readonly next?: number | undefined;
   /** No record that follows the run, in this segment or its descendants, is older than this. Null if none is known to follow. */
   readonly horizonMs: number | null;
   /** The run reaches the durable tail. */

@@ -18,7 +18,7 @@ import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import { encodePackedBatch, encodeRecordBatch } from "../../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../../src/engine/records/record-batch-view.ts";
 import { runInline, type Steps } from "../../../../src/lib/async/work-queue.ts";
-import { ByteWriter, concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
+import { ByteReader, ByteWriter, concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
 
 export const TIMESTAMP_MS = 1_700_000_000_000;
 
@@ -137,15 +137,35 @@ export function readFetchedRecords(bytes: Uint8Array | null): FetchedRecord[] {
   for (let rest = Buffer.from(bytes ?? []); rest.length >= format.RECORDS_AT; ) {
     const size = format.LEADER_EPOCH_AT + rest.readInt32BE(format.LENGTH_AT);
     if (size > rest.length) break;
-    const baseOffset = Number(rest.readBigInt64BE(0));
-    // The checksum does not cover the base offset.
-    const batch = new Uint8Array(rest.subarray(0, size)).fill(0, 0, format.LENGTH_AT);
-    const { records } = decodeNow(batch, 12, { batchBytesMax: size, decompressedBytesMax: 2 ** 28 });
-    const timestampsMs = createTimesOf(records);
-    fetched.push(unpackRecords(records).map((record, i) => ({ ...record, offset: baseOffset + i, timestampMs: timestampsMs[i] ?? -1 })));
+    fetched.push(readFetchedBatch(rest.subarray(0, size)));
     rest = rest.subarray(size);
   }
   return fetched.flat();
+}
+
+/** Unlike a produced batch, a fetched one may have gaps in its offsets, or no records. */
+function readFetchedBatch(batch: Buffer): FetchedRecord[] {
+  if (batch.readUInt32BE(format.CRC_AT) !== crc32c(batch.subarray(format.ATTRIBUTES_AT))) throw new Error("the checksum is wrong");
+  const baseOffset = Number(batch.readBigInt64BE(0));
+  const baseTimestampMs = Number(batch.readBigInt64BE(format.BASE_TIMESTAMP_AT));
+  const codec = COMPRESSIONS[batch.readInt16BE(format.ATTRIBUTES_AT) & format.COMPRESSION_MASK] ?? "none";
+  const payload = new Uint8Array(batch.subarray(format.RECORDS_AT));
+  const reader = new ByteReader(codec === "none" ? payload : decompressNow(codec, payload, 2 ** 28));
+  const signed = (): number => {
+    const zigzag = reader.varint();
+    return zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2;
+  };
+  const field = (length = signed()): Uint8Array | null => (length < 0 ? null : new Uint8Array(reader.bytes(length)));
+  const records = Array.from({ length: batch.readInt32BE(format.COUNT_AT) }, () => {
+    const end = signed() + reader.at;
+    reader.u8();
+    const [timestampMs, offsetDelta, key, body] = [baseTimestampMs + signed(), signed(), field(), field()];
+    const headers = Array.from({ length: signed() }, () => ({ name: Buffer.from(field() ?? []).toString(), value: field() }));
+    if (reader.at !== end || offsetDelta > batch.readInt32BE(format.LAST_OFFSET_DELTA_AT)) throw new Error("a record is malformed");
+    return { key, headers, body, offset: baseOffset + offsetDelta, timestampMs };
+  });
+  reader.expectEnd();
+  return records;
 }
 
 export function compress(compression: Compression, bytes: Uint8Array): Uint8Array {

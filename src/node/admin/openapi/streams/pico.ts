@@ -224,6 +224,7 @@ function readSpec(): StreamOperation["spec"] {
   const record = { seq: 0, timestamp: 1_760_000_000_123, key: "customer-7", body: "hello" };
   const pageHeaders = {
     "Pico-Next-Seq": header("`seq` of the next page; absent for a whole topic", Offset),
+    "Pico-Skipped": header("How many of the page's sequence numbers have no record. Absent if all have one", Offset),
     "Pico-Up-To-Date": header("The page reaches the tail", FlagValue),
     "Pico-Closed": CLOSED,
     "Pico-Cursor": header("The `cursor` for the next long poll"),
