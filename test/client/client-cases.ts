@@ -9,6 +9,7 @@ import { liveCases } from "./cases/live-cases.ts";
 import { payloadCases } from "./cases/payload-cases.ts";
 import { picoCases } from "./cases/pico-cases.ts";
 import { producerCases } from "./cases/producer-cases.ts";
+import { queueCases } from "./cases/queue-cases.ts";
 import { retentionCases } from "./cases/retention-cases.ts";
 import { startCases } from "./cases/start-cases.ts";
 import { topicCases } from "./cases/topic-cases.ts";
@@ -25,6 +26,7 @@ export const clientCases: readonly ClientCase[] = [
   ...startCases,
   ...topicCases,
   ...groupCases,
+  ...queueCases,
   ...payloadCases,
   ...filesCases,
 ];

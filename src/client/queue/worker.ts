@@ -16,20 +16,23 @@ import { afterMicrotasks } from "./after-microtasks.ts";
 import { Leases } from "./leases.ts";
 import { PermanentError, QueueMessage, RetryLaterError } from "./message.ts";
 import { Outcomes } from "./outcomes.ts";
-import type { QueueRoutes, Received, ReceiveRequest } from "./routes.ts";
+import type { QueueRoutes, Received } from "./routes.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
 
 /** With the poll, this stays below a browser's six connections per host. */
 const EXCHANGES_MAX = 3;
 const POLL_MS = 20_000;
-/** The wait of a poll with `untilEmpty`, after which the worker checks whether anything is left. */
-const EMPTY_POLL_MS = 200;
+/** With `untilEmpty`, the worker checks after each poll whether anything is left. The polls' wait doubles within these bounds. */
+const EMPTY_POLL_MS_MIN = 10;
+const EMPTY_POLL_MS_MAX = 1000;
 /** How long a stop waits for the server to end the poll, before it closes the connection. */
 const INTERRUPT_MS_MAX = 2000;
 /** How long a stop retries its last outcomes. The leases then expire, and the messages are delivered again. */
 const STOP_RETRY_MS = 10_000;
 
 interface Poll {
+  /** The `receiverId` by which an exchange ends it. */
+  readonly id: string;
   readonly slots: number;
   readonly abort: AbortController;
   isInterrupted: boolean;
@@ -42,7 +45,6 @@ export class QueueWorker {
   readonly #routes: QueueRoutes;
   readonly #handler: QueueHandler;
   readonly #settings: WorkSettings;
-  readonly #receiverId: string;
   readonly #leases: Leases;
   readonly #outcomes = new Outcomes();
   /** The slots that have no handler, and that no request in flight may fill. */
@@ -51,6 +53,7 @@ export class QueueWorker {
   #poll: Poll | null = null;
   /** True while an exchange that ends the poll is in flight. The next poll waits for that exchange's slots. */
   #isInterrupting = false;
+  #emptyPollMs = EMPTY_POLL_MS_MIN;
   #isPumpDue = false;
   #isInOutage = false;
   #stoppedAtMs: number | null = null;
@@ -58,13 +61,12 @@ export class QueueWorker {
   #finish: () => void = () => {};
 
   constructor(transport: Transport, routes: QueueRoutes, handler: QueueHandler, settings: WorkSettings) {
-    const { clock, random } = transport.seams;
+    const { clock } = transport.seams;
     this.#transport = transport;
     this.#clock = clock;
     this.#routes = routes;
     this.#handler = handler;
     this.#settings = settings;
-    this.#receiverId = `${clock.nowMs().toString(36)}-${random.fraction().toString(36).slice(2)}`;
     this.#freeSlots = settings.concurrency;
     this.#leases = new Leases(clock, (extension) => {
       this.#outcomes.extend(extension);
@@ -90,11 +92,7 @@ export class QueueWorker {
   #stop(): void {
     this.#stoppedAtMs ??= this.#clock.monotonicMs();
     const poll = this.#poll;
-    if (poll !== null && poll.timer === null) {
-      // An earlier interrupt may have overtaken the poll.
-      poll.isInterrupted = false;
-      poll.timer = this.#clock.schedule(INTERRUPT_MS_MAX, () => poll.abort.abort());
-    }
+    if (poll !== null) poll.timer ??= this.#clock.schedule(INTERRUPT_MS_MAX, () => poll.abort.abort());
     this.#schedulePump();
   }
 
@@ -142,14 +140,14 @@ export class QueueWorker {
       poll.isInterrupted = true;
       this.#isInterrupting = true;
     }
-    const outcomes = interrupts ? { ...settlement, interrupt: this.#receiverId } : settlement;
+    const outcomes = interrupts ? { ...settlement, interrupt: poll.id } : settlement;
     this.#exchangeCount += 1;
     try {
       const received = await this.#repeat(async () => {
         const sentAtMs = this.#clock.monotonicMs();
         const result =
           slots > 0 && this.#stoppedAtMs === null
-            ? await this.#routes.receive({ ...outcomes, ...this.#receiveRequest(slots, 0) })
+            ? await this.#routes.receive({ ...outcomes, max: slots, waitMs: 0, leaseMs: this.#settings.leaseMs })
             : { messages: [], stale: await this.#routes.settle(outcomes) };
         this.#leases.confirm(settlement.extend ?? [], result.stale, sentAtMs);
         return result;
@@ -165,14 +163,16 @@ export class QueueWorker {
   }
 
   async #runPoll(): Promise<void> {
-    const { untilEmpty } = this.#settings;
-    const poll: Poll = { slots: this.#takeSlots(), abort: new AbortController(), isInterrupted: false, timer: null };
+    const { untilEmpty, leaseMs } = this.#settings;
+    const id = this.#transport.seams.random.fraction().toString(36);
+    const poll: Poll = { id, slots: this.#takeSlots(), abort: new AbortController(), isInterrupted: false, timer: null };
     const { signal } = poll.abort;
     this.#poll = poll;
     try {
-      const request = this.#receiveRequest(poll.slots, untilEmpty ? EMPTY_POLL_MS : POLL_MS);
+      const request = { max: poll.slots, waitMs: untilEmpty ? this.#emptyPollMs : POLL_MS, leaseMs, receiverId: id };
       const received = await this.#repeat(async () => (this.#stoppedAtMs === null ? this.#routes.receive(request, signal) : null), false);
       if (received !== null) this.#start(received);
+      this.#emptyPollMs = Math.min(2 * this.#emptyPollMs, EMPTY_POLL_MS_MAX);
       if (untilEmpty && this.#isIdle && this.#stoppedAtMs === null) {
         const status = await this.#repeat(() => this.#routes.describe(signal), false);
         if (status !== null && status.ready + status.leased + status.delayed === 0) this.#stoppedAtMs ??= this.#clock.monotonicMs();
@@ -184,10 +184,6 @@ export class QueueWorker {
     this.#freeSlots += poll.slots;
     this.#poll = null;
     this.#schedulePump();
-  }
-
-  #receiveRequest(max: number, waitMs: number): ReceiveRequest {
-    return { max, waitMs, leaseMs: this.#settings.leaseMs, receiverId: this.#receiverId };
   }
 
   /** Retries through an outage. After a stop, returns null instead unless the request `hasOutcomes`. */
@@ -230,6 +226,7 @@ export class QueueWorker {
       this.#report(error, message);
     }
     this.#leases.remove(receipt);
+    this.#emptyPollMs = EMPTY_POLL_MS_MIN;
     this.#freeSlots += 1;
     this.#schedulePump();
   }

@@ -1,0 +1,133 @@
+/** The queue commands, against a real node and with real child processes. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { runProgram } from "../../../src/cli/program.ts";
+import { PicoClient } from "../../../src/client/index.ts";
+import { eventually } from "../../e2e/cluster/eventually.ts";
+import { type ServingNode, serveNode } from "../../support/command.ts";
+import { makeTemporaryFolder, type TemporaryFolder } from "../../support/temporary-folder.ts";
+import { FakeProcess } from "../fake-process.ts";
+
+setDefaultTimeout(60_000);
+
+let folder: TemporaryFolder;
+let node: ServingNode;
+let client: PicoClient;
+
+beforeAll(async () => {
+  folder = await makeTemporaryFolder();
+  node = await serveNode(join(folder.path, "data"));
+  client = new PicoClient({ url: node.picoUrl });
+});
+
+afterAll(async () => {
+  await node.stop();
+  await folder[Symbol.asyncDispose]();
+});
+
+/** Starts `pico queue LINE WORDS...` in this process. A command that it runs finds the temporary folder in `$OUT`. */
+function start(line: string, { input = "", words = [] as readonly string[] } = {}) {
+  const self = new FakeProcess({ input, environment: { PICO_ENDPOINT: node.picoUrl, PATH: process.env.PATH, OUT: folder.path } });
+  let listener = (_signal: string) => {};
+  const onStopSignal = (given: typeof listener) => {
+    listener = given;
+  };
+  const exited = runProgram(["queue", ...line.split(" "), ...words], Object.assign(self, { onStopSignal }));
+  const result = exited.then((exitCode) => ({ exitCode, output: self.outputText, errors: self.errorText }));
+  return Object.assign(result, { interrupt: () => listener("SIGINT") });
+}
+
+const shell = (script: string) => ({ words: ["--", "sh", "-c", script] });
+const pathOf = (name: string) => join(folder.path, name);
+
+async function bodiesOf(queue: string): Promise<string[]> {
+  return (await client.queue(queue).receive({ max: 100, waitMs: 10_000 })).map((message) => message.text());
+}
+
+test("a command's exit code decides what becomes of a message, which it gets only on stdin", async () => {
+  expect(await start("create mail --attempts-max 2 --backoff 0")).toMatchObject({ exitCode: 0, errors: "created=true\n" });
+  const hostile = `$(touch ${pathOf("injected")}); \`id\` "'`;
+  expect(await start("send mail --key k1", { words: [hostile] })).toMatchObject({ exitCode: 0, errors: "sent=1\n" });
+  expect(await start("send mail", { input: "fail\nreject\n" })).toMatchObject({ exitCode: 0, errors: "sent=2\n" });
+  const script = `body=$(cat); case $body in fail) echo "attempt $PICO_MESSAGE_ATTEMPT" >&2; exit 3;; reject) exit 65;; esac
+    printf '%s|' "$body" "$PICO_QUEUE" "$PICO_MESSAGE_KEY" "$PICO_MESSAGE_POSITION" >"$OUT/mail"`;
+  const { exitCode, errors } = await start("work mail --until-empty", shell(script));
+  expect([exitCode, readFileSync(pathOf("mail"), "utf8"), existsSync(pathOf("injected"))]).toEqual([0, `${hostile}|mail|k1|0|`, false]);
+  expect(errors).toContain("attempt 1\npico: attempt 1 of message 1 failed: exit code 3: attempt 1\n");
+  expect(
+    (await start("dead mail")).output
+      .replaceAll(/\t20[^\t]+Z/g, "")
+      .trimEnd()
+      .split("\n")
+      .sort(),
+  ).toEqual(["1\t2\texit code 3: attempt 2\tfail", "2\t1\texit code 65\treject"]);
+  expect(JSON.parse((await start("dead mail --json --limit 1")).output)).toHaveProperty("error");
+  expect((await start("describe mail")).output).toStartWith("name=mail ready=0 leased=0 delayed=0 dead=2 oldest=0s\nsource=/mail ");
+  expect((await start("set mail --attempts-max none --lease 1m")).output).toContain("lease=1m attempts-max=none");
+  expect((await start("ls ma")).output).toBe("mail\n");
+  expect((await start("redrive mail")).errors).toBe("redriven=2\n");
+  expect((await start("purge mail")).errors).toBe("purged=2\n");
+  expect((await start("delete mail")).errors).toBe("deleted=true\n");
+  expect((await start("describe mail")).errors).toContain('there is no queue "mail"; create it with pico queue create mail');
+});
+
+test.each([
+  ["lines", "", "\ufeffone\r\n\r\n[INFO] two\r\n", ["one", "[INFO] two"]],
+  ["values", "", '\n{\n  "a": 1\n}\n{"a": 2}\n', ['{"a":1}', '{"a": 2}']],
+  ["forced", " --format lines", '{"a"\nb\n', ['{"a"', "b"]],
+])("send cuts its input into messages: %s", async (queue, flags, input, bodies) => {
+  await start(`create ${queue}`);
+  expect(await start(`send ${queue}${flags}`, { input })).toMatchObject({ exitCode: 0, errors: "sent=2\n" });
+  expect(await bodiesOf(queue)).toEqual(bodies);
+});
+
+test("send stops at invalid input, and its advice to resume keeps the delay", async () => {
+  await start("create partial");
+  const { exitCode, errors } = await start("send partial --delay 1h", { input: '{"a":1}\nnonsense\n{"a":3}\n' });
+  expect([exitCode, errors]).toEqual([1, expect.stringContaining("pico queue send partial --from-line 3 --delay 1h --endpoint")]);
+  expect(await client.queue("partial").describe()).toMatchObject({ ready: 0, delayed: 1 });
+});
+
+test.each([
+  ["create q --lease 30", "is not a duration"],
+  ["send q x --delay 31d", "is out of range"],
+  ["send q --id one", "--id needs MESSAGE"],
+  ["work q -- no-such-program", "write ./no-such-program"],
+  ["set q", "no setting is given"],
+])("%s is a usage error", async (line, message) => {
+  expect(await start(line)).toMatchObject({ exitCode: 2, errors: expect.stringContaining(message) });
+});
+
+test("a script that cannot be started stops the worker after one attempt", async () => {
+  await start("create unstartable");
+  await start("send unstartable", { input: "a\nb\n" });
+  writeFileSync(pathOf("crlf.sh"), "#!/bin/sh\r\ntrue\r\n", { mode: 0o755 });
+  expect(await start(`work unstartable -- ${pathOf("crlf.sh")}`)).toMatchObject({
+    exitCode: 1,
+    errors: expect.stringContaining("line endings"),
+  });
+  expect((await client.queue("unstartable").receive({ max: 2 })).at(-1)).toMatchObject({ seq: 1, attempt: 1 });
+});
+
+test("a payload arrives on stdin, and a command that times out is ended", async () => {
+  await start("create large --attempts-max 1");
+  await client.stream("/large").appendPayload(new Uint8Array(300_000));
+  expect(await start("work large --until-empty", shell('wc -c >"$OUT/size"'))).toMatchObject({ exitCode: 0, errors: "" });
+  expect(readFileSync(pathOf("size"), "utf8").trim()).toBe("300000");
+  await client.queue("large").send(new Uint8Array(300_000));
+  expect((await start("work large --until-empty --timeout 50ms -- sleep 600")).errors).toContain("timed out after 50 ms");
+});
+
+test("the first interrupt lets commands finish, and the second ends them", async () => {
+  await start("create stopped --backoff 1h");
+  await start("send stopped", { input: "finishes\nhangs\nwaits\n" });
+  const working = start("work stopped -c 2", shell('job=$(cat); touch "$OUT/$job"; until [ -e "$OUT/end-$job" ]; do sleep 0.02; done'));
+  await eventually("both commands run", async () => existsSync(pathOf("finishes")) && existsSync(pathOf("hangs")));
+  working.interrupt();
+  writeFileSync(pathOf("end-finishes"), "");
+  await eventually("one is acknowledged", async () => (await client.queue("stopped").describe()).leased === 1);
+  working.interrupt();
+  expect(await working).toMatchObject({ exitCode: 130, errors: expect.stringContaining("ended by SIGTERM") });
+  expect(await client.queue("stopped").describe()).toMatchObject({ ready: 1, leased: 0, delayed: 1 });
+});
