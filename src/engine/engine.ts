@@ -361,6 +361,13 @@ export class Engine {
     return this.#reader.read(entry, bounds);
   }
 
+  /** Returns a reader with caches of its own, so that a long scan evicts nothing that clients read. */
+  openScanReader(cacheBytes: number): Pick<StreamReader, "read"> {
+    const { metadata, readers, clock, memory } = this.#deps;
+    const objects = readers.withCache(new BlockCache(cacheBytes, memory));
+    return new StreamReader(this.cache, metadata, objects, () => new Promise((resolve) => clock.soon(resolve)));
+  }
+
   /**
    * Returns the newest tail state of a stream that has no session: from the log cache if it has entries that are not
    * uploaded yet, otherwise from the data objects. Returns null if the stream was never written.
@@ -414,6 +421,11 @@ export class Engine {
   /** Delays uploads of the stream's entries until `decided`, the outcome of its pending create, settles. */
   holdUpload(streamId: number, decided: Promise<unknown>): void {
     this.#deps.uploader.hold(streamId, decided);
+  }
+
+  /** Starts an upload as soon as none is in progress. */
+  requestUpload(): void {
+    this.#uploads?.request();
   }
 
   /** Uploads the WAL's current contents and resolves once they are committed. */

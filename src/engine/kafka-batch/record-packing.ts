@@ -33,20 +33,21 @@ export interface RecordsSurvey {
   readonly createTimes: CreateTimes;
   /** Key, body and header bytes. */
   readonly sizeBytes: number;
+  readonly hasNullKey: boolean;
 }
 
 /** Makes the checks of `packRecords`, but changes and copies nothing. Returns null if the records are not canonical. */
 export function* surveyRecords(bytes: Uint8Array, count: number, baseTimestampMs: number): Steps<RecordsSurvey | null> {
   if (Math.abs(baseTimestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(baseTimestampMs);
   const scanner = new RecordScanner(bytes);
-  const totals: Totals = { firstDelta: 0, maxDelta: 0, sizeBytes: 0, headerCount: 0 };
+  const totals: Totals = { firstDelta: 0, maxDelta: 0, sizeBytes: 0, headerCount: 0, hasNullKey: false };
   for (let done = surveySome(scanner, totals, 0, count, baseTimestampMs); done < count; ) {
     yield;
     done = surveySome(scanner, totals, done, count, baseTimestampMs);
   }
   if (scanner.at < bytes.length) throw uncounted(count);
   const createTimes = { firstMs: baseTimestampMs + totals.firstDelta, maxMs: baseTimestampMs + totals.maxDelta };
-  return scanner.isCanonical ? { createTimes, sizeBytes: totals.sizeBytes } : null;
+  return scanner.isCanonical ? { createTimes, sizeBytes: totals.sizeBytes, hasNullKey: totals.hasNullKey } : null;
 }
 
 interface Totals {
@@ -54,6 +55,7 @@ interface Totals {
   maxDelta: number;
   sizeBytes: number;
   headerCount: number;
+  hasNullKey: boolean;
 }
 
 /** Checks one step's worth of the records from index `from` on, and returns the next index. */
@@ -66,6 +68,7 @@ function surveySome(scanner: RecordScanner, totals: Totals, from: number, count:
     if (index === 0) totals.firstDelta = timestampDelta;
     if (index === 0 || timestampDelta > totals.maxDelta) totals.maxDelta = timestampDelta;
     totals.sizeBytes += Math.max(0, scanner.keyLength) + Math.max(0, scanner.valueLength);
+    if (scanner.keyLength < 0) totals.hasNullKey = true;
     fields += 1 + headerCount;
     if (headerCount === 0) continue;
     totals.headerCount += headerCount;
@@ -106,6 +109,7 @@ class BatchPacker {
     let previousMs = 0;
     let maxMs = Number.NEGATIVE_INFINITY;
     let isPlain = this.#isPlain;
+    let hasNullKey = false;
     const meta = scratch;
     meta.length = 0;
     while (count < countMax && this.#bodiesEnd - bodiesStart + meta.length + count * RECORD_FRAMING_BYTES < BATCH_BYTES_TARGET) {
@@ -121,6 +125,7 @@ class BatchPacker {
       }
       const timestampMs = this.baseTimestampMs + scanner.timestampDelta;
       if (Math.abs(timestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(timestampMs);
+      if (scanner.keyLength < 0) hasNullKey = true;
       if (count === 0) firstMs = timestampMs;
       if (timestampMs > maxMs) maxMs = timestampMs;
       // The records of an append share their append time, so each delta of that is 0.
@@ -136,7 +141,7 @@ class BatchPacker {
       count += 1;
     }
     if (meta.buffer.length > 2 * BATCH_BYTES_TARGET) scratch = new ByteWriter(2 * BATCH_BYTES_TARGET);
-    return new PackedBatch(count, meta.copy(), bytes.subarray(bodiesStart, this.#bodiesEnd), isPlain, { firstMs, maxMs });
+    return new PackedBatch(count, meta.copy(), bytes.subarray(bodiesStart, this.#bodiesEnd), isPlain, { firstMs, maxMs }, hasNullKey);
   }
 
   #writeExtras(meta: ByteWriter): void {

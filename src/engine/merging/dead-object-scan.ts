@@ -1,5 +1,5 @@
 /**
- * Finds live objects with many dead bytes, because their streams were deleted, expired or trimmed after they were written. An
+ * Finds live objects with many dead bytes, because their streams were deleted, expired, trimmed or compacted after they were written. An
  * object is checked:
  *
  * - once, if it was live when this node became responsible for merging;
@@ -97,7 +97,8 @@ export class DeadObjectScan {
       this.#lastDeathMs = nowMs;
       // A stream that still exists needs everything from its trim point on, so most objects of a long stream are not affected.
       const entry = metadata.view.streamById(streamId);
-      const toOffset = entry === null || entry.isDeleted ? Number.MAX_SAFE_INTEGER : entry.startOffset;
+      const toOffset =
+        entry === null || entry.isDeleted ? Number.MAX_SAFE_INTEGER : Math.max(entry.startOffset, entry.base?.endOffset ?? 0);
       for (const { objectId, summary } of metadata.view.liveObjectsOf(streamId, 0, toOffset)) {
         if (summary?.level === DEDICATED_LEVEL) this.#unreviewed.add(streamId);
         else this.#countDeath(objectId);
@@ -111,7 +112,7 @@ export class DeadObjectScan {
       for (const summary of outputsOf(command)) {
         const { level, first, objectId } = summary;
         if (level !== DEDICATED_LEVEL) {
-          if (command.type === "commit" && mayHoldDead) this.#countDeath(objectId);
+          if (command.type !== "merge_objects" && mayHoldDead) this.#countDeath(objectId);
         } else if (!isWhollyRetained(summary, retainedRangeOf(metadata.view, first.streamId))) this.#unreviewed.add(first.streamId);
       }
     }
@@ -240,7 +241,10 @@ export class DeadObjectScan {
     const { footer, recordEntries, stateEntries } = scan;
     const named = idsOfIndex(scan);
     // Only its tail state tells where a stream's last block ends, and so how much of that block is trimmed.
-    const isTrimmed = (streamId: number) => (metadata.view.streamById(streamId)?.startOffset ?? 0) > 0;
+    const isTrimmed = (streamId: number) => {
+      const stream = metadata.view.streamById(streamId) ?? metadata.view.streamOfBase(streamId);
+      return stream !== null && (stream.startOffset > 0 || stream.base !== undefined);
+    };
     const needsStates = named.length < footer.streamCount || named.some(isTrimmed);
     const { ids, nextOffsets } = needsStates ? await idsOfStates(scan, named, pace) : { ids: named, nextOffsets: [] };
     const kept: (OffsetRange | null)[] = [];
@@ -255,7 +259,7 @@ export class DeadObjectScan {
 }
 
 function outputsOf(command: Command): readonly ObjectSummary[] {
-  if (command.type === "commit") return command.objects;
+  if (command.type === "commit" || command.type === "clean_streams") return command.objects;
   return command.type === "merge_objects" ? command.outputs : [];
 }
 

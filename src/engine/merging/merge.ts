@@ -2,7 +2,7 @@
  * Merges data objects into a run, one stream at a time in id order. Drops streams that are not in the view, and records
  * outside the range that a stream and its forks need. A stream with enough bytes goes to dedicated objects instead of the run.
  *
- * The view must include the commands that made the inputs live. An unknown id then belongs to a deleted stream, because
+ * The view must include the commands that made the inputs live. An unknown id then belongs to a deleted stream or a replaced base, because
  * nothing is committed before the create of its stream is decided.
  *
  * Invariants:
@@ -15,15 +15,14 @@
 import { InvariantError } from "../../lib/assert.ts";
 import type { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { messageOf } from "../../lib/errors.ts";
-import type { View } from "../../metadata/state/view.ts";
 import type { ObjectScan } from "../objects/object-scan.ts";
-import { retainedRangeOf } from "../objects/retained-range.ts";
+import { type RetainedView, retainedRangeOf } from "../objects/retained-range.ts";
 import { type DataObjectWriter, type OffsetRange, workBytesOf } from "../objects/writer.ts";
 import type { TailState } from "../records/tail-state.ts";
 
 export interface MergeDeps {
   readonly scans: readonly ObjectScan[];
-  readonly view: Pick<View, "streamById" | "forksOf">;
+  readonly view: RetainedView;
   readonly writer: DataObjectWriter;
   /** Returns a new writer for a stream of this stored size, or null if the stream does not get dedicated objects. */
   readonly dedicatedWriterFor: (bytes: number) => DataObjectWriter | null;

@@ -1,6 +1,6 @@
 /**
  * Computes which of a stream's records must be retained: those from its own trim point or export watermark on, and those that its direct and
- * indirect forks still read. Uploads and merging drop the rest.
+ * indirect forks still read. Uploads and merging drop the rest. A compacted stream has its oldest records under the id of its base.
  *
  * Invariant: a record that is not needed now never will be. Trim points never decrease, a new fork inherits its source's
  * trim point, and a deleted stream cannot be forked. A stale result therefore only retains too much.
@@ -14,10 +14,24 @@ import type { OffsetRange } from "./writer.ts";
 /** The range of most streams, shared to save memory. */
 const ALL: OffsetRange = { start: 0, end: OFFSET_MAX };
 
-/** Returns an empty range if only the tail state is needed, and null if the view does not know the stream. */
-export function retainedRangeOf(view: Pick<View, "streamById" | "forksOf">, streamId: number): OffsetRange | null {
-  const stream = view.streamById(streamId);
+export type RetainedView = Pick<View, "streamById" | "streamOfBase" | "forksOf">;
+
+/**
+ * The offsets that data objects must hold under the id of a stream or base. Returns an empty range if only the tail state is needed, and
+ * null if nothing is.
+ */
+export function retainedRangeOf(view: RetainedView, streamId: number): OffsetRange | null {
+  const stream = view.streamById(streamId) ?? view.streamOfBase(streamId);
   if (stream === null) return null;
+  const needed = neededRangeOf(view, stream);
+  const { base } = stream;
+  if (base === undefined) return needed;
+  if (streamId === stream.streamId) return { start: Math.max(needed.start, base.endOffset), end: needed.end };
+  return needed.start < base.endOffset ? { start: needed.start, end: base.endOffset } : null;
+}
+
+/** The offsets that must stay readable, wherever they are stored. */
+export function neededRangeOf(view: Pick<View, "forksOf">, stream: StreamEntry): OffsetRange {
   if (stream.startOffset === 0 && !stream.isDeleted) return ALL;
   let start = stream.isDeleted ? OFFSET_MAX : firstNeededOffset(stream);
   let end = stream.isDeleted ? 0 : OFFSET_MAX;

@@ -1,6 +1,6 @@
 /**
  * Reads the records and tail states of streams: from the log cache first, then from the data objects in the view. Offsets
- * below a fork's offset are read from its source.
+ * below a fork's offset are read from its source, and those that are compacted from the stream's base.
  *
  * A record that cannot be found is reported as corruption. It never makes a stream look shorter. A missing object may have
  * been merged since the view was read, so the reader catches up with the command log and searches again before it reports
@@ -66,7 +66,7 @@ export interface LocatedBatch {
   readonly object: ObjectEntry | null;
 }
 
-/** The stream that originally wrote an offset (the stream being read or one of its sources), and where its part ends. */
+/** The stream that originally wrote an offset (the stream being read, one of its sources or its base), and where its part ends. */
 interface Origin {
   readonly streamId: number;
   readonly end: number;
@@ -98,7 +98,8 @@ export class StreamReader {
   /** Reads one page. Synchronous if the whole page is in the log cache and little has to be unwrapped. */
   read(entry: StreamEntry, bounds: PageBounds): PageBuilder | Promise<PageBuilder> {
     const page = new PageBuilder(bounds.from, bounds.end, bounds.recordsMax, bounds.bytesMax, bounds.wrappedCodecs);
-    this.#takeCached({ streamId: entry.streamId, end: bounds.end, above: null }, page);
+    // The log cache may still have the records that a base has replaced.
+    if (bounds.from >= (entry.base?.endOffset ?? 0)) this.#takeCached({ streamId: entry.streamId, end: bounds.end, above: null }, page);
     if (page.isFull) {
       this.cache.hitCount += 1;
       return page;
@@ -110,9 +111,10 @@ export class StreamReader {
 
   /** Finds the stored batch with the record at `offset`, which must be readable. Reads no further block and never causes a prefetch. */
   async locate(entry: StreamEntry, offset: number): Promise<LocatedBatch> {
-    const { streamId, end } = this.#originOf(entry, offset);
+    const origin = this.#originOf(entry, offset);
     const page = new BatchLocator(offset);
     const source = await this.#fill(entry, page);
+    const { streamId, end } = source?.origin ?? origin;
     const batch = page.slices[0]?.batch;
     assert(batch !== undefined, "a page begins with the requested record");
     return { batch, end: Math.min(end, batch.endOffset), streamId, object: source?.object ?? null };
@@ -232,7 +234,13 @@ export class StreamReader {
       searchResult = null;
       // The search for an earlier offset may have missed objects that were committed since.
       if (isKnown) continue;
-      this.#assertStillReadable(entry, before);
+      const current = this.#assertStillReadable(entry, before);
+      if (before < (current.base?.endOffset ?? 0) && current.base?.streamId !== origin.streamId) {
+        // The stream was cleaned during the read.
+        origin = this.#originOf(current, before);
+        failedSearches = 0;
+        continue;
+      }
       failedSearches += 1;
       if (failedSearches >= SEARCHES_MAX) {
         const reason = missing === null ? "no live data object holds it" : missingFromStore(this.objects.describe(missing));
@@ -243,20 +251,22 @@ export class StreamReader {
     return lastSource;
   }
 
-  /** A concurrent delete or trim is not corruption. Throws the error that a new request would get. */
-  #assertStillReadable(entry: StreamEntry, offset: number): void {
+  /** A concurrent delete or trim is not corruption. Throws the error that a new request would get, or returns the current entry. */
+  #assertStillReadable(entry: StreamEntry, offset: number): StreamEntry {
     const current = this.metadata.view.streamById(entry.streamId);
     if (current === null) throw new PicoError("not_found", `stream ${entry.name} was deleted during the read`, { name: entry.name });
     const { startOffset, isDeleted } = current;
     // Records that its forks do not need may already have been dropped.
     if (isDeleted) throw new PicoError("gone", `stream ${entry.name} was deleted during the read`, { name: entry.name });
-    if (offset >= startOffset) return;
+    if (offset >= startOffset) return current;
     throw new PicoError("offset_gone", `offset ${offset} was trimmed during the read: continue at ${startOffset}`, { start: startOffset });
   }
 
-  /** Follows the chain of fork sources to the stream that wrote `offset`. */
+  /** Follows the chain of fork sources to the stream that wrote `offset`. A stream with a base is no fork. */
   #originOf(entry: StreamEntry, offset: number): Origin {
     let origin: Origin = { streamId: entry.streamId, end: Number.MAX_SAFE_INTEGER, above: null };
+    const { base } = entry;
+    if (base !== undefined && offset < base.endOffset) return { streamId: base.streamId, end: base.endOffset, above: origin };
     for (let { fork } = entry; fork !== null && offset < fork.offset; ) {
       const source = this.metadata.view.streamById(fork.sourceId);
       if (source === null) {

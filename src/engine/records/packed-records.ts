@@ -38,6 +38,7 @@ export class PackedBatch {
     readonly isPlain = true,
     /** Null unless the meta items have create time deltas. */
     readonly createTimes: CreateTimes | null = null,
+    readonly hasNullKey = isPlain,
   ) {}
 }
 
@@ -50,8 +51,9 @@ export class WrappedBatch extends PackedBatch {
     /** Key, body and header bytes. */
     readonly sizeBytes: number,
     readonly decompressedBytes: number,
+    hasNullKey = false,
   ) {
-    super(length, EMPTY_BYTES, kafkaBytes, false, createTimes);
+    super(length, EMPTY_BYTES, kafkaBytes, false, createTimes, hasNullKey);
   }
 }
 
@@ -100,6 +102,7 @@ export class RecordPacker {
   #keyBytes = 0;
   /** The plain form is used until a record has a key. */
   #isPlain = true;
+  #hasNullKey = false;
   #batchCount = 0;
   #batchStart = 0;
   #recordStart = 0;
@@ -144,6 +147,7 @@ export class RecordPacker {
       this.#endBatch();
       this.#isPlain = false;
     }
+    if (keyLength < 0) this.#hasNullKey = true;
     // The records of an append share a timestamp, so each delta is 0.
     meta.u8(0);
     meta.varint(this.openBytes + 1);
@@ -174,7 +178,8 @@ export class RecordPacker {
   #endBatch(): void {
     if (this.#batchCount === 0) return;
     const bodies = this.#bodies.subarray(this.#batchStart, this.#recordStart);
-    this.#batches.push(new PackedBatch(this.#batchCount, this.#meta.copy(), bodies, this.#isPlain));
+    this.#batches.push(new PackedBatch(this.#batchCount, this.#meta.copy(), bodies, this.#isPlain, null, this.#hasNullKey));
+    this.#hasNullKey = false;
     this.#meta.length = 0;
     this.#batchCount = 0;
     this.#batchStart = this.#recordStart;

@@ -9,8 +9,8 @@
  *
  * A wrapped batch counts as the bytes that its producer sent, as in Kafka, and the result is never in the middle of one.
  *
- * Sizes do not change when records are uploaded or merged, so the search remembers what it measured. The next search of the
- * stream measures only the new records and those around its result.
+ * Sizes do not change when records are uploaded or merged, so the search remembers what it measured, until the
+ * stream is compacted again. The next search measures only the new records and those around its result.
  */
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -85,8 +85,10 @@ export class SizeSearch {
 
   /** Searches the offsets from the trim point to `end`, which must be durable. Throws what a read throws. */
   async find(entry: StreamEntry, end: number, bytes: number): Promise<SizePosition> {
-    const { streamId, startOffset } = entry;
-    const known = (this.#measured.get(streamId) ?? []).toReversed();
+    const { startOffset, base } = entry;
+    const generation = base?.streamId ?? entry.streamId;
+    const baseEnd = base?.endOffset ?? 0;
+    const known = (this.#measured.get(generation) ?? []).toReversed();
     const tally = new Tally(Math.max(startOffset, end), bytes);
     const slices = new TimeSlicer(this.clock);
     const mayEstimate = bytes > this.exactBytesMax;
@@ -97,14 +99,14 @@ export class SizeSearch {
         if (span.to === tally.offset && span.from >= startOffset && span.bytes < tally.missingBytes) tally.add(span.from, span.bytes);
         continue;
       }
-      const floor = Math.max(startOffset, span?.to ?? 0);
+      const floor = Math.max(startOffset, span?.to ?? 0, tally.offset > baseEnd ? baseEnd : 0);
       const located = await this.reader.locate(entry, tally.offset - 1);
       const { batch } = located;
       countRecords(tally, batch, Math.max(floor, batch.baseOffset));
       if (mayEstimate && tally.offset > floor && tally.missingBytes > 0) await this.#countBlocks(tally, located, floor);
       await slices.step(batch.byteLength);
     }
-    this.#measured.set(streamId, tally.spans);
+    this.#measured.set(generation, tally.spans);
     return { offset: tally.offset, keptBytes: tally.keptBytes };
   }
 

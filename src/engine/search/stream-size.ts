@@ -31,7 +31,13 @@ export class StreamSizes {
   ) {}
 
   /** Throws `unavailable` if objects are replaced faster than they can be read, and otherwise what a read throws. */
-  async sizeOf({ streamId, startOffset, name }: StreamEntry): Promise<number> {
+  async sizeOf({ streamId, startOffset, name, base }: StreamEntry): Promise<number> {
+    if (base === undefined || startOffset >= base.endOffset) return this.sizeFrom(streamId, startOffset, name);
+    return (await this.sizeFrom(base.streamId, startOffset, name)) + (await this.sizeFrom(streamId, base.endOffset, name));
+  }
+
+  /** Measures what is stored under the id of a stream or base, from an offset on. Throws as `sizeOf` does. */
+  async sizeFrom(streamId: number, startOffset: number, name: string): Promise<number> {
     for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt++) {
       // Both are taken in one turn, so that an upload cannot come between them.
       const pendingBytes = this.cache.pendingBytes(streamId, startOffset);

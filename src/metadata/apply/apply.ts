@@ -14,6 +14,7 @@ import { type RegistrationName, sameRegistration } from "../../lib/identity/regi
 import type { Command, Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { MetadataState } from "../tables/state.ts";
+import { applyCleanStreams } from "./cleaning.ts";
 import { applyGcHold, applyRaiseIds } from "./cluster.ts";
 import { applySetContentType } from "./content-type.ts";
 import type { ApplyContext } from "./context.ts";
@@ -80,6 +81,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   revoke_token: applyRevokeToken,
   prepare_objects: applyPrepare,
   commit: applyCommit,
+  clean_streams: applyCleanStreams,
   merge_objects: applyMerge,
   destroy_objects: applyDestroy,
   remove_objects: applyRemove,

@@ -119,7 +119,7 @@ function findObjects(
 }
 
 /** Returns a rejection if the proposer cannot make these objects live, otherwise null. */
-function checkOutputs(context: ApplyContext, summaries: readonly ObjectSummary[]): Outcome | null {
+export function checkOutputs(context: ApplyContext, summaries: readonly ObjectSummary[]): Outcome | null {
   const disordered = summaries.find((summary) => comparePositions(summary.first, summary.last) > 0);
   if (disordered !== undefined) return rejected("object_state", { objectId: disordered.objectId });
   if (supports(context.state, "compression")) {
@@ -155,7 +155,7 @@ function checkRuns(inputs: readonly ObjectEntry[], outputs: readonly ObjectSumma
   return null;
 }
 
-function makeLive({ state, index }: ApplyContext, summaries: readonly ObjectSummary[]): void {
+export function makeLive({ state, index }: ApplyContext, summaries: readonly ObjectSummary[]): void {
   for (const summary of summaries) {
     const entry = state.object(summary.objectId);
     if (entry !== null) state.putObject({ ...entry, state: "live", summary, liveIndex: index });

@@ -52,7 +52,7 @@ export function applyCreate(context: ApplyContext, command: CommandOf<"create_st
   let startOffset = 0;
   if (command.fork !== null) {
     const source = forkSource(context, command.fork);
-    if (source === null || isCompacted(source.settings) || isCompacted(command.settings)) return rejected("fork_source");
+    if (source === null || !isForkable(source) || isCompacted(command.settings)) return rejected("fork_source");
     startOffset = source.startOffset;
     state.putStream({ ...source, forkCount: source.forkCount + 1 });
   }
@@ -122,6 +122,11 @@ export function dropStream(state: MetadataState, entry: StreamEntry): void {
   }
 }
 
+/** A later record of a compacted source would remove a value that its fork needs. */
+export function isForkable({ settings, base }: StreamEntry): boolean {
+  return !isCompacted(settings) && base === undefined;
+}
+
 /** Returns the source if it exists, the proposer owns it and the fork offset is not trimmed; otherwise null. */
 function forkSource(context: ApplyContext, fork: ForkOrigin): StreamEntry | null {
   const source = ownedStream(context, fork.sourceId);
@@ -131,7 +136,10 @@ function forkSource(context: ApplyContext, fork: ForkOrigin): StreamEntry | null
 /** Whether the ids are distinct, unused, and reserved by the proposer. */
 export function areFreeIds({ state, proposer }: ApplyContext, streamIds: readonly number[]): boolean {
   const isFree = (streamId: number) =>
-    hasReserved(proposer, streamId) && state.streamById(streamId) === null && state.topics.byId(streamId) === null;
+    hasReserved(proposer, streamId) &&
+    state.streamById(streamId) === null &&
+    state.streamOfBase(streamId) === null &&
+    state.topics.byId(streamId) === null;
   return streamIds.every(isFree) && new Set(streamIds).size === streamIds.length;
 }
 

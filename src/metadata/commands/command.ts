@@ -26,7 +26,7 @@ import {
 import { FILE_COMMANDS } from "./file-commands.ts";
 import { PAYLOAD_COMMANDS } from "./payload-commands.ts";
 import { Retention, RetentionChange } from "./retention.ts";
-import { OptionsChange, type StreamOptions } from "./stream-options.ts";
+import { OptionsChange, StreamOptions } from "./stream-options.ts";
 import { TOKEN_COMMANDS } from "./token-commands.ts";
 import { TOPIC_COMMANDS } from "./topic-commands.ts";
 
@@ -100,6 +100,20 @@ export const ObjectSummary = struct({
   last: RecordPosition,
 });
 export type ObjectSummary = ValueOf<typeof ObjectSummary>;
+
+/** The new base of a compacted stream, and the state that it was made from. */
+export const Cleaning = struct({
+  streamId: varint,
+  /** Null for the stream's first cleaning. */
+  previousBaseId: optional(varint),
+  options: StreamOptions,
+  baseId: varint,
+  endOffset: varint,
+  /** Whether the tombstones that the previous base had marked were dropped, and whether any are left. */
+  hasDroppedTombstones: flag,
+  hasTombstones: flag,
+});
+export type Cleaning = ValueOf<typeof Cleaning>;
 
 /** The numbers 22, 26 and 121 are not free: the first is retired, and `command-format.ts` uses the others. */
 export const COMMANDS = {
@@ -199,6 +213,8 @@ export const COMMANDS = {
       closedStreams: list(varint),
     },
   },
+  /** Makes the objects live, and gives each stream the base that they hold for it. */
+  clean_streams: { number: 123, feature: "streamOptions", fields: { cleanings: list(Cleaning), objects: list(ObjectSummary) } },
   merge_objects: { number: 34, fields: { inputs: list(varint), outputs: list(ObjectSummary) } },
   /** Abandons prepared objects that will not be committed. */
   destroy_objects: { number: 35, fields: { objectIds: list(varint) } },

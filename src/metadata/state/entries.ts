@@ -2,9 +2,11 @@
  * The entries of the metadata state. Each is immutable and is replaced on change, so a reader's reference stays consistent.
  * Each is stored as one snapshot row (`state-format.ts`).
  */
+
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Addresses, ForkOrigin, ObjectSummary, Outcome, StreamSettings, WalLocation } from "../commands/command.ts";
 import type { TokenDefinition } from "../commands/token-commands.ts";
+import type { CompactedBase } from "./compacted-base.ts";
 import type { FileExport } from "./file-export.ts";
 import type { SegmentDetails } from "./topic-entries.ts";
 
@@ -36,6 +38,8 @@ export interface StreamEntry {
   readonly files?: FileExport;
   /** Present if the content type has changed, so that readers may hold the same records in another form. */
   readonly isRetyped?: true;
+  /** Absent until the stream is first compacted. It stays if compaction is turned off. */
+  readonly base?: CompactedBase;
 }
 
 export interface SegmentEntry extends StreamEntry {

@@ -38,6 +38,7 @@ import { storedOutcome } from "../commands/outcome.ts";
 import { Retention, withRetention } from "../commands/retention.ts";
 import { StreamOptions, withOptions } from "../commands/stream-options.ts";
 import { TOKEN_FIELDS } from "../commands/token-commands.ts";
+import { CompactedBase } from "./compacted-base.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "./entries.ts";
 import { FileExport } from "./file-export.ts";
 import type { PayloadScopeEntry } from "./payload-scope.ts";
@@ -106,9 +107,10 @@ const optionalFiles = optional(FileExport);
 const present: Codec<true> = { write() {}, read: () => true };
 
 /** The end of a stream's row from version 5 on, and of a topic's from version 2 on. */
-const streamExtras = tagged<Pick<StreamEntry, "isRetyped"> & Pick<StreamSettings, "options">>({
+const streamExtras = tagged<Pick<StreamEntry, "isRetyped" | "base"> & Pick<StreamSettings, "options">>({
   isRetyped: [1, present],
   options: [2, StreamOptions],
+  base: [3, CompactedBase],
 });
 const topicExtras = tagged<Pick<StreamSettings, "options">>({ options: [1, StreamOptions] });
 
@@ -187,7 +189,7 @@ function lowestVersionOf(row: StateRow): number {
   if (row.kind === "counters") return row.entry.gcHeldUntilMs === null ? 1 : 2;
   if (row.kind === "topic") return row.entry.settings.options === undefined ? 1 : 2;
   if (row.kind !== "stream") return 1;
-  if (row.entry.isRetyped || row.entry.settings.options !== undefined) return 5;
+  if (row.entry.isRetyped || row.entry.base !== undefined || row.entry.settings.options !== undefined) return 5;
   if (row.entry.files !== undefined) return 4;
   if (row.entry.segment !== undefined) return 3;
   return row.entry.settings.retention === undefined ? 1 : 2;

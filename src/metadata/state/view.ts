@@ -46,6 +46,10 @@ export interface View {
   transferringStreams(): Iterable<StreamEntry>;
   /** Excludes deleted streams. The state may change during iteration, as for `streams`. */
   streamIdsWithRetention(): Iterable<number>;
+  /** The streams and partitions for which compaction is on. */
+  compactedStreamIds(): ReadonlySet<number>;
+  /** Returns the stream whose current base has this id, or null. */
+  streamOfBase(baseId: number): StreamEntry | null;
   /** The streams whose export as files is on. Excludes deleted ones. */
   streamIdsWithFiles(): ReadonlySet<number>;
   /** All streams, in no particular order. If the state changes during iteration, surviving streams appear once and new ones may appear. */

@@ -1,6 +1,6 @@
 /**
- * Collects the streams that need fewer records after a log row: those that the row deletes, expires, trims or exports, and ancestors
- * whose records only they still needed. Merging learns about dead bytes from here, because a removed fork no longer
+ * Collects the streams that need fewer records after a log row: those that the row deletes, expires, trims, cleans or exports, their
+ * bases, and ancestors whose records only they still needed. Merging learns about dead bytes from here, because a removed fork no longer
  * identifies its source.
  *
  * The set is derived from the row, is never stored and is not part of the state hash. Each change walks up the chain of sources
@@ -27,7 +27,8 @@ export class ShrunkStreams {
     // A deleted stream retains records only for its forks, so it was already recorded when they shrank or were removed.
     if (before.isDeleted) return;
     const isDropped = after === null || after.isDeleted;
-    if (!isDropped && firstNeededOffset(after) === firstNeededOffset(before)) return;
+    if (!isDropped && firstNeededOffset(after) === firstNeededOffset(before) && after.base?.streamId === before.base?.streamId) return;
+    if (before.base !== undefined) this.#ids.add(before.base.streamId);
     this.#ids.add(before.streamId);
     for (let reader = before; reader.fork !== null; ) {
       const source = streamById(reader.fork.sourceId);

@@ -144,6 +144,15 @@ export class MetadataState implements View {
     return this.#streams.counts.withRetention();
   }
 
+  compactedStreamIds(): ReadonlySet<number> {
+    return this.#streams.counts.compacted;
+  }
+
+  streamOfBase(baseId: number): StreamEntry | null {
+    const streamId = this.#streams.counts.streamIdOfBase(baseId);
+    return streamId === undefined ? null : this.streamById(streamId);
+  }
+
   shrunkStreams(): Iterable<number> {
     return this.#shrunkStreams.ids;
   }

@@ -1,9 +1,12 @@
 /**
  * Incrementally maintained aggregates over all streams, so that queries and scans stay cheap however many streams there are: the
- * number of streams per stored owner, the streams being transferred, those with a deadline, retention or files, and the forks of each source.
+ * number of streams per stored owner, the streams being transferred, those with a deadline, retention, compaction or files, the forks of
+ * each source, and the stream of each compacted base.
  */
+
 import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
+import { isCompacted } from "../commands/stream-options.ts";
 import type { StreamEntry } from "../state/entries.ts";
 
 export class StreamCounts {
@@ -15,6 +18,8 @@ export class StreamCounts {
   readonly #expiring = new PagedIdMap<true>();
   readonly #withRetention = new Set<number>();
   readonly #withFiles = new Set<number>();
+  readonly #compacted = new Set<number>();
+  readonly #streamIdsByBase = new Map<number, number>();
   readonly #forks = new Map<number, Set<number>>();
 
   /** Records a change. `before` is null for a new stream, and `after` is null for a removed one. */
@@ -34,6 +39,10 @@ export class StreamCounts {
     else if (before?.settings.retention !== undefined) this.#withRetention.delete(before.streamId);
     if (after?.files?.format && !after.isDeleted) this.#withFiles.add(after.streamId);
     else if (before?.files?.format) this.#withFiles.delete(before.streamId);
+    if (after !== null && isCompacted(after.settings)) this.#compacted.add(after.streamId);
+    else if (before !== null && isCompacted(before.settings)) this.#compacted.delete(before.streamId);
+    if (before?.base !== undefined) this.#streamIdsByBase.delete(before.base.streamId);
+    if (after?.base !== undefined) this.#streamIdsByBase.set(after.base.streamId, after.streamId);
     if (before === null && after !== null && after.fork !== null) this.#addFork(after.fork.sourceId, after.streamId);
     if (after === null && before !== null && before.fork !== null) this.#removeFork(before.fork.sourceId, before.streamId);
   }
@@ -60,6 +69,14 @@ export class StreamCounts {
 
   get withFiles(): ReadonlySet<number> {
     return this.#withFiles;
+  }
+
+  get compacted(): ReadonlySet<number> {
+    return this.#compacted;
+  }
+
+  streamIdOfBase(baseId: number): number | undefined {
+    return this.#streamIdsByBase.get(baseId);
   }
 
   /** Returns the fork ids in the order in which the forks were created or loaded. */

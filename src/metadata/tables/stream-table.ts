@@ -118,8 +118,8 @@ export class StreamTable {
   }
 }
 
-function isPlain({ deadlineMs, startOffset, fork, forkCount, isDeleted, transfer, segment, files, isRetyped }: StreamEntry): boolean {
-  if (isRetyped) return false;
+function isPlain({ deadlineMs, startOffset, fork, forkCount, isDeleted, transfer, segment, files, base, isRetyped }: StreamEntry): boolean {
+  if (base !== undefined || isRetyped) return false;
   const isAlone = fork === null && forkCount === 0 && segment === undefined;
   return isAlone && deadlineMs === null && startOffset === 0 && !isDeleted && transfer === null && files === undefined;
 }

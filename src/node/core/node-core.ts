@@ -13,6 +13,7 @@
  * fences itself.
  */
 
+import { CLEANING_LIMITS } from "../../engine/cleaning/base-writer.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { BlockCache } from "../../engine/read/block-cache.ts";
 import type { RecoveryProgress } from "../../engine/recovery/self-recovery.ts";
@@ -46,6 +47,7 @@ import { Transfers } from "../../services/ownership/transfers.ts";
 import { ViewRouter } from "../../services/ownership/view-router.ts";
 import { Payloads } from "../../services/payloads/payloads.ts";
 import { Queues } from "../../services/queues/queues.ts";
+import { Cleaner } from "../../services/streams/cleaning/cleaner.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
 import { CommittedReads } from "../../services/streams/service/committed-reads.ts";
 import { Streams } from "../../services/streams/service/streams.ts";
@@ -85,6 +87,7 @@ export class NodeCore {
   readonly topics: Topics;
   readonly payloads: Payloads;
   readonly files: Files;
+  readonly cleaner: Cleaner;
   readonly exporter: Exporter;
   readonly groups: Groups;
   readonly queues: Queues;
@@ -179,10 +182,20 @@ export class NodeCore {
       isOwn,
       stats: context.streamStats,
       isRetentionPaused: settings.isRetentionPaused,
+      onCompactedAppend: (entry) => this.cleaner.noteAppend(entry),
       sessionsMax: settings.sessionsMax,
       gate: this.gate,
       takesStreams: this.liveness.takesStreams,
       whenMirrored: awaitMirror,
+    });
+    this.cleaner = new Cleaner({
+      ...context,
+      clusterId: settings.clusterId,
+      limits: { ...CLEANING_LIMITS, ...settings.cleaning },
+      ids,
+      isOwn,
+      isAllowed: () => this.isReady && settings.isRetentionPaused !== true,
+      onFatal,
     });
     this.committed = new CommittedReads(metadata, engine);
     this.router = new ViewRouter({
@@ -262,6 +275,7 @@ export class NodeCore {
       this.topics.worker.loop,
       this.subscriptions.loop,
       this.exporter.loop,
+      this.cleaner,
       this.tokens.loop,
       groupExpiry.loop,
       new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,

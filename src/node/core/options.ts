@@ -1,5 +1,6 @@
 /** What a node is given: its settings, and its interfaces to the outside world. */
 
+import type { CleaningLimits } from "../../engine/cleaning/base-writer.ts";
 import type { EngineSettings } from "../../engine/engine.ts";
 import type { MergeSettings } from "../../engine/merging/settings.ts";
 import type { BlockCodec } from "../../engine/objects/block-codec.ts";
@@ -36,6 +37,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly bootstrapToken?: Token | null;
   /** Trim nothing by retention. @default false */
   readonly isRetentionPaused?: boolean;
+  /** @default CLEANING_LIMITS */
+  readonly cleaning?: Partial<CleaningLimits>;
   /** A Kafka group is deleted with its offsets once it has been unused for this long. @default never */
   readonly kafkaOffsetsRetentionMs?: number | undefined;
   /** The store's origin for the clients of payloads, or `node` to send payloads through the nodes. @default the origin that the node uses */

@@ -44,8 +44,11 @@ export class References {
 
   /** Returns a text that changes whenever the scope stops needing a record. */
   extentOf(scopeId: number): string {
-    const ranges = this.streamsOf(scopeId).map((entry) => ({ streamId: entry.streamId, ...ownRetainedRange(this.deps.view, entry) }));
-    return ranges.map(({ streamId, start, end }) => `${streamId}:${start}-${end}`).join();
+    const ranges = this.streamsOf(scopeId).map((entry) => ({
+      generation: entry.base?.streamId ?? entry.streamId,
+      ...ownRetainedRange(this.deps.view, entry),
+    }));
+    return ranges.map(({ generation, start, end }) => `${generation}:${start}-${end}`).join();
   }
 
   /** Returns a time after which the scope still needs all of its records. That is 0 if it needs all of them anyway. */
@@ -59,7 +62,7 @@ export class References {
     const { view, engine } = this.deps;
     const { segment, fork } = entry;
     if (entry.isDeleted) return Number.POSITIVE_INFINITY;
-    const { start } = ownRetainedRange(view, entry);
+    const start = Math.max(ownRetainedRange(view, entry).start, entry.base?.endOffset ?? 0);
     if (start === (fork?.offset ?? 0)) {
       const hasLostParent = segment?.parents.some((segmentId) => view.topics.segment(segment.topicId, segmentId) === null) === true;
       return hasLostParent ? entry.createdAtMs : 0;

@@ -5,8 +5,8 @@
  *  window ends ─▶ close the period ─▶ list it ─▶ read its window through each owner ─▶ delete guard ─▶ delete the other keys
  * ```
  *
- * A period is swept once after its window has ended, which removes abandoned uploads, and again when a trim or the end of a fork has
- * reached into its window. A scope that is gone is emptied at once, and once more when no upload can be in flight.
+ * A period is swept once after its window has ended, which removes abandoned uploads, and again when a trim, compaction or the end of a
+ * fork has reached into its window. A scope that is gone is emptied at once, and once more when no upload can be in flight.
  *
  * Invariants:
  * - Only keys of closed periods are deleted, and only after every stream of the scope was read without an error.

@@ -128,6 +128,16 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "enable_queues" }, "84"],
   [{ type: "set_content_type", scopeId: 7, contentType: "t" }, "1d070174"],
   [
+    {
+      type: "clean_streams",
+      cleanings: [
+        { streamId: 7, previousBaseId: 8, options: { c: true }, baseId: 9, endOffset: 5, hasDroppedTombstones: false, hasTombstones: true },
+      ],
+      objects: [],
+    },
+    "7b01" + "070108" + "01016302" + "09050001" + "00",
+  ],
+  [
     { type: "set_options", scopeId: 7, options: { f: "t", e: 0.5, d: 300, c: true, b: false, a: null }, retention: { ms: 5 } },
     "7807" + "06" + "016100" + "016201" + "016302" + "016403ac02" + "01650403302e35" + "0166050174" + "01010500",
   ],
@@ -198,7 +208,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [112, 113],
     [9],
     [29],
-    [10, 120, 121, 122, 127, 132],
+    [10, 120, 121, 122, 123, 127, 132],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -119,8 +119,8 @@ function isUnchanged(exchange: Exchange, read: PicoRead, page: ReadPage, next: n
   head["cache-control"] = isCacheable ? CACHEABLE : NO_STORE;
   if (isCacheable) head.vary = "Origin";
   const isClosedEmpty = page.isEnd && next === page.from;
-  const { name, streamId, isRetyped } = page.info;
-  const etag = picoEtag(name, read.format, { streamId, isRetyped, from: page.from, next, isClosedEmpty });
+  const { name, streamId, isRetyped, generation } = page.info;
+  const etag = picoEtag(name, read.format, { streamId, isRetyped, generation, from: page.from, next, isClosedEmpty });
   head.etag = etag;
   return isNotModified(exchange.headers, etag);
 }

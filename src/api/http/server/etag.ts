@@ -1,6 +1,7 @@
 /**
  * Entity tags of pages. They contain the stream's id, so a page of a deleted stream never matches one of a new stream with its name.
  * If the body or its type follows from the stream's content type, the end position has the suffix `t` once that type has changed.
+ * Compaction changes pages, so the end position of a compacted stream's page also has `g` and the generation.
  *
  * Known limit: after a database is discarded, a new stream with the same name, id and range has the same ETag, so a browser may
  * serve cached pages of the old stream.
@@ -15,6 +16,7 @@ export interface PageIdentity {
   /** The page is empty, and the stream is closed. */
   readonly isClosedEmpty: boolean;
   readonly isRetyped?: true | undefined;
+  readonly generation?: number | undefined;
 }
 
 const RETYPED_SUFFIX = "t";
@@ -24,19 +26,28 @@ const PICO_FORMATS = ["json", "binary", "raw"] as const;
 export function picoEtag(name: string, format: string, page: PageIdentity): string {
   const text = `${name}:${format}:${page.streamId}`;
   const what = isAscii(text) ? btoa(text) : utf8Encoder.encode(text).toBase64();
-  const suffix = page.isRetyped && format === "raw" ? RETYPED_SUFFIX : "";
+  const suffix = (page.isRetyped && format === "raw" ? RETYPED_SUFFIX : "") + generationSuffix(page);
   return `"${what}:${padOffset(page.from)}:${padOffset(page.next)}${suffix}${page.isClosedEmpty ? ":c" : ""}"`;
 }
 
 /** `"<id>:<from>:<next>"`, with `:c` if the page ends a closed stream. */
-export function durableStreamsEtag(stream: Pick<StreamInfo, "streamId" | "isRetyped">, from: number, next: number, isEnd: boolean): string {
-  return `"${stream.streamId}:${from}:${next}${stream.isRetyped ? RETYPED_SUFFIX : ""}${isEnd ? ":c" : ""}"`;
+export function durableStreamsEtag(
+  stream: Pick<StreamInfo, "streamId" | "isRetyped" | "generation">,
+  from: number,
+  next: number,
+  isEnd: boolean,
+): string {
+  return `"${stream.streamId}:${from}:${next}${stream.isRetyped ? RETYPED_SUFFIX : ""}${generationSuffix(stream)}${isEnd ? ":c" : ""}"`;
+}
+
+function generationSuffix({ generation }: Pick<StreamInfo, "generation">): string {
+  return generation === undefined ? "" : `g${generation}`;
 }
 
 /** The tag of a Pico read from `from` to the tail. */
 export function picoTailEtag(info: StreamInfo, from = info.startOffset, format = "json"): string {
-  const { name, streamId, isRetyped, nextOffset: next } = info;
-  return picoEtag(name, format, { streamId, isRetyped, from, next, isClosedEmpty: info.isClosed && from === next });
+  const { name, streamId, isRetyped, generation, nextOffset: next } = info;
+  return picoEtag(name, format, { streamId, isRetyped, generation, from, next, isClosedEmpty: info.isClosed && from === next });
 }
 
 /** The tag of a Durable Streams read from `from` to the tail. */
@@ -44,8 +55,10 @@ export function durableStreamsTailEtag(info: StreamInfo, from = info.startOffset
   return durableStreamsEtag(info, from, info.nextOffset, info.isClosed);
 }
 
-/** True if a read up to the tail would return `tag` now, in either protocol. */
-export function isCurrentEtag(tag: string, info: StreamInfo): boolean {
+/** True if a read up to the tail would return `tag` now, in either protocol. Compaction is no change that a writer has missed. */
+export function isCurrentEtag(given: string, current: StreamInfo): boolean {
+  const tag = given.replace(/g\d+(?=(:c)?"$)/, "");
+  const info = { ...current, generation: undefined };
   const from = Number(tag.split(":")[1]);
   if (!(from >= info.startOffset && from <= info.nextOffset)) return false;
   return tag === durableStreamsTailEtag(info, from) || PICO_FORMATS.some((format) => tag === picoTailEtag(info, from, format));

@@ -83,14 +83,14 @@ export class PartitionFetch {
       this.isFull = true;
       return;
     }
-    const preparing = offset < info.startOffset ? undefined : this.prepared.find(info.streamId, offset);
+    const preparing = offset < info.startOffset ? undefined : this.prepared.find(info.generation ?? info.streamId, offset);
     const page = preparing === undefined ? null : await preparing;
     if (page !== null && page.sizeBytes > limit && page.sizeBytes <= this.request.partitionMaxBytes && !takesFirst) {
       // The response has no room left, so the page stays for the next fetch.
       this.isFull = true;
       return;
     }
-    if (preparing !== undefined) this.prepared.remove(info.streamId, offset);
+    if (preparing !== undefined) this.prepared.remove(info.generation ?? info.streamId, offset);
     // The page may be newer than the watermarks.
     if (page?.codecs === this.codecs && page.sizeBytes <= limit && page.next <= info.nextOffset) this.#add(page, info);
     else await this.#readPage(call, info, limit, takesFirst);
@@ -103,7 +103,7 @@ export class PartitionFetch {
     const limit = Math.min(request.partitionMaxBytes, context.responses.shareBytes);
     const next = new PartitionFetch(context, prepared, codecs, this.topic, { ...request, fetchOffset: offset });
     next.info = info;
-    prepared.prepare(info.streamId, offset, limit, async () => {
+    prepared.prepare(info.generation ?? info.streamId, offset, limit, async () => {
       // The response goes first.
       await takeTurn(context.work);
       await next.open(call);

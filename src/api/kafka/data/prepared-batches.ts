@@ -1,6 +1,7 @@
 /**
  * The next batches of consumers that are catching up. The Java consumer sends its next fetch only once it has processed the last
- * response, so the node reads and encodes meanwhile. Records never change, so a batch is valid for as long as its offset is.
+ * response, so the node reads and encodes meanwhile. Only compaction changes what an offset holds, so a compacted stream
+ * goes by its generation instead of its id.
  */
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { MIB } from "../../../lib/limits.ts";

@@ -111,7 +111,14 @@ function* decode(
   if (mayWrap && isWorthWrapping(batch.length, decompressedBytes) && isPortable(compression, sent, plain)) {
     const survey = yield* surveyRecords(plain, count, baseTimestampMs);
     if (survey !== null) {
-      const wrapped = new WrappedBatch(count, corrected(batch, header, survey), survey.createTimes, survey.sizeBytes, decompressedBytes);
+      const wrapped = new WrappedBatch(
+        count,
+        corrected(batch, header, survey),
+        survey.createTimes,
+        survey.sizeBytes,
+        decompressedBytes,
+        survey.hasNullKey,
+      );
       return { records: new PackedRecords([wrapped]), storage: null, producer, compression, decompressedBytes };
     }
   }

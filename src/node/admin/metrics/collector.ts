@@ -113,6 +113,7 @@ function coreStats(core: NodeCore): CoreStats {
     waiterCount: streams.waiterCount,
     watchedCount: streams.watchedCount,
     retention: streams.retentionStats,
+    cleaner: core.cleaner.stats,
     topics: topicCounts(metadata.view.topics),
     files: core.exporter.stats,
     subscriptions: core.subscriptions.stats,

@@ -113,6 +113,16 @@ const STREAMS: readonly MetricDefinition[] = [
   coreCounter("pico_retention_checks_total", "Checks of a stream against its retention", ({ retention }) => retention.checkCount),
   coreCounter("pico_retention_trims_total", "Trims by retention", ({ retention }) => retention.trimCount),
   coreCounter("pico_retention_trimmed_records_total", "Records trimmed by retention", ({ retention }) => retention.trimmedRecords),
+  coreGauge("pico_cleaner_streams", "Compacted streams and partitions in the cluster", ({ cleaner }) => cleaner.streamCount),
+  coreGauge("pico_cleaner_failing_streams", "Streams that this node fails to compact", ({ cleaner }) => cleaner.failingCount),
+  coreCounter("pico_cleaner_passes_total", "Completed passes over a compacted stream", ({ cleaner }) => cleaner.passCount),
+  coreCounter("pico_cleaner_removed_records_total", "Records removed by compaction", ({ cleaner }) => cleaner.removedRecords),
+  coreCounter("pico_cleaner_read_bytes_total", "Bytes of records that the cleaner has read", ({ cleaner }) => cleaner.bytesRead),
+  coreCounter(
+    "pico_cleaner_written_bytes_total",
+    "Bytes of data objects that the cleaner has written",
+    ({ cleaner }) => cleaner.bytesWritten,
+  ),
   coreGauge("pico_parked_reads", "Live reads waiting for a record", ({ waiterCount }) => waiterCount),
 ];
 

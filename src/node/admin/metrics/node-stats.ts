@@ -16,6 +16,7 @@ import type { ExportStats } from "../../../services/export/exporter.ts";
 import type { BalanceStats } from "../../../services/ownership/balance/balancer.ts";
 import type { PayloadStats } from "../../../services/payloads/payloads.ts";
 import type { SweepStats } from "../../../services/payloads/sweeper.ts";
+import type { CleanerStats } from "../../../services/streams/cleaning/cleaner.ts";
 import type { RetentionStats } from "../../../services/streams/retention/trimmer.ts";
 import type { StreamStats } from "../../../services/streams/stats/stream-stats.ts";
 import type { SubscriptionStats } from "../../../services/subscriptions/subscriptions.ts";
@@ -41,6 +42,7 @@ export interface CoreStats {
   /** Streams whose expiry deadlines this node tracks. */
   readonly watchedCount: number;
   readonly retention: RetentionStats;
+  readonly cleaner: CleanerStats;
   readonly topics: TopicCounts;
   readonly subscriptions: SubscriptionStats;
   readonly files: ExportStats;

@@ -31,7 +31,8 @@ export class CommittedReads implements CommittedService {
     return infoOf(entry, await this.#tailOf(entry));
   }
 
-  async read({ name, from: position, end = Number.POSITIVE_INFINITY, recordsMax, bytesMax }: ReadRequest): Promise<ReadPage> {
+  async read(request: ReadRequest): Promise<ReadPage> {
+    const { name, from: position, end = Number.POSITIVE_INFINITY, recordsMax, bytesMax } = request;
     const entry = await this.#find(name);
     const tail = await this.#tailOf(entry);
     if (typeof position === "number" && position > tail.nextOffset) {
@@ -41,6 +42,8 @@ export class CommittedReads implements CommittedService {
       ? (await this.engine.findByTime(entry, tail.nextOffset, position.sinceMs)).offset
       : resolvePosition(position, entry, tail.nextOffset);
     const built = await this.engine.read(entry, { from, end: Math.min(end, tail.nextOffset), recordsMax, bytesMax });
+    // A page belongs to one generation.
+    if (this.metadata.view.streamById(entry.streamId)?.base?.streamId !== entry.base?.streamId) return this.read(request);
     const isUpToDate = built.next >= tail.nextOffset;
     return {
       info: infoOf(entry, tail),
@@ -90,6 +93,7 @@ export class CommittedReads implements CommittedService {
 }
 
 function infoOf(entry: StreamEntry, { nextOffset, isClosed }: CommittedTail): StreamInfo {
-  const { streamId, name, settings, startOffset, fork, isRetyped } = entry;
-  return { streamId, name, settings, startOffset, nextOffset, isClosed, fork, isRetyped };
+  const { streamId, name, settings, startOffset, fork, isRetyped, base } = entry;
+  const compacted = base === undefined ? {} : ({ generation: base.streamId, mayHaveGaps: true } as const);
+  return { streamId, name, settings, startOffset, nextOffset, isClosed, fork, isRetyped, ...compacted };
 }

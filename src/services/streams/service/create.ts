@@ -17,11 +17,13 @@ import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../../lib/limits.ts";
 import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
+import { isForkable } from "../../../metadata/apply/stream.ts";
 import type { ForkOrigin, Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
 import { type Retention, sameRetention, withRetention } from "../../../metadata/commands/retention.ts";
 import { isCompacted, withOptions } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { differingOptions } from "../../../wire/stream-settings.ts";
+import { checkKeys } from "../sessions/key-rule.ts";
 import { StreamSession } from "../sessions/session.ts";
 import { forkTailState, type SessionTable, settle } from "../sessions/session-table.ts";
 import type { CreateRequest, CreateResult, StreamInfo } from "../stream-service.ts";
@@ -145,6 +147,8 @@ export class StreamCreator {
     if (request.fork === null) {
       const { contentType, ttlSeconds, expiresAtMs } = request;
       if (contentType === null) throw new PicoError("bad_request", "a stream needs a content type", { what: "content type" });
+      const missingKey = isCompacted(request) ? checkKeys(name, first) : null;
+      if (missingKey !== null) throw missingKey;
       return {
         streamId: this.#ids.take(),
         name,
@@ -187,9 +191,11 @@ export class StreamCreator {
     source: StreamSession,
     fork: NonNullable<CreateRequest["fork"]>,
   ): Promise<{ readonly offset: number; readonly partial: Uint8Array | null }> {
-    if (isCompacted(source.entry.settings)) {
+    if (!isForkable(source.entry)) {
       const { name } = source.entry;
-      throw new PicoError("conflict", `stream ${name} is compacted and cannot be forked; copy its records to a new stream`, { name });
+      throw new PicoError("conflict", `stream ${name} is or was compacted, so it cannot be forked; copy its records to a new stream`, {
+        name,
+      });
     }
     const tail = source.log.durableOffset;
     const anchor = fork.offset ?? tail;

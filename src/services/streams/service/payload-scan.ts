@@ -6,7 +6,7 @@
  * scan fails.
  */
 import type { Engine } from "../../../engine/engine.ts";
-import { retainedRangeOf } from "../../../engine/objects/retained-range.ts";
+import { neededRangeOf } from "../../../engine/objects/retained-range.ts";
 import type { OffsetRange } from "../../../engine/objects/writer.ts";
 import { type ClaimCheck, decodeClaimCheck } from "../../../lib/claim-check.ts";
 import { unavailable } from "../../../lib/errors.ts";
@@ -27,9 +27,10 @@ export interface PayloadScanDeps {
   readonly settledTail: (entry: StreamEntry) => Promise<number>;
 }
 
-/** The offsets that the stream itself wrote and that are still needed. Empty, with `start >= end`, if there are none. */
+/** The offsets that the stream itself wrote and that are still needed, in its base too. Empty, with `start >= end`, if there are none. */
 export function ownRetainedRange(view: Pick<View, "streamById" | "forksOf">, { streamId, fork }: StreamEntry): OffsetRange {
-  const { start, end } = retainedRangeOf(view, streamId) ?? { start: 0, end: 0 };
+  const current = view.streamById(streamId);
+  const { start, end } = current === null ? { start: 0, end: 0 } : neededRangeOf(view, current);
   return { start: Math.max(start, fork?.offset ?? 0), end };
 }
 

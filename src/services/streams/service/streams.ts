@@ -11,6 +11,7 @@ import type { Logger } from "../../../lib/telemetry/log.ts";
 import { type LoopStats, LoopStatsRecorder } from "../../../lib/telemetry/loop-stats.ts";
 import type { Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
 import type { RetentionChange } from "../../../metadata/commands/retention.ts";
+import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
@@ -68,6 +69,8 @@ export interface StreamsDeps {
   readonly stats?: StreamStats | undefined;
   /** This node trims nothing by retention. @default false */
   readonly isRetentionPaused?: boolean | undefined;
+  /** Called once an append to a compacted stream is durable. */
+  readonly onCompactedAppend?: (entry: StreamEntry) => void;
   /** @default SESSIONS_MAX */
   readonly sessionsMax?: number | undefined;
   /** Holds back responses until ownership is verified. @default OPEN_GATE */
@@ -134,7 +137,10 @@ export class Streams implements StreamService {
         this.#waits.noteEnded(session);
         this.#deadlines.touch(session);
       },
-      appended: (session) => this.tailFeed.note(session.streamId, session.log.durableOffset),
+      appended: ({ entry, log: { durableOffset } }) => {
+        this.tailFeed.note(entry.streamId, durableOffset);
+        if (isCompacted(entry.settings)) deps.onCompactedAppend?.(entry);
+      },
       dropped: (session) => this.#deadlines.dropped(session),
       expire: (session) => expirer.expire(session),
     };

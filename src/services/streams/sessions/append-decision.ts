@@ -2,12 +2,14 @@
  * Decides whether an append is written, is a duplicate or is rejected. A pure function of the stream's newest assigned state
  * and the request (see the Durable Streams protocol, 5.2 and 5.2.1).
  *
- * Clients can observe the order of the checks: producer, closed, precondition, match, content type, `Stream-Seq`. For example,
+ * Clients can observe the order of the checks: producer, closed, precondition, match, content type, `Stream-Seq`, keys. For example,
  * a duplicate is acknowledged even if the stream is closed or the match fails.
  */
+
 import { closedAt, PicoError } from "../../../lib/errors.ts";
 import type { AppendRequest, Precondition } from "../stream-service.ts";
 import { kafkaRule } from "./kafka-append.ts";
+import { checkKeys } from "./key-rule.ts";
 import { keyedRule } from "./keyed-append.ts";
 import { type AppendDecision, type AppendState, type ProducerRule, reject } from "./producer-rule.ts";
 import { sequenceRule } from "./sequence-rule.ts";
@@ -46,7 +48,8 @@ export function decideAppend(state: AppendState, request: AppendRequest): Append
       ),
     );
   }
-  return WRITE;
+  const missingKey = state.needsKeys === true ? checkKeys(request.name, request.records) : null;
+  return missingKey === null ? WRITE : reject(missingKey);
 }
 
 /** The error with which `precondition` rejects the operation, or null if it may go ahead. */

@@ -15,6 +15,8 @@ export interface AppendState {
   readonly closedBy: ProducerStamp | null;
   readonly streamSeq: string | null;
   readonly mimeType: string;
+  /** Whether the stream is compacted. */
+  readonly needsKeys?: boolean;
   producer(producerId: string): ProducerState | undefined;
   kafkaProducer(producerId: bigint): KafkaProducer | undefined;
   assignedInfo(): StreamInfo;

@@ -20,6 +20,7 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../../lib/limits.ts";
 import { mimeOf, OCTET_STREAM } from "../../../lib/mime.ts";
+import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import { isSincePosition } from "../read-position.ts";
@@ -101,6 +102,7 @@ export class StreamSession implements AppendState {
       this.mimeType = mimeOf(entry.settings.contentType);
       this.releasePage();
     }
+    if (entry.base?.streamId !== this.entry.base?.streamId) this.releasePage();
     this.entry = entry;
     if (!this.isSealed) return;
     this.#isDurablyClosed = true;
@@ -130,6 +132,10 @@ export class StreamSession implements AppendState {
 
   get isClosed(): boolean {
     return this.tail.isClosed || this.isSealed;
+  }
+
+  get needsKeys(): boolean {
+    return isCompacted(this.entry.settings);
   }
 
   get closedBy(): ProducerStamp | null {
@@ -198,6 +204,8 @@ export class StreamSession implements AppendState {
       isClosed: this.#isDurablyClosed,
       fork: entry.fork,
       isRetyped: entry.isRetyped,
+      generation: entry.base?.streamId,
+      mayHaveGaps: entry.base === undefined ? undefined : true,
     };
   }
 
@@ -352,6 +360,7 @@ export class StreamSession implements AppendState {
       return last.page;
     }
     const end = Math.min(request.end ?? durableTail, durableTail);
+    const generation = this.entry.base?.streamId;
     const built = this.engine.read(this.entry, { from, end, recordsMax, bytesMax, wrappedCodecs });
     const finish = (ready: PageBuilder) => {
       const page = this.#page(from, durableTail, ready);
@@ -361,7 +370,9 @@ export class StreamSession implements AppendState {
       this.engine.pageCache.add(this, page.slices, bytesMax - ready.bytesLeft + ready.framingBytes * JSON_BYTES_PER_FRAMING_BYTE);
       return page;
     };
-    return built instanceof Promise ? built.then(finish) : finish(built);
+    if (!(built instanceof Promise)) return finish(built);
+    // A page belongs to one generation.
+    return built.then((ready) => (this.entry.base?.streamId === generation ? finish(ready) : this.read(request)));
   }
 
   async #readSince(request: ReadRequest, sinceMs: number): Promise<ReadPage> {

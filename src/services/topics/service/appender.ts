@@ -7,6 +7,7 @@
  * Once a part is stored, a client without a producer cannot retry the request. So from then on this node retries the parts whose
  * owners are unavailable, and it finishes its appends before it stops.
  */
+
 import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
@@ -14,10 +15,12 @@ import { type Clock, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { HASH_SPACE, hashKey, hashKeyless, partitionOf, rangeIndexOf } from "../../../lib/key-hash.ts";
 import { type Random, randomBelow } from "../../../lib/random.ts";
+import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import type { SegmentDetails, TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { RouteElsewhere, Router } from "../../ownership/router.ts";
+import { checkKeys } from "../../streams/sessions/key-rule.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
 import { type Dispatcher, keepsMoving, Reroutes } from "../segments/dispatcher.ts";
 import type { AppendPart } from "../segments/messages.ts";
@@ -87,6 +90,9 @@ export class TopicAppender {
     const { name, records, mimeType, listener, isGapless = false } = request;
     const hashes = this.#hashesOf(request);
     let topic = requireTopic(metadata.view, name);
+    // Checked here too, so that no partition takes a part of a request that another one rejects.
+    const missingKey = isCompacted(topic.settings) ? checkKeys(name, records) : null;
+    if (missingKey !== null) throw missingKey;
     if (request.partitionCount !== null && !canRouteOver(topic, request.partitionCount))
       topic = await this.#checkCount(name, request.partitionCount);
     const partitionCount = topic.scaling !== null ? null : isGapless ? 1 : (request.partitionCount ?? topic.active.length);

@@ -68,6 +68,7 @@ test("each background loop reports its last success", async () => {
   const names = [
     "answer_proof",
     "balance",
+    "cleaner",
     "compaction",
     "expiry",
     "failover",
