@@ -37,13 +37,10 @@ export interface StreamInfo {
   readonly fork: ForkOrigin | null;
   /** Set if the content type has changed. */
   readonly isRetyped?: true | undefined;
-<<<<<<< HEAD
   /** Set if some offsets may have no record, so that a difference of offsets is not a count of records. */
   readonly mayHaveGaps?: true | undefined;
-=======
   /** Changes whenever compaction has removed records. Undefined until it first has. */
   readonly generation?: number | undefined;
->>>>>>> 1c325b38 (streams: compact streams by swapping in a base of their survivors)
 }
 
 /**
