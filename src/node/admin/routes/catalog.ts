@@ -23,6 +23,7 @@ const CATALOG_EXAMPLE = {
       ttlSeconds: null,
       expiresAtMs: null,
       records: 240,
+      bytes: 31_200,
       lastWriteAtMs: 1_760_000_000_000,
     },
   ],
@@ -87,7 +88,7 @@ export function catalogRoutes(source: AdminService) {
       detail: {
         summary: "Browse and search streams",
         description:
-          "Lists streams and topics with their record counts and last writes. It opens no stream and renews no TTL. " +
+          "Lists streams and topics with their record counts, sizes and last writes. It opens no stream and renews no TTL. " +
           `A request examines about ${SCANNED_NAMES_MAX} names at most, so a search may need several: repeat it until \`next\` is null.`,
       },
     },

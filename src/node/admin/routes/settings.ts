@@ -13,7 +13,11 @@ const SettingsResponse = t.Object(
         name: t.String({ description: "The field in `GET` and `PATCH /_streams/{name}`" }),
         section: t.String({ description: "Shared by related settings" }),
         type: t.Object(
-          { kind: t.String({ description: "Such as `number`, `duration` (in ms), `size` (in bytes), `choice` or `text`" }) },
+          {
+            kind: t.String({
+              description: "Such as `number`, `duration` (in ms), `size` (in bytes), `boolean`, `fraction`, `choice` or `text`",
+            }),
+          },
           { additionalProperties: true, description: "The kind of value, with its limits, such as `min`, `max` or `choices`" },
         ),
         default: t.Optional(t.Unknown({ description: "The value that null restores. Absent if the setting cannot be null" })),

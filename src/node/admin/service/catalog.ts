@@ -1,4 +1,4 @@
-/** Describes one page of the catalog. Record counts come from the streams' owners, and only for the streams on the page. */
+/** Describes one page of the catalog. Record counts and sizes come from the streams' owners, and only for the streams on the page. */
 import type { Static } from "@sinclair/typebox";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
@@ -48,22 +48,29 @@ export async function describeCatalog(node: CatalogNode, clock: Clock, request: 
 /** Returns the tails that were found in time, by stream id. */
 async function peekTails({ metadata, topics }: CatalogNode, clock: Clock, entries: readonly StreamEntry[]): Promise<Tails> {
   const tails = new Map<number, TailSummary>();
-  const unsealed: StreamEntry[] = [];
   for (const entry of entries) {
     const seal = entry.segment?.seal ?? null;
-    if (seal === null) unsealed.push(entry);
-    else tails.set(entry.streamId, { nextOffset: seal.finalOffset, lastTimestampMs: seal.lastTimestampMs || null, isClosed: true });
+    if (seal !== null)
+      tails.set(entry.streamId, { nextOffset: seal.finalOffset, lastTimestampMs: seal.lastTimestampMs || null, isClosed: true });
   }
   const giveUpAtMs = clock.monotonicMs() + TAILS_WAIT_MS;
-  const byOwner = Map.groupBy(unsealed, (entry) => metadata.view.ownerOf(entry)?.owner ?? null);
+  const byOwner = Map.groupBy(entries, (entry) => metadata.view.ownerOf(entry)?.owner ?? null);
   const lookups = Promise.all(
     Array.from(byOwner, async ([owner, owned]) => {
       const listener = owner?.addresses.pico === null ? "durableStreams" : "pico";
-      for (let at = 0; at < owned.length && clock.monotonicMs() < giveUpAtMs; at += PEEK_STREAMS_MAX) {
-        const streamIds = owned.slice(at, at + PEEK_STREAMS_MAX).map(({ streamId }) => streamId);
-        for (const [streamId, tail] of await topics.peekTails(streamIds, listener)) tails.set(streamId, tail);
-        await new Promise<void>((resolve) => clock.soon(resolve));
-      }
+      const peekAll = async (wanted: readonly StreamEntry[], withSizes: boolean) => {
+        for (let at = 0; at < wanted.length && clock.monotonicMs() < giveUpAtMs; at += PEEK_STREAMS_MAX) {
+          const streamIds = wanted.slice(at, at + PEEK_STREAMS_MAX).map(({ streamId }) => streamId);
+          for (const [streamId, tail] of await topics.peekTails(streamIds, listener, withSizes)) tails.set(streamId, tail);
+          await new Promise<void>((resolve) => clock.soon(resolve));
+        }
+      };
+      // A size may take many more reads from the store than a count, so all counts come first.
+      await peekAll(
+        owned.filter(({ segment }) => !segment?.seal),
+        false,
+      );
+      await peekAll(owned, true);
     }),
   );
   if (await settlesWithin(clock, lookups, TAILS_WAIT_MS)) await lookups;
@@ -73,7 +80,7 @@ async function peekTails({ metadata, topics }: CatalogNode, clock: Clock, entrie
 /** `parts` has the stream itself, or all segments of the topic. */
 function describeEntry(entry: NamedEntry, parts: readonly StreamEntry[], tails: Tails): Static<typeof CatalogStream> {
   const { contentType, ttlSeconds, expiresAtMs } = entry.settings;
-  const common = { name: entry.name, contentType, ttlSeconds, expiresAtMs, ...sumTails(parts, tails) };
+  const common = { name: entry.name, contentType, ttlSeconds, expiresAtMs, ...sumTails(parts, tails), bytes: sumSizes(parts, tails) };
   if (isStream(entry)) return { kind: "stream", ...common, partitions: 1, closed: tails.get(entry.streamId)?.isClosed ?? entry.isClosed };
   const kind = entry.scaling === null ? "partitioned" : "elastic";
   return { kind, ...common, partitions: entry.active.length, closed: entry.status === "closed" };
@@ -89,4 +96,14 @@ function sumTails(parts: readonly StreamEntry[], tails: Tails): Pick<Static<type
     lastWriteAtMs = Math.max(lastWriteAtMs, tail.lastTimestampMs ?? 0);
   }
   return { records, lastWriteAtMs: lastWriteAtMs === 0 ? null : lastWriteAtMs };
+}
+
+function sumSizes(parts: readonly StreamEntry[], tails: Tails): number | null {
+  let bytes = 0;
+  for (const { streamId } of parts) {
+    const sizeBytes = tails.get(streamId)?.sizeBytes;
+    if (sizeBytes === undefined) return null;
+    bytes += sizeBytes;
+  }
+  return bytes;
 }

@@ -8,6 +8,8 @@ export interface TailSummary {
   /** Null if the stream has never had a record of its own. */
   readonly lastTimestampMs: number | null;
   readonly isClosed: boolean;
+  /** The stored size, if it was requested. */
+  readonly sizeBytes?: number;
 }
 
 /** The stream must be owned by this node or by none, because another owner may have records that are not uploaded yet. */

@@ -40,7 +40,7 @@ export interface LocalSegmentsDeps {
   readonly view: View;
   readonly streams: Pick<
     Streams,
-    "append" | "head" | "read" | "wait" | "inspect" | "peek" | "timestampAt" | "scanPayloads" | "delete" | "setRetention"
+    "append" | "head" | "read" | "wait" | "inspect" | "peek" | "sizeOf" | "timestampAt" | "scanPayloads" | "delete" | "setRetention"
   >;
   /** Gives a plain stream partitions. */
   readonly grow: (name: string, partitions: number) => Promise<unknown>;
@@ -177,8 +177,13 @@ export class LocalSegments implements SegmentHandlers {
     return Promise.all(results).finally(() => signal.removeEventListener("abort", end));
   }
 
-  peek({ parts }: SegmentRequests["peek"]): Promise<PartResults<"peek">> {
-    return mapConcurrently(parts, CONCURRENT_READS_MAX, (part) => this.#attempt(part, (entry) => this.deps.streams.peek(entry)));
+  peek({ parts, withSizes = false }: SegmentRequests["peek"]): Promise<PartResults<"peek">> {
+    const { streams } = this.deps;
+    const peek = async (entry: StreamEntry) => ({
+      ...(await streams.peek(entry)),
+      ...(withSizes && { sizeBytes: await streams.sizeOf(entry) }),
+    });
+    return mapConcurrently(parts, CONCURRENT_READS_MAX, (part) => this.#attempt(part, peek));
   }
 
   scanPayloads({ parts }: SegmentRequests["scanPayloads"]): Promise<PartResults<"scanPayloads">> {

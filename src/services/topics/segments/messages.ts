@@ -43,8 +43,8 @@ export interface SegmentRequests {
   readonly locate: { readonly parts: readonly LocatePart[]; readonly sinceMs: number | null; readonly listsImports?: true };
   /** Returns when any part has something new, or after `timeoutMs`. */
   readonly wait: { readonly parts: readonly ReadPart[]; readonly timeoutMs: number };
-  /** Finds the durable tail without opening the stream. */
-  readonly peek: { readonly parts: readonly SegmentPart[] };
+  /** Finds the durable tail without opening the stream. An older owner ignores `withSizes`. */
+  readonly peek: { readonly parts: readonly SegmentPart[]; readonly withSizes?: boolean };
   readonly scanPayloads: { readonly parts: readonly PayloadScanRequest[] };
   /** For plain streams. Needs an owner with the feature `remoteStreamChange`. */
   readonly change: { readonly parts: readonly SegmentPart[]; readonly change: StreamChange };

@@ -142,8 +142,8 @@ export class Topics implements TopicService {
   }
 
   /** Runs `Streams.peek` on the owners of any streams. Leaves out those for which it fails. */
-  async peekTails(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, TailSummary>> {
-    const results = await this.dispatcher.send("peek", { parts: streamIds.map((streamId) => ({ streamId })) }, listener);
+  async peekTails(streamIds: readonly number[], listener: ListenerKind, withSizes = false): Promise<ReadonlyMap<number, TailSummary>> {
+    const results = await this.dispatcher.send("peek", { parts: streamIds.map((streamId) => ({ streamId })), withSizes }, listener);
     return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value]] : [])));
   }
 
