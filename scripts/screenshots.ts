@@ -11,6 +11,7 @@ import { existsSync, mkdirSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { BrowserContext, Page } from "playwright-core";
 import type { ScopeInput } from "../src/lib/auth/scope.ts";
+import { GROUP_SESSION_MS_MAX, SUBSCRIPTION_LEASE_MS_MAX } from "../src/lib/limits.ts";
 import { Dashboard } from "../test/e2e/browser/dashboard.ts";
 import { append, appendMany, createStream, createStreams } from "../test/e2e/browser/streams.ts";
 import { TestNode } from "../test/e2e/cluster/test-node.ts";
@@ -26,6 +27,7 @@ const otherFolder = join(root, ".cache/images");
 const WARM_UP_SECONDS = 150;
 /** Long enough for the balancer to move streams to the new nodes. */
 const CLUSTER_WARM_UP_SECONDS = 25;
+const CHART_WAIT_MS = 4000;
 const RETRY_MS = 500;
 const BYTES_MAX = 200_000;
 const HEIGHT_MAX = 1400;
@@ -60,6 +62,10 @@ const SHOTS: readonly Shot[] = [
   { name: "details", hash: "#/streams/orders/eu-central?view=details", prepare: (page) => page.locator(".fork-tree").waitFor() },
   { name: "delete", hash: "#/streams/orders/eu-central", prepare: openDelete, isViewportOnly: true },
   { name: "hex", hash: "#/streams/sensors/raw", prepare: openHex },
+  { name: "groups", hash: "#/groups", prepare: (page) => page.locator('[data-cell="lag"]').nth(1).waitFor(), isViewportOnly: true },
+  { name: "group", hash: "#/groups/billing", prepare: openGroup },
+  { name: "subscription", hash: "#/subscriptions/indexer", prepare: (page) => page.getByText("Linked by").waitFor() },
+  { name: "settings", hash: "#/streams/payments", prepare: openSettings, isViewportOnly: true },
   { name: "tokens", hash: "#/tokens", prepare: (page) => page.getByText("3 tokens").waitFor(), isViewportOnly: true },
   { name: "api", hash: "docs", prepare: (page) => page.locator(".opblock").first().waitFor(), isViewportOnly: true },
 ];
@@ -83,6 +89,7 @@ async function main(): Promise<void> {
   const load = new Load(dashboard);
   await load.prepare();
   await issueTokens(dashboard);
+  await createConsumers(dashboard);
   const isLoaded = load.run();
   await Bun.sleep(Number(optionOf("--warm-up") ?? WARM_UP_SECONDS) * 1000);
   for (const shot of SHOTS) await takeAll(dashboard, shot, only);
@@ -145,6 +152,16 @@ async function issueTokens({ adminUrl }: Dashboard): Promise<void> {
   for (const [id, scope] of Object.entries(scopes)) await ok(null, `${adminUrl}/admin/tokens`, { method: "POST", body: { id, scope } });
 }
 
+async function createConsumers({ picoUrl }: Dashboard): Promise<void> {
+  const offsets = { "/orders/eu-central": { position: 120 }, "/orders/eu-west": { position: 0 } };
+  for (const group of ["billing", "analytics"]) await ok(null, `${picoUrl}/_groups/${group}/offsets`, { method: "PUT", body: { offsets } });
+  const member = { subscription: Object.keys(offsets), clientId: "billing-1", sessionTimeoutMs: GROUP_SESSION_MS_MAX };
+  await ok(null, `${picoUrl}/_groups/billing/members`, { method: "POST", body: member });
+  await createStream(picoUrl, "/wakes");
+  const subscription = { type: "pull-wake", pattern: "orders/*", wake_stream: "wakes", lease_ttl_ms: SUBSCRIPTION_LEASE_MS_MAX };
+  await ok(null, `${picoUrl}/_sys/subscriptions/indexer`, { method: "PUT", body: subscription });
+}
+
 function optionOf(word: string): string | null {
   const at = process.argv.indexOf(word);
   return at < 0 ? null : (process.argv[at + 1] ?? null);
@@ -193,6 +210,17 @@ async function openDelete(page: Page): Promise<void> {
   await page.locator(".record").first().waitFor();
   await page.getByRole("button", { name: "Delete" }).click();
   await page.getByLabel("Type the name").fill("/orders/eu-cen");
+}
+
+async function openGroup(page: Page): Promise<void> {
+  await page.getByRole("button", { name: "Reset /orders/eu-west" }).waitFor();
+  // The chart needs a few samples.
+  await Bun.sleep(CHART_WAIT_MS);
+}
+
+async function openSettings(page: Page): Promise<void> {
+  await page.getByRole("button", { name: "Settings" }).click();
+  await page.getByLabel("Retention", { exact: true }).fill("7");
 }
 
 async function openHex(page: Page): Promise<void> {

@@ -1,8 +1,11 @@
 /** The form that creates a stream or a topic. */
 import { openDialog, showToast } from "./dialogs.js";
 import { choiceRow, element, field, uniqueId } from "./dom.js";
+import { errorMessage } from "./requests.js";
 import { streamHref } from "./routes.js";
+import { makeSettingsForm, readSettings } from "./settings/form.js";
 import { createStream, PARTITIONS_MAX, SEGMENTS_MAX } from "./streams-api.js";
+import { changeConfig } from "./topic/api.js";
 
 const TYPES = ["application/json", "text/plain", "application/octet-stream", "application/x-ndjson"];
 const UNITS = [
@@ -40,13 +43,16 @@ export function openCreateDialog(prefix, navigate) {
   const forms = { stream: streamFields(), partitioned: partitionedFields(), elastic: elasticFields() };
   let chosen = forms.stream;
   const slot = element("div", {}, chosen.node);
+  const more = makeMoreSettings();
   const kinds = choiceRow("Kind", KINDS, "stream", (kind) => {
     chosen = forms[kind];
+    more.showFor(kind);
     slot.replaceChildren(chosen.node);
     // The radio button's own input event came before the fields were replaced.
     slot.dispatchEvent(new Event("input", { bubbles: true }));
   });
   const fullName = () => (name.value.startsWith("/") ? name.value : `/${name.value}`);
+  let createdName = null;
   openDialog({
     title: "Create a stream",
     content: [
@@ -55,17 +61,64 @@ export function openCreateDialog(prefix, navigate) {
       types,
       kinds,
       slot,
+      more.node,
     ],
     submitLabel: "Create",
     isReady: () => fullName() !== "/" && chosen.isValid(),
     submit: async () => {
-      const isNew = await createStream({ name: fullName(), contentType: type.value.trim(), ...chosen.settings() });
-      showToast(isNew ? `Created ${fullName()}` : `${fullName()} already exists with these settings`);
+      const { settingHeaders, others } = more.read();
+      const isNew = await createStream({ name: fullName(), contentType: type.value.trim(), ...chosen.settings(), settingHeaders });
+      if (Object.keys(others).length > 0) {
+        // A second attempt may find the stream that the first one created. Any other stream keeps its settings.
+        if (isNew) createdName = fullName();
+        if (createdName !== fullName()) throw new Error(`${fullName()} already exists; change its settings on its page.`);
+        await changeConfig(fullName(), others).catch((error) => {
+          throw new Error(`${fullName()} was created, but without some settings: ${errorMessage(error)}`, { cause: error });
+        });
+      }
+      showToast(isNew || createdName === fullName() ? `Created ${fullName()}` : `${fullName()} already exists with these settings`);
       navigate(streamHref(fullName()));
     },
   });
   name.focus();
   name.setSelectionRange(name.value.length, name.value.length);
+}
+
+/** The settings that have a default. Those with a header are sent with the PUT, and the others after it. */
+function makeMoreSettings() {
+  const content = element("div", { class: "settings-form" });
+  const node = element("details", { class: "more-settings" }, element("summary", {}, "More settings"), content);
+  let settings = [];
+  let forms = [];
+  let isElastic = false;
+  const shownForms = () => (isElastic ? forms : forms.slice(0, 1));
+  const show = () => content.replaceChildren(...shownForms().flatMap(({ nodes }) => nodes));
+  readSettings().then(
+    (all) => {
+      settings = all.filter((setting) => setting.default !== undefined);
+      forms = [false, true].map((isScaling) =>
+        makeSettingsForm(
+          settings.filter(({ section }) => (section === "scaling") === isScaling),
+          {},
+        ),
+      );
+      show();
+    },
+    (error) => content.append(element("p", { class: "form-problem" }, errorMessage(error))),
+  );
+  const read = () => {
+    const values = Object.assign({}, ...shownForms().map(({ changes }) => changes()));
+    const given = settings.filter(({ name }) => name in values);
+    return {
+      settingHeaders: Object.fromEntries(given.flatMap(({ name, header }) => (header === null ? [] : [[header, String(values[name])]]))),
+      others: Object.fromEntries(given.flatMap(({ name, header }) => (header === null ? [[name, values[name]]] : []))),
+    };
+  };
+  const showFor = (kind) => {
+    isElastic = kind === "elastic";
+    if (forms.length > 0) show();
+  };
+  return { node, read, showFor };
 }
 
 /** This function and the next two return the fields of one kind as `{ node, isValid, settings }`. */

@@ -24,8 +24,7 @@ export function openDialog({ title, content, submitLabel, isDanger = false, isRe
     { method: "dialog" },
     element("h2", { id: titleId, class: "dialog-title" }, title),
     content,
-    problem,
-    element("div", { class: "dialog-actions" }, cancel, action),
+    element("div", { class: "dialog-foot" }, problem, element("div", { class: "dialog-actions" }, cancel, action)),
   );
   const dialog = element("dialog", { "aria-labelledby": titleId }, form);
   let isSending = false;

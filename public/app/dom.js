@@ -74,3 +74,8 @@ export function choiceRow(legend, choices, chosen, onChange) {
   });
   return element("fieldset", { class: "choices" }, element("legend", { class: "visually-hidden" }, legend), options);
 }
+
+/** Creates a field for a name, a path or other text that the browser should leave alone. */
+export function textInput(placeholder) {
+  return element("input", { type: "text", class: "mono", autocomplete: "off", autocapitalize: "off", spellcheck: "false", placeholder });
+}

@@ -26,9 +26,11 @@ export class StreamCursor {
     return readRecords({ name: this.name, segment: this.segment, from: this.next, ...limits });
   }
 
-  advance(records) {
+  /** `position` is a number after a poll, and may then be past a gap that follows the records. */
+  advance(records, position) {
     const fresh = records.filter(({ seq }) => seq >= this.next);
     if (fresh.length > 0) this.next = fresh.at(-1).seq + 1;
+    if (typeof position === "number") this.next = Math.max(this.next, position);
     return fresh;
   }
 

@@ -110,7 +110,7 @@ export class LiveTail {
   async #poll(signal) {
     const page = await this.cursor.read({ count: PAGE_RECORDS, bytes: PAGE_BYTES, signal });
     this.#succeeded("polling");
-    this.#deliver(page.records, page.position, signal);
+    this.#deliver(page.records, page.position ?? page.next, signal);
     if (page.isUpToDate && page.isClosed) this.stop("closed");
     else if (page.isUpToDate) await pause(POLL_MS, signal);
   }

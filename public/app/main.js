@@ -14,6 +14,8 @@ import { showStreamOrTopic } from "./pages/stream-or-topic.js";
 import { showUnknown } from "./pages/unknown.js";
 import { parseRoute, streamsHref } from "./routes.js";
 import { wireStatusBar } from "./status-bar.js";
+import { showSubscriptions } from "./subscription/list-page.js";
+import { showSubscription } from "./subscription/page.js";
 import { wireThemeToggle } from "./theme.js";
 
 const PAGES = {
@@ -22,12 +24,14 @@ const PAGES = {
   stream: showStreamOrTopic,
   groups: showGroups,
   group: showGroup,
+  subscriptions: showSubscriptions,
+  subscription: showSubscription,
   tokens: showTokens,
   login: showLogin,
   unknown: showUnknown,
 };
 /** The list that a page belongs to in the navigation. */
-const LISTS = { stream: "streams", group: "groups" };
+const LISTS = { stream: "streams", group: "groups", subscription: "subscriptions" };
 
 const main = document.getElementById("main");
 const feed = new NodeFeed();

@@ -54,13 +54,19 @@ export function sizeOf(record) {
 export function previewOf(record) {
   if (typeof record.body === "string") return record.body.slice(0, PREVIEW_CHARS_MAX).replace(/\s+/g, " ");
   if (typeof record.body_b64 === "string") return hexOf(bytesOf(record).subarray(0, 48));
-  return "no body";
+  return isTombstone(record) ? "tombstone" : "no body";
 }
 
-/** Formats a body for display. Returns `{ text, note, isHex }`. */
+/** A record with a key and no body, which deletes that key from a compacted stream. */
+export function isTombstone(record) {
+  return (record.body ?? record.body_b64 ?? null) === null && (record.key ?? record.key_b64 ?? null) !== null;
+}
+
+/** Formats a body for display. Returns `{ text, note, isHex }`, and `isJson` if the text is indented JSON. */
 export function formatBody(record, mode) {
   if (record.body === null || (record.body === undefined && record.body_b64 === undefined)) {
-    return { text: "", note: "This record has no body (null).", isHex: false };
+    const note = "This record has no body (null).";
+    return { text: "", note: isTombstone(record) ? `${note} In a compacted stream, it deletes its key.` : note, isHex: false };
   }
   if (mode === "hex") return formatHex(record);
   if (typeof record.body !== "string") {
@@ -70,14 +76,15 @@ export function formatBody(record, mode) {
   const indented = mode === "json" ? indentJson(record.body, record.original?.isJson) : record.body;
   const note = indented === null ? "The body is not JSON; it is shown as text." : null;
   const text = indented ?? record.body;
-  if (text.length <= SHOWN_CHARS_MAX && record.original === undefined) return { text, note, isHex: false };
+  const format = { isHex: false, ...(mode === "json" && indented !== null && { isJson: true }) };
+  if (text.length <= SHOWN_CHARS_MAX && record.original === undefined) return { text, note, ...format };
   const total = (record.original?.chars ?? record.body.length).toLocaleString("en");
   // Indentation changes the length, so the characters shown cannot be compared with the total.
   const cut =
     mode === "json" && indented !== null
       ? `Only the start of the body is shown; it has ${total} characters.`
       : `The first ${SHOWN_CHARS_MAX.toLocaleString("en")} of ${total} characters are shown.`;
-  return { text: text.slice(0, SHOWN_CHARS_MAX), note: joinNotes(note, cut), isHex: false };
+  return { text: text.slice(0, SHOWN_CHARS_MAX), note: joinNotes(note, cut), ...format };
 }
 
 function formatHex(record) {

@@ -2,7 +2,8 @@
 import { downloadLink } from "./auth/download-link.js";
 import { element } from "./dom.js";
 import { formatBytes, formatInstant, formatMoment } from "./format.js";
-import { formatBody, previewOf, sizeOf, truncateBody } from "./record-body.js";
+import { jsonNodes } from "./json-view.js";
+import { formatBody, isTombstone, previewOf, sizeOf, truncateBody } from "./record-body.js";
 import { streamHref } from "./routes.js";
 import { streamPath } from "./streams-api.js";
 
@@ -20,7 +21,7 @@ export function recordRow(record, { name, segment: selected = null, mode, isOpen
   const body = element("div", { class: "record-body" });
   const row = element(
     "details",
-    { class: "record", "data-offset": record.seq },
+    { class: "record", "data-offset": record.seq, "data-tombstone": isTombstone(record) && !record.payload },
     element(
       "summary",
       {},
@@ -48,7 +49,7 @@ export function recordRow(record, { name, segment: selected = null, mode, isOpen
 }
 
 function fillBody(container, record, { name, segment, mode, size }) {
-  const { text, note, isHex } = formatBody(record, mode);
+  const { text, note, isHex, isJson } = formatBody(record, mode);
   const href = record.payload ? `/pico${record.payload.url}` : streamPath(name, { segment, seq: record.seq, count: 1, format: "raw" });
   const fields = [
     record.segment === undefined ? null : ["Segment", element("a", { href: streamHref(name, { segment }) }, String(segment))],
@@ -66,7 +67,11 @@ function fillBody(container, record, { name, segment, mode, size }) {
         .filter((entry) => entry !== null)
         .map(([term, value]) => element("div", {}, element("dt", {}, term), element("dd", {}, value))),
     ),
-    element("pre", { class: isHex ? "record-text hex" : "record-text", tabindex: "0", "aria-label": `Body of record ${record.seq}` }, text),
+    element(
+      "pre",
+      { class: `record-text${isHex ? " hex" : isJson ? " json" : ""}`, tabindex: "0", "aria-label": `Body of record ${record.seq}` },
+      isJson ? jsonNodes(text) : text,
+    ),
     element(
       "p",
       { class: "record-note" },

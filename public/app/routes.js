@@ -2,15 +2,17 @@
  * The dashboard's routes. They are in the URL fragment, so links can be shared and the back button works:
  *
  *   #/                                      overview
- *   #/streams?prefix=/a/&search=b&cursor=…  list of streams; `flat=1` shows no folders
+ *   #/streams?prefix=/a/&search=b&cursor=…  list of streams; `flat=1` shows no folders, and `sort=-size` sorts any list
  *   #/streams/orders/1?view=live&from=100   one stream or topic; each part of its name is percent-encoded
  *   #/streams/orders?segment=3              one segment or partition of a topic
  *   #/groups?prefix=a&cursor=…              list of consumer groups
  *   #/groups/billing                        one group; its whole name is percent-encoded
+ *   #/subscriptions?cursor=…                list of subscriptions
+ *   #/subscriptions/indexer?root=/v1        one subscription
  *   #/tokens                                list of tokens
  */
 
-const STREAM_VIEWS = ["records", "live", "append", "details"];
+const STREAM_VIEWS = ["records", "live", "append", "consumers", "details"];
 
 /** Encodes a stream name as a request path. Throws for `.` and `..` segments, which a browser would resolve to another name. */
 export function encodeName(name) {
@@ -36,6 +38,14 @@ export function groupsHref(parameters = {}) {
   return `#/groups${encodeQuery(parameters)}`;
 }
 
+export function subscriptionHref({ root, id }) {
+  return `#/subscriptions/${encodeURIComponent(id)}${encodeQuery({ root })}`;
+}
+
+export function subscriptionsHref(parameters = {}) {
+  return `#/subscriptions${encodeQuery(parameters)}`;
+}
+
 /** Leaves out the parameters that have no value. */
 export function encodeQuery(parameters) {
   const given = Object.entries(parameters).filter(([, value]) => value !== null && value !== undefined && value !== "");
@@ -48,10 +58,15 @@ export function parseRoute(hash) {
   const parameters = new URLSearchParams(query);
   if (path === "/") return { page: "overview" };
   if (path === "/tokens") return { page: "tokens" };
-  const list = /^\/(streams|groups)\/?$/.exec(path)?.[1];
-  const [prefix, cursor, search] = ["prefix", "cursor", "search"].map((name) => parameters.get(name) ?? "");
-  if (list === "groups") return { page: list, prefix, cursor };
-  if (list === "streams") return { page: list, prefix, cursor, search, isFlat: parameters.get("flat") === "1" };
+  const list = /^\/(streams|subscriptions|groups)\/?$/.exec(path)?.[1];
+  const [prefix, cursor, search, sort, root] = ["prefix", "cursor", "search", "sort", "root"].map((name) => parameters.get(name) ?? "");
+  if (list === "groups") return { page: list, prefix, cursor, sort };
+  if (list === "subscriptions") return { page: list, cursor, sort };
+  if (path.startsWith("/subscriptions/")) {
+    const id = decodeOrNull(path.slice("/subscriptions/".length));
+    return id === null ? { page: "unknown", path } : { page: "subscription", name: `${root} ${id}`, root, id };
+  }
+  if (list === "streams") return { page: list, prefix, cursor, search, sort, isFlat: parameters.get("flat") === "1" };
   if (path.startsWith("/groups/")) {
     const name = decodeOrNull(path.slice("/groups/".length));
     return name === null ? { page: "unknown", path } : { page: "group", name };

@@ -15,8 +15,8 @@ const EPOCHS_PER_MS = 1024;
 export const streamPath = (name, parameters = {}) => `/pico${encodeName(name)}${encodeQuery(parameters)}`;
 
 /** Returns false if the stream already existed with the same settings. `partitions` or `segments` creates a topic. */
-export async function createStream({ name, contentType, ttlSeconds = "", partitions = "", segments = "" }) {
-  const headers = {};
+export async function createStream({ name, contentType, ttlSeconds = "", partitions = "", segments = "", settingHeaders = {} }) {
+  const headers = { ...settingHeaders };
   if (contentType !== "") headers["content-type"] = contentType;
   if (ttlSeconds !== "") headers["pico-ttl"] = ttlSeconds;
   if (partitions !== "") headers["pico-partitions"] = partitions;
@@ -49,6 +49,13 @@ export async function headOfStream(name, segment, signal) {
 export async function findOffsetAt(name, segment, sinceMs, signal) {
   const path = streamPath(name, { segment, since: timeParameter(sinceMs), count: 1 });
   return (await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS })).value[0]?.seq ?? null;
+}
+
+/** Like `findOffsetAt`, but returns the offset to continue from if there is no such record. */
+export async function findPositionAt(name, segment, sinceMs) {
+  const path = streamPath(name, { segment, since: timeParameter(sinceMs), count: 1 });
+  const { value, headers } = await sendForJson(path, { timeoutMs: WRITE_TIMEOUT_MS });
+  return value[0]?.seq ?? Number(headers.get("pico-next-seq"));
 }
 
 /** Formats a time for `since`. No record is older than 1970. */

@@ -135,7 +135,8 @@ describe("routes", () => {
 
   test("parses the other routes, and invalid parameters", () => {
     expect(parseRoute("")).toEqual({ page: "overview" });
-    expect(parseRoute("#/streams?prefix=%2Fa%2F&cursor=x&search=b&flat=1")).toEqual({
+    expect(parseRoute("#/streams?prefix=%2Fa%2F&cursor=x&search=b&flat=1&sort=-size")).toEqual({
+      sort: "-size",
       page: "streams",
       prefix: "/a/",
       cursor: "x",

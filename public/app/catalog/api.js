@@ -1,8 +1,11 @@
 /** Reads pages of the stream list from `/admin/catalog`. */
-import { sendForJson } from "../requests.js";
+import { isDenied, sendForJson } from "../requests.js";
 import { encodeQuery } from "../routes.js";
 
 const PAGE_ITEMS = 100;
+/** The node lists only by name, so a sorted page reads this many items, and sorts those. */
+const SORTED_PAGE_ITEMS = 1000;
+const TOTALS_EVERY = 3;
 /** A page ends after about this many names even if it is not full. The user may continue with Next. */
 const SCANNED_MAX = 1_000_000;
 
@@ -10,14 +13,38 @@ const SCANNED_MAX = 1_000_000;
  * Returns `{ items, next?, scanned }`. The node examines a limited number of names per request, so a search may take several.
  * `onProgress` receives the incomplete page after each but the last.
  */
-export async function readCatalog({ prefix, search, isFlat, cursor }, signal, onProgress) {
+export async function readCatalog({ prefix, search, isFlat, cursor, sort }, signal, onProgress) {
   const folders = search === "" && !isFlat;
+  const itemsMax = sort === "" ? PAGE_ITEMS : SORTED_PAGE_ITEMS;
   let page = { items: [], next: cursor, scanned: 0 };
   while (true) {
-    const query = encodeQuery({ prefix, search, folders, cursor: page.next, limit: PAGE_ITEMS - page.items.length });
+    const query = encodeQuery({ prefix, search, folders, cursor: page.next, limit: Math.min(PAGE_ITEMS, itemsMax - page.items.length) });
     const { value } = await sendForJson(`/admin/catalog${query}`, { signal });
     page = { items: [...page.items, ...value.items], next: value.next ?? undefined, scanned: page.scanned + value.scanned };
-    if (page.next === undefined || page.items.length === PAGE_ITEMS || page.scanned >= SCANNED_MAX) return page;
+    if (page.next === undefined || page.items.length === itemsMax || page.scanned >= SCANNED_MAX) return page;
     onProgress(page);
   }
+}
+
+/** Calls `onTotals` with a stream's or topic's `{ records, bytes }` now, and at every third poll. A failure leaves the last values. */
+export function watchTotals(name, feed, signal, onTotals) {
+  let pollCount = 0;
+  let isBusy = false;
+  const refresh = async () => {
+    if (isBusy || document.hidden) return;
+    isBusy = true;
+    // A name comes before all others that begin with it.
+    const [{ value, reason }] = await Promise.allSettled([
+      sendForJson(`/admin/catalog${encodeQuery({ prefix: name, limit: 1 })}`, { signal }),
+    ]);
+    // A token's scope never changes.
+    isBusy = isDenied(reason);
+    const [item] = value?.value.items ?? [];
+    if (item?.name === name && !signal.aborted) onTotals({ records: item.records, bytes: item.bytes });
+  };
+  feed.listen(() => {
+    pollCount += 1;
+    if (feed.link === "live" && pollCount % TOTALS_EVERY === 0) void refresh();
+  }, signal);
+  void refresh();
 }

@@ -1,5 +1,5 @@
 /**
- * The stream list, in byte order, one page at a time. The folder, the search and the cursor are in the URL; the cursors of earlier
+ * The stream list, in byte order or sorted by a column, one page at a time. The folder, the search and the cursor are in the URL; the cursors of earlier
  * pages are in the history entry.
  */
 import { formatMatcher } from "../auth/scope.js";
@@ -8,6 +8,7 @@ import { choiceRow, element, field, renderWhenChanged, setText } from "../dom.js
 import { formatCount, formatNumberOf } from "../format.js";
 import { makeListLoader } from "../pages/list-loader.js";
 import { makeListPager } from "../pages/list-pager.js";
+import { makeSortControls, sortItems } from "../pages/list-sort.js";
 import { makeNameSearch } from "../pages/name-search.js";
 import { streamHref, streamsHref } from "../routes.js";
 import { readCatalog } from "./api.js";
@@ -21,7 +22,7 @@ const LAYOUTS = [
 /** A page that took this many names to find is not refreshed on a timer. */
 const REFRESHED_SCAN_MAX = 100_000;
 
-const hrefOf = ({ prefix, search, isFlat, cursor }) => streamsHref({ prefix, search, flat: isFlat ? 1 : null, cursor });
+const hrefOf = ({ prefix, search, isFlat, sort, cursor }) => streamsHref({ prefix, search, flat: isFlat ? 1 : null, sort, cursor });
 
 export function showStreams(root, route, { feed, signal, navigate }) {
   let current = route;
@@ -41,21 +42,22 @@ export function showStreams(root, route, { feed, signal, navigate }) {
   const status = element("p", { class: "list-status", role: "status" });
   const empty = element("div", { class: "empty", hidden: true });
   const pager = makeListPager(hrefOf, navigate);
-  const headings = COLUMNS.map((column) => element("th", { scope: "col" }, column));
-  const table = element("table", { class: "streams-table" }, element("thead", {}, element("tr", {}, headings)), body);
+  const sort = makeSortControls(COLUMNS, (order) => change({ sort: order }));
+  const table = element("table", { class: "streams-table" }, sort.head, body);
   const panel = element("div", { class: "panel table-panel" }, table, empty);
   root.append(
     element("div", { class: "page-head with-action" }, element("h1", { tabindex: "-1" }, "Streams"), create),
     search.node,
     crumbs,
+    sort.menu,
     panel,
     element("div", { class: "list-foot" }, status, pager.node),
   );
 
   const showRows = (items) => {
     const nowMs = feed.nodeNowMs;
-    const key = [items, current.search, items.some(({ lastWriteAtMs }) => lastWriteAtMs) ? nowMs : null];
-    renderWhenChanged(body, key, () => items.map((item) => catalogRow(item, current.search, nowMs)));
+    const key = [items, current.search, current.sort, items.some(({ lastWriteAtMs }) => lastWriteAtMs) ? nowMs : null];
+    renderWhenChanged(body, key, () => sortItems(items, COLUMNS, current.sort).map((item) => catalogRow(item, current.search, nowMs)));
     table.hidden = items.length === 0;
   };
   const showEmpty = () => {
@@ -84,6 +86,7 @@ export function showStreams(root, route, { feed, signal, navigate }) {
   const update = (newRoute) => {
     current = newRoute;
     search.show(current.search);
+    sort.show(current.sort);
     layouts.disabled = current.search !== "";
     layouts.querySelector(`[value=${current.isFlat || layouts.disabled ? "flat" : "folders"}]`).checked = true;
     renderWhenChanged(crumbs, [current.prefix, current.search, current.isFlat], () => crumbLinks(current));
@@ -125,14 +128,14 @@ function isRoot(prefix) {
   return prefix === "" || prefix === "/";
 }
 
-function listText({ items, next }, { prefix, search, cursor }) {
+function listText({ items, next }, { prefix, search, cursor, sort }) {
   const folderCount = items.filter(({ kind }) => kind === "folder").length;
   const counts = [
     [folderCount, "folder"],
     [items.length - folderCount, search === "" ? "stream" : "matching stream"],
   ];
   const text = counts.flatMap(([count, noun]) => (count === 0 ? [] : formatNumberOf(count, noun))).join(" and ");
-  return `${text}${isRoot(prefix) ? "" : ` in ${prefix}`}${cursor === "" && next === undefined ? "" : " on this page"}`;
+  return `${text}${isRoot(prefix) ? "" : ` in ${prefix}`}${cursor === "" && next === undefined ? "" : ` on this page${sort === "" ? "" : ", which alone is sorted"}`}`;
 }
 
 function emptyState(route, { next, scanned }, feed, navigate) {

@@ -1,9 +1,17 @@
 /** The rows of the stream list: folders, streams and topics. */
 import { element } from "../dom.js";
-import { formatAge, formatCount, formatInstant, formatNumberOf, formatTtl } from "../format.js";
+import { formatAge, formatBytes, formatCount, formatInstant, formatNumberOf, formatTtl } from "../format.js";
 import { streamHref, streamsHref } from "../routes.js";
 
-export const COLUMNS = ["Name", "Records", "Last write", "Content type", "Expiry", "State"];
+export const COLUMNS = [
+  { key: "name", label: "Name", isText: true, value: ({ name }) => name },
+  { key: "records", label: "Records", value: ({ records }) => records },
+  { key: "size", label: "Size", value: ({ bytes }) => bytes },
+  { key: "written", label: "Last write", value: ({ lastWriteAtMs }) => lastWriteAtMs },
+  { key: "type", label: "Content type", isText: true, value: ({ contentType }) => contentType },
+  { label: "Expiry" },
+  { label: "State" },
+];
 /** The node stops counting a folder's names here. */
 const FOLDER_COUNT_MAX = 1000;
 
@@ -41,13 +49,16 @@ function streamRow(item, search, nowMs) {
   );
 }
 
-function tailCells({ records, lastWriteAtMs }, nowMs) {
+function tailCells({ records, bytes = null, lastWriteAtMs }, nowMs) {
   if (records === null) {
     const title = "The stream's node or the object store did not respond in time";
-    return [0, 1].map(() => element("td", { "data-cell": "absent", title }, "unknown"));
+    return [0, 1, 2].map(() => element("td", { "data-cell": "absent", title }, "unknown"));
   }
   return [
     element("td", { class: "number", "data-cell": "records", "data-unit": records === 1 ? "record" : "records" }, formatCount(records)),
+    bytes === null
+      ? element("td", { "data-cell": "absent" }, "unknown")
+      : element("td", { class: "number", "data-cell": "size" }, formatBytes(bytes)),
     lastWriteAtMs === null
       ? element("td", { "data-cell": "absent" }, "never")
       : element("td", { class: "number", "data-cell": "written", title: formatInstant(lastWriteAtMs) }, formatAge(nowMs - lastWriteAtMs)),

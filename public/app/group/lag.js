@@ -1,5 +1,5 @@
 /** A group's total lag, and its history. A lag of null is unknown: the unit's owner did not report its tail. */
-import { formatCount } from "../format.js";
+import { formatCount, formatDuration } from "../format.js";
 
 const SAMPLES_MAX = 2000;
 /** A longer pause between samples, as in a hidden tab, is drawn as a gap. */
@@ -15,6 +15,19 @@ export function formatTotalLag(units) {
   const { known, total } = sumLag(units);
   if (total !== null) return formatCount(total);
   return known === 0 ? "unknown" : `at least ${formatCount(known)}`;
+}
+
+/** The age of the oldest unread record among the units that report one. */
+export function longestLagMs(units) {
+  return units.reduce((longest, { lagMs }) => Math.max(longest, lagMs ?? 0), 0);
+}
+
+/** A coordinator of an older version reports no times. */
+export function formatTimeLag(units) {
+  const longest = longestLagMs(units);
+  const isKnown = units.every(({ lag, lagMs }) => lag === 0 || typeof lagMs === "number");
+  if (longest === 0) return isKnown ? "none" : "unknown";
+  return `${isKnown ? "" : "at least "}${formatDuration(longest)}`;
 }
 
 /** Returns the history with one more `{ atMs, lag }`. A full history loses every other sample, but keeps its gaps. */

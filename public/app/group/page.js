@@ -5,19 +5,22 @@ import { formatCompact, formatCount, NO_VALUE } from "../format.js";
 import { statTile } from "../pages/page-parts.js";
 import { errorMessage } from "../requests.js";
 import { groupsHref } from "../routes.js";
+import { openDeleteGroupDialog, openResetDialog } from "./actions.js";
 import { describeGroup } from "./api.js";
-import { formatTotalLag, sumLag, withSample } from "./lag.js";
+import { formatTimeLag, formatTotalLag, sumLag, withSample } from "./lag.js";
 import { makeMemberTable } from "./member-table.js";
+import { groupTags } from "./summary.js";
 import { makeUnitTable } from "./unit-table.js";
 
-const STATES = {
-  Empty: { label: "empty", color: "quiet" },
-  PreparingRebalance: { label: "rebalancing", color: "warn" },
-  CompletingRebalance: { label: "assigning", color: "warn" },
-  Stable: { label: "stable", color: "good" },
-};
-
-export function showGroup(root, { name }, { feed, signal }) {
+export function showGroup(root, { name }, { feed, signal, navigate }) {
+  /** The last description, or null. */
+  let shown = null;
+  const reset = (unit) => openResetDialog(name, shown, shown.units.find((each) => each.unit === unit) ?? null, refresh);
+  const button = (label, className, onclick) => element("button", { type: "button", class: className, disabled: true, onclick }, label);
+  const actions = [
+    button("Reset", null, () => reset(null)),
+    button("Delete", "danger-quiet", () => openDeleteGroupDialog(name, shown, navigate)),
+  ];
   const tags = element("p", { class: "tags" });
   const problem = element("p", { class: "form-problem", role: "alert" });
   const tiles = element("div", { class: "tiles small-tiles" }, statTiles(null));
@@ -28,10 +31,10 @@ export function showGroup(root, { name }, { feed, signal }) {
     spanSecondsMax: Number.POSITIVE_INFINITY,
     signal,
   });
-  const tables = [makeMemberTable(), makeUnitTable()];
+  const tables = [makeMemberTable(), makeUnitTable(reset)];
   const present = element("div", { class: "panel-column" }, tiles, chart.node, ...tables.map(({ node }) => node));
   const missing = missingPanel();
-  root.append(groupHead(name, tags), problem, present, missing);
+  root.append(groupHead(name, tags, actions), problem, present, missing);
 
   const openedAtMs = Date.now();
   let samples = [];
@@ -41,6 +44,8 @@ export function showGroup(root, { name }, { feed, signal }) {
     chart.show(samples, atMs, openedAtMs);
   };
   const show = (group) => {
+    shown = group;
+    for (const action of actions) action.disabled = group === null;
     present.hidden = group === null;
     missing.hidden = group !== null;
     renderWhenChanged(tags, [group?.state, group?.kind], () => (group === null ? [] : groupTags(group)));
@@ -69,21 +74,21 @@ export function showGroup(root, { name }, { feed, signal }) {
   return { title: `Group ${name}` };
 }
 
-function groupHead(name, tags) {
+function groupHead(name, tags, actions) {
   const crumbs = element("nav", { class: "crumbs", "aria-label": "Path" }, element("a", { href: groupsHref() }, "Groups"));
   const title = element("h1", { tabindex: "-1", class: "mono" }, name);
-  return element("div", { class: "page-head" }, element("div", { class: "stream-title" }, crumbs, title, tags));
-}
-
-function groupTags({ state, kind }) {
-  const { label, color } = STATES[state] ?? { label: state, color: "quiet" };
-  const stateTag = element("span", { class: "tag", "data-state": color }, label);
-  return kind === "kafka" ? [stateTag, element("span", { class: "tag" }, "Kafka")] : [stateTag];
+  return element(
+    "div",
+    { class: "page-head with-action" },
+    element("div", { class: "stream-title" }, crumbs, title, tags),
+    element("div", { class: "acts" }, actions),
+  );
 }
 
 function statTiles(group) {
   return [
     statTile("Total lag", group === null ? NO_VALUE : formatTotalLag(group.units)),
+    statTile("Time lag", group === null ? NO_VALUE : formatTimeLag(group.units)),
     statTile("Members", formatCount(group?.members.length)),
     statTile("Units", formatCount(group?.units.length)),
     statTile("Generation", formatCount(group?.generation)),

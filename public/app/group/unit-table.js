@@ -3,26 +3,29 @@ import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatNumberOf, NO_VALUE } from "../format.js";
 import { tablePanel } from "../pages/table-panel.js";
 import { streamHref } from "../routes.js";
+import { formatTimeLag } from "./lag.js";
+import { parseUnit, subscribedNames } from "./units.js";
 
-const COLUMNS = ["Unit", "Position", "Tail", "Lag", "Holder", "Blocked by"];
+const COLUMNS = ["Unit", "Position", "Tail", "Lag", "Time lag", "Holder", "Blocked by", "Action"];
 const ROWS_MAX = 500;
-const SEGMENT_UNIT = /^(.+)\?(?:partition|segment)=(\d+)$/s;
 
-export function makeUnitTable() {
+/** `onReset` receives the name of a unit. */
+export function makeUnitTable(onReset) {
   const body = element("tbody");
-  const panel = tablePanel("Units", COLUMNS, body);
+  const panel = tablePanel("Units", COLUMNS, body, "unit-table");
   const omittedNote = element("p", { class: "empty-line", hidden: true });
   panel.node.append(omittedNote);
   const show = ({ members, units }) => {
     const shown = furthestBehind(units);
-    const subscribed = new Set(members.flatMap(({ subscription }) => subscription));
+    const subscribed = subscribedNames({ members });
     const structure = shown.map(({ unit, memberId, blockedBy }) => [unit, memberId, blockedBy]);
-    renderWhenChanged(body, structure, () => shown.map((unit) => unitRow(unit, subscribed)));
+    renderWhenChanged(body, structure, () => shown.map((unit) => unitRow(unit, subscribed, onReset)));
     // The numbers change in place, so that a refresh takes no click or selection from the names.
     for (const [at, { position, nextSeq, lag, beyondTail }] of shown.entries()) {
-      const [positionCell, tailCell, lagCell] = body.rows[at].querySelectorAll(".number");
+      const [positionCell, tailCell, lagCell, timeCell] = body.rows[at].querySelectorAll(".number");
       setText(positionCell, position === null ? "not committed" : formatCount(position));
       setText(tailCell, nextSeq === null ? "unknown" : formatCount(nextSeq));
+      setText(timeCell, formatTimeLag([shown[at]]));
       if (beyondTail !== undefined) setText(lagCell, `${formatCount(beyondTail)} beyond the tail`);
       else setText(lagCell, lag === null ? "unknown" : formatCount(lag));
     }
@@ -40,23 +43,27 @@ function furthestBehind(units) {
   return units.filter((unit) => kept.has(unit));
 }
 
-function unitRow({ unit, memberId, blockedBy }, subscribed) {
+function unitRow({ unit, memberId, blockedBy }, subscribed, onReset) {
   return element(
     "tr",
     {},
     element("th", { scope: "row", class: "wrap" }, unitLink(unit, subscribed)),
-    Array.from({ length: 3 }, () => element("td", { class: "number" })),
+    Array.from({ length: 4 }, () => element("td", { class: "number" })),
     element("td", { class: "mono wrap" }, memberId ?? NO_VALUE),
     element(
       "td",
       { class: "wrap" },
       blockedBy.length === 0 ? NO_VALUE : blockedBy.map((parent) => element("div", {}, unitLink(parent, subscribed))),
     ),
+    element(
+      "td",
+      {},
+      element("button", { type: "button", class: "row-button", "aria-label": `Reset ${unit}`, onclick: () => onReset(unit) }, "Reset"),
+    ),
   );
 }
 
-/** A plain stream's name may itself end in `?partition=1`. A subscription to that exact name shows that it does. */
 function unitLink(unit, subscribed) {
-  const [, name = unit, segment = null] = (subscribed.has(unit) ? null : SEGMENT_UNIT.exec(unit)) ?? [];
+  const { name, segment } = parseUnit(unit, subscribed);
   return element("a", { class: "stream-name mono", href: streamHref(name, { segment }) }, unit);
 }

@@ -43,7 +43,7 @@ export function showOverview(root, _route, { feed, signal }) {
     nodes.node,
     element("div", { class: "panels" }, history.node, transfers.node),
     element("h2", { class: "section-title" }, "Storage and internals"),
-    element("section", { class: "tiles", "aria-label": "Storage" }, storage.nodes),
+    element("section", { class: "tiles storage-tiles", "aria-label": "Storage" }, storage.nodes),
     element("section", { class: "tiles small-tiles fact-tiles", "aria-label": "Statistics" }, stats.nodes),
     element("div", { class: "panels" }, thisNode.node, loops.node),
   ];

@@ -2,12 +2,12 @@
 import { element, setState, setText } from "../dom.js";
 import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, formatNumberOf, formatPercent, NO_VALUE } from "../format.js";
 
-/** The append rate is the average of this many samples. */
+/** A rate is the average of this many samples. */
 const RATE_SAMPLES = 5;
 
 /** Each tile is a label and a function of the feed that returns `{ value, note, share?, state? }`, or null before data arrives. */
 export const SUMMARY = [
-  ["Streams", ({ cluster, activity }) => cluster && { value: formatCount(cluster.streamCount), note: streamsNote(cluster, activity) }],
+  ["Streams", ({ cluster }) => cluster && streamsTile(cluster)],
   ["Records appended", ({ activity }) => activity && appendTile(activity.samples)],
   [
     "Live readers",
@@ -32,6 +32,7 @@ export const SUMMARY = [
 
 export const STORAGE = [
   ["Stored", ({ cluster }) => cluster && storedTile(cluster)],
+  ["Store requests", ({ activity }) => activity && storeTile(activity.samples)],
   [
     "Write-ahead log",
     ({ activity }) => {
@@ -94,9 +95,24 @@ function kafkaTrafficTile({ requests, receivedBytes, sentBytes }) {
   return { value: formatCompact(requests), note: `requests, ${formatBytes(receivedBytes)} in, ${formatBytes(sentBytes)} out` };
 }
 
-function streamsNote({ topicCount, segmentCount }, activity) {
-  if (topicCount > 0) return `${formatCount(segmentCount)} of them in ${formatNumberOf(topicCount, "topic")}`;
-  return activity === null ? "\u00a0" : `${formatCount(activity.streams.open)} in use here`;
+/** A topic counts once. A node of an older version includes its hidden streams. */
+function streamsTile({ streamCount, segmentCount, topicCount, plainStreamCount = streamCount - segmentCount }) {
+  const note = topicCount === 0 ? "in the cluster" : `including ${formatNumberOf(topicCount, "topic")}`;
+  return { value: formatCount(plainStreamCount + topicCount), note };
+}
+
+function storeTile(samples) {
+  const [reads, writes] = ["storeReads", "storeWrites"].map((member) => recentRate(samples, member));
+  return {
+    value: `${formatCompact(reads + writes)}/s`,
+    note: `${formatCompact(writes)} writes, ${formatCompact(reads)} reads on this node`,
+  };
+}
+
+function recentRate(samples, member) {
+  const recent = samples.slice(-RATE_SAMPLES);
+  const seconds = sumOf(recent, "spanMs") / 1000;
+  return seconds === 0 ? 0 : sumOf(recent, member) / seconds;
 }
 
 function loopDelay(samples) {
@@ -118,9 +134,7 @@ function storedTile({ levels, objectCount }) {
 }
 
 function appendTile(samples) {
-  const recent = samples.slice(-RATE_SAMPLES);
-  const seconds = sumOf(recent, "spanMs") / 1000;
-  const rate = (member) => (seconds === 0 ? 0 : sumOf(recent, member) / seconds);
+  const rate = (member) => recentRate(samples, member);
   return { value: `${formatCompact(rate("appendRecords"))}/s`, note: `${formatBytes(rate("appendBytes"))}/s on this node` };
 }
 

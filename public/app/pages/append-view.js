@@ -20,6 +20,7 @@ export async function showAppendView(container, { name, stream, signal }) {
   if (signal.aborted) return;
   const body = element("textarea", { class: "mono", rows: "8", spellcheck: "false" });
   const key = element("input", { type: "text", class: "mono", autocomplete: "off", spellcheck: "false" });
+  const headers = element("textarea", { class: "mono short", rows: "2", spellcheck: "false", placeholder: "trace-id: 4bf92f35" });
   const button = element("button", { type: "submit", class: "primary" }, "Append");
   const problem = element("p", { class: "form-problem", role: "alert" });
   const done = element("p", { class: "list-status", role: "status" });
@@ -40,6 +41,7 @@ export async function showAppendView(container, { name, stream, signal }) {
     field("Body", body),
     note,
     field("Key (optional)", key, keyHint),
+    field("Headers (optional)", headers, "One per line, as name: value. Each record gets all of them"),
     problem,
     element("div", { class: "form-actions" }, button, done),
   );
@@ -58,7 +60,7 @@ export async function showAppendView(container, { name, stream, signal }) {
     if (button.disabled) return;
     setText(problem, "");
     setText(done, "");
-    const { records, message } = makeRecords({ text: body.value, key: key.value, mode, isJson });
+    const { records, message } = makeRecords({ text: body.value, key: key.value, headerText: headers.value, mode, isJson });
     if (records === null) {
       setText(problem, message);
       body.focus();
@@ -101,8 +103,12 @@ function modeHint(mode, isJson, contentType) {
 }
 
 /** Returns `{ records }`, or `{ records: null, message }` if the input is invalid. */
-function makeRecords({ text, key, mode, isJson }) {
-  const common = key === "" ? {} : { key };
+function makeRecords({ text, key, headerText, mode, isJson }) {
+  const lines = headerText.split(/\r?\n/).filter((line) => line.trim() !== "");
+  const invalidLine = lines.find((line) => line.trim().indexOf(":") < 1);
+  if (invalidLine !== undefined) return { records: null, message: `The header "${invalidLine}" is not of the form name: value.` };
+  const headers = lines.map((line) => ({ name: line.slice(0, line.indexOf(":")).trim(), value: line.slice(line.indexOf(":") + 1).trim() }));
+  const common = { ...(key !== "" && { key }), ...(headers.length > 0 && { headers }) };
   if (mode === "base64") {
     const bytes = text.replace(/\s+/g, "");
     const isBase64 = bytes.length > 0 && bytes.length % 4 === 0 && /^[A-Za-z0-9+/]+={0,2}$/.test(bytes);

@@ -2,6 +2,7 @@
 import { choiceRow, element, field, setText } from "../dom.js";
 import { formatCount, formatInstant, formatNumberOf } from "../format.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
+import { readBackward, readForward } from "../record-paging.js";
 import { recordHeadings, recordRow } from "../record-row.js";
 import { errorMessage, isDenied, RequestError } from "../requests.js";
 import { parseOffset, streamHref } from "../routes.js";
@@ -16,7 +17,17 @@ export async function showRecordsView(container, { name, segment, from, stream, 
   const empty = element("div", { class: "empty", hidden: true });
   const expand = element("button", { type: "button", disabled: true }, "Expand all");
   const goTo = (to) => navigate(streamHref(name, { segment, from: to }));
-  const pager = makePager(goTo);
+  const read = (at) => readRecords({ name, segment, from: at, ...filter.pageLimits, signal });
+  const readBefore = (end) => {
+    const { startOffset, nextOffset } = stream.head;
+    return readBackward(read, { startOffset, end: Math.min(end, nextOffset), count: filter.pageLimits.count });
+  };
+  const goBefore = (end) =>
+    readBefore(end).then(
+      (found) => signal.aborted || goTo(found.from),
+      (error) => setText(problem, errorMessage(error)),
+    );
+  const pager = makePager(goTo, goBefore);
   const headings = recordHeadings();
   const problem = element("p", { class: "form-problem", role: "alert" });
   const timeForm = makeTimeForm(async (sinceMs) => {
@@ -84,22 +95,27 @@ export async function showRecordsView(container, { name, segment, from, stream, 
     const newer = nextOffset - page.next;
     const matching = filter.isOn ? `${formatCount(list.children.length)} matching in ` : "";
     const [first] = page.records;
-    const range = first === undefined ? "No records here" : `${matching}${formatCount(first.seq)} to ${formatCount(page.next - 1)}`;
-    setText(status, newer > 0 ? `${range}; ${formatNumberOf(newer, "newer record")}` : `${range}, the end`);
-    pager.show({ start, next: page.next, startOffset, nextOffset, ...filter.pageLimits });
+    const last = page.records.at(-1);
+    const hasGaps = page.records.length < page.next - start;
+    const found = hasGaps ? `${formatNumberOf(page.records.length, "record")} at ` : "";
+    const range = first === undefined ? "No records here" : `${matching}${found}${formatCount(first.seq)} to ${formatCount(last.seq)}`;
+    setText(status, newer > 0 ? `${range}; ${hasGaps ? "up to " : ""}${formatNumberOf(newer, "newer record")}` : `${range}, the end`);
+    pager.show({ start, next: page.next, startOffset, nextOffset });
   };
   const load = async () => {
     const limits = filter.pageLimits;
     start = from ?? Math.max(stream.head.startOffset, stream.head.nextOffset - limits.count);
     if (document.activeElement !== offset) offset.value = String(start);
-    const read = readRecords({ name, segment, from: start, ...limits, signal });
-    loading = read;
-    const [result] = await Promise.allSettled([read]);
-    if (signal.aborted || loading !== read) return;
+    const reading = from === null ? readBefore(Number.POSITIVE_INFINITY) : readForward(read, from);
+    loading = reading;
+    const [result] = await Promise.allSettled([reading]);
+    if (signal.aborted || loading !== reading) return;
     loading = null;
     page = result.value ?? null;
     isRejected = isDenied(result.reason);
     if (page === null) return showProblem(result.reason);
+    if (page.from !== start && document.activeElement !== offset) offset.value = String(page.from);
+    start = page.from;
     delete status.dataset.state;
     showPage();
   };
@@ -107,7 +123,7 @@ export async function showRecordsView(container, { name, segment, from, stream, 
     if (isDenied(error)) return container.replaceChildren(deniedNotice(errorMessage(error)));
     status.dataset.state = "bad";
     setText(status, errorMessage(error));
-    pager.show({ start, next: start, startOffset: stream.head.startOffset, nextOffset: stream.head.nextOffset, ...filter.pageLimits });
+    pager.show({ start, next: start, startOffset: stream.head.startOffset, nextOffset: stream.head.nextOffset });
     list.replaceChildren();
     const code = error instanceof RequestError ? error.status : 0;
     isRejected = code >= 400 && code < 500 && code !== 429;
@@ -127,7 +143,10 @@ export async function showRecordsView(container, { name, segment, from, stream, 
 
 function emptyState(name, segment, { nextOffset, isClosed }) {
   if (nextOffset > 0)
-    return [element("h2", {}, "No records here"), element("p", {}, "The stream ends at this offset, or was trimmed up to it.")];
+    return [
+      element("h2", {}, "No records here"),
+      element("p", {}, "The stream ends at this offset, or the records from here on were removed."),
+    ];
   if (isClosed) return [element("h2", {}, "Empty and closed"), element("p", {}, "This stream was closed before anything was appended.")];
   return [
     element("h2", {}, "No records yet"),
@@ -142,20 +161,20 @@ function emptyState(name, segment, { nextOffset, isClosed }) {
   ];
 }
 
-function makePager(go) {
+function makePager(go, goBefore) {
   const first = element("button", { type: "button" }, "First");
   const previous = element("button", { type: "button" }, "Previous");
   const following = element("button", { type: "button" }, "Next");
   const latest = element("button", { type: "button" }, "Latest");
   const node = element("div", { class: "pager" }, first, previous, following, latest);
-  const show = ({ start, next, startOffset, nextOffset, count }) => {
+  const show = ({ start, next, startOffset, nextOffset }) => {
     first.disabled = start <= startOffset;
     previous.disabled = start <= startOffset;
     following.disabled = next >= nextOffset;
     first.onclick = () => go(startOffset);
-    previous.onclick = () => go(Math.max(startOffset, Math.min(start, nextOffset) - count));
+    previous.onclick = () => goBefore(start);
     following.onclick = () => go(next);
-    latest.onclick = () => go(Math.max(startOffset, nextOffset - count));
+    latest.onclick = () => goBefore(nextOffset);
   };
   return { node, show };
 }

@@ -1,11 +1,14 @@
-/** The page for one stream, or one segment of a topic: its stats and the Records, Live tail, Append and Details tabs. */
+/** The page for one stream, or one segment of a topic: its stats and the Records, Live tail, Append, Consumers and Details tabs. */
+import { watchTotals } from "../catalog/api.js";
 import { openCreateDialog } from "../create-dialog.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatCount, NO_VALUE } from "../format.js";
+import { formatBytes, formatCount, NO_VALUE } from "../format.js";
 import { errorMessage, isDenied, RequestError } from "../requests.js";
 import { streamHref, streamsHref } from "../routes.js";
+import { openSettingsDialog } from "../settings/edit-dialog.js";
 import { headOfStream, inspectStream } from "../streams-api.js";
 import { showAppendView } from "./append-view.js";
+import { showConsumersView } from "./consumers-view.js";
 import { showDetailsView } from "./details-view.js";
 import { showFilesPanel } from "./files-panel.js";
 import { showLiveView } from "./live-view.js";
@@ -14,8 +17,14 @@ import { RecordFilter } from "./record-controls.js";
 import { showRecordsView } from "./records-view.js";
 import { openCloseDialog, openDeleteDialog, openTrimDialog } from "./stream-actions.js";
 
-const VIEWS = { records: showRecordsView, live: showLiveView, append: showAppendView, details: showDetailsView };
-const LABELS = { records: "Records", live: "Live tail", append: "Append", details: "Details" };
+const VIEWS = {
+  records: showRecordsView,
+  live: showLiveView,
+  append: showAppendView,
+  consumers: showConsumersView,
+  details: showDetailsView,
+};
+const LABELS = { records: "Records", live: "Live tail", append: "Append", consumers: "Consumers", details: "Details" };
 /** An inspection may read the object store, so it runs only on every third poll. */
 const INSPECT_EVERY = 3;
 
@@ -23,9 +32,9 @@ const INSPECT_EVERY = 3;
 export function showStream(root, route, { feed, signal, navigate, onTopic }) {
   const { name, segment } = route;
   const stream = new StreamFeed(name, segment, onTopic);
-  // Records are appended to a topic, not to one of its segments.
+  // Appends and consumers concern a topic, not one of its segments.
   const links = Object.entries(LABELS)
-    .filter(([view]) => view !== "append" || segment === null)
+    .filter(([view]) => (view !== "append" && view !== "consumers") || segment === null)
     .map(([view, label]) => ({ view, label, href: streamHref(name, { segment, view: view === "records" ? null : view }) }));
   const parts = makeLayout(name, stream, navigate);
   root.append(parts.head, parts.missing, parts.present);
@@ -69,6 +78,12 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
   feed.listen(() => {
     if (feed.link === "live") void stream.refresh();
   }, signal);
+  if (segment === null) {
+    watchTotals(name, feed, signal, (totals) => {
+      stream.totals = totals;
+      parts.show(stream);
+    });
+  }
   void stream.refresh();
   update(route);
   return { update };
@@ -79,6 +94,7 @@ class StreamFeed {
   /** Null until the first response. */
   head = null;
   inspection = null;
+  totals = null;
   /** True if the node reported that the stream does not exist. */
   isMissing = false;
   /** The errors from the last HEAD request and the last inspection, if they failed. */
@@ -195,6 +211,7 @@ function makeLayout(name, stream, navigate) {
   const tiles = element("div", { class: "tiles small-tiles stream-tiles" });
   const problem = element("p", { class: "form-problem", role: "alert" });
   const actions = {
+    settings: element("button", { type: "button", onclick: () => openSettingsDialog(name, stream) }, "Settings"),
     close: element("button", { type: "button", onclick: () => openCloseDialog(name, stream) }, "Close"),
     trim: element("button", { type: "button", onclick: () => openTrimDialog(name, stream) }, "Trim"),
     delete: element("button", { type: "button", class: "danger-quiet", onclick: () => openDeleteDialog(name, navigate) }, "Delete"),
@@ -211,7 +228,7 @@ function makeLayout(name, stream, navigate) {
     { class: "panel empty", hidden: true },
     segment === null ? missingStream(name, navigate) : missingSegment(name),
   );
-  const show = ({ head: known, inspection, isMissing, problem: headProblem, inspectionProblem, denied }) => {
+  const show = ({ head: known, inspection, totals, isMissing, problem: headProblem, inspectionProblem, denied }) => {
     present.hidden = isMissing;
     missing.hidden = !isMissing;
     for (const button of Object.values(actions)) button.disabled = known === null || isMissing;
@@ -222,10 +239,10 @@ function makeLayout(name, stream, navigate) {
     if (isMissing) return;
     if (subtitle !== null) setText(subtitle, `${stream.noun} ${segment}`);
     if (known !== null) renderWhenChanged(tags, known, () => [...headTags(known), ...childLinks(name, known)]);
-    renderWhenChanged(tiles, [known, inspection], () => statTiles(known, inspection));
+    renderWhenChanged(tiles, [known, inspection, totals], () => statTiles(known, inspection, segment === null ? (totals ?? {}) : null));
   };
   for (const button of Object.values(actions)) button.disabled = true;
-  tiles.append(...statTiles(null, null));
+  tiles.append(...statTiles(null, null, segment === null ? {} : null));
   return { head, tabs, view, present, missing, show };
 }
 
@@ -252,9 +269,11 @@ function childLinks(name, { nextSegments }) {
   );
 }
 
-function statTiles(head, inspection) {
+/** `totals` is null for a segment. */
+function statTiles(head, inspection, totals) {
   const rows = [
     ["Records", head === null ? NO_VALUE : formatCount(head.nextOffset - head.startOffset)],
+    ...(totals === null ? [] : [["Size", formatBytes(totals.bytes)]]),
     ["First offset", head === null ? NO_VALUE : formatCount(head.startOffset)],
     ["Next offset", head === null ? NO_VALUE : formatCount(head.nextOffset)],
     ["Objects", inspection === null ? NO_VALUE : objectCount(inspection.objects)],

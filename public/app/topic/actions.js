@@ -5,7 +5,7 @@ import { formatCount } from "../format.js";
 import { errorMessage } from "../requests.js";
 import { parseOffset } from "../routes.js";
 import { headOfStream, PARTITIONS_MAX, trimStream } from "../streams-api.js";
-import { growTopic, reshapeTopic } from "./api.js";
+import { changeConfig, reshapeTopic } from "./api.js";
 import { nounOf } from "./layout.js";
 
 export function openSplitDialog(topic, id) {
@@ -52,7 +52,7 @@ export function openGrowDialog(topic) {
     submitLabel: "Add partitions",
     isReady: () => count.validity.valid,
     submit: async () => {
-      await growTopic(name, count.valueAsNumber);
+      await changeConfig(name, { partitions: count.valueAsNumber });
       showToast(`${name} has ${formatCount(count.valueAsNumber)} partitions`);
       await topic.refreshAll();
     },

@@ -24,8 +24,9 @@ export async function reshapeTopic(name, change) {
   return (await sendForJson(layoutPath(name), request)).value;
 }
 
-export async function growTopic(name, partitions) {
-  const body = JSON.stringify({ partitions });
+/** Also changes a plain stream. */
+export async function changeConfig(name, changes) {
+  const body = JSON.stringify(changes);
   await sendForJson(configPath(name), { method: "PATCH", headers: JSON_HEADERS, body, timeoutMs: WRITE_TIMEOUT_MS });
 }
 

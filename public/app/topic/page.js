@@ -1,13 +1,16 @@
-/** The page for one topic: its stats, and the Segments or Partitions, Records, Live tail, Append and Details tabs. */
+/** The page for one topic: its stats, and the Segments or Partitions, Records, Live tail, Append, Consumers and Details tabs. */
+import { watchTotals } from "../catalog/api.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatBytes, formatCompact, formatCount } from "../format.js";
 import { showAppendView } from "../pages/append-view.js";
+import { showConsumersView } from "../pages/consumers-view.js";
 import { showFilesPanel } from "../pages/files-panel.js";
 import { showLiveView } from "../pages/live-view.js";
 import { headTags, markTabs, pageHead, statTile } from "../pages/page-parts.js";
 import { RecordFilter } from "../pages/record-controls.js";
 import { openCloseDialog, openDeleteDialog } from "../pages/stream-actions.js";
 import { streamHref } from "../routes.js";
+import { openSettingsDialog } from "../settings/edit-dialog.js";
 import { openGrowDialog, openTopicTrimDialog } from "./actions.js";
 import { showTopicDetailsView } from "./details-view.js";
 import { TopicFeed } from "./feed.js";
@@ -20,6 +23,7 @@ const VIEWS = {
   records: showTopicRecordsView,
   live: showLiveView,
   append: showAppendView,
+  consumers: showConsumersView,
   details: showTopicDetailsView,
 };
 
@@ -30,6 +34,7 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
   const topic = new TopicFeed(name, signal, onReplaced);
   const button = (label, onclick, className = null) =>
     element("button", { type: "button", class: className, disabled: true, onclick }, label);
+  const settings = button("Settings", () => openSettingsDialog(name, topic));
   const grow = button("Add partitions", () => openGrowDialog(topic));
   const close = button("Close", () => openCloseDialog(name, topic, "topic"));
   const others = [
@@ -37,19 +42,27 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
     button("Delete", () => openDeleteDialog(name, navigate, "topic"), "danger-quiet"),
   ];
   const tags = element("p", { class: "tags" }, headTags(head));
-  const tiles = element("div", { class: "tiles small-tiles stream-tiles" }, statTiles(isElastic, null));
+  const tiles = element("div", { class: "tiles small-tiles stream-tiles" }, statTiles(isElastic, null, {}));
   const problem = element("p", { class: "form-problem", role: "alert" });
   const tabs = element("nav", { class: "tabs", "aria-label": "Views of this topic" });
   const view = element("div");
-  root.append(pageHead(name, null, tags, [...(isElastic ? [] : [grow]), close, ...others]), element("div", {}, tiles, problem, tabs, view));
+  root.append(
+    pageHead(name, null, tags, [settings, ...(isElastic ? [] : [grow]), close, ...others]),
+    element("div", {}, tiles, problem, tabs, view),
+  );
 
+  let totals = {};
+  watchTotals(name, feed, signal, (found) => {
+    totals = found;
+    tiles.replaceChildren(...statTiles(isElastic, topic.layout, totals));
+  });
   topic.listen(() => {
     setText(problem, topic.problem ?? "");
     if (topic.layout === null) return;
     for (const action of [grow, close]) action.disabled = topic.head.isClosed;
-    for (const action of others) action.disabled = false;
+    for (const action of [settings, ...others]) action.disabled = false;
     renderWhenChanged(tags, topic.head, () => headTags(topic.head));
-    tiles.replaceChildren(...statTiles(isElastic, topic.layout));
+    tiles.replaceChildren(...statTiles(isElastic, topic.layout, totals));
   }, signal);
 
   const labels = {
@@ -57,6 +70,7 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
     records: "Records",
     live: "Live tail",
     append: "Append",
+    consumers: "Consumers",
     details: "Details",
   };
   const links = Object.entries(labels).map(([key, label]) => ({
@@ -88,12 +102,14 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
   return { update };
 }
 
-function statTiles(isElastic, layout) {
+function statTiles(isElastic, layout, { records, bytes }) {
   const active = layout === null ? [] : activeOf(layout);
   const count = (value) => formatCount(layout === null ? null : value);
   const load = totalLoad(active);
   const sealed = layout === null ? null : layout.segments.length - active.length + layout.omittedSegments;
   return [
+    statTile("Records", formatCount(records)),
+    statTile("Size", formatBytes(bytes)),
     statTile(isElastic ? "Segments" : "Partitions", count(active.length)),
     ...(isElastic ? [statTile("Sealed", count(sealed))] : []),
     statTile("Nodes", count(new Set(active.flatMap(({ owner }) => owner ?? [])).size)),

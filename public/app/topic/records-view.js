@@ -57,10 +57,19 @@ export async function showTopicRecordsView(container, { name, stream: topic, fil
     empty.replaceChildren(element("h2", {}, title), element("p", {}, text));
   };
   const showPage = ({ records, position, isUpToDate, isClosed }) => {
-    next = isClosed || records.length === 0 ? null : { position };
+    // A page that crosses a gap may be empty although records follow.
+    next = isClosed || (records.length === 0 && isUpToDate) ? null : { position };
     const matches = records.filter((record) => filter.matches(record));
     list.replaceChildren(...matches.map((record) => recordRow(record, { name, mode })));
-    if (records.length === 0) showEmpty("No records here", isClosed ? "The topic is closed." : "New records appear in the live tail.");
+    if (records.length === 0)
+      showEmpty(
+        "No records here",
+        !isUpToDate
+          ? "Next continues after these removed records."
+          : isClosed
+            ? "The topic is closed."
+            : "New records appear in the live tail.",
+      );
     else if (matches.length === 0) empty.replaceChildren(...noMatches(records));
     delete status.dataset.state;
     const matching = filter.isOn ? `${formatCount(matches.length)} matching in ` : "";

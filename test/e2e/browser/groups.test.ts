@@ -80,8 +80,8 @@ describeInBrowser("consumer groups", () => {
         page.getByRole("row").filter({ has: page.getByRole("rowheader", { name: unit, exact: true }) });
       const cellsOf = (unit: string): Promise<string[]> => rowOf(unit).getByRole("cell").allTextContents();
       expect(await cellsOf(memberId)).toEqual([HOSTILE, "–", `${STREAM}/orders`, "2"]);
-      expect(await cellsOf(STREAM)).toEqual(["10", "30", "20", memberId, "–"]);
-      expect(await cellsOf("/orders?segment=1")).toEqual(["not committed", "0", "0", "–", "/orders?segment=0"]);
+      expect(await cellsOf(STREAM)).toEqual(["10", "30", "20", expect.stringMatching(/^\d.* m?s$|min/), memberId, "–", "Reset"]);
+      expect(await cellsOf("/orders?segment=1")).toEqual(["not committed", "0", "0", "none", "–", "/orders?segment=0", "Reset"]);
       expect(await rowOf("/orders?segment=0").getByRole("link").getAttribute("href")).toBe("#/streams/orders?segment=0");
       await page.getByRole("img", { name: /Total lag.*Records25$/ }).waitFor();
       await appendMany(otherUrl, STREAM, 15, String);
@@ -100,12 +100,12 @@ describeInBrowser("consumer groups", () => {
       await page.route("**/pico/_groups/*", async (route) => {
         const response = await route.fetch();
         const group = await response.json();
-        Object.assign(group.units[0], { nextSeq: null, lag: null });
+        Object.assign(group.units[0], { nextSeq: null, lag: null, lagMs: null });
         await route.fulfill({ response, json: group });
       });
       await hiddenStream.click();
       await page.getByText("at least 5", { exact: true }).waitFor();
-      expect(await cellsOf(STREAM)).toEqual(["10", "unknown", "unknown", memberId, "–"]);
+      expect(await cellsOf(STREAM)).toEqual(["10", "unknown", "unknown", "unknown", memberId, "–", "Reset"]);
       await page.setViewportSize({ width: 390, height: 844 });
       await until(page, "document.documentElement.scrollWidth === 390");
       await page.unrouteAll({ behavior: "wait" });

@@ -148,10 +148,17 @@ describeInBrowser("pages", () => {
       const cellsOf = (name: string) => page.getByRole("row", { name }).getByRole("cell").allTextContents();
       await page.getByText("1 folder and 2 streams").waitFor();
       expect(await page.locator("tbody a").allTextContents()).toEqual(["/logs/app", "/orders/", "/raw"]);
-      expect(await cellsOf("/raw")).toEqual(["1", expect.stringMatching(/ago$|just now/), "application/octet-stream", "never", "open"]);
+      expect(await cellsOf("/raw")).toEqual([
+        "1",
+        expect.stringMatching(/^\d+ B$/),
+        expect.stringMatching(/ago$|just now/),
+        "application/octet-stream",
+        "never",
+        "open",
+      ]);
       await page.getByRole("link", { name: "/orders/" }).click();
       await page.getByText("3 streams in /orders/").waitFor();
-      expect((await cellsOf("/orders/replay")).slice(0, 2)).toEqual(["100", "never"]);
+      expect((await cellsOf("/orders/replay")).slice(0, 3)).toEqual(["100", expect.stringMatching(/B$/), "never"]);
       await page.getByRole("link", { name: "All", exact: true }).click();
       await page.getByText("All names").click();
       await page.getByText("5 streams").waitFor();

@@ -1,0 +1,89 @@
+/** The Consumers tab: the groups that read a stream or topic. Only a group knows what it reads, so every group is asked. */
+import { element, renderWhenChanged, setText } from "../dom.js";
+import { formatNumberOf } from "../format.js";
+import { describeGroup, listGroups } from "../group/api.js";
+import { GROUP_COLUMNS, summarizeGroup } from "../group/summary.js";
+import { parseUnit } from "../group/units.js";
+import { mapLimited } from "../map-limited.js";
+import { errorMessage, isDenied } from "../requests.js";
+import { makeListLoader } from "./list-loader.js";
+import { tablePanel } from "./table-panel.js";
+
+/** How many names one search asks about. The user may continue it. */
+const SEARCH_NAMES = 500;
+
+export function showConsumersView(container, { name, signal }) {
+  const groups = {
+    title: "Groups",
+    noun: "group",
+    columns: GROUP_COLUMNS,
+    list: listGroups,
+    describe: async (group, request) => {
+      const found = await describeGroup(group, request, name);
+      // A coordinator of an older version describes all units.
+      const units = found?.units.filter(({ unit }) => parseUnit(unit, new Set([name])).name === name) ?? [];
+      return units.length === 0 ? null : summarizeGroup({ ...found, units });
+    },
+  };
+  container.append(...[groups].map((kind) => consumerPanel(kind, signal)));
+}
+
+/** `describe` returns null for a name that does not read the stream. A refresh asks only about the others. */
+function consumerPanel({ title, noun, columns, list, describe }, signal) {
+  const body = element("tbody");
+  const panel = tablePanel(
+    title,
+    columns.map(({ label }) => label),
+    body,
+  );
+  const status = element("p", { class: "list-status", role: "status" });
+  const more = element("button", { type: "button", hidden: true }, "Search further");
+  panel.node.append(element("div", { class: "list-foot" }, status, more));
+  panel.showEmpty("Searching…");
+
+  /** The names that read the stream, or could not be asked. */
+  let known = [];
+  let askedCount = 0;
+  let cursor = "";
+  let isSearching = true;
+  const fetchPage = async (request) => {
+    const listed = isSearching ? await list({ cursor, limit: SEARCH_NAMES, signal: request }) : { items: [], next: cursor };
+    const ask = (item) =>
+      describe(item, request).then(
+        (summary) => ({ item, summary }),
+        (error) => {
+          request.throwIfAborted();
+          return isDenied(error) ? { item, summary: null } : { item, problem: errorMessage(error) };
+        },
+      );
+    return { listed, rows: (await mapLimited([...known, ...listed.items], ask)).filter(({ summary }) => summary !== null) };
+  };
+  const showPage = ({ listed, rows }) => {
+    known = rows.map(({ item }) => item);
+    askedCount += listed.items.length;
+    cursor = listed.next;
+    isSearching = false;
+    const found = rows.filter(({ summary }) => summary !== undefined);
+    const failed = rows.filter(({ summary }) => summary === undefined);
+    renderWhenChanged(body, found, () => found.map((row) => consumerRow(columns, row)));
+    panel.showEmpty(found.length === 0 ? `No ${noun} was found that reads it.` : null);
+    const notes = [
+      cursor === undefined ? "" : `Searched the first ${formatNumberOf(askedCount, noun)}.`,
+      failed.length === 0 ? "" : `${formatNumberOf(failed.length, noun)} could not be asked: ${failed[0].problem}`,
+    ];
+    setText(status, notes.join(" ").trim());
+    more.hidden = cursor === undefined;
+  };
+  const load = makeListLoader({ fetchPage, showPage, panel: panel.node, status, signal });
+  more.addEventListener("click", () => {
+    isSearching = true;
+    void load();
+  });
+  void load();
+  return panel.node;
+}
+
+function consumerRow([first, ...others], row) {
+  const cells = others.map(({ cell }) => element("td", { class: "number" }, cell(row)));
+  return element("tr", {}, element("th", { scope: "row", class: "wrap" }, first.cell(row)), cells);
+}

@@ -1,0 +1,111 @@
+/** Builds the fields of settings from the node's table of them, so that a new setting needs no code here. */
+import { element, field, textInput } from "../dom.js";
+import { sendForJson } from "../requests.js";
+
+/** Each is `[factor, label]`, smallest first. */
+const UNITS = {
+  duration: [
+    [1, "ms"],
+    [1000, "seconds"],
+    [60_000, "minutes"],
+    [3_600_000, "hours"],
+    [86_400_000, "days"],
+  ],
+  size: ["bytes", "KiB", "MiB", "GiB", "TiB"].map((label, power) => [1024 ** power, label]),
+};
+/** The unit of a field that has neither a value nor a default. */
+const USUAL_UNITS = { duration: 86_400_000, size: 1024 ** 3 };
+
+/** Returns `{ name, section, type, default?, description, header }` for each setting. */
+export async function readSettings() {
+  return (await sendForJson("/admin/settings")).value.settings;
+}
+
+/** `splitAfterMs` is "Split after", because its field offers units. */
+export function labelOf(name) {
+  const words = name.replace(/Ms$/, "").replace(/PerSec$/, "PerSecond");
+  return words.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`).replace(/^./, (letter) => letter.toUpperCase());
+}
+
+/** Returns the `nodes`, by section, and `changes()`, which returns the values that differ from `values`. Null restores a default. */
+export function makeSettingsForm(settings, values) {
+  const fields = settings.map((setting) => {
+    const value = values[setting.name] ?? null;
+    const initial = value === setting.default ? null : value;
+    return { setting, initial, ...makeField(setting, initial) };
+  });
+  const nodes = Array.from(
+    Map.groupBy(fields, ({ setting }) => setting.section),
+    ([section, own]) =>
+      element(
+        "fieldset",
+        { class: "settings-section" },
+        element("legend", {}, labelOf(section)),
+        own.map(({ node }) => node),
+      ),
+  );
+  const changes = () =>
+    Object.fromEntries(fields.flatMap(({ setting, initial, read }) => (read() === initial ? [] : [[setting.name, read()]])));
+  return { nodes, changes };
+}
+
+/** A description is written for the API, whose units are fixed. */
+function hintOf(description) {
+  return description
+    .replaceAll("`", "")
+    .replace(/than this many (milliseconds|bytes)/, "than this")
+    .replace("this many milliseconds", "this long")
+    .replace("this many bytes", "this much");
+}
+
+/** Returns `{ node, read }`. `read` returns null for an empty field. */
+function makeField(setting, initial) {
+  const { name, type, description } = setting;
+  const labelled = (control) => {
+    control.required = setting.default === undefined;
+    return field(labelOf(name), control, hintOf(description));
+  };
+  if (type.kind === "choice" || type.kind === "boolean") return choiceField(setting, initial, labelled);
+  if (type.kind === "number" || type.kind === "fraction" || type.kind in UNITS) return numberField(setting, initial, labelled);
+  const input = textInput(String(setting.default ?? ""));
+  input.value = initial ?? "";
+  return { node: labelled(input), read: () => input.value.trim() || null };
+}
+
+function choiceField({ type, default: fallback }, initial, labelled) {
+  const choices = (type.kind === "boolean" ? [false, true] : type.choices).filter((choice) => choice !== fallback);
+  const all = fallback === undefined ? choices : [null, ...choices];
+  const textOf = (choice) => (choice === true ? "on" : choice || "off");
+  const select = element(
+    "select",
+    {},
+    all.map((choice, at) => element("option", { value: at }, textOf(choice ?? fallback))),
+  );
+  select.selectedIndex = Math.max(0, all.indexOf(initial));
+  return { node: labelled(select), read: () => all[select.selectedIndex] };
+}
+
+function numberField({ name, type, default: fallback }, initial, labelled) {
+  const units = UNITS[type.kind] ?? [[1, ""]];
+  const shown = initial ?? fallback;
+  const [factor] = units.findLast(([each]) => (shown ? shown % each === 0 : each === USUAL_UNITS[type.kind])) ?? units[0];
+  const input = element("input", { type: "number", min: "0", step: type.kind === "number" ? "1" : "any", inputmode: "decimal" });
+  const unit = element(
+    "select",
+    { "aria-label": `Unit of ${labelOf(name).toLowerCase()}` },
+    units.map(([value, label]) => element("option", { value }, label)),
+  );
+  input.value = initial === null ? "" : String(initial / factor);
+  unit.value = String(factor);
+  const showDefault = () => {
+    if (fallback !== undefined)
+      input.placeholder = fallback === null ? "no limit" : String(Number((fallback / Number(unit.value)).toPrecision(6)));
+  };
+  unit.addEventListener("change", showDefault);
+  showDefault();
+  const read = () => {
+    if (input.value === "") return null;
+    return units.length === 1 ? input.valueAsNumber : Math.round(input.valueAsNumber * Number(unit.value));
+  };
+  return { node: units.length === 1 ? labelled(input) : element("div", { class: "field-pair" }, labelled(input), unit), read };
+}

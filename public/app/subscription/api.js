@@ -1,0 +1,45 @@
+/** The dashboard's calls that concern subscriptions. A subscription is named by `{ root, id }`, where the root may be empty. */
+import { sendForJson, sendForText } from "../requests.js";
+import { encodeQuery } from "../routes.js";
+import { WRITE_TIMEOUT_MS } from "../streams-api.js";
+
+const PATH = "/pico/_sys/subscriptions";
+
+function pathOf({ root, id }) {
+  // A browser would resolve these to another path, even if they were percent-encoded.
+  if (id === "." || id === "..") throw new Error(`a subscription cannot be named ${id}`);
+  return `${PATH}/${encodeURIComponent(id)}${encodeQuery({ root })}`;
+}
+
+/** Returns one page of names as `{ items, next? }`. */
+export async function listSubscriptions({ cursor, limit, signal }) {
+  return (await sendForJson(`${PATH}${encodeQuery({ cursor, limit })}`, { signal })).value;
+}
+
+/** Returns the protocol's document with `links` and their total `lag` in place of `streams`, or null if it does not exist. */
+export async function describeSubscription(name, signal) {
+  const { value, status } = await sendForJson(pathOf(name), { signal, accepted: [404] });
+  if (status === 404) return null;
+  const { streams, ...subscription } = value;
+  const links = streams.map(({ path, link_type: type, acked_offset, tail_offset }) => {
+    const [position, tail] = [Number(acked_offset), Number(tail_offset)];
+    return { ...locate(name.root, path), type, position, tail, lag: tail - position };
+  });
+  return { ...subscription, links, lag: links.reduce((sum, { lag }) => sum + lag, 0) };
+}
+
+/** Turns a relative, percent-encoded path into `{ name, segment, label }`. */
+export function locate(root, path) {
+  const [encoded, query] = path.split("?");
+  const name = `${root}/${decodeURIComponent(encoded)}`;
+  return query === undefined ? { name, segment: null, label: name } : { name, segment: query.split("=")[1], label: `${name}?${query}` };
+}
+
+export async function createSubscription(name, config) {
+  const request = { method: "PUT", headers: { "content-type": "application/json" }, body: JSON.stringify(config) };
+  await sendForText(pathOf(name), { ...request, timeoutMs: WRITE_TIMEOUT_MS });
+}
+
+export async function deleteSubscription(name) {
+  await sendForText(pathOf(name), { method: "DELETE", timeoutMs: WRITE_TIMEOUT_MS, accepted: [404] });
+}

@@ -1,0 +1,66 @@
+/** The form that creates a subscription. */
+import { openDialog, showToast } from "../dialogs.js";
+import { choiceRow, element, field, textInput } from "../dom.js";
+import { subscriptionHref } from "../routes.js";
+import { createSubscription } from "./api.js";
+
+const TYPES = [
+  ["webhook", "Webhook"],
+  ["pull-wake", "Wake stream"],
+];
+
+/** The protocol's paths are percent-encoded, and the names that users type are not. */
+const toPath = (name) => name.replace(/[%?#]/g, encodeURIComponent);
+
+export function openCreateSubscriptionDialog(navigate) {
+  const [id, pattern, url, wakeStream, root] = ["indexer", "/events/*", "", "/wakes", "/"].map(textInput);
+  const streams = element("textarea", { class: "mono short", rows: "2", spellcheck: "false" });
+  const lease = element("input", { type: "number", min: "1", max: "600", step: "1", value: "30", required: true });
+  const description = element("input", { type: "text", autocomplete: "off" });
+  const fields = {
+    webhook: field("Webhook URL", url, "Gets a POST when there are new records"),
+    "pull-wake": field("Stream for wakes", wakeStream, "A JSON stream that you create, and that the workers follow"),
+  };
+  let type = "webhook";
+  const slot = element("div", {}, fields[type]);
+  const types = choiceRow("How to wake a worker", TYPES, type, (chosen) => {
+    type = chosen;
+    slot.replaceChildren(fields[type]);
+    // The radio button's own input event came before the type changed.
+    slot.dispatchEvent(new Event("input", { bubbles: true }));
+  });
+  const names = () => streams.value.split("\n").flatMap((line) => line.trim() || []);
+  openDialog({
+    title: "Create a subscription",
+    content: [
+      field("Id", id),
+      field("Pattern", pattern, "* matches one segment of a name, and ** any number. Existing streams start at their ends"),
+      field("Streams", streams, "One name per line, in addition to the pattern or instead of it"),
+      types,
+      slot,
+      element(
+        "details",
+        { class: "more-settings" },
+        element("summary", {}, "More settings"),
+        field("Root", root, "The path before /__ds. The names above are relative to it"),
+        field("Lease in seconds", lease, "How long a worker keeps a wake without a request"),
+        field("Description", description),
+      ),
+    ],
+    submitLabel: "Create",
+    isReady: () => id.value !== "" && (pattern.value !== "" || names().length > 0) && (type === "webhook" ? url : wakeStream).value !== "",
+    submit: async () => {
+      const name = { id: id.value, root: root.value.replace(/^\/?/, "/").replace(/\/$/, "") };
+      await createSubscription(name, {
+        type,
+        ...(type === "webhook" ? { webhook: { url: url.value.trim() } } : { wake_stream: toPath(wakeStream.value) }),
+        pattern: pattern.value.trim(),
+        streams: names().map(toPath),
+        lease_ttl_ms: lease.valueAsNumber * 1000,
+        description: description.value || null,
+      });
+      showToast(`Created ${name.id}`);
+      navigate(subscriptionHref(name));
+    },
+  });
+}

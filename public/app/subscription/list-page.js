@@ -1,0 +1,61 @@
+/** The list of the subscriptions of all roots. */
+import { element } from "../dom.js";
+import { formatCount } from "../format.js";
+import { makeCommandBox } from "../pages/command-box.js";
+import { makeDescribedList } from "../pages/described-list.js";
+import { subscriptionHref, subscriptionsHref } from "../routes.js";
+import { describeSubscription, listSubscriptions } from "./api.js";
+import { openCreateSubscriptionDialog } from "./create-dialog.js";
+import { statusTag, TYPE_NAMES } from "./page.js";
+
+const PAGE_NAMES = 100;
+
+const COLUMNS = [
+  { key: "id", label: "Id", isText: true, value: ({ item }) => item.id, cell: ({ item }) => nameCell(item) },
+  { key: "state", label: "Status", isText: true, value: ({ summary }) => summary.status, cell: ({ summary }) => statusTag(summary) },
+  { key: "wakes", label: "Wakes by", isText: true, value: ({ summary }) => summary.type, cell: ({ summary }) => TYPE_NAMES[summary.type] },
+  { key: "links", label: "Streams", value: ({ summary }) => summary.linkCount, cell: ({ summary }) => formatCount(summary.linkCount) },
+  { key: "lag", label: "Lag", value: ({ summary }) => summary.lag, cell: ({ summary }) => formatCount(summary.lag) },
+];
+
+export function showSubscriptions(root, route, { signal, navigate }) {
+  const list = makeDescribedList({
+    columns: COLUMNS,
+    list: ({ cursor }, request) => listSubscriptions({ cursor, limit: PAGE_NAMES, signal: request }),
+    describe: async (name, request) => {
+      const found = await describeSubscription(name, request);
+      return found && { status: found.status, type: found.type, linkCount: found.links.length, lag: found.lag };
+    },
+    hrefOf: ({ cursor, sort }) => subscriptionsHref({ cursor, sort }),
+    statusText: ({ items, next }, { cursor }) =>
+      `Subscriptions: ${formatCount(items.length)}${cursor === "" && next === undefined ? "" : " on this page"}`,
+    emptyState,
+    navigate,
+    signal,
+  });
+  const create = element(
+    "button",
+    { type: "button", class: "primary", onclick: () => openCreateSubscriptionDialog(navigate) },
+    "Create subscription",
+  );
+  root.append(
+    element("div", { class: "page-head with-action" }, element("h1", { tabindex: "-1" }, "Subscriptions"), create),
+    ...list.nodes,
+  );
+  list.update(route);
+  return { title: "Subscriptions", update: list.update };
+}
+
+function nameCell(name) {
+  const link = element("a", { class: "stream-name mono", href: subscriptionHref(name) }, name.id);
+  return name.root === "" ? link : [link, " ", element("span", { class: "hint stream-name" }, `under ${name.root}`)];
+}
+
+function emptyState({ cursor }) {
+  if (cursor !== "") return [element("h2", {}, "No more subscriptions"), element("a", { href: subscriptionsHref() }, "First page")];
+  return [
+    element("h2", {}, "No subscriptions yet"),
+    element("p", {}, "A subscription follows a set of streams, and wakes a worker when any of them has new records."),
+    makeCommandBox("pico subscription create indexer --pattern '/events/*' --wake-stream /wakes"),
+  ];
+}
