@@ -16,6 +16,10 @@ export interface StreamOptions extends Compaction {
   readonly compactDirtyRatio: number;
   /** Retention also trims a compacted stream, unless this is `ignore`. Null by default; Kafka's `cleanup.policy` sets it. */
   readonly compactRetention: "apply" | "ignore" | null;
+  /** The largest batch that a Kafka producer may send. 1,048,588 by default. */
+  readonly kafkaMaxMessageBytes: number;
+  /** With `LogAppendTime`, the time of the append replaces the timestamps that Kafka producers send. `CreateTime` by default. */
+  readonly kafkaTimestampType: "CreateTime" | "LogAppendTime";
 }
 
 /** An absent member keeps its value, and null restores its default. */

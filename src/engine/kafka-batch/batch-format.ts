@@ -41,6 +41,7 @@ export const RECORDS_AT = 61;
 export const MAGIC = 2;
 
 export const COMPRESSION_MASK = 0x07;
+export const APPEND_TIME_FLAG = 0x08;
 export const TRANSACTIONAL_FLAG = 0x10;
 export const CONTROL_FLAG = 0x20;
 

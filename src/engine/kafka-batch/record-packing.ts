@@ -14,9 +14,12 @@ const SURVEYED_FIELDS_PER_STEP = 2048;
 /** Shared by all batches, because each step finishes with it before it yields. Replaced if a large key or header has grown it. */
 let scratch = new ByteWriter(2 * BATCH_BYTES_TARGET);
 
-/** Overwrites `bytes`, which the result shares. Yields after each stored batch but the last. Throws `BatchError`. */
-export function* packRecords(bytes: Uint8Array, count: number, baseTimestampMs: number): Steps<PackedRecords> {
-  if (Math.abs(baseTimestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(baseTimestampMs);
+/**
+ * Overwrites `bytes`, which the result shares. Without a base timestamp, the records get no create times. Yields after each stored
+ * batch but the last. Throws `BatchError`.
+ */
+export function* packRecords(bytes: Uint8Array, count: number, baseTimestampMs: number | null): Steps<PackedRecords> {
+  if (baseTimestampMs !== null && Math.abs(baseTimestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(baseTimestampMs);
   const packer = new BatchPacker(bytes, baseTimestampMs);
   const batches: PackedBatch[] = [];
   for (let left = count; left > 0; ) {
@@ -90,7 +93,7 @@ class BatchPacker {
 
   constructor(
     private readonly bytes: Uint8Array,
-    private readonly baseTimestampMs: number,
+    private readonly baseTimestampMs: number | null,
   ) {
     this.#scanner = new RecordScanner(bytes);
   }
@@ -101,7 +104,7 @@ class BatchPacker {
 
   /** Packs at least one record. */
   next(countMax: number): PackedBatch {
-    const { bytes } = this;
+    const { bytes, baseTimestampMs } = this;
     const scanner = this.#scanner;
     const bodiesStart = this.#bodiesEnd;
     let count = 0;
@@ -123,7 +126,7 @@ class BatchPacker {
         }
         isPlain = false;
       }
-      const timestampMs = this.baseTimestampMs + scanner.timestampDelta;
+      const timestampMs = baseTimestampMs === null ? 0 : baseTimestampMs + scanner.timestampDelta;
       if (Math.abs(timestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(timestampMs);
       if (scanner.keyLength < 0) hasNullKey = true;
       if (count === 0) firstMs = timestampMs;
@@ -131,7 +134,7 @@ class BatchPacker {
       // The records of an append share their append time, so each delta of that is 0.
       meta.u8(0);
       meta.varint(valueLength + 1);
-      meta.signedVarint(count === 0 ? 0 : timestampMs - previousMs);
+      if (baseTimestampMs !== null) meta.signedVarint(count === 0 ? 0 : timestampMs - previousMs);
       if (!isPlain) this.#writeExtras(meta);
       if (valueLength > 0) {
         bytes.copyWithin(this.#bodiesEnd, valueStart, valueStart + valueLength);
@@ -141,7 +144,8 @@ class BatchPacker {
       count += 1;
     }
     if (meta.buffer.length > 2 * BATCH_BYTES_TARGET) scratch = new ByteWriter(2 * BATCH_BYTES_TARGET);
-    return new PackedBatch(count, meta.copy(), bytes.subarray(bodiesStart, this.#bodiesEnd), isPlain, { firstMs, maxMs }, hasNullKey);
+    const createTimes = baseTimestampMs === null ? null : { firstMs, maxMs };
+    return new PackedBatch(count, meta.copy(), bytes.subarray(bodiesStart, this.#bodiesEnd), isPlain, createTimes, hasNullKey);
   }
 
   #writeExtras(meta: ByteWriter): void {

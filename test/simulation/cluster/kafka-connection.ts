@@ -5,6 +5,7 @@ import { Partitions } from "../../../src/api/kafka/partitions.ts";
 import type { ResponseBody } from "../../../src/api/kafka/wire/frames.ts";
 import { WorkQueue } from "../../../src/lib/async/work-queue.ts";
 import { type Clock, sleep } from "../../../src/lib/clock.ts";
+import { REQUEST_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { isRejection } from "../clients/client.ts";
 import type { World } from "../world/world.ts";
@@ -26,6 +27,7 @@ export function connectKafka(core: NodeCore, clock: Clock, world: World): Produc
   const producing = new Producing({
     clock,
     engine: core.engine,
+    settings: { requestBytesMax: REQUEST_BYTES_DEFAULT },
     metadata,
     streams,
     partitions: new Partitions({ clock, metadata, router, gate }),

@@ -1,6 +1,6 @@
 /**
  * The topic configs of Kafka 4.4, and those that it has removed. Those in the table of settings are stored. Any other config that
- * only tunes Kafka's own storage or replication is accepted and dropped, and so is a limit on records that is stricter than ours. A
+ * only tunes Kafka's own storage or replication is accepted and dropped, and so is a limit on timestamps that is stricter than ours. A
  * value is refused if dropping it would change what consumers see, trim records that Kafka keeps, or reject records that it allows.
  */
 
@@ -17,7 +17,6 @@ import {
   storedValue,
 } from "../../../wire/setting.ts";
 import { COMMON_SETTINGS, type StoredSections } from "../../../wire/stream-settings.ts";
-import { BATCH_LIMITS_DEFAULT } from "../records/produce-batch.ts";
 import { KafkaError, type KafkaErrorName } from "../wire/errors.ts";
 import { CLEANUP_POLICY, cleanupPolicyOf, readCleanupPolicy } from "./cleanup-policy.ts";
 
@@ -33,7 +32,6 @@ export interface ConfigEntry {
   readonly documentation: string;
 }
 
-export const MESSAGE_BYTES_MAX = BATCH_LIMITS_DEFAULT.batchBytesMax;
 const NO_LIMIT = "-1";
 
 const STORED_CONFIGS = settingsWith("kafka", COMMON_SETTINGS);
@@ -52,8 +50,6 @@ function atMost(limit: number): Check {
 const checkAll = (names: readonly string[], check: Check) => names.map((name) => [name, check] as const);
 
 const CHECKS: ReadonlyMap<string, Check> = new Map([
-  ["message.timestamp.type", (value) => (value === "CreateTime" ? null : "consumers always get the producer's timestamp (CreateTime)")],
-  ["max.message.bytes", atMost(MESSAGE_BYTES_MAX)],
   ["message.timestamp.after.max.ms", atMost(KAFKA_TIMESTAMP_AHEAD_MS_MAX)],
   ["compression.type", (value) => (/^(producer|uncompressed|gzip|snappy|lz4|zstd)$/.test(value) ? null : "expected producer or a codec")],
   ...checkAll(["message.timestamp.before.max.ms", "message.timestamp.difference.max.ms", "max.decompressed.message.bytes"], integer),
@@ -132,7 +128,9 @@ export function defaultConfig(
 }
 
 function settingConfig(name: string, { type, kafka }: SettingWith<"kafka">, value: SettingValue, documentation: string): ConfigEntry {
-  if (isNumberType(type)) return defaultConfig(name, value ?? kafka.noLimit ?? NO_LIMIT, "long", documentation);
+  if (isNumberType(type)) {
+    return defaultConfig(name, value ?? kafka.noLimit ?? NO_LIMIT, (type.max ?? Infinity) < 2 ** 31 ? "int" : "long", documentation);
+  }
   return defaultConfig(
     name,
     value ?? "",
@@ -161,8 +159,6 @@ export function describeTopicConfigs(stored: Partial<StoredSections>): ConfigEnt
   return sortByName([
     policy.value === "delete" ? policy : { ...policy, configSource: CONFIG_SOURCES.topic },
     defaultConfig("compression.type", "producer", "string", "Batches keep the producer's codec, unless they are very small or large."),
-    defaultConfig("max.message.bytes", MESSAGE_BYTES_MAX, "int", "The largest batch, as sent."),
-    defaultConfig("message.timestamp.type", "CreateTime", "string", "Consumers get the producer's timestamp."),
     defaultConfig("min.insync.replicas", 1, "int", "Every write is durable before it is acknowledged."),
     ...STORED_CONFIGS.map((setting) => {
       const value = storedValue(setting, stored);

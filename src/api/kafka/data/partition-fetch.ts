@@ -9,6 +9,7 @@ import type { ReadPage, StreamInfo } from "../../../services/streams/stream-serv
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { unknownTopic } from "../partitions.ts";
+import { usesAppendTime } from "../records/append-time.ts";
 import { encodeEmptyBatch } from "../records/fetch-batch.ts";
 import { encodeFetchPage, type FetchPage } from "../records/fetch-page.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
@@ -124,7 +125,7 @@ export class PartitionFetch {
       if (wrappedBytes + nativeBytes > limit) call.reserveResponse(wrappedBytes + nativeBytes);
       const isLarge = nativeBytes > INLINE_BYTES_MAX || nativeRecords > INLINE_RECORDS_MAX;
       if (isLarge && !encodedPages.has(page)) await takeTurn(work);
-      const encoded = encodedPages.get(page) ?? encodeFetchPage(page, limit);
+      const encoded = encodedPages.get(page) ?? encodeFetchPage(page, limit, usesAppendTime(page.info.settings));
       encodedPages.set(page, encoded);
       if (encoded.sizeBytes > limit && !takesFirst) return;
       this.#add(encoded, page.info);

@@ -14,10 +14,12 @@ import { freeBuffer } from "../../../lib/memory.ts";
 import { CompressionGate } from "../../../metadata/log/compression-gate.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { SubmittedAppend } from "../../../services/streams/stream-service.ts";
+import { optionOf } from "../../../wire/stream-settings.ts";
 import { type FailureReporter, toKafkaError } from "../error-mapping.ts";
-import type { Call, KafkaContext } from "../handler.ts";
+import type { Call, KafkaContext, KafkaSettings } from "../handler.ts";
+import { usesAppendTime } from "../records/append-time.ts";
 import {
-  BATCH_LIMITS_DEFAULT,
+  batchLimitsOf,
   decodeProduceBatch,
   isCompressed,
   mayBeWrapped,
@@ -43,7 +45,10 @@ const SEND_WINDOW_MS = 60;
 
 type PartitionResponse = ResponseBody<"Produce">["responses"][number]["partitionResponses"][number];
 
-type ProduceContext = FailureReporter & Pick<KafkaContext, "clock" | "engine" | "metadata" | "streams" | "partitions" | "work">;
+type ProduceContext = FailureReporter &
+  Pick<KafkaContext, "clock" | "engine" | "metadata" | "streams" | "partitions" | "work"> & {
+    readonly settings: Pick<KafkaSettings, "requestBytesMax">;
+  };
 type ProduceRequest = Pick<KafkaRequest<"Produce">, "version" | "body">;
 type ProduceCall = Pick<Call, "grant" | "startNext">;
 
@@ -165,7 +170,7 @@ export class Producing {
         yield;
       }
       try {
-        decoded.push("error" in part ? part : { ...part, batch: yield* this.#decode(progress, part.bytes) });
+        decoded.push("error" in part ? part : { ...part, batch: yield* this.#decode(progress, part) });
       } catch (error) {
         decoded.push({ ...part, error });
       }
@@ -174,14 +179,15 @@ export class Producing {
   }
 
   /** A compressed batch that fails is charged the most that it can have cost. The first batch always fits, so retries make progress. */
-  *#decode(progress: Progress, bytes: Uint8Array | null): Job<ProduceBatch> {
-    const chargedBytes = isCompressed(bytes) ? BATCH_LIMITS_DEFAULT.decompressedBytesMax : 0;
+  *#decode(progress: Progress, { bytes, entry }: ResolvedPart): Job<ProduceBatch> {
+    const limits = batchLimitsOf(optionOf(entry.settings, "kafkaMaxMessageBytes"), this.context.settings.requestBytesMax);
+    const chargedBytes = isCompressed(bytes) ? limits.decompressedBytesMax : 0;
     if (chargedBytes > 0 && progress.decompressedBytesLeft <= 0) {
       throw new KafkaError("REQUEST_TIMED_OUT", `the request decompresses to more than ${REQUEST_BYTES_MAX} bytes; send this batch again`);
     }
     progress.decompressedBytesLeft -= chargedBytes;
-    const options = { background: this.#background, mayWrap: this.#compression.isOpen };
-    const batch = yield* decodeProduceBatch(bytes, progress.request.version, BATCH_LIMITS_DEFAULT, options);
+    const options = { background: this.#background, mayWrap: this.#compression.isOpen, isAppendTime: usesAppendTime(entry.settings) };
+    const batch = yield* decodeProduceBatch(bytes, progress.request.version, limits, options);
     if (chargedBytes > 0) progress.decompressedBytesLeft += chargedBytes - batch.decompressedBytes;
     this.#heldBytes += heldBytesOf(batch);
     return batch;
@@ -221,7 +227,7 @@ export class Producing {
 
   /** Separate from `#submit`, where a closure would keep the records in memory until they are durable. */
   #acceptor(
-    { startOffset }: StreamEntry,
+    { startOffset, settings }: StreamEntry,
     topic: string,
     index: number,
     sent: SentBatch | null,
@@ -232,7 +238,12 @@ export class Producing {
       if (storage !== null) freeBuffer(storage);
       if (sent !== null) this.#rejected.noteAccepted(sent);
       const response = result.then(
-        (appended) => ({ index, baseOffset: appended.startOffset ?? -1, logStartOffset: startOffset }),
+        (appended) => ({
+          index,
+          baseOffset: appended.startOffset ?? -1,
+          logAppendTimeMs: usesAppendTime(settings) ? (appended.timestampMs ?? -1) : -1,
+          logStartOffset: startOffset,
+        }),
         (error: unknown) => this.#failure(topic, index, error),
       );
       return { response };

@@ -4,6 +4,7 @@
  */
 
 import {
+  APPEND_TIME_FLAG,
   ATTRIBUTES_AT,
   BASE_TIMESTAMP_AT,
   COUNT_AT,
@@ -30,6 +31,8 @@ export interface FetchBatchOptions {
   readonly bytesMax?: number;
   /** Where the gap after the last slice ends. The batch covers it, so that consumers move past it. @default no gap follows */
   readonly endOffset?: number | undefined;
+  /** Sets the timestamp type `LogAppendTime`, with which consumers give every record the highest timestamp. @default false */
+  readonly isAppendTime?: boolean;
 }
 
 /** Offsets within a batch are 32-bit deltas. */
@@ -45,7 +48,7 @@ const SHORT_COPY_BYTES = 48;
  */
 export function encodeFetchBatch(
   slices: readonly PageSlice[],
-  { leaderEpoch = -1, bytesMax = Infinity, endOffset }: FetchBatchOptions = {},
+  { leaderEpoch = -1, bytesMax = Infinity, endOffset, isAppendTime = false }: FetchBatchOptions = {},
 ): Uint8Array {
   const [first] = slices;
   if (first === undefined) return EMPTY_BYTES;
@@ -62,7 +65,7 @@ export function encodeFetchBatch(
   }
   encoder.startWriting();
   for (const part of parts) encoder.write(part);
-  return encoder.finish(end, leaderEpoch);
+  return encoder.finish(end, leaderEpoch, isAppendTime ? APPEND_TIME_FLAG : 0);
 }
 
 /**
@@ -167,7 +170,7 @@ class BatchEncoder {
     } while (cursor.offset + 1 < to && cursor.next());
   }
 
-  finish(endOffset: number, leaderEpoch: number): Uint8Array {
+  finish(endOffset: number, leaderEpoch: number, attributes = 0): Uint8Array {
     const out = this.#out;
     assert(this.#at === out.length, "the records fill the batch");
     const header = new DataView(out.buffer, out.byteOffset, RECORDS_AT);
@@ -175,8 +178,7 @@ class BatchEncoder {
     header.setInt32(LENGTH_AT, out.length - LEADER_EPOCH_AT);
     header.setInt32(LEADER_EPOCH_AT, leaderEpoch);
     header.setInt8(MAGIC_AT, MAGIC);
-    // The timestamp type is CreateTime even for append times. With LogAppendTime, consumers give every record the highest one.
-    header.setInt16(ATTRIBUTES_AT, 0);
+    header.setInt16(ATTRIBUTES_AT, attributes);
     header.setInt32(LAST_OFFSET_DELTA_AT, Math.min(endOffset - 1 - this.baseOffset, OFFSET_DELTA_MAX));
     header.setBigInt64(BASE_TIMESTAMP_AT, BigInt(this.#baseTimestampMs));
     header.setBigInt64(MAX_TIMESTAMP_AT, BigInt(this.#index === 0 ? NO_TIMESTAMP : this.#maxTimestampMs));

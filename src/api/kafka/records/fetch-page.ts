@@ -2,7 +2,11 @@
 import type { Compression } from "../../../engine/kafka-batch/compression.ts";
 import { kafkaBytesOf } from "../../../engine/kafka-batch/wrapping.ts";
 import type { PageBuilder, PageSlice } from "../../../engine/read/page-builder.ts";
+import { splitByAppendTime, type TimedSlice } from "./append-time.ts";
 import { encodeFetchBatch, endOffsetOf } from "./fetch-batch.ts";
+
+/** Bounds the time to encode a page, because each of these batches walks its stored batch from the start. */
+const APPEND_TIMES_MAX = 1024;
 
 export interface FetchPage {
   /** Some share memory with the caches, so they must not be changed. */
@@ -13,22 +17,27 @@ export interface FetchPage {
 }
 
 /** Leaves out what would exceed `bytesMax`, except for the first record or wrapped batch. The page must have a record. */
-export function encodeFetchPage(page: Pick<PageBuilder, "next"> & { readonly slices: readonly PageSlice[] }, bytesMax: number): FetchPage {
-  const { slices } = page;
+export function encodeFetchPage(
+  page: Pick<PageBuilder, "next"> & { readonly slices: readonly PageSlice[] },
+  bytesMax: number,
+  isAppendTime = false,
+): FetchPage {
+  const slices: readonly TimedSlice[] = isAppendTime ? splitByAppendTime(page.slices) : page.slices;
   const batches: Uint8Array[] = [];
   let sizeBytes = 0;
   let next = page.next;
   for (let at = 0, slice = slices[0]; slice !== undefined; slice = slices[at]) {
     const start = at++;
+    const { appendTimeMs } = slice;
     const isWrapped = slice.batch.wrapped !== null;
-    while (!isWrapped && slices[at]?.batch.wrapped === null) at++;
-    const options = { bytesMax: bytesMax - sizeBytes, endOffset: slices[at]?.from ?? page.next };
+    while (!isWrapped && slices[at]?.batch.wrapped === null && slices[at]?.appendTimeMs === appendTimeMs) at++;
+    const options = { bytesMax: bytesMax - sizeBytes, endOffset: slices[at]?.from ?? page.next, isAppendTime: appendTimeMs !== undefined };
     const batch = isWrapped ? kafkaBytesOf(slice.batch) : encodeFetchBatch(slices.slice(start, at), options);
     if (sizeBytes > 0 && sizeBytes + batch.length > bytesMax) break;
     batches.push(batch);
     sizeBytes += batch.length;
     next = endOffsetOf(batch);
-    if (next < (slices[at - 1] ?? slice).to) break;
+    if (next < (slices[at - 1] ?? slice).to || (isAppendTime && batches.length === APPEND_TIMES_MAX)) break;
   }
   return { batches, sizeBytes, next };
 }

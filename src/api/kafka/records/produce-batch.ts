@@ -25,7 +25,7 @@ import { packRecords, type RecordsSurvey, surveyRecords } from "../../../engine/
 import { SMALL_BATCH_BYTES } from "../../../engine/kafka-batch/wrapping.ts";
 import { PackedRecords, WrappedBatch } from "../../../engine/records/packed-records.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { KAFKA_BATCH_BYTES_DEFAULT, MIB } from "../../../lib/limits.ts";
 import { KafkaError } from "../wire/errors.ts";
 import { crc32c } from "./crc32c.ts";
 import { isPortable } from "./portable-compression.ts";
@@ -37,8 +37,14 @@ export interface BatchLimits {
   readonly decompressedBytesMax: number;
 }
 
-/** The batch size is Kafka's default for `message.max.bytes`. */
-export const BATCH_LIMITS_DEFAULT: BatchLimits = { batchBytesMax: MIB + 12, decompressedBytesMax: 16 * MIB };
+export const BATCH_LIMITS_DEFAULT: BatchLimits = { batchBytesMax: KAFKA_BATCH_BYTES_DEFAULT, decompressedBytesMax: 16 * MIB };
+
+/** The limits of a topic with this `max.message.bytes`. If it is raised, a batch may decompress to as much as a request may hold. */
+export function batchLimitsOf(batchBytesMax: number, requestBytesMax: number): BatchLimits {
+  const { decompressedBytesMax } = BATCH_LIMITS_DEFAULT;
+  const isRaised = batchBytesMax > KAFKA_BATCH_BYTES_DEFAULT;
+  return { batchBytesMax, decompressedBytesMax: isRaised ? Math.max(decompressedBytesMax, requestBytesMax) : decompressedBytesMax };
+}
 
 /** More than fit in an uncompressed batch of the default size. */
 export const PRODUCE_RECORDS_MAX = 150_000;
@@ -57,7 +63,7 @@ export interface BatchProducer {
 }
 
 export interface ProduceBatch {
-  /** At least one, each with its create time. Only a wrapped batch shares memory with the input. */
+  /** At least one. Only a wrapped batch shares memory with the input. */
   readonly records: PackedRecords;
   /** The array that holds the records' bodies, if nothing else uses it. */
   readonly storage: Uint8Array | null;
@@ -72,6 +78,8 @@ export interface DecodeOptions {
   readonly background?: BackgroundDecompressor;
   /** Whether every node can read wrapped batches. @default false */
   readonly mayWrap?: boolean;
+  /** Drops the producer's timestamps, so that consumers get the time of the append. @default false */
+  readonly isAppendTime?: boolean;
 }
 
 /** Throws `KafkaError` with the error for the partition's response. The input is not changed. The job waits only for `background`. */
@@ -92,7 +100,7 @@ function* decode(
   batch: Uint8Array | null,
   produceVersion: number,
   limits: BatchLimits,
-  { background, mayWrap = false }: DecodeOptions,
+  { background, mayWrap = false, isAppendTime = false }: DecodeOptions,
 ): Job<ProduceBatch> {
   if (batch === null || batch.length <= MAGIC_AT) throw invalid("the partition has no record batch");
   const header = new DataView(batch.buffer, batch.byteOffset, batch.length);
@@ -108,7 +116,7 @@ function* decode(
   if (count * RECORD_BYTES_MIN > plain.length) throw invalid(`the batch counts ${count} records, but they have only ${plain.length} bytes`);
   if (count > PRODUCE_RECORDS_MAX) throw tooLarge(`${count} records`, PRODUCE_RECORDS_MAX);
   const baseTimestampMs = Number(header.getBigInt64(BASE_TIMESTAMP_AT));
-  if (mayWrap && isWorthWrapping(batch.length, decompressedBytes) && isPortable(compression, sent, plain)) {
+  if (mayWrap && !isAppendTime && isWorthWrapping(batch.length, decompressedBytes) && isPortable(compression, sent, plain)) {
     const survey = yield* surveyRecords(plain, count, baseTimestampMs);
     if (survey !== null) {
       const wrapped = new WrappedBatch(
@@ -123,13 +131,14 @@ function* decode(
     }
   }
   const storage = compression === "none" ? new Uint8Array(sent) : null;
-  const records = yield* packRecords(storage ?? plain, count, baseTimestampMs);
+  const records = yield* packRecords(storage ?? plain, count, isAppendTime ? null : baseTimestampMs);
   return { records, storage, producer, compression, decompressedBytes };
 }
 
 /** Converting lets an upload merge a small batch with its neighbours, which pays unless consumers would then get more bytes. */
 function isWorthWrapping(sentBytes: number, decompressedBytes: number): boolean {
-  return (sentBytes >= SMALL_BATCH_BYTES || decompressedBytes > sentBytes) && decompressedBytes <= WRAPPED_DECOMPRESSED_BYTES_MAX;
+  if (Math.max(sentBytes - RECORDS_AT, decompressedBytes) > WRAPPED_DECOMPRESSED_BYTES_MAX) return false;
+  return sentBytes >= SMALL_BATCH_BYTES || decompressedBytes > sentBytes;
 }
 
 /** False if a batch that is not checked yet will be converted in any case. */
@@ -178,7 +187,10 @@ function checkEnvelope(batch: Uint8Array, header: DataView, { batchBytesMax }: B
   if (magic !== MAGIC) throw new KafkaError("CORRUPT_MESSAGE", `the record batch has the unknown magic ${magic}`);
   if (size < RECORDS_AT) throw new KafkaError("CORRUPT_MESSAGE", `the record batch declares ${size} bytes, less than its header`);
   if (size < batch.length) throw invalid("a Produce request must have exactly one record batch per partition");
-  if (size > batchBytesMax) throw tooLarge(`${size} bytes`, batchBytesMax);
+  if (size > batchBytesMax) {
+    const problem = `the record batch has ${size} bytes, the limit is ${batchBytesMax}`;
+    throw new KafkaError("MESSAGE_TOO_LARGE", `${problem}; send smaller batches, or raise the topic's max.message.bytes`);
+  }
   if (header.getUint32(CRC_AT) !== crc32c(batch.subarray(ATTRIBUTES_AT))) {
     throw new KafkaError("CORRUPT_MESSAGE", "the checksum of the record batch does not match");
   }

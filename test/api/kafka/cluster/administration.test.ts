@@ -64,8 +64,8 @@ test.each([1, 3])("a topic with %i partitions is created, changed, grown and del
 
 test.each<[NewTopic, KafkaErrorName, string]>([
   [{ configs: configs({ "cleanup.policy": "compact,never" }) }, "INVALID_CONFIG", "expected delete, compact or both"],
-  [{ configs: configs({ "message.timestamp.type": "LogAppendTime" }) }, "INVALID_CONFIG", "producer's timestamp"],
-  [{ configs: configs({ "max.message.bytes": "999999999" }) }, "INVALID_CONFIG", "the limit is"],
+  [{ configs: configs({ "message.timestamp.type": "Never" }) }, "INVALID_CONFIG", "LogAppendTime"],
+  [{ configs: configs({ "max.message.bytes": "-1" }) }, "INVALID_CONFIG", "from 0 to"],
   [{ configs: configs({ "message.timestamp.after.max.ms": "3600001" }) }, "INVALID_CONFIG", "the limit is"],
   [{ configs: configs({ "cleanup.policy": "", "retention.ms": "1000" }) }, "INVALID_CONFIG", "to keep all records"],
   [{ configs: configs({ "retention.ms": "1h" }) }, "INVALID_CONFIG", "whole number"],

@@ -4,6 +4,8 @@ import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 
 export const KAFKA_VERSION = "4.4.0";
+/** Without it, Kafka's programs log nothing. */
+export const LOGGER = "org.slf4j:slf4j-simple:1.7.36";
 
 const CACHE = join(import.meta.dir, "../../../../.cache");
 const DOWNLOAD_TIMEOUT_MS = 600_000;
@@ -36,6 +38,12 @@ export function kafkaClientJars(): Promise<string> {
   return download(join(CACHE, `kafka-clients-${Bun.hash(CLIENT_ARTIFACTS.join()).toString(36)}`), dependencies);
 }
 
+/** Returns a directory with these artifacts and their dependencies. */
+export function jarsOf(name: string, artifacts: readonly string[]): Promise<string> {
+  const dependencies = artifacts.map((artifact) => dependencyOn(artifact));
+  return download(join(CACHE, `${name}-${Bun.hash(artifacts.join()).toString(36)}`), dependencies);
+}
+
 function dependencyOn(artifact: string, extra = ""): string {
   const [group, name, version] = artifact.split(":");
   return `<dependency><groupId>${group}</groupId><artifactId>${name}</artifactId><version>${version}</version>${extra}</dependency>`;
@@ -56,7 +64,7 @@ async function download(directory: string, dependencies: readonly string[]): Pro
     const env = { ...process.env, MAVEN_OPTS: `${process.env.MAVEN_OPTS ?? ""} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC` };
     const maven = Bun.spawn(command, { cwd: staging, env, stdout: "pipe", stderr: "inherit", timeout: DOWNLOAD_TIMEOUT_MS });
     const output = await maven.stdout.text();
-    if ((await maven.exited) !== 0) throw new Error(`cannot download Kafka ${KAFKA_VERSION}:\n${output}`);
+    if ((await maven.exited) !== 0) throw new Error(`cannot download the jars for ${directory}:\n${output}`);
     // The directory appears whole, and a concurrent download may have created it first.
     await rename(join(staging, "jars"), directory).catch((error: unknown) => {
       if (!existsSync(directory)) throw error;

@@ -45,7 +45,9 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
   {
     name: "fewer-configs",
     matches: ({ path, ours, entries }) =>
-      (path.endsWith(".configs") && ours === undefined && !/^(retention\.|cleanup\.policy)/.test(entries.at(-1) ?? "")) ||
+      (path.endsWith(".configs") &&
+        ours === undefined &&
+        !/^(retention\.|cleanup\.policy|max\.message|message\.timestamp\.type)/.test(entries.at(-1) ?? "")) ||
       (path.endsWith("configs.configSource") && ours === DEFAULT_CONFIG_SOURCE),
   },
   {
@@ -53,7 +55,7 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
     diverges: true,
     matches: ({ ours, kafka, request }) =>
       (ours === "INVALID_REPLICA_ASSIGNMENT" && request.includes('"brokerIds"')) ||
-      (ours === "INVALID_CONFIG" && kafka === "NONE" && /"LogAppendTime"|"delete","configOperation":3/.test(request)),
+      (ours === "INVALID_CONFIG" && kafka === "NONE" && /"(delete|compact)","configOperation":3/.test(request)),
   },
   {
     name: "any-replication-factor",

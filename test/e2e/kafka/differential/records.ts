@@ -3,10 +3,10 @@
 import type { BatchProducer } from "../../../../src/api/kafka/records/produce-batch.ts";
 import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
-import { buildBatch, readFetchedRecords, TIMESTAMP_MS } from "../../../api/kafka/support/batches.ts";
+import { buildBatch, readFetchedRecords, TIMESTAMP_MS, textRecord } from "../../../api/kafka/support/batches.ts";
 import { invalidBatches } from "../../../api/kafka/support/invalid-batches.ts";
 import type { Response } from "./peer.ts";
-import type { Pair, Session } from "./session.ts";
+import { type Pair, type Session, TOPIC_RESOURCE } from "./session.ts";
 
 const STEPS = 80;
 const PARTITIONS = 2;
@@ -35,6 +35,7 @@ export async function playRecords(session: Session): Promise<void> {
     ...Array<() => Promise<void>>(4).fill(() => steps.fetch()),
     ...Array<() => Promise<void>>(4).fill(() => steps.listOffsets()),
     () => steps.produceInvalid(),
+    () => steps.produceAroundLimit(),
     () => steps.deleteRecords(),
     () => steps.initProducerId(),
     () => steps.findEndOfEpoch(),
@@ -94,6 +95,18 @@ class RecordSteps {
   async produceInvalid(): Promise<void> {
     const { name, batch, produceVersion } = this.session.random.pick(INVALID_BATCHES);
     await this.#produceOne(0, batch, name, produceVersion);
+  }
+
+  async produceAroundLimit(): Promise<void> {
+    const { session } = this;
+    const batch = buildBatch([textRecord("x".repeat(20_000))]);
+    const value = String(batch.length - session.random.below(2));
+    const resource = { resourceType: TOPIC_RESOURCE, resourceName: session.prefix, configs: [{ name: "max.message.bytes", value }] };
+    await session.send("IncrementalAlterConfigs", { resources: [resource] });
+    await session.awaitMetadata();
+    await this.#produceOne(0, batch, `${batch.length} bytes with a limit of ${value}`);
+    await session.send("AlterConfigs", { resources: [{ ...resource, configs: [] }] });
+    await session.awaitMetadata();
   }
 
   async fetch(): Promise<void> {

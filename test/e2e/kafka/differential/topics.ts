@@ -14,6 +14,7 @@ const USUAL_CONFIGS = [
   { name: "retention.bytes", value: "1000000" },
   { name: "retention.bytes", value: "-1" },
   { name: "cleanup.policy", value: "delete" },
+  { name: "max.message.bytes", value: "10000000" },
   { name: "segment.ms", value: "3600000" },
   { name: "remote.copy.lag.ms", value: "0" },
 ];
@@ -27,6 +28,9 @@ const UNUSUAL_CONFIGS = [
   { name: "cleanup.policy", value: "compact" },
   { name: "cleanup.policy", value: "never" },
   { name: "message.timestamp.type", value: "LogAppendTime" },
+  { name: "message.timestamp.type", value: "Never" },
+  { name: "max.message.bytes", value: "-1" },
+  { name: "max.message.bytes", value: "2147483648" },
   { name: "no.such.config", value: "1" },
 ];
 
@@ -117,9 +121,11 @@ async function replaceConfigs(session: Session): Promise<void> {
 }
 
 async function describeConfigs(session: Session): Promise<void> {
-  const configurationKeys = session.mostly<string[] | null>(["retention.ms", "retention.bytes", "cleanup.policy"], null, [
-    "no.such.config",
-  ]);
+  const configurationKeys = session.mostly<string[] | null>(
+    ["retention.ms", "retention.bytes", "cleanup.policy", "max.message.bytes", "message.timestamp.type"],
+    null,
+    ["no.such.config"],
+  );
   const resources = pickNames(session).map((resourceName) => ({ resourceType: TOPIC_RESOURCE, resourceName, configurationKeys }));
   await session.send("DescribeConfigs", { resources });
 }
