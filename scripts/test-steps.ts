@@ -108,7 +108,7 @@ const processes: Stage = [
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
   program("simulation of clusters, 160 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "160", "--jobs", "1"], 160, 12),
   program("simulation, 140 seeds", "test/simulation/run.ts", ["--seeds", "140", "--jobs", "1"], 140, 10),
-  program("broken variants", "test/simulation/variants.ts", [], 37, 12),
+  program("broken variants", "test/simulation/variants.ts", [], 40, 12),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
   bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 29, 8),
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),

@@ -1,7 +1,7 @@
 /**
  * Runs the simulator. `bun test/simulation/run.ts --seeds 200 --from 1` runs a range of seeds and `--seed 17` runs one.
  * `--verbose` prints every step, and `--cluster` simulates several nodes. Each feature has a fixed share of the seeds
- * (`scenario/seed-options.ts`). With `--topics`, `--groups`, `--kafka`, `--payloads` or `--files`, every seed has that feature.
+ * (`scenario/seed-options.ts`). With `--topics`, `--groups`, `--queues`, `--kafka`, `--payloads` or `--files`, every seed has that feature.
  * Seeds are spread over one process per core. The last line reports how many passed and failed.
  */
 import { Database } from "bun:sqlite";
@@ -52,6 +52,8 @@ interface Arguments {
   readonly hasTopics: boolean;
   /** Give every seed topics, consumer groups and subscriptions. */
   readonly hasGroups: boolean;
+  /** Give every seed a queue. */
+  readonly hasQueues: boolean;
   /** Give every seed payloads. */
   readonly hasPayloads: boolean;
   /** Let every seed export files. */
@@ -89,6 +91,7 @@ function readArguments(argv: readonly string[]): Arguments {
       cluster: { type: "boolean", default: false },
       topics: { type: "boolean", default: false },
       groups: { type: "boolean", default: false },
+      queues: { type: "boolean", default: false },
       payloads: { type: "boolean", default: false },
       files: { type: "boolean", default: false },
       kafka: { type: "boolean", default: false },
@@ -106,6 +109,7 @@ function readArguments(argv: readonly string[]): Arguments {
     isCluster: values.cluster || (values.variant !== undefined && findVariant(values.variant).cluster !== undefined),
     hasTopics: values.topics,
     hasGroups: values.groups,
+    hasQueues: values.queues,
     hasPayloads: values.payloads,
     hasFiles: values.files,
     hasKafka: values.kafka,
@@ -224,6 +228,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
   if (isCluster) flags.push("--cluster");
   if (hasTopics) flags.push("--topics");
   if (hasGroups) flags.push("--groups");
+  if (args.hasQueues) flags.push("--queues");
   if (hasPayloads) flags.push("--payloads");
   if (hasFiles) flags.push("--files");
   if (hasKafka) flags.push("--kafka");
@@ -252,7 +257,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
 }
 
 function printFailure(result: SeedReport, args: Arguments): void {
-  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasKafka ? " --kafka" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
+  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasKafka ? " --kafka" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
   console.log(`\nFAILED seed ${result.seed}\noptions ${describeOptions(optionsOf(result.seed, args))}`);
   for (const line of result.recent) console.log(`  ${line}`);
   console.log(`${result.failure}\nreplay: bun test/simulation/run.ts --seed ${result.seed}${flags} --verbose\n`);

@@ -27,6 +27,7 @@ import { GroupScenario } from "./scenario/group-scenario.ts";
 import { KafkaScenario } from "./scenario/kafka-scenario.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
 import { PAYLOAD_PHASE_MS_MIN, PayloadScenario } from "./scenario/payload-scenario.ts";
+import { QueueScenario } from "./scenario/queue-scenario.ts";
 import { StoreLoss } from "./scenario/store-loss.ts";
 import { SubscriptionScenario } from "./scenario/subscription-scenario.ts";
 import { TopicScenario } from "./scenario/topic-scenario.ts";
@@ -120,6 +121,8 @@ class Run {
   readonly #topics: TopicScenario | null;
   /** Null in a run without consumer groups. */
   readonly #groups: GroupScenario | null;
+  /** Null in a run without a queue. */
+  readonly #queues: QueueScenario | null;
   /** Null in a run without subscriptions. */
   readonly #subscriptions: SubscriptionScenario | null;
   /** Null in a run without payloads. */
@@ -161,6 +164,7 @@ class Run {
     const topicDeps = { stage: this.#stage, cluster, client, model: topicModel, checker: this.#checker };
     this.#topics = options.topics === null ? null : new TopicScenario(topicDeps, options.topics);
     this.#groups = options.groups === null ? null : new GroupScenario(topicDeps, options.groups, topicNames);
+    this.#queues = options.queues === null ? null : new QueueScenario(topicDeps, options.queues);
     this.#subscriptions = options.subscriptions === null ? null : new SubscriptionScenario(topicDeps, options.subscriptions, topicNames);
     this.#payloads = options.payloads === null ? null : new PayloadScenario(topicDeps, options.payloads);
     this.#files = options.files === null ? null : new FileScenario(topicDeps, options.files, topicNames, this.#payloads?.streams ?? []);
@@ -170,6 +174,7 @@ class Run {
 
   dispose(): void {
     this.#cluster.database.close();
+    this.#queues?.dispose();
     this.#subscriptions?.dispose();
   }
 
@@ -183,7 +188,7 @@ class Run {
     const steadyUntilMs = world.nowMs + (steady?.durationMs ?? 0);
     world.faultsOn = steady === null;
     const streamActors = steady === null ? createActors(this.#stage, this.#cluster, this.#checker, this.#options) : [];
-    const parts = [this.#topics, this.#groups, this.#subscriptions, this.#payloads, this.#files, this.#kafka];
+    const parts = [this.#topics, this.#groups, this.#queues, this.#subscriptions, this.#payloads, this.#files, this.#kafka];
     const actors = [...streamActors, ...parts.flatMap((part) => part?.createActors() ?? [])];
     this.#groups?.startConsumers();
     this.#subscriptions?.start();
@@ -227,6 +232,7 @@ class Run {
     this.#drainFiles();
     this.#readBack("through the running nodes");
     this.#drain(this.#groups, "the groups");
+    this.#drain(this.#queues, "the queue");
     this.#drain(this.#subscriptions, "the subscriptions");
     this.#loseStore();
     for (const node of this.#cluster.nodes) node.crash("kill", "end of the run");
@@ -284,6 +290,7 @@ class Run {
       this.#model.checkFinal(present, how);
       await this.#topics?.readBack(PAGE_TIMEOUT_MS);
       await this.#groups?.readBack();
+      await this.#queues?.readBack();
       await this.#subscriptions?.readBack();
       await this.#kafka?.readBack();
       this.#checker.checkLiveObjects();

@@ -14,6 +14,7 @@ import type { GroupService } from "../../../src/services/groups/group-service.ts
 import type { PeerChannel } from "../../../src/services/ownership/peer-channel.ts";
 import type { Route, Router } from "../../../src/services/ownership/router.ts";
 import type { PayloadService } from "../../../src/services/payloads/payload-service.ts";
+import type { QueueService } from "../../../src/services/queues/queue-service.ts";
 import type { StreamService } from "../../../src/services/streams/stream-service.ts";
 import type { SubscriptionService } from "../../../src/services/subscriptions/subscription-service.ts";
 import type { TopicService } from "../../../src/services/topics/topic-service.ts";
@@ -29,6 +30,7 @@ export interface Serving {
   readonly service: StreamService;
   readonly topics: TopicService;
   readonly groups: GroupService;
+  readonly queues: QueueService;
   readonly subscriptions: SubscriptionService;
   readonly payloads: PayloadService;
   readonly files: FileService;

@@ -17,6 +17,7 @@ import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import type { Batch } from "../model/batch.ts";
 import { isCertain, type Model } from "../model/model.ts";
 import { PAYLOAD_PREFIX } from "../scenario/payload-options.ts";
+import { QUEUE_SOURCE } from "../scenario/queue-options.ts";
 import { TOPIC_PREFIX } from "../scenario/topic-options.ts";
 import type { World } from "../world/world.ts";
 import type { Client, ClientResponse } from "./client.ts";
@@ -175,7 +176,8 @@ export class Requests {
       if (response.kind !== "value") return;
       for (const item of response.value.items) {
         this.world.check(after === null || item.name > after, () => `list: ${item.name} is listed after ${after}`);
-        if (![TOPIC_PREFIX, PAYLOAD_PREFIX, KAFKA_STREAM].some((prefix) => item.name.startsWith(prefix))) found.add(item.name);
+        if (![TOPIC_PREFIX, PAYLOAD_PREFIX, QUEUE_SOURCE, KAFKA_STREAM].some((prefix) => item.name.startsWith(prefix)))
+          found.add(item.name);
         after = item.name;
       }
       if (!response.value.hasMore) break;

@@ -10,6 +10,7 @@ import type { GroupService } from "../../../src/services/groups/group-service.ts
 import type { PeerChannel } from "../../../src/services/ownership/peer-channel.ts";
 import type { Router } from "../../../src/services/ownership/router.ts";
 import type { PayloadService } from "../../../src/services/payloads/payload-service.ts";
+import type { QueueService } from "../../../src/services/queues/queue-service.ts";
 import type { StreamService } from "../../../src/services/streams/stream-service.ts";
 import type { SubscriptionService } from "../../../src/services/subscriptions/subscription-service.ts";
 import type { TopicService } from "../../../src/services/topics/topic-service.ts";
@@ -41,6 +42,7 @@ export interface BuiltNode {
   readonly service: StreamService | null;
   readonly topics: TopicService | null;
   readonly groups: GroupService | null;
+  readonly queues: QueueService | null;
   readonly subscriptions: SubscriptionService | null;
   readonly payloads: PayloadService | null;
   readonly files: FileService | null;

@@ -115,6 +115,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       get groups() {
         return core?.groups ?? null;
       },
+      get queues() {
+        return core?.queues ?? null;
+      },
       get peers() {
         return core?.peers ?? null;
       },

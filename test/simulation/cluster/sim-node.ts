@@ -64,12 +64,13 @@ export class SimNode {
     const service = built?.service ?? null;
     const topics = built?.topics ?? null;
     const groups = built?.groups ?? null;
+    const queues = built?.queues ?? null;
     const subscriptions = built?.subscriptions ?? null;
     const payloads = built?.payloads ?? null;
     const files = built?.files ?? null;
     if (process === null || built === null || service === null || topics === null || groups === null) return null;
-    if (subscriptions === null || payloads === null || files === null || built.peers === null) return null;
-    return { process, service, topics, groups, subscriptions, payloads, files, peers: built.peers, built };
+    if (queues === null || subscriptions === null || payloads === null || files === null || built.peers === null) return null;
+    return { process, service, topics, groups, queues, subscriptions, payloads, files, peers: built.peers, built };
   }
 
   /** Starts the node and keeps it running. */

@@ -11,6 +11,7 @@ import type { ClusterOptions } from "./cluster-options.ts";
 import type { FileOptions } from "./file-options.ts";
 import type { GroupOptions } from "./group-options.ts";
 import type { PayloadOptions } from "./payload-options.ts";
+import type { QueueOptions } from "./queue-options.ts";
 import type { SubscriptionOptions } from "./subscription-options.ts";
 import type { TopicOptions } from "./topic-options.ts";
 
@@ -25,6 +26,8 @@ export interface SimulationOptions {
   readonly topics: TopicOptions | null;
   /** Null for a run without consumer groups. */
   readonly groups: GroupOptions | null;
+  /** Null for a run without a queue. */
+  readonly queues: QueueOptions | null;
   /** Null for a run without subscriptions. */
   readonly subscriptions: SubscriptionOptions | null;
   readonly hasKafka: boolean;
@@ -111,6 +114,7 @@ export function drawOptions(seed: string, fixed: Partial<SimulationOptions> = {}
     cluster: null,
     topics: null,
     groups: null,
+    queues: null,
     subscriptions: null,
     hasKafka: false,
     payloads: null,

@@ -5,12 +5,13 @@ import { withFiles } from "./file-options.ts";
 import { withGroups } from "./group-options.ts";
 import { drawOptions, type SimulationOptions } from "./options.ts";
 import { withPayloads } from "./payload-options.ts";
+import { withQueues } from "./queue-options.ts";
 import { drawSteadyOptions } from "./steady-load.ts";
 import { withSubscriptions } from "./subscription-options.ts";
 import { withTopics } from "./topic-options.ts";
 
 /** What a run has besides plain streams. `groups` brings topics and subscriptions. In a cluster, `steady` has a load instead of faults. */
-type Feature = "plain" | "topics" | "steady" | "groups" | "kafka" | "payloads";
+type Feature = "plain" | "topics" | "steady" | "groups" | "queues" | "kafka" | "payloads";
 
 /** Consecutive seeds take these in turn. A run with topics takes about three times as long as a plain one, and with groups five times. */
 const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
@@ -20,7 +21,7 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
   ["topics"],
   ["plain", "files"],
   ["payloads"],
-  ["plain"],
+  ["queues"],
   ["groups", "files"],
   ["kafka"],
   ["steady"],
@@ -29,7 +30,7 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
   ["plain"],
   ["payloads", "files"],
   ["groups"],
-  ["plain"],
+  ["queues"],
   ["kafka", "files"],
   ["topics"],
   ["plain", "files"],
@@ -41,6 +42,7 @@ export interface RunKind {
   /** If false, the seed decides. */
   readonly hasTopics: boolean;
   readonly hasGroups: boolean;
+  readonly hasQueues: boolean;
   readonly hasPayloads: boolean;
   readonly hasFiles: boolean;
   readonly hasKafka: boolean;
@@ -54,9 +56,10 @@ export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<Simu
 }
 
 /** A feature that was asked for replaces the seed's own, unless that includes it. */
-function chooseFeature(share: Feature, { hasTopics, hasGroups, hasPayloads, hasKafka }: RunKind): Feature {
+function chooseFeature(share: Feature, { hasTopics, hasGroups, hasQueues, hasPayloads, hasKafka }: RunKind): Feature {
   if (hasPayloads) return "payloads";
   if (hasGroups) return "groups";
+  if (hasQueues) return "queues";
   if (hasTopics) return share === "groups" || share === "steady" ? share : "topics";
   return hasKafka ? "kafka" : share;
 }
@@ -72,6 +75,8 @@ function drawWithFeature(seed: string, feature: Feature, isCluster: boolean, fix
       return isCluster ? drawSteadyOptions(seed) : withTopics(options);
     case "groups":
       return withSubscriptions(withGroups(withTopics(options)));
+    case "queues":
+      return withQueues(options);
     case "kafka":
       return { ...options, hasKafka: true };
     case "payloads":

@@ -12,6 +12,7 @@ import { type FileOptions, withFiles } from "../scenario/file-options.ts";
 import { type GroupOptions, withGroups } from "../scenario/group-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
 import { withPayloads } from "../scenario/payload-options.ts";
+import { type QueueOptions, withQueues } from "../scenario/queue-options.ts";
 import { type SubscriptionOptions, withSubscriptions } from "../scenario/subscription-options.ts";
 import { TOPIC_PREFIX, type TopicOptions, withTopics } from "../scenario/topic-options.ts";
 import { AcknowledgeBeforeDurable } from "./acknowledge-before-durable.ts";
@@ -30,6 +31,7 @@ import { dropTailStates, dropUnexported, dropWhatForksNeed, noteMerging } from "
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
 import { appendAfterClose, sweepWithoutForks } from "./payload-faults.ts";
+import { repeatDeadLetters, respondBeforeDurable, skipFailedMessage } from "./queue-faults.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
 import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
 import { confirmAckEarly, lookUpTailsOnce, showWakeEarly } from "./subscription-faults.ts";
@@ -55,6 +57,8 @@ export interface Variant {
   readonly groups?: Partial<GroupOptions>;
   /** The same for subscriptions. */
   readonly subscriptions?: Partial<SubscriptionOptions>;
+  /** Set if the fault only shows with a queue. Holds its options that all seeds share. */
+  readonly queues?: Partial<QueueOptions>;
   readonly hasPayloads?: boolean;
   readonly hasKafka?: boolean;
   /** Set if the fault only shows when files are exported. Holds the options of the export that all seeds share. */
@@ -483,6 +487,29 @@ export const VARIANTS: readonly Variant[] = [
     install: confirmAckEarly,
   },
   {
+    name: "queue-responds-before-durable",
+    fault: "a queue delivers and confirms when its write starts, before it is durable",
+    factory: composeNodeFactory(),
+    cluster: LOST_WRITES,
+    queues: { thinkMs: 50 },
+    install: respondBeforeDurable,
+  },
+  {
+    name: "dead-letter-repeated",
+    fault: "a dead letter is appended again if the outcome of its append is unknown",
+    factory: composeNodeFactory(),
+    cluster: LOST_WRITES,
+    queues: { thinkMs: 50, failChance: 0.8 },
+    install: repeatDeadLetters,
+  },
+  {
+    name: "retry-overtaken",
+    fault: "the later messages of a key overtake one that waits for a retry",
+    factory: composeNodeFactory(),
+    queues: { failChance: 0.4, settings: { leaseMs: 5000, attemptsMax: null, backoffMs: 2000, backoffMaxMs: 5000, ordered: true } },
+    install: skipFailedMessage,
+  },
+  {
     name: "sweep-ignores-fork",
     fault: "a sweep deletes the payloads that only a fork still refers to",
     factory: composeNodeFactory({ core: sweepWithoutForks }),
@@ -524,6 +551,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
   const { cluster, topics, groups, subscriptions } = variant;
   const options =
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
+  if (variant.queues !== undefined) return withQueues(options, variant.queues);
   if (variant.hasPayloads === true) return withPayloads(options);
   if (variant.hasKafka === true) return { ...options, hasKafka: true };
   if (variant.files !== undefined) return withFiles(options, variant.files);

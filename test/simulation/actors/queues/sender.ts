@@ -1,0 +1,31 @@
+/** Sends messages one at a time. It repeats one that has an id until that is acknowledged, so the queue must drop the duplicates. */
+import type { SentMessage } from "../../checkers/queue-checker.ts";
+import type { QueueRequests } from "../../clients/queue-requests.ts";
+import { ClientActor, type Stage } from "../../clients/stage.ts";
+import type { QueueOptions } from "../../scenario/queue-options.ts";
+
+const KEYS = 3;
+const REPEAT_CHANCE = 0.1;
+
+export class Sender extends ClientActor {
+  #current: SentMessage | null = null;
+
+  constructor(
+    stage: Stage,
+    name: string,
+    private readonly options: QueueOptions,
+    private readonly requests: QueueRequests,
+  ) {
+    super(stage, name, options.thinkMs);
+  }
+
+  protected async act(): Promise<void> {
+    const { prng, requests } = this;
+    if (!requests.isCreated) return;
+    const delayMs = prng.chance(this.options.delayChance) ? Math.round(prng.magnitude(100, 30_000)) : null;
+    if (prng.chance(0.2)) return requests.send(requests.checker.plan(null), delayMs, false);
+    if (this.#current?.isStored === true && prng.chance(REPEAT_CHANCE)) this.stage.world.trace.count("queue gets a duplicate");
+    else if (this.#current?.isStored !== false) this.#current = requests.checker.plan(`${this.name} ${prng.below(KEYS)}`);
+    if (this.#current !== null) await requests.send(this.#current, delayMs, true);
+  }
+}

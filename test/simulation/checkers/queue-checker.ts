@@ -1,0 +1,151 @@
+/**
+ * Checks what the senders and workers of a queue see:
+ * - An acknowledged message is never delivered again, and a duplicate or a second dead letter of it is never delivered at all.
+ * - A message has one lease at a time, and so has a key if the queue is ordered.
+ * - The messages of a key are delivered in order, a delayed message is not delivered early, and attempts are counted.
+ * - In the end, every message that was sent has been acknowledged.
+ *
+ * Responses overtake each other, so deliveries are ordered by their lease ids, which are positions in the queue's log.
+ */
+import { utf8Decoder } from "../../../src/lib/bytes.ts";
+import { dueTimeOf } from "../../../src/services/queues/message-format.ts";
+import type { Message } from "../../../src/services/queues/queue-service.ts";
+import { parseReceipt } from "../../../src/services/queues/receipt.ts";
+import type { QueueOptions } from "../scenario/queue-options.ts";
+import type { World } from "../world/world.ts";
+
+export interface SentMessage {
+  readonly label: string;
+  readonly key: string | null;
+  /** Increases with each message of a key. */
+  readonly number: number;
+  isStored: boolean;
+  readonly deliveries: Delivery[];
+}
+
+export interface Delivery {
+  readonly sent: SentMessage;
+  readonly message: Message;
+  readonly leaseId: number;
+  /** The stream and offset of the entry, which a redrive changes. */
+  readonly place: string;
+  readonly isRedriven: boolean;
+  /** True times. The worker has the lease until `heldUntilMs` at least. */
+  readonly receivedMs: number;
+  heldUntilMs: number;
+  isReleased: boolean;
+  ack: "none" | "unknown" | "confirmed";
+}
+
+export interface QueueCheckerDeps {
+  readonly world: World;
+  readonly settings: QueueOptions["settings"];
+  /** By how much two nodes' ideas of the time, or one node's at two moments, may differ from true time. */
+  readonly clockErrorMs: () => number;
+  readonly isDeadLetterStream: (streamId: number) => boolean;
+}
+
+export class QueueChecker {
+  readonly #byLabel = new Map<string, SentMessage>();
+  /** The deliveries from the source, if the queue is ordered. */
+  readonly #byKey = new Map<string, Delivery[]>();
+
+  constructor(private readonly deps: QueueCheckerDeps) {}
+
+  plan(key: string | null): SentMessage {
+    const number = this.#byLabel.size;
+    const sent: SentMessage = { label: `m${number}`, key, number, isStored: false, deliveries: [] };
+    this.#byLabel.set(sent.label, sent);
+    return sent;
+  }
+
+  /** `requestedMs` is when the receive was sent. */
+  sawDelivered(message: Message, requestedMs: number): Delivery {
+    const { world, settings, isDeadLetterStream } = this.deps;
+    const sent = this.#byLabel.get(utf8Decoder.decode(message.record.body ?? undefined));
+    const receipt = parseReceipt(message.receipt);
+    if (sent === undefined || receipt === null) throw world.failed(`the message of receipt ${message.receipt} was never sent`);
+    const delivery: Delivery = {
+      sent,
+      message,
+      leaseId: receipt.leaseId,
+      place: `${receipt.streamId}:${receipt.offset}`,
+      isRedriven: isDeadLetterStream(receipt.streamId),
+      receivedMs: world.nowMs,
+      heldUntilMs: requestedMs + message.leaseMs,
+      isReleased: false,
+      ack: "none",
+    };
+    world.trace.count(
+      delivery.isRedriven ? "queue delivers a dead letter" : message.attempt > 1 ? "queue delivers again" : "queue delivers",
+    );
+    world.check(message.attempt <= (settings.attemptsMax ?? message.attempt), () => `${sent.label} has attempt ${message.attempt}`);
+    this.#checkDelay(delivery);
+    for (const other of sent.deliveries) this.#checkSameMessage(...inOrder(other, delivery));
+    sent.deliveries.push(delivery);
+    if (!settings.ordered || sent.key === null || delivery.isRedriven) return delivery;
+    const ofKey = this.#byKey.get(sent.key) ?? [];
+    for (const other of ofKey) if (other.sent !== sent) this.#checkSameKey(...inOrder(other, delivery));
+    this.#byKey.set(sent.key, [...ofKey, delivery]);
+    return delivery;
+  }
+
+  /** Call it before the worker sends anything that ends the lease. */
+  noteEnding(delivery: Delivery, how: "ack" | "release" | "fail"): void {
+    delivery.heldUntilMs = Number.NEGATIVE_INFINITY;
+    if (how === "release") delivery.isReleased = true;
+    if (how === "ack") delivery.ack = "unknown";
+  }
+
+  sawAck(delivery: Delivery, isStale: boolean): void {
+    delivery.ack = isStale ? "none" : "confirmed";
+    this.deps.world.trace.count(isStale ? "queue ack stale" : "queue ack confirmed");
+    for (const other of delivery.sent.deliveries) if (other !== delivery) this.#checkSameMessage(...inOrder(other, delivery));
+  }
+
+  /** Call it once the queue reports that it is empty. */
+  checkAllAcknowledged(): void {
+    for (const { label, isStored, deliveries } of this.#byLabel.values()) {
+      const last = deliveries.toSorted((left, right) => left.leaseId - right.leaseId).at(-1);
+      const isSettled = last === undefined ? !isStored : last.ack !== "none";
+      this.deps.world.check(isSettled, () => `${label} is lost: the queue is empty, but it was not acknowledged`);
+    }
+  }
+
+  #checkDelay({ message, sent }: Delivery): void {
+    const { world, clockErrorMs } = this.deps;
+    const dueAtMs = Number(dueTimeOf(message.record, 0));
+    if (dueAtMs > 0) world.trace.count("queue delivers a delayed message");
+    const earlyMs = dueAtMs - message.firstReceivedAtMs;
+    world.check(earlyMs <= clockErrorMs(), () => `${sent.label} is delivered ${earlyMs} ms early`);
+  }
+
+  #checkSameMessage(earlier: Delivery, later: Delivery): void {
+    const { world } = this.deps;
+    const what = `${later.sent.label} is delivered as ${later.message.receipt} after ${earlier.message.receipt}`;
+    world.check(earlier.leaseId < later.leaseId, () => `${what}, which has the same lease`);
+    world.check(earlier.ack !== "confirmed", () => `${what}, which was acknowledged`);
+    world.check(earlier.place === later.place || later.isRedriven, () => `${what}, which is another record`);
+    const isCounted = later.message.attempt > earlier.message.attempt - Number(earlier.isReleased);
+    world.check(earlier.place !== later.place || isCounted, () => `${what}, whose attempt is not counted`);
+    this.#checkLeaseOver(earlier, later, what);
+  }
+
+  #checkSameKey(earlier: Delivery, later: Delivery): void {
+    const what = `${later.sent.label} is delivered after ${earlier.sent.label} of the same key`;
+    this.deps.world.check(
+      earlier.sent.number < later.sent.number && earlier.leaseId < later.leaseId,
+      () => `${what}, which is out of order`,
+    );
+    this.#checkLeaseOver(earlier, later, what);
+  }
+
+  #checkLeaseOver(earlier: Delivery, later: Delivery, what: string): void {
+    const leftMs = earlier.heldUntilMs - later.receivedMs;
+    this.deps.world.check(leftMs <= this.deps.clockErrorMs(), () => `${what}, whose lease has ${leftMs} ms left`);
+  }
+}
+
+function inOrder(left: Delivery, right: Delivery): [Delivery, Delivery] {
+  return left.leaseId <= right.leaseId ? [left, right] : [right, left];
+}

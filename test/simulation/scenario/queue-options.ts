@@ -1,0 +1,59 @@
+/** The options of a run with a queue. They are drawn from a separate generator, so that changing them does not affect other runs. */
+import type { TopicShape } from "../../../src/services/topics/topic-service.ts";
+import type { QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
+import { Prng } from "../world/prng.ts";
+import type { SimulationOptions } from "./options.ts";
+
+export const QUEUE = "jobs";
+/** The names of the source and of the dead letters begin with it. */
+export const QUEUE_SOURCE = "/queue-source";
+
+export interface QueueOptions {
+  /** Null if the queue creates a plain stream. */
+  readonly shape: TopicShape | null;
+  readonly settings: Required<Pick<QueueSettingsInput, "leaseMs" | "attemptsMax" | "backoffMs" | "backoffMaxMs" | "ordered">>;
+  readonly senders: number;
+  readonly workers: number;
+  /** Mean pause between the actions of a sender or worker. */
+  readonly thinkMs: number;
+  /** Probabilities for each message that a worker gets. */
+  readonly failChance: number;
+  readonly crashChance: number;
+  readonly stallChance: number;
+  /** The probability that a message is delayed. */
+  readonly delayChance: number;
+  /** Replaces the coordinator's own threshold, which a run would not reach. */
+  readonly snapshotAfterBytes: number;
+  /** Mean time between transfers of the queue's stream, or null for never. Only for clusters. */
+  readonly moveEveryMs: number | null;
+}
+
+/** Added to a run's operations, so that the other clients still get about their share. */
+const QUEUE_OPERATIONS = 300;
+
+export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptions> = {}): SimulationOptions {
+  const prng = new Prng(`queue options ${options.seed}`);
+  const sometimes = (): number => (prng.chance(0.7) ? prng.magnitude(0.01, 0.2) : 0);
+  const elastic = { minSegments: 1, maxSegments: 4 };
+  const queues: QueueOptions = {
+    shape: prng.pick([null, { partitions: 3 }, elastic, elastic]),
+    settings: {
+      leaseMs: Math.round(prng.magnitude(1000, 20_000)),
+      attemptsMax: prng.pick([1, 2, 3, null]),
+      backoffMs: prng.pick([0, 100, 2000]),
+      backoffMaxMs: 5000,
+      ordered: prng.chance(0.5),
+    },
+    senders: prng.between(1, 3),
+    workers: prng.between(2, 4),
+    thinkMs: Math.round(prng.magnitude(50, 500)),
+    failChance: prng.magnitude(0.02, 0.4),
+    crashChance: sometimes(),
+    stallChance: sometimes() / 2,
+    delayChance: sometimes() * 2,
+    snapshotAfterBytes: Math.round(prng.magnitude(500, 50_000)),
+    moveEveryMs: prng.chance(0.8) ? Math.round(prng.magnitude(500, 10_000)) : null,
+    ...fixed,
+  };
+  return { ...options, operations: options.operations + QUEUE_OPERATIONS, queues };
+}

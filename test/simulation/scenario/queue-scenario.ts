@@ -1,0 +1,101 @@
+/** The part of a run that concerns a queue: its actors, and the checks after the faults have ended. */
+import { Coordinator } from "../../../src/services/queues/coordinator.ts";
+import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
+import { defaultDeadLetters } from "../../../src/wire/queue-settings.ts";
+import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
+import { QueueKeeper } from "../actors/queues/queue-keeper.ts";
+import { Sender } from "../actors/queues/sender.ts";
+import { QueueWorker } from "../actors/queues/worker.ts";
+import { PeerPartitioner } from "../actors/topics/peer-partitioner.ts";
+import { QueueChecker } from "../checkers/queue-checker.ts";
+import { Operator } from "../clients/operator.ts";
+import { QueueRequests } from "../clients/queue-requests.ts";
+import type { Actor } from "../clients/stage.ts";
+import { patchMethod } from "../variants/patch-method.ts";
+import { QUEUE, QUEUE_SOURCE, type QueueOptions } from "./queue-options.ts";
+import type { TopicScenarioDeps } from "./topic-scenario.ts";
+
+/** How far a node's estimate of the database's clock may be off, apart from the steps of that clock. */
+const CLOCK_ESTIMATE_MS = 1000;
+/** Without faults, a queue that delivers nothing for this long is stuck. It is several times the longest lease and delay. */
+const STUCK_MS = 180_000;
+const PARTITION_EVERY_MS = 30_000;
+
+export class QueueScenario {
+  /** Undoes the patch that makes snapshots frequent. */
+  readonly dispose: () => void;
+  readonly #requests: QueueRequests;
+  readonly #clockErrorMs: () => number;
+  #isDrained = false;
+
+  constructor(
+    private readonly deps: TopicScenarioDeps,
+    private readonly options: QueueOptions,
+  ) {
+    const { stage, client, cluster, checker } = deps;
+    const { world } = stage;
+    const { database } = cluster;
+    const aheadMs = () => database.nowMs() - world.nowMs;
+    const firstAheadMs = aheadMs();
+    // The steps forward are the net change plus the steps back.
+    this.#clockErrorMs = () => CLOCK_ESTIMATE_MS + 2 * database.setBackMs + aheadMs() - firstAheadMs;
+    const isDeadLetterStream = (streamId: number) => checker.state.streamById(streamId)?.name === defaultDeadLetters(QUEUE_SOURCE);
+    const checkerDeps = { world, settings: options.settings, clockErrorMs: this.#clockErrorMs, isDeadLetterStream };
+    this.#requests = new QueueRequests(world, client, new QueueChecker(checkerDeps));
+    this.dispose = patchMethod(Coordinator, "load", (load) => async (coordinatorDeps, streamName) => {
+      if ((checker.state.streamByName(streamName)?.startOffset ?? 0) > 0) world.trace.count("queue loaded from a snapshot");
+      const coordinator = await load(coordinatorDeps, streamName);
+      coordinator.log.snapshotAfterBytes = options.snapshotAfterBytes;
+      return coordinator;
+    });
+  }
+
+  createActors(): readonly Actor[] {
+    const { stage, cluster, checker } = this.deps;
+    const { options } = this;
+    const actors: Actor[] = [
+      new QueueKeeper(this.deps, options, this.#requests),
+      ...Array.from({ length: options.senders }, (_, at) => new Sender(stage, `sender ${at}`, options, this.#requests)),
+      ...Array.from({ length: options.workers }, (_, at) => new QueueWorker(stage, `queue worker ${at}`, options, this.#requests)),
+    ];
+    const { nodes, peers } = cluster;
+    if (nodes.length === 1) return actors;
+    actors.push(new PeerPartitioner(stage, "peer partitioner of the queue", PARTITION_EVERY_MS, peers, nodes.length));
+    if (options.moveEveryMs === null) return actors;
+    const operator = new Operator(stage.world, nodes);
+    const name = queueStreamName(QUEUE);
+    return [...actors, new CoordinatorMover(stage, options.moveEveryMs, name, operator, nodes.length, checker.cluster, "move of a queue")];
+  }
+
+  /** Acknowledges all that is left, including the dead letters, and then checks that nothing is lost. */
+  async drain(): Promise<void> {
+    if (!this.#requests.isCreated) return;
+    const { world } = this.deps.stage;
+    for (let sinceMs = world.nowMs; ; await world.scheduler.sleep(100, "the queue drains")) {
+      const deliveries = await this.#requests.receive(100, 2000);
+      if (deliveries.length > 0) {
+        await this.#requests.settle(deliveries.map((delivery) => [delivery, "ack"]));
+        sinceMs = world.nowMs;
+        continue;
+      }
+      const response = await this.#requests.ask("describe", "", async (queues) => {
+        await queues.redrive(QUEUE);
+        return queues.describe(QUEUE);
+      });
+      if (response.kind === "value") {
+        const { ready, leased, delayed, dead, lost, stalled } = response.value;
+        world.check(lost === 0, () => `the queue has lost ${lost} messages`);
+        if (ready + leased + delayed + dead === 0 && stalled === null) break;
+      }
+      const isPatient = world.nowMs - sinceMs < STUCK_MS + this.#clockErrorMs();
+      world.check(isPatient, () => `the queue is stuck, though all faults have ended: ${JSON.stringify(response)}`);
+    }
+    this.#requests.checker.checkAllAcknowledged();
+    this.#isDrained = true;
+  }
+
+  /** Checks that no acknowledged message comes back. */
+  async readBack(): Promise<void> {
+    if (this.#isDrained) await this.drain();
+  }
+}

@@ -1,0 +1,39 @@
+/** Variants of the coordinator of a queue. */
+import { EntryTable } from "../../../src/services/queues/entries.ts";
+import { StreamWriter } from "../../../src/services/queues/stream-writer.ts";
+import { StateLog } from "../../../src/services/streams/state-log.ts";
+import { patchMethod } from "./patch-method.ts";
+
+/** A request gets its response as soon as its write has started. */
+export function respondBeforeDurable(): () => void {
+  return patchMethod(StateLog.prototype, "confirm", () => async (request) => request());
+}
+
+/** Each attempt to append a batch of dead letters counts as a new one. */
+export function repeatDeadLetters(): () => void {
+  let count = 0;
+  return patchMethod(
+    StreamWriter.prototype,
+    "appendCopies",
+    (appendCopies) =>
+      function (this: StreamWriter, name, source, records, producer) {
+        return appendCopies.call(this, name, source, records, { ...producer, id: `attempt ${count++}` });
+      },
+  );
+}
+
+/** A message that waits for a retry no longer holds up its key. */
+export function skipFailedMessage(): () => void {
+  return patchMethod(
+    EntryTable.prototype,
+    "putBack",
+    (putBack) =>
+      function (this: EntryTable, entry, nowMs, delayMs) {
+        putBack.call(this, entry, nowMs, delayMs);
+        if (entry.state !== "delayed") return;
+        const { dueAtMs } = entry;
+        this.remove(entry);
+        this.add(Object.assign(entry, { dueAtMs }), "waiting", nowMs);
+      },
+  );
+}
