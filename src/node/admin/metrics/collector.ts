@@ -16,6 +16,7 @@ import { GroupSampler } from "./group-sampler.ts";
 import type { CacheStats, CoreStats, NodeStats, TopicCounts } from "./node-stats.ts";
 import { countOpenFiles } from "./open-files.ts";
 import type { PrometheusRenderer } from "./prometheus.ts";
+import { QueueSampler } from "./queue-sampler.ts";
 import type { RecentErrorLogger } from "./recent-errors.ts";
 
 export interface MetricsCollectorDeps {
@@ -40,6 +41,7 @@ export class MetricsCollector {
   readonly #deps: MetricsCollectorDeps;
   readonly #sampler: ActivitySampler;
   readonly #groupSampler: GroupSampler;
+  readonly #queueSampler: QueueSampler;
   readonly #startedAtMs: number;
   /** Loaded by the first scrape, so that a node that is never scraped does without the memory. */
   #renderer: Promise<PrometheusRenderer> | null = null;
@@ -49,16 +51,19 @@ export class MetricsCollector {
     this.#startedAtMs = deps.clock.nowMs();
     this.#sampler = new ActivitySampler(deps.clock, this.streams, Object.values(this.traffic), deps.storeStats);
     this.#groupSampler = new GroupSampler(deps.clock, deps.log, deps.core);
+    this.#queueSampler = new QueueSampler(deps.clock, deps.log, deps.core);
   }
 
   start(): void {
     this.#sampler.start();
     this.#groupSampler.start();
+    this.#queueSampler.start();
   }
 
   stop(): void {
     this.#sampler.stop();
     this.#groupSampler.stop();
+    this.#queueSampler.stop();
   }
 
   activity(sinceMs: number | null): Activity {
@@ -98,6 +103,7 @@ export class MetricsCollector {
       logCounts: this.#deps.log.counts,
       core: core === null ? null : coreStats(core),
       groups: this.#groupSampler.latest,
+      queues: this.#queueSampler.latest,
       store: this.#deps.storeStats(),
       toWallMs: (monotonicMs) => this.#sampler.toWallMs(monotonicMs),
     };

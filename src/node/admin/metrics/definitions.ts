@@ -1,7 +1,7 @@
 /**
  * The table of a node's metrics, which `docs/reference/metrics.md` explains. Names follow the Prometheus conventions: base units,
  * `_total` for counters, and the standard `process_` names. Label values come from fixed sets or a bounded number of
- * groups, so the size of a scrape does not depend on the streams.
+ * groups and queues, so the size of a scrape does not depend on the streams.
  */
 
 import { ERROR_CODES, type RequestStats, STATUS_CLASSES } from "../../../api/http/server/request-stats.ts";
@@ -20,6 +20,7 @@ import {
   type Value,
 } from "./metric.ts";
 import type { CoreStats, NodeStats } from "./node-stats.ts";
+import { QUEUE_METRICS } from "./queue-metrics.ts";
 
 function perProtocol(stats: NodeStats, values: (traffic: RequestStats) => readonly Value[]): Value[] {
   return Object.entries(stats.traffic).flatMap(([protocol, traffic]) =>
@@ -436,6 +437,7 @@ export const METRICS: readonly MetricDefinition[] = [
   ...STREAMS,
   ...TOPICS,
   ...GROUPS,
+  ...QUEUE_METRICS,
   ...SUBSCRIPTIONS,
   ...FILES,
   ...PAYLOADS,

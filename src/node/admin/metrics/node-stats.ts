@@ -23,6 +23,7 @@ import type { SubscriptionStats } from "../../../services/subscriptions/subscrip
 import type { ReshapeStats } from "../../../services/topics/service/segment-worker.ts";
 import type { Cache } from "../schemas/activity.ts";
 import type { GroupSamples } from "./group-sampler.ts";
+import type { QueueSamples } from "./queue-sampler.ts";
 
 export type CacheStats = Readonly<typeof Cache.static>;
 
@@ -89,6 +90,7 @@ export interface NodeStats {
   /** Null while the metadata is being loaded. */
   readonly core: CoreStats | null;
   readonly groups: GroupSamples;
+  readonly queues: QueueSamples;
   /** Calls to the object stores; null until the stores are opened. */
   readonly store: StoreStats | null;
   /** Converts a monotonic time to wall-clock time, in ms. */

@@ -138,6 +138,10 @@ const STATS: NodeStats = {
     ],
     isTruncated: true,
   },
+  queues: {
+    queues: [{ queue: "q", ready: 511, leased: 512, delayed: 513, dead: 514, oldestAgeMs: 515_000, lost: 516, stalled: "full" }],
+    isTruncated: false,
+  },
   toWallMs: (monotonicMs) => monotonicMs + 1_000_000,
 };
 
@@ -221,6 +225,14 @@ const EXPECTED = {
   [`pico_group_lag_records${JSON.stringify({ group: ESCAPED_GROUP })}`]: 502,
   'pico_group_members{"group":"unknown"}': 503,
   pico_group_metrics_truncated: 1,
+  'pico_queue_messages{"queue":"q","state":"ready"}': 511,
+  'pico_queue_messages{"queue":"q","state":"leased"}': 512,
+  'pico_queue_messages{"queue":"q","state":"delayed"}': 513,
+  'pico_queue_messages{"queue":"q","state":"dead"}': 514,
+  'pico_queue_oldest_age_seconds{"queue":"q"}': 515,
+  'pico_queue_lost_messages{"queue":"q"}': 516,
+  'pico_queue_stalled{"queue":"q"}': 1,
+  pico_queue_metrics_truncated: 0,
   pico_traffic_records_per_second: 301.5,
   pico_traffic_bytes_per_second: 302,
   'pico_balance_moves_total{"reason":"traffic"}': 303,

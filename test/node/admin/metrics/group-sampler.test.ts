@@ -1,11 +1,7 @@
 import { expect, test } from "bun:test";
 import { unavailable } from "../../../../src/lib/errors.ts";
-import {
-  GROUP_SAMPLE_INTERVAL_MS,
-  GROUPS_SAMPLED_MAX,
-  GroupSampler,
-  type SampledCore,
-} from "../../../../src/node/admin/metrics/group-sampler.ts";
+import { SAMPLE_INTERVAL_MS, SAMPLED_MAX } from "../../../../src/node/admin/metrics/coordinator-sampler.ts";
+import { GroupSampler, type SampledCore } from "../../../../src/node/admin/metrics/group-sampler.ts";
 import { ManualClock, settled } from "../../../support/manual-clock.ts";
 import { startMemoryCore } from "../../../support/memory-core.ts";
 import { silentLog } from "../../../support/silent-log.ts";
@@ -28,13 +24,13 @@ test("a group without members keeps its lag, and sampling does not renew the TTL
   await pass(clock, 60_000);
   expect(core.metadata.view.streamByName("/jobs")).toBeNull();
   await settled(core.groups.delete("workers"));
-  await pass(clock, GROUP_SAMPLE_INTERVAL_MS);
+  await pass(clock, SAMPLE_INTERVAL_MS);
   expect(sampler.latest.groups).toEqual([]);
   sampler.stop();
 });
 
 test("only a bounded number of this node's groups are sampled, and an unknown lag is not reported as a smaller one", async () => {
-  const names = ["elsewhere", "moving", "partial", ...Array.from({ length: GROUPS_SAMPLED_MAX }, (_, at) => `z${at}`)];
+  const names = ["elsewhere", "moving", "partial", ...Array.from({ length: SAMPLED_MAX }, (_, at) => `z${at}`)];
   const describe = async (group: string) => {
     if (group === "moving") throw unavailable("it is moving");
     return { members: [{}], units: [{ lag: 2 }, { lag: group === "partial" ? null : 3 }] };
@@ -50,12 +46,12 @@ test("only a bounded number of this node's groups are sampled, and an unknown la
   const clock = new ManualClock();
   const sampler = new GroupSampler(clock, silentLog, () => core);
   sampler.start();
-  await pass(clock, GROUP_SAMPLE_INTERVAL_MS);
+  await pass(clock, SAMPLE_INTERVAL_MS);
   sampler.stop();
   const { groups, isTruncated } = sampler.latest;
   expect(groups.slice(0, 2)).toEqual([
     { group: "partial", memberCount: 1, lag: null },
     { group: "z0", memberCount: 1, lag: 5 },
   ]);
-  expect([groups.length, isTruncated]).toEqual([GROUPS_SAMPLED_MAX - 2, true]);
+  expect([groups.length, isTruncated]).toEqual([SAMPLED_MAX - 2, true]);
 });

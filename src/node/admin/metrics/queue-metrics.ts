@@ -1,0 +1,27 @@
+/** The metrics of queues. Only the node that coordinates a queue reports it. */
+import { gauge, labelled, type MetricDefinition } from "./metric.ts";
+import type { QueueSample } from "./queue-sampler.ts";
+
+const STATES = ["ready", "leased", "delayed", "dead"] as const;
+
+function perQueue(name: string, help: string, read: (sample: QueueSample) => number): MetricDefinition {
+  return labelled("gauge", name, help, ["queue"], ({ queues }) =>
+    queues.queues.map((sample) => ({ labels: { queue: sample.queue }, value: read(sample) })),
+  );
+}
+
+export const QUEUE_METRICS: readonly MetricDefinition[] = [
+  labelled("gauge", "pico_queue_messages", "Messages of a queue, by state", ["queue", "state"], ({ queues }) =>
+    queues.queues.flatMap((sample) => STATES.map((state) => ({ labels: { queue: sample.queue, state }, value: sample[state] }))),
+  ),
+  perQueue(
+    "pico_queue_oldest_age_seconds",
+    "Time since a queue's oldest unsettled message became due",
+    ({ oldestAgeMs }) => oldestAgeMs / 1000,
+  ),
+  perQueue("pico_queue_lost_messages", "Messages that were removed from a queue's source before they were settled", ({ lost }) => lost),
+  perQueue("pico_queue_stalled", "1 if a queue cannot take messages or store dead letters", ({ stalled }) => Number(stalled !== null)),
+  gauge("pico_queue_metrics_truncated", "1 if the cluster has more queues than have metrics", ({ core, queues }) =>
+    core === null ? null : Number(queues.isTruncated),
+  ),
+];
