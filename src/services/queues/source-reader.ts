@@ -57,8 +57,8 @@ export class SourceReader {
     return parts.map(({ from }, at) => {
       const result = results[at];
       if (result?.kind !== "done") return result?.kind === "failed" ? result.error : hasChanged();
-      const { records, isUpToDate, isClosed } = result.value;
-      return { records, next: (records.at(-1)?.offset ?? from - 1) + 1, isUpToDate, isEnd: isUpToDate && isClosed };
+      const { records, isUpToDate, isClosed, next = from + records.length } = result.value;
+      return { records, next, isUpToDate, isEnd: isUpToDate && isClosed };
     });
   }
 

@@ -48,6 +48,8 @@ const Failure = Omissible(Text(`What went wrong, for the dead letter. Only the f
 const List = <Item extends TSchema>(item: Item, description: string) =>
   Omissible(Expecting(`a list of at most ${QUEUE_SETTLE_MAX} items`, t.Array(item, { maxItems: QUEUE_SETTLE_MAX, description })));
 
+const ReceiverId = (description: string) => Omissible(t.String({ maxLength: 255, description }));
+
 const settleFields = {
   ack: List(Receipt, "Messages that are done"),
   retry: List(
@@ -67,14 +69,10 @@ const settleFields = {
     t.Object({ receipt: Receipt, leaseMs: LeaseMs("The lease ends this long after the request") }, CLOSED),
     "Messages that need more time",
   ),
+  interrupt: ReceiverId("The `receiverId` of another receive, which then returns at once without messages"),
 };
 
-const ReceiverId = (description: string) => Omissible(t.String({ maxLength: 255, description }));
-
-export const Settle = t.Object(
-  { ...settleFields, interrupt: ReceiverId("A `receiverId`. Its receives, including later ones, return at once without messages") },
-  CLOSED,
-);
+export const Settle = t.Object(settleFields, CLOSED);
 
 export const Receive = t.Object(
   {
