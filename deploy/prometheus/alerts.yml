@@ -172,6 +172,42 @@ groups:
           summary: "{{ $value }} subscriptions on {{ $labels.instance }} cannot deliver their wakes, or make no progress."
           remedy: The node's dashboard and log name each one and the cause. Repair or start its worker, or delete the subscription.
 
+  - name: picomq-queues
+    rules:
+      - alert: PicoQueueStalled
+        expr: max by (queue) (pico_queue_stalled{job="picomq"}) == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The queue {{ $labels.queue }} cannot take new messages or store dead letters."
+          remedy: pico queue describe names the cause.
+
+      - alert: PicoQueueBehind
+        expr: max by (queue) (pico_queue_oldest_age_seconds{job="picomq"}) > 3600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A message of the queue {{ $labels.queue }} has been unfinished for {{ $value | humanizeDuration }}."
+          remedy: If no message is leased, start the workers. If many are ready, add workers. Otherwise look for a handler that hangs or keeps failing.
+
+      - alert: PicoQueueDeadLetters
+        expr: max by (queue) (delta(pico_queue_messages{job="picomq", state="dead"}[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The queue {{ $labels.queue }} has new dead letters."
+          remedy: pico queue dead prints their errors. Fix the cause, and run pico queue redrive.
+
+      - alert: PicoQueueLosingMessages
+        expr: max by (queue) (delta(pico_queue_lost_messages{job="picomq"}[1h])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Unfinished messages of the queue {{ $labels.queue }} were removed from its source."
+          remedy: Raise or remove the retention of the source, and stop any program that trims it.
+
   - name: picomq-latency
     rules:
       - alert: PicoAppendsSlow

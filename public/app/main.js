@@ -12,6 +12,8 @@ import { NodeFeed } from "./node-feed.js";
 import { showOverview } from "./overview/page.js";
 import { showStreamOrTopic } from "./pages/stream-or-topic.js";
 import { showUnknown } from "./pages/unknown.js";
+import { showQueues } from "./queue/list-page.js";
+import { showQueue } from "./queue/page.js";
 import { parseRoute, streamsHref } from "./routes.js";
 import { wireStatusBar } from "./status-bar.js";
 import { showSubscriptions } from "./subscription/list-page.js";
@@ -22,6 +24,8 @@ const PAGES = {
   overview: showOverview,
   streams: showStreams,
   stream: showStreamOrTopic,
+  queues: showQueues,
+  queue: showQueue,
   groups: showGroups,
   group: showGroup,
   subscriptions: showSubscriptions,
@@ -31,7 +35,7 @@ const PAGES = {
   unknown: showUnknown,
 };
 /** The list that a page belongs to in the navigation. */
-const LISTS = { stream: "streams", group: "groups", subscription: "subscriptions" };
+const LISTS = { stream: "streams", queue: "queues", group: "groups", subscription: "subscriptions" };
 
 const main = document.getElementById("main");
 const feed = new NodeFeed();

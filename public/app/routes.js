@@ -5,6 +5,8 @@
  *   #/streams?prefix=/a/&search=b&cursor=…  list of streams; `flat=1` shows no folders, and `sort=-size` sorts any list
  *   #/streams/orders/1?view=live&from=100   one stream or topic; each part of its name is percent-encoded
  *   #/streams/orders?segment=3              one segment or partition of a topic
+ *   #/queues?prefix=a&cursor=…              list of work queues
+ *   #/queues/emails                         one queue; its whole name is percent-encoded
  *   #/groups?prefix=a&cursor=…              list of consumer groups
  *   #/groups/billing                        one group; its whole name is percent-encoded
  *   #/subscriptions?cursor=…                list of subscriptions
@@ -28,6 +30,14 @@ export function streamHref(name, parameters = {}) {
 
 export function streamsHref(parameters = {}) {
   return `#/streams${encodeQuery(parameters)}`;
+}
+
+export function queueHref(name) {
+  return `#/queues/${encodeURIComponent(name)}`;
+}
+
+export function queuesHref(parameters = {}) {
+  return `#/queues${encodeQuery(parameters)}`;
 }
 
 export function groupHref(name) {
@@ -58,18 +68,19 @@ export function parseRoute(hash) {
   const parameters = new URLSearchParams(query);
   if (path === "/") return { page: "overview" };
   if (path === "/tokens") return { page: "tokens" };
-  const list = /^\/(streams|subscriptions|groups)\/?$/.exec(path)?.[1];
+  const list = /^\/(streams|subscriptions|queues|groups)\/?$/.exec(path)?.[1];
   const [prefix, cursor, search, sort, root] = ["prefix", "cursor", "search", "sort", "root"].map((name) => parameters.get(name) ?? "");
-  if (list === "groups") return { page: list, prefix, cursor, sort };
+  if (list === "groups" || list === "queues") return { page: list, prefix, cursor, sort };
   if (list === "subscriptions") return { page: list, cursor, sort };
   if (path.startsWith("/subscriptions/")) {
     const id = decodeOrNull(path.slice("/subscriptions/".length));
     return id === null ? { page: "unknown", path } : { page: "subscription", name: `${root} ${id}`, root, id };
   }
   if (list === "streams") return { page: list, prefix, cursor, search, sort, isFlat: parameters.get("flat") === "1" };
-  if (path.startsWith("/groups/")) {
-    const name = decodeOrNull(path.slice("/groups/".length));
-    return name === null ? { page: "unknown", path } : { page: "group", name };
+  const [, page, encodedName] = /^\/(group|queue)s\/(.*)$/s.exec(path) ?? [];
+  if (page !== undefined) {
+    const name = decodeOrNull(encodedName);
+    return name === null ? { page: "unknown", path } : { page, name };
   }
   if (!path.startsWith("/streams/")) return { page: "unknown", path };
   const name = decodeOrNull(path.slice("/streams".length));

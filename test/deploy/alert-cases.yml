@@ -152,6 +152,25 @@ tests:
           - { labels: '{alertname="PicoDeletesRefused"}', value: 1 }
           - { labels: '{alertname="PicoExportFailing"}', value: 1 }
 
+  - name: one queue is in trouble, and another only has old dead letters
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_queue_stalled{job="picomq", instance="a", queue="bad"}', values: 1x20 }
+      - { series: 'pico_queue_oldest_age_seconds{job="picomq", instance="a", queue="bad"}', values: 3600+60x20 }
+      - { series: 'pico_queue_messages{job="picomq", instance="a", queue="bad", state="dead"}', values: 0+1x20 }
+      - { series: 'pico_queue_lost_messages{job="picomq", instance="a", queue="bad"}', values: 0+1x20 }
+      - { series: 'pico_queue_messages{job="picomq", instance="a", queue="good", state="dead"}', values: 3x20 }
+      - { series: 'pico_queue_messages{job="picomq", instance="a", queue="good", state="ready"}', values: 0+1x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoQueueStalled"}', value: 1 }
+          - { labels: '{alertname="PicoQueueBehind"}', value: 1 }
+          - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
+          - { labels: '{alertname="PicoQueueLosingMessages"}', value: 1 }
+
   - name: a node is overloaded
     interval: 1m
     input_series:

@@ -71,6 +71,6 @@ test("the API explorer has the same top bar as the dashboard", () => {
     return { mark, links };
   };
   const bar = barOf("index.html");
-  expect([typeof bar.mark, bar.links.length]).toEqual(["string", 6]);
+  expect([typeof bar.mark, bar.links.length]).toEqual(["string", 7]);
   expect(barOf("docs/index.html")).toEqual(bar);
 });

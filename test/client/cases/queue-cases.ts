@@ -172,6 +172,21 @@ export const queueCases: readonly ClientCase[] = [
     },
   },
   {
+    name: "queue: a worker that becomes idle waits with all its slots again",
+    async run({ server, pico, name }) {
+      await pico.queue(name).create();
+      await pico.queue(name).send("only");
+      const pollSlots: number[] = [];
+      const client = watchedClient(server.picoUrl, (_, body) => body.includes('"receiverId"') && pollSlots.push(JSON.parse(body).max));
+      const stopping = new AbortController();
+      const working = client.queue(name).work(() => until(() => pollSlots.length === 2), { concurrency: 2, signal: stopping.signal });
+      await Promise.race([working, until(() => pollSlots.length === 3)]);
+      stopping.abort();
+      await working;
+      equal(pollSlots, [2, 1, 2], "slots of the polls");
+    },
+  },
+  {
     name: "queue: a message that arrives during a stop is released, and keeps its attempts",
     async run({ server, pico, name }) {
       await pico.queue(name).create();

@@ -1,0 +1,72 @@
+/** The list of work queues, one page at a time, with the counts of each. */
+import { element } from "../dom.js";
+import { formatCount, formatDuration, NO_VALUE } from "../format.js";
+import { makeCommandBox } from "../pages/command-box.js";
+import { makeDescribedList } from "../pages/described-list.js";
+import { makeNameSearch } from "../pages/name-search.js";
+import { queueHref, queuesHref } from "../routes.js";
+import { describeQueue, listQueues } from "./api.js";
+
+const PAGE_NAMES = 100;
+
+const countColumn = (key, label) => ({
+  key,
+  label,
+  value: ({ summary }) => summary[key],
+  cell: ({ summary }) => formatCount(summary[key]),
+});
+
+export const COLUMNS = [
+  { key: "name", label: "Name", isText: true, value: ({ item }) => item, cell: nameCell },
+  countColumn("ready", "Ready"),
+  countColumn("leased", "Leased"),
+  countColumn("delayed", "Delayed"),
+  countColumn("dead", "Dead"),
+  { key: "oldest", label: "Oldest", value: ({ summary }) => summary.oldestAgeMs, cell: ({ summary }) => formatOldest(summary) },
+];
+
+export function showQueues(root, route, { signal, navigate }) {
+  let current = route;
+  const onSearch = (prefix) => navigate(queuesHref({ prefix, sort: current.sort }), { replace: true });
+  const search = makeNameSearch("Names that begin with", "emails", onSearch, signal);
+  const list = makeDescribedList({
+    columns: COLUMNS,
+    list: ({ prefix, cursor }, request) => listQueues({ prefix, cursor, limit: PAGE_NAMES, signal: request }),
+    describe: describeQueue,
+    hrefOf: ({ prefix, cursor, sort }) => queuesHref({ prefix, cursor, sort }),
+    statusText: ({ items, next }, { cursor }) =>
+      `Queues: ${formatCount(items.length)}${cursor === "" && next === undefined ? "" : " on this page"}`,
+    emptyState,
+    navigate,
+    signal,
+  });
+  root.append(element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Queues")), search.node, ...list.nodes);
+  const update = (wanted) => {
+    current = wanted;
+    search.show(current.prefix);
+    list.update(current);
+  };
+  update(route);
+  return { title: "Queues", update };
+}
+
+export function formatOldest({ oldestAgeMs }) {
+  return oldestAgeMs === 0 ? NO_VALUE : formatDuration(oldestAgeMs);
+}
+
+function nameCell({ item, summary }) {
+  const link = element("a", { class: "stream-name mono", href: queueHref(item) }, item);
+  return summary?.stalled ? [link, " ", element("span", { class: "tag", "data-state": "bad" }, "stalled")] : link;
+}
+
+function emptyState({ prefix, cursor }) {
+  if (cursor !== "") return [element("h2", {}, "No more queues"), element("a", { href: queuesHref({ prefix }) }, "First page")];
+  if (prefix !== "") {
+    return [element("h2", {}, "No queue begins with ", element("code", {}, prefix)), element("p", {}, "Names are case-sensitive.")];
+  }
+  return [
+    element("h2", {}, "No queues yet"),
+    element("p", {}, "A queue hands each message to one worker, retries those that fail, and keeps those that never succeed:"),
+    makeCommandBox("pico queue create emails\npico queue send emails hello\npico queue work emails -- cat"),
+  ];
+}

@@ -1,0 +1,144 @@
+/** The page for one work queue: its counts, depth and age over time, and dead letters, refreshed on each poll of the node feed. */
+import { makeChart } from "../charts.js";
+import { confirmByName, showToast } from "../dialogs.js";
+import { element, renderWhenChanged, setText } from "../dom.js";
+import { formatCompact, formatCount, formatDuration, formatNumberOf, NO_VALUE } from "../format.js";
+import { withSample } from "../group/lag.js";
+import { statTile } from "../pages/page-parts.js";
+import { errorMessage } from "../requests.js";
+import { queuesHref, streamHref } from "../routes.js";
+import { describeQueue, purgeQueue } from "./api.js";
+import { makeDeadLetters } from "./dead-letters.js";
+import { formatOldest } from "./list-page.js";
+
+export function showQueue(root, { name }, { feed, signal }) {
+  const tags = element("p", { class: "tags" });
+  const problem = element("p", { class: "form-problem", role: "alert" });
+  const warnings = element("div", { class: "panel-column", hidden: true });
+  const tiles = element("div", { class: "tiles small-tiles" }, statTiles(null));
+  const charts = makeCharts(signal);
+  const deadLetters = makeDeadLetters(name, () => refresh(), signal);
+  const chartRow = element(
+    "div",
+    { class: "panels" },
+    charts.map(({ node }) => node),
+  );
+  const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, deadLetters.node);
+  const missing = missingPanel();
+  const purge = element("button", { type: "button", class: "danger", onclick: () => openPurge(name, refresh) }, "Purge");
+  root.append(queueHead(name, tags, purge), problem, present, missing);
+
+  const openedAtMs = Date.now();
+  let samples = [];
+  const plot = (queue) => {
+    const atMs = Date.now();
+    const { ready = null, leased, delayed, oldestAgeMs } = queue ?? {};
+    // The history marks a gap with a `lag` of null.
+    samples = withSample(samples, { atMs, lag: ready, leased, delayed, oldestAgeMs });
+    for (const chart of charts) chart.show(samples, atMs, openedAtMs);
+  };
+  const show = (queue) => {
+    present.hidden = queue === null;
+    purge.hidden = queue === null;
+    missing.hidden = queue !== null;
+    renderWhenChanged(tags, queue?.updatedAtMs ?? null, () => (queue === null ? [] : settingTags(queue)));
+    plot(queue);
+    if (queue === null) return;
+    const texts = warningsOf(queue);
+    warnings.hidden = texts.length === 0;
+    renderWhenChanged(warnings, texts, () => texts.map((text) => element("p", { class: "alert", role: "alert" }, text)));
+    tiles.replaceChildren(...statTiles(queue));
+    deadLetters.show(queue);
+  };
+
+  let isLoading = false;
+  const refresh = async () => {
+    if (isLoading || document.hidden) return;
+    isLoading = true;
+    const [{ status, value, reason }] = await Promise.allSettled([describeQueue(name, signal)]);
+    isLoading = false;
+    if (signal.aborted) return;
+    setText(problem, status === "fulfilled" ? "" : errorMessage(reason));
+    if (status === "fulfilled") show(value);
+    else plot(null);
+  };
+  feed.listen(() => {
+    if (feed.link === "live") void refresh();
+    else plot(null);
+  }, signal);
+  void refresh();
+  return { title: `Queue ${name}` };
+}
+
+function makeCharts(signal) {
+  const line = (label, color, member) => ({ label, color, value: (sample) => sample[member] ?? null });
+  const chart = (title, series, format) => makeChart({ title, series, format, spanSecondsMax: Number.POSITIVE_INFINITY, signal });
+  const states = [
+    line("ready", "--series-append", "lag"),
+    line("leased", "--series-read", "leased"),
+    line("delayed", "--series-p50", "delayed"),
+  ];
+  return [chart("Depth", states, formatCompact), chart("Age", [line("oldest message", "--series-p99", "oldestAgeMs")], formatDuration)];
+}
+
+function queueHead(name, tags, button) {
+  const crumbs = element("nav", { class: "crumbs", "aria-label": "Path" }, element("a", { href: queuesHref() }, "Queues"));
+  const title = element("h1", { tabindex: "-1", class: "mono" }, name);
+  const heading = element("div", { class: "stream-title" }, crumbs, title, tags);
+  return element("div", { class: "page-head with-action" }, heading, element("div", { class: "acts" }, button));
+}
+
+function settingTags({ source, ordered, leaseMs, attemptsMax, backoffMs, backoffMaxMs, delayMs }) {
+  const texts = [
+    ordered && "ordered by key",
+    `lease ${formatDuration(leaseMs)}`,
+    attemptsMax === null ? "unlimited attempts" : formatNumberOf(attemptsMax, "attempt"),
+    backoffMs === 0 ? "no backoff" : `backoff ${formatDuration(backoffMs)} to ${formatDuration(backoffMaxMs)}`,
+    delayMs > 0 && `delay ${formatDuration(delayMs)}`,
+  ];
+  return [
+    element("a", { class: "tag mono", href: streamHref(source), title: "The source" }, source),
+    ...texts.filter(Boolean).map((text) => element("span", { class: "tag" }, text)),
+  ];
+}
+
+function warningsOf({ stalled, lost }) {
+  return [
+    stalled !== null && `The queue is stalled: ${stalled}.`,
+    lost > 0 && `A trim, retention or a delete removed ${formatNumberOf(lost, "unfinished message")} from the source.`,
+  ].filter(Boolean);
+}
+
+function statTiles(queue) {
+  return [
+    statTile("Ready", formatCount(queue?.ready)),
+    statTile("Leased", formatCount(queue?.leased)),
+    statTile("Delayed", formatCount(queue?.delayed)),
+    statTile("Dead", formatCount(queue?.dead)),
+    statTile("Oldest", queue === null ? NO_VALUE : formatOldest(queue)),
+  ];
+}
+
+function openPurge(name, refresh) {
+  confirmByName({
+    title: "Purge this queue",
+    name,
+    noun: "queue",
+    consequence: "All ready, leased and delayed messages are permanently discarded. The dead letters stay.",
+    submitLabel: "Purge permanently",
+    submit: async () => {
+      showToast(`Discarded ${formatNumberOf(await purgeQueue(name, false), "message")}`);
+      await refresh();
+    },
+  });
+}
+
+function missingPanel() {
+  return element(
+    "div",
+    { class: "panel empty", hidden: true },
+    element("h2", {}, "Queue not found"),
+    element("p", {}, "It was never created, or was deleted."),
+    element("a", { href: queuesHref() }, "All queues"),
+  );
+}

@@ -1,0 +1,56 @@
+/** The pages of work queues. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { PicoClient } from "../../../src/client/index.ts";
+import { Dashboard, HOSTILE } from "./dashboard.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
+
+const QUEUE = `mail/eu?#%${HOSTILE}`;
+
+describeInBrowser("work queues", () => {
+  let dashboard: Dashboard;
+
+  beforeAll(async () => {
+    dashboard = await Dashboard.start();
+  }, TEST_MS_MAX);
+
+  afterAll(async () => {
+    await dashboard[Symbol.asyncDispose]();
+    expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
+  }, TEST_MS_MAX);
+
+  test(
+    "lists queues, shows the counts and dead letters of one, and redrives and purges them",
+    async () => {
+      const page = await dashboard.open("#/queues");
+      await page.getByText("No queues yet").waitFor();
+      const queue = new PicoClient({ url: dashboard.picoUrl }).queue(QUEUE);
+      await queue.create({ source: "/mail" });
+      await Promise.all(Array.from({ length: 30 }, (_, index) => queue.send(`${index} ${HOSTILE}`)));
+      const failed = await queue.receive({ max: 27 });
+      await queue.settle({ reject: failed.map(({ receipt, seq }) => ({ receipt, error: `error ${seq}: ${HOSTILE}` })) });
+      await queue.send("later", { delayMs: 3_600_000 });
+
+      await page.reload();
+      await page.locator('[data-cell="dead"]', { hasText: "27" }).waitFor();
+      await page.getByRole("link", { name: QUEUE }).click();
+      const tile = (label: string, value: number) => page.locator(".tile", { hasText: new RegExp(`^${label}${value}$`) }).waitFor();
+      await Promise.all([tile("Ready", 3), tile("Delayed", 1), tile("Dead", 27)]);
+      await page.getByRole("img", { name: "Depth: ready3, leased0, delayed1" }).waitFor();
+      await page.getByRole("cell", { name: `error 0: ${HOSTILE}` }).waitFor();
+      await page.getByRole("button", { name: "Newer" }).click();
+      await page.getByRole("cell", { name: `error 26: ${HOSTILE}` }).waitFor();
+      expect([await page.locator(".dead-letters tbody tr").count(), await dashboard.hasRun(page)]).toEqual([2, false]);
+
+      await page.getByRole("button", { name: "Redrive all" }).click();
+      await page.getByRole("button", { name: "Redrive", exact: true }).click();
+      await Promise.all([tile("Ready", 30), tile("Dead", 0), page.getByText("None. A message appears here").waitFor()]);
+      await page.getByRole("button", { name: "Purge" }).click();
+      await page.getByLabel("Type the name of the queue to confirm").fill(QUEUE);
+      await page.getByRole("button", { name: "Purge permanently" }).click();
+      await page.getByText("Discarded 31 messages").waitFor();
+      await queue.delete();
+      await page.getByText("Queue not found").waitFor();
+    },
+    TEST_MS_MAX,
+  );
+});
