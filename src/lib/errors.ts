@@ -25,6 +25,7 @@ export type ErrorCode =
   | "content_type_mismatch" // Durable Streams append with a different content type
   | "offset_gone" // read below the trim point; details `start`, `tail`
   | "capacity_exceeded" // a documented limit of the stream is reached
+  | "rate_limited" // a limit of the token is reached, and the request did nothing; details `limit`, `retryAfterSeconds`
   | "payload_too_large" // request body over the limit; details `limit`, `size`
   | "payload_mismatch" // a payload differs from its reservation; detail `what` is `size` or `sha256`
   | "payload_missing" // an append names a payload that was not uploaded

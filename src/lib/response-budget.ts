@@ -9,8 +9,10 @@
  * Known limit: data that was read for a request that is then rejected stays in memory until it is garbage collected: 48 concurrent
  * requests for 30 MiB records take 1.4 GB for a second.
  */
+
 import type { Server } from "bun";
-import { PicoError } from "./errors.ts";
+import { PicoError, unavailable } from "./errors.ts";
+import { FairShares, type Holder } from "./fair-shares.ts";
 import { MIB, PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX } from "./limits.ts";
 
 /** The approximate total of all shares. A share shrinks as requests are added, but never below the default page size. */
@@ -21,16 +23,36 @@ export const LARGE_RESPONSES_BYTES_MAX = 256 * MIB;
 /** Releases a reservation; idempotent. Null if nothing was reserved because the response fits its share. */
 export type Release = (() => void) | null;
 
+/** What all views of one budget share. */
+interface Reservations {
+  bytes: number;
+  readonly shares: FairShares;
+  /** Those that have no completion event and must be polled. */
+  readonly polled: Set<{ readonly release: () => void; readonly isSent: () => boolean }>;
+}
+
 export class ResponseBudget {
   readonly #server: Pick<Server<unknown>, "pendingRequests">;
   readonly #bytesMax: number;
-  #reservedBytes = 0;
-  /** Reservations that have no completion event and must be polled. */
-  readonly #polled = new Set<{ readonly release: () => void; readonly isSent: () => boolean }>();
+  readonly #reserved: Reservations;
+  #holder: Holder | null = null;
 
-  constructor(server: Pick<Server<unknown>, "pendingRequests">, bytesMax = LARGE_RESPONSES_BYTES_MAX) {
+  constructor(
+    server: Pick<Server<unknown>, "pendingRequests">,
+    bytesMax = LARGE_RESPONSES_BYTES_MAX,
+    reserved: Reservations = { bytes: 0, shares: new FairShares(), polled: new Set() },
+  ) {
+    this.#reserved = reserved;
     this.#server = server;
     this.#bytesMax = bytesMax;
+  }
+
+  /** Returns a view of this budget whose reservations also count against the holder's fair share. */
+  heldBy(holder: Holder | null): ResponseBudget {
+    if (holder === this.#holder) return this;
+    const view = new ResponseBudget(this.#server, this.#bytesMax, this.#reserved);
+    view.#holder = holder;
+    return view;
   }
 
   /** The bytes that one request may hold without a reservation. Shrinks as more requests are in flight. */
@@ -43,10 +65,14 @@ export class ResponseBudget {
   check(bytes: number): void {
     if (this.#fitsShare(bytes)) return;
     this.#releaseSent();
-    if (this.#reservedBytes === 0 || this.#reservedBytes + bytes <= this.#bytesMax) return;
+    const { bytes: reservedBytes, shares } = this.#reserved;
+    if (reservedBytes === 0 || reservedBytes + bytes <= this.#bytesMax) {
+      if (shares.allows(this.#holder, bytes, this.#bytesMax - reservedBytes)) return;
+      throw unavailable("the token's large responses that are waiting for slow clients have used up its share of this node's memory");
+    }
     throw new PicoError(
       "unavailable",
-      `${this.#reservedBytes} bytes of large responses are waiting for slow clients, and ${bytes} more would exceed the limit of ${this.#bytesMax}; try again`,
+      `${reservedBytes} bytes of large responses are waiting for slow clients, and ${bytes} more would exceed the limit of ${this.#bytesMax}; try again`,
       { retryAfterSeconds: 1 },
     );
   }
@@ -60,10 +86,10 @@ export class ResponseBudget {
   /** Like `reserve`, but never rejects. For a page that fit its share when it was read, in a response that has already begun. */
   reserveRegardless(bytes: number): Release {
     if (this.#fitsShare(bytes)) return null;
-    this.#reservedBytes += bytes;
+    this.#add(bytes);
     let isReserved = true;
     return () => {
-      if (isReserved) this.#reservedBytes -= bytes;
+      if (isReserved) this.#add(-bytes);
       isReserved = false;
     };
   }
@@ -71,14 +97,19 @@ export class ResponseBudget {
   /** Like `reserve`, for a response without a completion event. `isSent` is polled when budget is needed. */
   reserveUntil(bytes: number, isSent: () => boolean): void {
     const release = this.reserve(bytes);
-    if (release !== null) this.#polled.add({ release, isSent });
+    if (release !== null) this.#reserved.polled.add({ release, isSent });
+  }
+
+  #add(bytes: number): void {
+    this.#reserved.bytes += bytes;
+    this.#reserved.shares.add(this.#holder, bytes);
   }
 
   #releaseSent(): void {
-    for (const reservation of this.#polled) {
+    for (const reservation of this.#reserved.polled) {
       if (!reservation.isSent()) continue;
       reservation.release();
-      this.#polled.delete(reservation);
+      this.#reserved.polled.delete(reservation);
     }
   }
 

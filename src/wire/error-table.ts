@@ -34,6 +34,7 @@ export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
   content_type_mismatch: exposed(409, "conflict"),
   offset_gone: exposed(410, "offset_gone"),
   capacity_exceeded: exposed(429, "capacity_exceeded"),
+  rate_limited: exposed(429, "rate_limited"),
   // The Pico protocol specifies this code for an oversized body.
   payload_too_large: exposed(413, "internal"),
   payload_mismatch: exposed(422, "payload_mismatch"),
@@ -80,6 +81,11 @@ export function toRejection(error: unknown): Rejection {
   const wire = WIRE_ERRORS[error.code];
   const message = wire.isMessageExposed ? error.message : (GENERIC_MESSAGES[wire.status] ?? "");
   return { ...wire, errorCode: error.code, message, details: error.details };
+}
+
+/** Returns the `Retry-After` header of a rejection that a later attempt may avoid, and no header for any other. */
+export function retryAfterOf({ status, errorCode, details }: Rejection): { "retry-after"?: string } {
+  return status === 503 || errorCode === "rate_limited" ? { "retry-after": String(details.retryAfterSeconds ?? 1) } : {};
 }
 
 /** Bun rejects the body with an `AbortError` if the client aborts the upload. */

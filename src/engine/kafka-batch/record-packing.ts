@@ -16,11 +16,11 @@ let scratch = new ByteWriter(2 * BATCH_BYTES_TARGET);
 
 /**
  * Overwrites `bytes`, which the result shares. Without a base timestamp, the records get no create times. Yields after each stored
- * batch but the last. Throws `BatchError`.
+ * batch but the last. Throws `BatchError`. If `isFromClient`, a subject header is renamed, because only the server may write one.
  */
-export function* packRecords(bytes: Uint8Array, count: number, baseTimestampMs: number | null): Steps<PackedRecords> {
+export function* packRecords(bytes: Uint8Array, count: number, baseTimestampMs: number | null, isFromClient = false): Steps<PackedRecords> {
   if (baseTimestampMs !== null && Math.abs(baseTimestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(baseTimestampMs);
-  const packer = new BatchPacker(bytes, baseTimestampMs);
+  const packer = new BatchPacker(bytes, baseTimestampMs, isFromClient);
   const batches: PackedBatch[] = [];
   for (let left = count; left > 0; ) {
     const batch = packer.next(left);
@@ -39,7 +39,7 @@ export interface RecordsSurvey {
   readonly hasNullKey: boolean;
 }
 
-/** Makes the checks of `packRecords`, but changes and copies nothing. Returns null if the records are not canonical. */
+/** Makes the checks of `packRecords`, but changes and copies nothing. Returns null if the records are not canonical, or have a subject header. */
 export function* surveyRecords(bytes: Uint8Array, count: number, baseTimestampMs: number): Steps<RecordsSurvey | null> {
   if (Math.abs(baseTimestampMs) > TIMESTAMP_MS_MAX) throw timestampOutOfRange(baseTimestampMs);
   const scanner = new RecordScanner(bytes);
@@ -50,7 +50,9 @@ export function* surveyRecords(bytes: Uint8Array, count: number, baseTimestampMs
   }
   if (scanner.at < bytes.length) throw uncounted(count);
   const createTimes = { firstMs: baseTimestampMs + totals.firstDelta, maxMs: baseTimestampMs + totals.maxDelta };
-  return scanner.isCanonical ? { createTimes, sizeBytes: totals.sizeBytes, hasNullKey: totals.hasNullKey } : null;
+  return scanner.isCanonical && !scanner.hasSubjectHeader
+    ? { createTimes, sizeBytes: totals.sizeBytes, hasNullKey: totals.hasNullKey }
+    : null;
 }
 
 interface Totals {
@@ -94,6 +96,7 @@ class BatchPacker {
   constructor(
     private readonly bytes: Uint8Array,
     private readonly baseTimestampMs: number | null,
+    private readonly isFromClient: boolean,
   ) {
     this.#scanner = new RecordScanner(bytes);
   }
@@ -151,7 +154,7 @@ class BatchPacker {
   #writeExtras(meta: ByteWriter): void {
     this.#headerCount += this.#scanner.headerCount;
     if (this.#headerCount > BATCH_HEADERS_MAX) throw tooLarge(`${this.#headerCount} headers`, BATCH_HEADERS_MAX);
-    this.extraBytes += this.#scanner.writeExtras(meta);
+    this.extraBytes += this.#scanner.writeExtras(meta, this.isFromClient);
   }
 }
 

@@ -3,14 +3,17 @@
  *
  * Invariant: after `next` returns, the key, the value and the headers lie within the record, and the record within the bytes.
  */
+
 import { isUtf8 } from "node:buffer";
-import type { ByteWriter } from "../../lib/bytes.ts";
+import { CLAIMED_SUBJECT_HEADER, isSubjectHeader, SUBJECT_HEADER } from "../../lib/auth/subject-header.ts";
+import { type ByteWriter, utf8Decoder } from "../../lib/bytes.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { BatchError } from "./batch-errors.ts";
 
 /** Up to this length, a loop is faster than creating a view to copy from. */
 const SHORT_COPY_BYTES = 48;
 const VARINT_BYTES_MAX = 10;
+const LOWER_CASE_BIT = 0x20;
 
 export class RecordScanner {
   /** Position of the next record. */
@@ -25,6 +28,8 @@ export class RecordScanner {
   headerCount = 0;
   /** False once a record has had something that we tolerate, but that a consumer would misread or reject. */
   isCanonical = true;
+  /** True once `measureHeaders` has seen a header that only the server may write. */
+  hasSubjectHeader = false;
   #headersStart = 0;
   #index = -1;
   #start = 0;
@@ -60,7 +65,7 @@ export class RecordScanner {
   }
 
   /** Writes the key and the headers as a stored batch has them. Returns their size without framing. Throws if a name is not UTF-8. */
-  writeExtras(out: ByteWriter): number {
+  writeExtras(out: ByteWriter, renamesSubject: boolean): number {
     const end = this.at;
     out.varint(this.keyLength + 1);
     let sizeBytes = this.#copy(out, this.keyStart, this.keyLength);
@@ -70,8 +75,13 @@ export class RecordScanner {
       const nameLength = this.#length(end);
       const nameStart = this.#skip(nameLength);
       this.#checkName(nameStart, nameStart + nameLength);
-      out.varint(nameLength);
-      sizeBytes += this.#copy(out, nameStart, nameLength);
+      if (renamesSubject && this.#isSubjectName(nameStart, nameLength)) {
+        out.text(CLAIMED_SUBJECT_HEADER);
+        sizeBytes += CLAIMED_SUBJECT_HEADER.length;
+      } else {
+        out.varint(nameLength);
+        sizeBytes += this.#copy(out, nameStart, nameLength);
+      }
       const valueLength = this.#length(end);
       out.varint(valueLength + 1);
       sizeBytes += this.#copy(out, this.#skip(valueLength), valueLength);
@@ -88,11 +98,18 @@ export class RecordScanner {
       const nameLength = this.#length(end);
       const nameStart = this.#skip(nameLength);
       this.#checkName(nameStart, nameStart + nameLength);
+      this.hasSubjectHeader ||= this.#isSubjectName(nameStart, nameLength);
       const valueLength = this.#length(end);
       this.#skip(valueLength);
       sizeBytes += nameLength + Math.max(0, valueLength);
     }
     return sizeBytes;
+  }
+
+  /** The first letter rules out most names without decoding them. */
+  #isSubjectName(start: number, length: number): boolean {
+    if (length !== SUBJECT_HEADER.length || ((this.bytes[start] ?? 0) | LOWER_CASE_BIT) !== SUBJECT_HEADER.charCodeAt(0)) return false;
+    return isSubjectHeader(utf8Decoder.decode(this.bytes.subarray(start, start + length)));
   }
 
   #checkName(start: number, end: number): void {

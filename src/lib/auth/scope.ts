@@ -1,4 +1,5 @@
 /** What a token may do, in the form that the API accepts and returns. */
+import type { TokenLimits } from "./token-limits.ts";
 
 export type Matcher = { readonly prefix: string } | { readonly exact: string };
 
@@ -23,6 +24,11 @@ export interface GroupFlags {
   readonly write: boolean;
 }
 
+export interface LimitedIssuer {
+  readonly id: string;
+  readonly limits: TokenLimits;
+}
+
 export interface Scope {
   readonly streams: readonly Matcher[];
   /** Matches the ids of other tokens. */
@@ -33,10 +39,14 @@ export interface Scope {
   /** Stream names are relative to the only prefix in `streams`. */
   readonly autoPrefixStreams: boolean;
   readonly expiresAtMs: number | null;
+  /** Absent if there are none. */
+  readonly limits?: TokenLimits;
+  /** The tokens that this one counts against, nearest first. The server adds them, so that revoking an issuer lifts no limit. */
+  readonly limitedIssuers?: readonly LimitedIssuer[];
 }
 
 /** A scope as a client sends it. Whatever is missing is denied. */
-export type ScopeInput = Partial<Omit<Scope, "groups">> & {
+export type ScopeInput = Partial<Omit<Scope, "groups" | "limitedIssuers">> & {
   readonly groups?: Partial<Record<OperationGroup, Partial<GroupFlags>>>;
 };
 

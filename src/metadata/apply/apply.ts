@@ -79,6 +79,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   skip_file_gap: applySkipFileGap,
   issue_token: applyIssueToken,
   revoke_token: applyRevokeToken,
+  enable_token_limits: () => done(),
   prepare_objects: applyPrepare,
   commit: applyCommit,
   clean_streams: applyCleanStreams,

@@ -35,6 +35,7 @@ const FEATURES = {
   compression: { version: 9, label: "compressed records" },
   gaps: { version: 9, label: "gaps in offsets" },
   queues: { version: 9, label: "queues" },
+  tokenLimits: { version: 9, label: "limits and subjects of tokens" },
 } as const satisfies Record<string, { version: number; label: string }>;
 
 export type Feature = keyof typeof FEATURES;

@@ -6,7 +6,7 @@ import { type Codec, struct, text, type ValueOf } from "./field-format.ts";
 /** The most tokens that a cluster stores. Part of the command version. */
 export const TOKENS_MAX = 100_000;
 
-/** The scope is stored as its JSON, with every member present. */
+/** The scope is stored as its JSON, with every member present except those about limits. */
 const scope: Codec<Scope> = { write: (writer, value) => writer.text(JSON.stringify(value)), read: (reader) => JSON.parse(reader.text()) };
 
 /** All that defines a token except its id. */
@@ -26,4 +26,6 @@ export const TOKEN_COMMANDS = {
   issue_token: { number: 112, feature: "tokens", fields: { token: TokenDefinition } },
   /** `verifier` keeps it from removing a later token with the same id. */
   revoke_token: { number: 113, feature: "tokens", fields: { id: text, verifier: text } },
+  /** Changes nothing. It keeps out the nodes that would ignore limits and subjects. */
+  enable_token_limits: { number: 140, feature: "tokenLimits", fields: {} },
 } satisfies CommandDefinitions;

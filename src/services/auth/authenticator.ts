@@ -2,6 +2,7 @@
  * Turns credentials into grants, from this node's view. A credential is verified once; after that a check is two lookups in memory.
  * No check sends the database a request, not even for an unknown token.
  */
+
 import { type Audience, ROOT_SCOPE, type Scope } from "../../lib/auth/scope.ts";
 import { parseToken } from "../../lib/auth/token-format.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
@@ -10,8 +11,10 @@ import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { hasPeers } from "../../metadata/log/refresh-view.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
+import { Accounts } from "./accounts.ts";
 import { Grant, type GrantSource } from "./grant.ts";
 import { GrantWatch } from "./grant-watch.ts";
+import { enableTokenLimits } from "./limits-gate.ts";
 import { ANONYMOUS_ID } from "./scope-input.ts";
 import { claimedSignerOf, isSignedToken, type ScopeClaims, verifyToken } from "./signed-token.ts";
 import { isSecretOf } from "./verifier.ts";
@@ -25,12 +28,13 @@ const NO_FLAGS = { read: false, write: false };
 
 export interface AuthenticatorDeps {
   readonly clock: Clock;
-  readonly metadata: Pick<Metadata, "view" | "viewAgeMs" | "registration" | "onApplied" | "catchUp">;
+  readonly metadata: Pick<Metadata, "view" | "viewAgeMs" | "registration" | "onApplied" | "catchUp" | "propose">;
   /** Returns the cluster secret, or null until it is loaded. */
   readonly secret: () => string | null;
 }
 
 export class Authenticator {
+  readonly accounts: Accounts;
   readonly #source: GrantSource;
   /** By credential. */
   readonly #grants = new LruMap<string, Grant>(CACHED_GRANTS_MAX);
@@ -38,6 +42,7 @@ export class Authenticator {
 
   constructor(private readonly deps: AuthenticatorDeps) {
     const { clock, metadata } = deps;
+    this.accounts = new Accounts(clock, () => metadata.view.tokens());
     const watch = new GrantWatch(clock);
     this.#source = { nowMs: () => clock.nowMs(), token: (id) => metadata.view.token(id), watch: (grant, end) => watch.add(grant, end) };
     metadata.onApplied((commands) => {
@@ -52,11 +57,16 @@ export class Authenticator {
     return secret;
   }
 
+  /** Call before signing a token with limits or a subject. */
+  enableLimits(): Promise<void> {
+    return enableTokenLimits(this.deps.metadata);
+  }
+
   /** The grant of requests without a credential, or null if they are not allowed. */
   anonymous(audience: Audience): Grant | null {
     const token = this.deps.metadata.view.token(ANONYMOUS_ID);
     if (token === null || !token.scope.audiences.includes(audience)) return null;
-    if (this.#anonymous?.token !== token) this.#anonymous = new Grant(this.#source, "anonymous", token, token.scope);
+    if (this.#anonymous?.token !== token) this.#anonymous = this.#grantOf("anonymous", token);
     return this.#anonymous.isValid ? this.#anonymous : null;
   }
 
@@ -85,7 +95,7 @@ export class Authenticator {
     if (given === null) throw malformed();
     const token = this.deps.metadata.view.token(given.id);
     if (token === null || !isSecretOf(token.verifier, given.secret)) return null;
-    return this.#remember(credential, new Grant(this.#source, "stored", token, token.scope));
+    return this.#remember(credential, this.#grantOf("stored", token));
   }
 
   async #verifySigned(credential: string, requestHash: (() => string) | undefined): Promise<Grant | null> {
@@ -95,9 +105,18 @@ export class Authenticator {
     const verified = signerId !== null && signer === null ? null : await verifyToken(this.clusterSecret, signer, credential);
     if (verified === null) return null;
     const { claims, expiresAtMs } = verified;
-    if (signer === null) return new Grant(this.#source, "database", null, { ...ROOT_SCOPE, audiences: ["admin"], expiresAtMs });
+    if (signer === null) {
+      return new Grant(this.#source, "database", null, { ...ROOT_SCOPE, audiences: ["admin"], expiresAtMs }, this.accounts.unlimited());
+    }
     if (!("request" in claims)) {
-      return this.#remember(credential, new Grant(this.#source, "signed", signer, scopeOf(signer, claims as ScopeClaims, expiresAtMs)));
+      const { sub = null, limits } = claims as ScopeClaims;
+      // A subject keeps its account when it gets a new token. Any other token is known by its signature.
+      const identity = sub === null ? credential.slice(credential.lastIndexOf(".")) : `=${sub}`;
+      const scope = scopeOf(signer, claims as ScopeClaims, expiresAtMs);
+      return this.#remember(
+        credential,
+        new Grant(this.#source, "signed", signer, scope, this.accounts.ofSigned(signer, identity, limits), sub),
+      );
     }
     if (claims.request !== requestHash?.() || this.deps.clock.nowMs() >= expiresAtMs) {
       throw unauthenticated(
@@ -105,7 +124,11 @@ export class Authenticator {
       );
     }
     // The redirect's expiry limits when the request may begin. A live read then lasts as long as the token.
-    return new Grant(this.#source, "stored", signer, signer.scope);
+    return this.#grantOf("stored", signer);
+  }
+
+  #grantOf(kind: "stored" | "anonymous", token: TokenEntry): Grant {
+    return new Grant(this.#source, kind, token, token.scope, this.accounts.ofStored(token));
   }
 
   #remember(credential: string, grant: Grant): Grant {

@@ -1,7 +1,9 @@
 /** What one credential may do: the result of authentication, against which a request is authorized. A check reads only memory. */
+
 import { hasExpired, type Permission, type Scope } from "../../lib/auth/scope.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
+import type { Account } from "./account.ts";
 import { namePrefixOf } from "./scope-input.ts";
 import { isConfined, matches, matchesPrefix, permissionsOf } from "./scope-rules.ts";
 
@@ -30,6 +32,10 @@ export class Grant {
     /** The stored token, or the one that signed this one. Null for `database`. */
     readonly token: TokenEntry | null,
     readonly scope: Scope,
+    /** Counts what the credential uses, and enforces its limits. */
+    readonly account: Account,
+    /** Stamped on the records that it appends. Only a signed token can have one. */
+    readonly subject: string | null = null,
   ) {
     this.namePrefix = (token === null ? null : namePrefixOf(token.scope)) || null;
     this.coversAllStreams = matchesPrefix(scope.streams, "/");
@@ -51,7 +57,7 @@ export class Grant {
   invalidError(): PicoError {
     const { scope, source } = this;
     const problem = hasExpired(scope, source.nowMs()) ? `expired at ${new Date(scope.expiresAtMs ?? 0).toISOString()}` : "was revoked";
-    return new PicoError("unauthenticated", `${this.#subject} ${problem}; get a new token`);
+    return new PicoError("unauthenticated", `${this.#description} ${problem}; get a new token`);
   }
 
   /** Calls `onEnded` once, soon after `isValid` becomes false. The returned function cancels that. */
@@ -107,11 +113,11 @@ export class Grant {
 
   /** `problem` continues a sentence about the token. A request without a credential gets 401, because one might help. */
   refusal(problem: string): PicoError {
-    if (this.kind === "anonymous") return new PicoError("unauthenticated", `${this.#subject} ${problem}; send a token`);
-    return new PicoError("permission_denied", `${this.#subject} ${problem}`);
+    if (this.kind === "anonymous") return new PicoError("unauthenticated", `${this.#description} ${problem}; send a token`);
+    return new PicoError("permission_denied", `${this.#description} ${problem}`);
   }
 
-  get #subject(): string {
+  get #description(): string {
     if (this.kind === "anonymous") return "anonymous access";
     return this.kind === "stored" ? `token ${JSON.stringify(this.token?.id)}` : "the signed token";
   }

@@ -1,11 +1,17 @@
 /** Turns the id and the scope that a client sent into checked values. */
+
 import { AUDIENCES, type GroupFlags, type Matcher, type Scope, type ScopeInput } from "../../lib/auth/scope.ts";
 import { TOKEN_ID_BYTES_MAX } from "../../lib/auth/token-format.ts";
+import { inheritLimits } from "../../lib/auth/token-limits.ts";
 import { PicoError } from "../../lib/errors.ts";
+import type { TokenEntry } from "../../metadata/state/entries.ts";
 import { permissionsOf } from "./scope-rules.ts";
 
 /** Requests without a credential get the scope of the token with this id. */
 export const ANONYMOUS_ID = "anonymous";
+
+/** Each request is charged to all of them. */
+const LIMITED_ISSUERS_MAX = 8;
 
 /** Throws `bad_request`. */
 export function checkTokenId(id: string): void {
@@ -44,6 +50,16 @@ export function completeScope(id: string, input: ScopeInput, nowMs: number): Sco
     );
   }
   return scope;
+}
+
+/** Adds the limits that a token asks for, and those that it inherits from the token that issues it. Throws `bad_request`. */
+export function withLimits(scope: Scope, { limits: given }: ScopeInput, issuer: Pick<TokenEntry, "id" | "scope"> | null): Scope {
+  const limits = inheritLimits(given, issuer?.scope.limits);
+  if (limits === undefined) return scope;
+  if (issuer?.scope.limits === undefined) return { ...scope, limits };
+  const limitedIssuers = [{ id: issuer.id, limits: issuer.scope.limits }, ...(issuer.scope.limitedIssuers ?? [])];
+  if (limitedIssuers.length <= LIMITED_ISSUERS_MAX) return { ...scope, limits, limitedIssuers };
+  throw invalid("scope", `would count against more than ${LIMITED_ISSUERS_MAX} issuers; issue it with one of those above this token`);
 }
 
 /** The prefix that a token's stream names are relative to, or null if they are absolute. */

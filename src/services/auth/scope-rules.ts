@@ -1,5 +1,7 @@
 /** What a scope allows, and whether one scope lies within another. */
+
 import { type Matcher, OPERATION_GROUPS, type OperationGroup, type Permission, type Scope } from "../../lib/auth/scope.ts";
+import { findHigherLimit } from "../../lib/auth/token-limits.ts";
 
 export const GROUP_NAMES = Object.keys(OPERATION_GROUPS) as readonly OperationGroup[];
 const ACCESS_KINDS = ["read", "write"] as const;
@@ -51,7 +53,7 @@ export function findWidening(parent: Scope, child: Scope): string | null {
   if (isConfined(parent) && child.streams.length === 0 && ADMIN_PERMISSIONS.some((each) => granted.has(each))) {
     return "it has admin operations but no streams, which would extend them to all streams";
   }
-  return null;
+  return findHigherLimit(parent.limits, child.limits);
 }
 
 function isWithin(parents: readonly Matcher[], matcher: Matcher): boolean {

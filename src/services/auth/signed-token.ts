@@ -2,9 +2,11 @@
  * Signed tokens: JSON Web Tokens that no node stores. The key is derived from the cluster secret and from the stored token that signs,
  * so revoking that token ends them, and a copy of the command log cannot make one.
  */
+
 import { createHmac } from "node:crypto";
 import { decodeProtectedHeader, errors, jwtVerify, SignJWT } from "jose";
 import type { Audience, Matcher, Permission } from "../../lib/auth/scope.ts";
+import type { TokenLimits } from "../../lib/auth/token-limits.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 
 const ALGORITHM = "HS256";
@@ -14,6 +16,9 @@ export interface ScopeClaims {
   readonly streams: readonly Matcher[];
   readonly ops: readonly Permission[];
   readonly aud: readonly Audience[];
+  readonly sub?: string;
+  /** Only the token's own. Those of its signer apply too. */
+  readonly limits?: TokenLimits;
 }
 
 /** The whole scope of the signing token, for one request: one that was redirected, or the download of a payload. */

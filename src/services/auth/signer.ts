@@ -1,5 +1,7 @@
-/** Makes signed tokens on behalf of a stored one. Nothing is written. */
+/** Makes signed tokens on behalf of a stored one. The tokens are not stored. */
+
 import type { Audience, Matcher, Permission } from "../../lib/auth/scope.ts";
+import { findHigherLimit, inheritLimits, type TokenLimits } from "../../lib/auth/token-limits.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Authenticator } from "./authenticator.ts";
 import type { Grant } from "./grant.ts";
@@ -17,6 +19,8 @@ export interface SignRequest {
   readonly ttlMs: number;
   /** The listener that received the request. */
   readonly audience: Audience;
+  readonly subject?: string | undefined;
+  readonly limits?: TokenLimits | undefined;
 }
 
 export interface SignResult {
@@ -37,8 +41,14 @@ export class Signer {
     for (const operation of ops) grant.require(operation);
     const streams = request.streams.map((matcher) => resolveMatcher(grant, matcher));
     const aud = grant.scope.audiences.filter((each) => each === "pico" || each === "durable_streams" || each === request.audience);
+    const { subject } = request;
+    const limits = inheritLimits(request.limits);
+    const higher = findHigherLimit(grant.scope.limits, limits);
+    if (higher !== null) throw grant.refusal(`cannot sign a token with higher limits than its own: ${higher}`);
+    if (subject !== undefined || limits !== undefined) await this.authenticator.enableLimits();
+    const claims = { streams, ops, aud, ...(subject === undefined ? {} : { sub: subject }), ...(limits && { limits }) };
     const expiresAtMs = this.#expiryOf(grant, request.ttlMs);
-    const token = await signToken(this.authenticator.clusterSecret, grant.token, { claims: { streams, ops, aud }, expiresAtMs });
+    const token = await signToken(this.authenticator.clusterSecret, grant.token, { claims, expiresAtMs });
     return { token, expiresAtMs };
   }
 

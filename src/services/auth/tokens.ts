@@ -1,4 +1,5 @@
 /** Issues, lists and revokes stored tokens, and removes expired ones. Any node can. A null `caller` means that auth is off. */
+
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { hasExpired, type ScopeInput } from "../../lib/auth/scope.ts";
 import { formatToken, generateToken } from "../../lib/auth/token-format.ts";
@@ -11,7 +12,8 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { Grant } from "./grant.ts";
-import { checkTokenId, completeScope } from "./scope-input.ts";
+import { enableTokenLimits } from "./limits-gate.ts";
+import { checkTokenId, completeScope, withLimits } from "./scope-input.ts";
 import { findWidening, matches } from "./scope-rules.ts";
 import { verifierOf } from "./verifier.ts";
 
@@ -66,12 +68,13 @@ export class Tokens {
   async issue(caller: Grant | null, id: string, input: ScopeInput): Promise<IssuedToken> {
     const { clock, random, log, metadata } = this.deps;
     checkTokenId(id);
-    const scope = completeScope(id, input, clock.nowMs());
+    const scope = withLimits(completeScope(id, input, clock.nowMs()), input, caller?.token ?? null);
     if (caller !== null && caller.kind !== "database") {
       checkManages(caller, id);
       const widening = findWidening(caller.scope, scope);
       if (widening !== null) throw caller.refusal(`cannot issue a scope that is wider than its own: ${widening}`);
     }
+    if (scope.limits !== undefined) await enableTokenLimits(metadata);
     const token = generateToken(id, random);
     const issuedBy = caller?.token?.id ?? "";
     const outcome = await metadata.propose({ type: "issue_token", token: { id, verifier: verifierOf(token.secret), scope, issuedBy } })

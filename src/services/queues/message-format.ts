@@ -1,9 +1,11 @@
 /** The record headers that a queue reads and writes: those that steer a message, and those of a dead letter. Pure. */
+
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX } from "../../wire/queue-settings.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
+import { renameSubject } from "../auth/subject.ts";
 import type { DeadLetter, SentMessage } from "./queue-service.ts";
 
 /** Allows a sender's clock to be ahead, so that the longest delay is not rejected. */
@@ -59,7 +61,8 @@ export function toDeadLetter(origin: Origin, { record, segmentId }: SentMessage,
     textHeader(names.error, error),
     ...(messageId === null ? [] : [{ name: names.messageId, value: messageId }]),
   ];
-  const own = record.headers.filter(({ name }) => !DEAD_NAMES.has(name) && !STEERING_NAMES.has(name));
+  // The subject did not write to the stream of dead letters, which anyone with a queue can choose.
+  const own = record.headers.filter(({ name }) => !DEAD_NAMES.has(name) && !STEERING_NAMES.has(name)).map(renameSubject);
   return { key: record.key, headers: [...own.slice(0, RECORD_HEADERS_MAX - added.length), ...added], body: record.body };
 }
 

@@ -123,6 +123,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "skip_reshape", action: "split", streamIds: [7], reason: "r" }, "350001070172"],
   [{ type: "issue_token", token: { id: "é", verifier: "ab", scope: {} as Scope, issuedBy: "r" } }, "7002c3a9026162027b7d0172"],
   [{ type: "revoke_token", id: "é", verifier: "ab" }, "7102c3a9026162"],
+  [{ type: "enable_token_limits" }, "8c"],
   [{ type: "enable_kafka" }, "09"],
   [{ type: "enable_compression" }, "0a"],
   [{ type: "enable_queues" }, "84"],
@@ -208,7 +209,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [112, 113],
     [9],
     [29],
-    [10, 120, 121, 122, 123, 127, 132],
+    [10, 120, 121, 122, 123, 127, 132, 140],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

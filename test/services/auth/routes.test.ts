@@ -1,14 +1,17 @@
 /** Compares the admin API's table of permissions with its routes, and checks which operation each request needs. */
+
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { Elysia } from "elysia";
 import { openExchange } from "../../../src/api/http/server/exchange.ts";
 import { AUDIENCES, PERMISSIONS, type Permission, ROOT_SCOPE } from "../../../src/lib/auth/scope.ts";
+import { systemClock } from "../../../src/lib/clock.ts";
 import { createAdminApi } from "../../../src/node/admin/api.ts";
 import { toApiRequest } from "../../../src/node/admin/http/api-request.ts";
 import { ADMIN_ROUTES } from "../../../src/node/admin/http/route-permissions.ts";
 import { durableStreamsOperations } from "../../../src/node/admin/openapi/streams/durable-streams.ts";
 import { picoOperations } from "../../../src/node/admin/openapi/streams/pico.ts";
 import { adminRoutes } from "../../../src/node/admin/routes/all.ts";
+import { Accounts } from "../../../src/services/auth/accounts.ts";
 import { Grant } from "../../../src/services/auth/grant.ts";
 import { testAdminContext } from "../../support/admin-listener.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
@@ -38,7 +41,13 @@ test("a new admin route is denied even to the root token", async () => {
     new Elysia().get("/admin/new", () => "served"),
   );
   const exchange = openExchange(new Request("http://localhost/admin/new"), null);
-  exchange.grant = new Grant({ nowMs: () => 0, token: () => null, watch: () => () => {} }, "database", null, ROOT_SCOPE);
+  exchange.grant = new Grant(
+    { nowMs: () => 0, token: () => null, watch: () => () => {} },
+    "database",
+    null,
+    ROOT_SCOPE,
+    new Accounts(systemClock, () => []).unlimited(),
+  );
   expect((await api.handle(toApiRequest(exchange))).status).toBe(403);
 });
 

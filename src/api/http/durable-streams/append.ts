@@ -1,27 +1,27 @@
 /** `POST {stream}`: append and close (Durable Streams protocol, sections 5.2 and 5.3). */
+
 import type { NewRecords } from "../../../engine/records/packed-records.ts";
-import type { NewRecord } from "../../../engine/records/record.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
-import { parseBody } from "../../../lib/async/work-queue.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { invalidBody, isPicoError, PicoError } from "../../../lib/errors.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
-import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
+import { mimeOf } from "../../../lib/mime.ts";
 import type { AppendRequest, AppendResult } from "../../../services/streams/stream-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
 import { checkFields } from "../../../wire/schema-check.ts";
-import { splitJsonBody } from "../codec/json-split.ts";
+import { appendOrCreate, asksToCreate } from "../pipeline/create-on-append.ts";
 import { appendAndFree, appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.ts";
 import { padOffset } from "../server/etag.ts";
 import type { Exchange, HeaderRecord } from "../server/exchange.ts";
 import { readProducer } from "../server/header-values.ts";
 import { preconditionOf } from "../server/preconditions.ts";
 import type { DurableStreamsContext } from "./context.ts";
+import { readImpliedCreate } from "./create.ts";
 import { durableStreamsAck } from "./responses.ts";
 import { durableStreamsAppendHeaders } from "./schemas.ts";
+import { recordsOf } from "./sent-records.ts";
 
-const NO_HEADERS: NewRecord["headers"] = [];
 /** Producer epochs and sequences must be exact in JavaScript clients (section 5.2.1). */
 const PRODUCER_NUMBER_MAX = BigInt(Number.MAX_SAFE_INTEGER);
 /** If its stream was deleted and created again, an official producer retries the gap forever and without a pause. */
@@ -31,23 +31,20 @@ export function appendToDurableStream(context: DurableStreamsContext, exchange: 
   return context.bodies.readThen(exchange, (body) => append(context, exchange, name, body));
 }
 
-/** A body as records: one per JSON value for JSON types, else one. A large JSON body is split in the work queue. */
-export function recordsOf({ work }: Pick<DurableStreamsContext, "work">, body: Uint8Array, mime: string): MaybePromise<NewRecords> {
-  if (body.length === 0) return [];
-  if (!isJsonMime(mime)) return [{ key: null, headers: NO_HEADERS, body }];
-  // The official producers build an array only for application/json. For a +json type they put the values one after another.
-  return parseBody(work, body, (bytes) => splitJsonBody(bytes, mime !== "application/json"));
-}
-
 function append(context: DurableStreamsContext, exchange: Exchange, name: string, body: Uint8Array): Promise<Response> {
   checkFields(durableStreamsAppendHeaders, exchange.headers);
   const request = readAppendRequest(exchange.headers, name, body);
   const attempt = (next: UndecodedAppend) => {
-    const records = request.mimeType === null ? [] : recordsOf(context, body, request.mimeType);
+    const records = request.mimeType === null ? [] : recordsOf(context, exchange, body, request.mimeType);
     return records instanceof Promise ? records.then((ready) => submit(context, next, ready)) : submit(context, next, records);
   };
+  const appended = asksToCreate(exchange, DURABLE_STREAMS_HEADERS)
+    ? appendOrCreate(context.service, exchange, readImpliedCreate(exchange.headers, name), () =>
+        appendInOrder(context, exchange, request, attempt),
+      )
+    : appendInOrder(context, exchange, request, attempt);
   // The callback does not refer to the records, so they can be collected while the append waits for the WAL.
-  return appendInOrder(context, exchange, request, attempt).then((done) => {
+  return appended.then((done) => {
     freeBuffer(body);
     return appendResponse(exchange, request.producer, done);
   });

@@ -13,10 +13,10 @@ import { parseIssuedOffset } from "../server/durable-streams-offset.ts";
 import { absoluteName, type Exchange, type HeaderRecord, reachedAt, requestedName } from "../server/exchange.ts";
 import { readU64 } from "../server/header-values.ts";
 import { createConditionally } from "../server/preconditions.ts";
-import { recordsOf } from "./append.ts";
 import type { DurableStreamsContext } from "./context.ts";
 import { durableStreamsResponse, streamHeaders } from "./responses.ts";
 import { durableStreamsCreateHeaders } from "./schemas.ts";
+import { recordsOf } from "./sent-records.ts";
 
 export async function createDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
   const body = await context.bodies.read(exchange);
@@ -29,12 +29,19 @@ export async function createDurableStream(context: DurableStreamsContext, exchan
   const settings = readSettingHeaders(headers, NAMES);
   const request = { name, contentType, ...readLifetime(headers), ...settings, isClosed: isFlagSet(headers[NAMES.closed]), fork };
   // The records get no variable here, which would keep them in memory while the create waits for the WAL.
-  const { isNew, info } = await Promise.resolve(contentType === null ? [] : recordsOf(context, body, mimeOf(contentType))).then((records) =>
-    createConditionally(context.service, headers, { ...request, records }),
+  const { isNew, info } = await Promise.resolve(contentType === null ? [] : recordsOf(context, exchange, body, mimeOf(contentType))).then(
+    (records) => createConditionally(context.service, headers, { ...request, records }),
   );
   const head = streamHeaders(info);
   if (isNew) head.location = absoluteLocation(context, exchange, name);
   return durableStreamsResponse(exchange, isNew ? 201 : 200, null, head);
+}
+
+/** The stream that an append creates if there is none. */
+export function readImpliedCreate(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {
+  checkFields(durableStreamsCreateHeaders, headers);
+  const settings = readSettingHeaders(headers, NAMES);
+  return { name, contentType: readContentType(headers, false), ...readLifetime(headers), ...settings, isClosed: false, fork: null };
 }
 
 /** Returns null if a fork inherits the content type of its source. */

@@ -82,7 +82,7 @@ export async function followDurableStream(context: DurableStreamsContext, exchan
   const source = makePageSource(context, first, request, events);
   const head: ResponseHeaders = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
   if (events.isBase64) head["Stream-SSE-Data-Encoding"] = "base64";
-  liveReads.checkCapacity();
+  liveReads.checkCapacity(exchange.grant);
   const resume = suspendIdleTimer(context, exchange);
   const body = liveReads.stream(source, { clock, durationMs: settings.sseSeconds * 1000, budget, grant: exchange.grant, onEnd: resume });
   return durableStreamsResponse(exchange, 200, body, head);

@@ -1,7 +1,7 @@
 /** Responses of the Durable Streams protocol: status codes, plain-text errors and stream state headers. */
 import { closedAt } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
-import { type Rejection, toRejection } from "../../../wire/error-table.ts";
+import { type Rejection, retryAfterOf, toRejection } from "../../../wire/error-table.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { addSettingHeaders, settingHeaderList } from "../pipeline/setting-headers.ts";
@@ -12,7 +12,7 @@ import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../server/response.ts";
 
 const SETTING_HEADERS = settingHeaderList(DURABLE_STREAMS_HEADERS);
-const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Files, Stream-Seq, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read, Stream-Partitions, Stream-Segments`;
+const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Create, Stream-Files, Stream-Seq, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read, Stream-Partitions, Stream-Segments`;
 const EXPOSED_HEADERS = `Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Read, Stream-Partitions, Stream-Segments, Stream-Partition, Stream-Segment, Stream-Next-Segments, Stream-Topic-Version, etag, content-type, location, retry-after`;
 
 export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
@@ -37,7 +37,7 @@ export function durableStreamsError(exchange: Exchange, error: unknown, log: Pro
   // A deleted stream that still has forks conflicts with recreating or forking it (Durable Streams protocol, section 4.2).
   const status = rejection.errorCode === "gone" && exchange.method === "PUT" ? 409 : rejection.status;
   if (status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
-  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection) };
+  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection), ...retryAfterOf(rejection) };
   if (exchange.method === "HEAD") return durableStreamsResponse(exchange, status, null, head);
   if (status === 503) {
     head["content-type"] = "application/json";
@@ -65,7 +65,7 @@ export function streamHeaders(info: StreamInfo): ResponseHeaders {
   return head;
 }
 
-function errorHeaders(exchange: Exchange, { errorCode, details, status }: Rejection): ResponseHeaders {
+function errorHeaders(exchange: Exchange, { errorCode, details }: Rejection): ResponseHeaders {
   const { headers } = exchange;
   const head: ResponseHeaders = {};
   switch (errorCode) {
@@ -94,6 +94,5 @@ function errorHeaders(exchange: Exchange, { errorCode, details, status }: Reject
     default:
       break;
   }
-  if (status === 503) head["retry-after"] = String(details.retryAfterSeconds ?? 1);
   return head;
 }

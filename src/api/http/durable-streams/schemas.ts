@@ -43,6 +43,7 @@ export const durableStreamsAppendHeaders = compileFields(
     [NAMES.producerEpoch]: RequiredU64Field("Epoch of the producer."),
     [NAMES.producerSeq]: RequiredU64Field("Sequence of this request within the epoch."),
     [NAMES.seq]: StreamSeqField,
+    [NAMES.create]: FlagField("Creates the stream if there is none, with the content type, lifetime and settings in the headers."),
     [NAMES.closed]: FlagField("Closes the stream after appending the records."),
   }),
 );

@@ -1,4 +1,5 @@
 /** Appends to a whole topic. This protocol has no keys, so each request goes to one segment, and its offsets are that segment's. */
+
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
@@ -7,9 +8,10 @@ import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { padOffset } from "../server/etag.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { writeToTopic } from "../topics/append.ts";
-import { emptyArray, readAppendRequest, recordsOf, rethrowAsGap } from "./append.ts";
+import { emptyArray, readAppendRequest, rethrowAsGap } from "./append.ts";
 import { durableStreamsResponse } from "./responses.ts";
 import { durableStreamsAppendHeaders } from "./schemas.ts";
+import { recordsOf } from "./sent-records.ts";
 
 export async function appendToDurableTopic(protocol: StreamProtocol, exchange: Exchange, topic: TopicEntry): Promise<Response> {
   const { context } = protocol;
@@ -21,7 +23,7 @@ export async function appendToDurableTopic(protocol: StreamProtocol, exchange: E
       what: DURABLE_STREAMS_HEADERS.seq,
     });
   }
-  const records = mimeType === null ? [] : await recordsOf(context, body, mimeType);
+  const records = mimeType === null ? [] : await recordsOf(context, exchange, body, mimeType);
   if (mimeType !== null && records.length === 0) throw emptyArray();
   // The official producers pipeline their requests, and drop a batch that is overtaken unless they are told of a gap.
   const write = { records, producer, mimeType, close, isGapless: producer !== null };

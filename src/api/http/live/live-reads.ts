@@ -10,6 +10,7 @@
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
+import { FairShares } from "../../../lib/fair-shares.ts";
 import { SSE_HEARTBEAT_MS } from "../../../lib/limits.ts";
 import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
@@ -65,6 +66,7 @@ interface LiveRead {
 
 export class LiveReads {
   readonly #reads = new Set<LiveRead>();
+  readonly #shares = new FairShares();
   readonly #turns: TurnQueue;
   #isStopping = false;
 
@@ -101,11 +103,11 @@ export class LiveReads {
    */
   async wait<T>(clientSignal: AbortSignal, run: (signal: AbortSignal) => Promise<T>, grant: Grant | null = null): Promise<T> {
     this.checkOpen();
-    this.checkCapacity();
+    this.checkCapacity(grant);
     const abort = new AbortController();
     const end = () => abort.abort();
     const read: LiveRead = { end };
-    this.#reads.add(read);
+    this.#add(read, grant);
     this.observer.longPollBegan();
     clientSignal.addEventListener("abort", end, { once: true });
     const unwatch = grant?.watch(end);
@@ -116,7 +118,7 @@ export class LiveReads {
       if (this.#reads.size > READS_PER_TURN_MIN) await new Promise<void>((serve) => this.#turns.add({ serve }));
       return outcome;
     } finally {
-      this.#reads.delete(read);
+      this.#delete(read, grant);
       this.observer.longPollEnded();
       unwatch?.();
       clientSignal.removeEventListener("abort", end);
@@ -125,25 +127,41 @@ export class LiveReads {
 
   /** The body of an event stream. */
   stream(source: EventSource, options: EventStreamOptions): ReadableStream<Uint8Array> {
-    this.checkCapacity();
+    const { grant = null } = options;
+    this.checkCapacity(grant);
     const stream = new EventStream(source, options, {
       ended: (ended) => {
-        if (this.#reads.delete(ended)) this.observer.eventStreamEnded();
+        if (this.#delete(ended, grant)) this.observer.eventStreamEnded();
       },
       woken: (woken) => this.#turns.add(woken),
     });
-    this.#reads.add(stream);
+    this.#add(stream, grant);
     this.observer.eventStreamBegan();
     if (this.#isStopping) stream.end();
     return stream.body;
   }
 
-  /** Throws `unavailable` if the limit on live reads is reached. */
-  checkCapacity(): void {
-    if (this.#reads.size < this.countMax) return;
-    throw new PicoError("unavailable", `${this.countMax} live reads are open, which is the limit; try again later`, {
-      retryAfterSeconds: 5,
-    });
+  /** Throws `unavailable` if the limit on live reads is reached, or the token's share of it. */
+  checkCapacity(grant: Grant | null): void {
+    const freeCount = this.countMax - this.#reads.size;
+    if (freeCount > 0 && this.#shares.allows(grant?.account ?? null, 1, freeCount)) return;
+    const problem =
+      freeCount > 0
+        ? "the token has used up its share of this node's live reads"
+        : `${this.countMax} live reads are open, which is the limit`;
+    throw new PicoError("unavailable", `${problem}; try again later`, { retryAfterSeconds: 5 });
+  }
+
+  #add(read: LiveRead, grant: Grant | null): void {
+    this.#reads.add(read);
+    this.#shares.add(grant?.account ?? null, 1);
+  }
+
+  /** Returns false if it was removed already. */
+  #delete(read: LiveRead, grant: Grant | null): boolean {
+    if (!this.#reads.delete(read)) return false;
+    this.#shares.add(grant?.account ?? null, -1);
+    return true;
   }
 }
 

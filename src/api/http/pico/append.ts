@@ -2,82 +2,30 @@
 
 import { PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
-import { parseBody, type Steps } from "../../../lib/async/work-queue.ts";
 import { invalidBody } from "../../../lib/errors.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
-import { mimeOf } from "../../../lib/mime.ts";
 import type { SentRecord } from "../../../services/payloads/payload-service.ts";
 import type { AppendRequest, AppendResult } from "../../../services/streams/stream-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
-import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../../../wire/header-names.ts";
+import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { U64_MAX } from "../../../wire/integers.ts";
-import { picoBinaryBatchSteps } from "../../../wire/pico-binary-batch.ts";
 import { checkFields } from "../../../wire/schema-check.ts";
-import { picoJsonBatchSteps } from "../codec/pico-json-batch.ts";
-import { packPicoBinaryBatch, packPicoJsonBatch } from "../codec/pico-packed-batch.ts";
+import { appendOrCreate, asksToCreate } from "../pipeline/create-on-append.ts";
 import { appendAndFree, appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.ts";
 import type { Exchange, HeaderRecord } from "../server/exchange.ts";
-import { headerBytes, readProducer, readU64 } from "../server/header-values.ts";
+import { readProducer, readU64 } from "../server/header-values.ts";
 import { preconditionOf } from "../server/preconditions.ts";
 import { NO_STORE } from "../server/response.ts";
 import type { PicoContext } from "./context.ts";
-import { messageHeadersOf } from "./message-headers.ts";
+import { readImpliedCreate } from "./create.ts";
 import { checkTickets, hasTickets } from "./payload-records.ts";
 import { picoAck, picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
+import { packPicoBody, type SentRecords } from "./sent-records.ts";
 import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.ts";
 
 export function appendToPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
   return context.bodies.readThen(exchange, (body) => append(context, exchange, name, body));
-}
-
-type DecodeContext = Pick<PicoContext, "work" | "queues">;
-type SentRecords = readonly SentRecord[] | PackedRecords;
-
-/** A parser for each batch format. */
-interface BatchParsers<Records> {
-  readonly json: (body: Uint8Array) => Steps<Records>;
-  readonly binary: (body: Uint8Array) => Steps<Records>;
-}
-
-const DECODERS: BatchParsers<readonly SentRecord[]> = { json: picoJsonBatchSteps, binary: picoBinaryBatchSteps };
-/** Cheaper, but only for an append to one stream: packed records cannot be routed by key. */
-const PACKERS: BatchParsers<SentRecords> = {
-  *json(body) {
-    return (yield* packPicoJsonBatch(body)) ?? (yield* picoJsonBatchSteps(body));
-  },
-  *binary(body) {
-    return (yield* packPicoBinaryBatch(body)) ?? (yield* picoBinaryBatchSteps(body));
-  },
-};
-
-/** Decodes a body into records according to its content type. An empty body has no records, unless it stands for a payload. */
-export function decodePicoBody(context: DecodeContext, headers: HeaderRecord, body: Uint8Array): MaybePromise<readonly SentRecord[]> {
-  return decodeWith(DECODERS, context, headers, body);
-}
-
-function decodeWith<Records>(
-  parsers: BatchParsers<Records>,
-  context: DecodeContext,
-  headers: HeaderRecord,
-  body: Uint8Array,
-): Promise<Records> | Records | readonly SentRecord[] {
-  const recordHeaders = messageHeadersOf(context, headers);
-  const ticket = headers[PICO_HEADERS.payload];
-  if (ticket !== undefined && ticket !== "") {
-    if (body.length > 0) throw invalidBody("body must be empty with Pico-Payload");
-    return [{ key: keyOf(headers), headers: recordHeaders, body: null, ticket }];
-  }
-  if (body.length === 0) return [];
-  const mime = mimeOf(headers["content-type"] ?? "");
-  if (mime === PICO_JSON_BATCH_TYPE) return parseBody(context.work, body, parsers.json);
-  if (mime === PICO_BINARY_BATCH_TYPE) return parseBody(context.work, body, parsers.binary);
-  return [{ key: keyOf(headers), headers: recordHeaders, body }];
-}
-
-function keyOf(headers: HeaderRecord): Uint8Array | null {
-  const key = headers[PICO_HEADERS.key];
-  return key === undefined ? null : headerBytes(key);
 }
 
 function append(context: PicoContext, exchange: Exchange, name: string, body: Uint8Array): Promise<Response> {
@@ -89,13 +37,16 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   rejectRetentionHeaders(headers);
   const request = readAppendRequest(headers, name);
   const attempt = (next: UndecodedAppend) => {
-    const records = decodeWith(PACKERS, context, headers, body);
+    const records = packPicoBody(context, exchange, body);
     return records instanceof Promise
       ? records.then((ready) => submit(context, exchange, next, ready))
       : submit(context, exchange, next, records);
   };
+  const appended = asksToCreate(exchange, PICO_HEADERS)
+    ? appendOrCreate(context.service, exchange, readImpliedCreate(headers, name), () => appendInOrder(context, exchange, request, attempt))
+    : appendInOrder(context, exchange, request, attempt);
   // Do not capture the records in this callback: decoded, they can take 100 times the memory of the body.
-  return appendInOrder(context, exchange, request, attempt).then((result) => {
+  return appended.then((result) => {
     freeBuffer(body);
     return appendResponse(exchange, request.producer, result);
   });

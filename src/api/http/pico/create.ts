@@ -1,9 +1,10 @@
 /** `PUT /{name}`: creates a stream, or confirms that it exists with the same settings. */
 
 import { PicoError } from "../../../lib/errors.ts";
+import { mimeOf } from "../../../lib/mime.ts";
 import type { CreateRequest } from "../../../services/streams/stream-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
-import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../../wire/header-names.ts";
+import { DEFAULT_CONTENT_TYPE, PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../../../wire/header-names.ts";
 import { parsePicoTimestamp } from "../../../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../../../wire/schema-check.ts";
 import { encodeStreamPath } from "../../../wire/stream-name.ts";
@@ -11,17 +12,17 @@ import { readSettingHeaders } from "../pipeline/setting-headers.ts";
 import { type Exchange, type HeaderRecord, requestedName } from "../server/exchange.ts";
 import { readU64 } from "../server/header-values.ts";
 import { createConditionally } from "../server/preconditions.ts";
-import { decodePicoBody } from "./append.ts";
 import type { PicoContext } from "./context.ts";
 import { rejectTickets } from "./payload-records.ts";
 import { picoResponse, stateHeaders } from "./responses.ts";
 import { picoCreateHeaders } from "./schemas.ts";
+import { decodePicoBody } from "./sent-records.ts";
 
 export async function createInPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
   const body = await context.bodies.read(exchange);
   const request = readCreateRequest(exchange.headers, name);
   // Not awaited on their own, so the decoded records can be collected while the create waits.
-  const { isNew, info } = await Promise.resolve(decodePicoBody(context, exchange.headers, body)).then((records) => {
+  const { isNew, info } = await Promise.resolve(decodePicoBody(context, exchange, body)).then((records) => {
     rejectTickets(records);
     return createConditionally(context.service, exchange.headers, { ...request, records });
   });
@@ -32,6 +33,13 @@ export async function createInPico(context: PicoContext, exchange: Exchange, nam
 
 export function picoLocation(exchange: Exchange, name: string): string {
   return (exchange.forwarded ?? exchange).basePath + encodeStreamPath(requestedName(exchange, name));
+}
+
+/** The stream that an append creates if there is none. The type of a batch says nothing about its records. */
+export function readImpliedCreate(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {
+  const mime = mimeOf(headers["content-type"] ?? "");
+  const request = readCreateRequest(headers, name);
+  return mime === PICO_JSON_BATCH_TYPE || mime === PICO_BINARY_BATCH_TYPE ? { ...request, contentType: DEFAULT_CONTENT_TYPE } : request;
 }
 
 function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {

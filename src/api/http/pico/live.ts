@@ -80,7 +80,7 @@ export async function followPico(context: PicoContext, exchange: Exchange, name:
     return picoResponse(exchange, 204, null, { ...pageHeaders(first), "cache-control": NO_STORE });
   }
   const source = first === null ? endAfterComment() : makePageSource(context, first, request, EVENTS);
-  context.liveReads.checkCapacity();
+  context.liveReads.checkCapacity(exchange.grant);
   const resume = suspendIdleTimer(context, exchange);
   const body = context.liveReads.stream(source, {
     clock: context.clock,

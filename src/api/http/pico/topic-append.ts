@@ -13,10 +13,10 @@ import type { Exchange, HeaderRecord } from "../server/exchange.ts";
 import { readProducer } from "../server/header-values.ts";
 import { writeToTopic } from "../topics/append.ts";
 import { needsSegment } from "../topics/routing.ts";
-import { decodePicoBody } from "./append.ts";
 import { checkTickets, hasTickets } from "./payload-records.ts";
 import { picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
+import { decodePicoBody } from "./sent-records.ts";
 import { rejectRetentionHeaders, rejectUnsupportedHeaders } from "./unsupported.ts";
 
 const BATCH_TYPES: readonly string[] = [PICO_JSON_BATCH_TYPE, PICO_BINARY_BATCH_TYPE];
@@ -28,7 +28,7 @@ export async function appendToPicoTopic(protocol: StreamProtocol, exchange: Exch
   checkHeaders(headers, topic);
   const producer = readProducer(headers, PICO_HEADERS, U64_MAX);
   const close = isFlagSet(headers[PICO_HEADERS.closed]);
-  const records = await decodePicoBody(protocol.context, headers, body);
+  const records = await decodePicoBody(protocol.context, exchange, body);
   if (records.length === 0 && !close) {
     throw invalidBody("body holds no record; send one, or Pico-Closed: true to close the topic");
   }

@@ -114,7 +114,7 @@ async function follow(context: PicoContext, exchange: Exchange, request: TopicRe
   const first = await context.topics.read(request);
   // 204 stops `EventSource`, which reconnects after every 200.
   if (isReconnect && first.isEnd && first.records.length === 0) return picoResponse(exchange, 204, null, pageHeaders(first));
-  context.liveReads.checkCapacity();
+  context.liveReads.checkCapacity(exchange.grant);
   const durationMs = context.settings.sseSeconds * 1000;
   const options = {
     clock: context.clock,

@@ -1,5 +1,8 @@
 /** Rejects protocol features that this server does not support, so that a client cannot assume that they took effect. */
+
 import { PicoError } from "../../../lib/errors.ts";
+import { isFlagSet } from "../../../wire/field-schemas.ts";
+import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import type { QueryParameters } from "../../../wire/query.ts";
 import type { HeaderRecord } from "../server/exchange.ts";
 
@@ -34,10 +37,10 @@ export function rejectUnsupportedHeaders(headers: HeaderRecord, ...allowed: read
   }
 }
 
-/** Retention is a setting of the stream, so an append cannot change it. */
+/** Retention is a setting of the stream, so an append can give it only for a stream that it creates. */
 export function rejectRetentionHeaders(headers: HeaderRecord): void {
   for (const name in headers) {
-    if (!name.startsWith("pico-retention") || headers[name] === "") continue;
+    if (!name.startsWith("pico-retention") || headers[name] === "" || isFlagSet(headers[PICO_HEADERS.create])) continue;
     throw new PicoError("bad_request", `header ${name} is not allowed on POST; set retention with PUT, or with PATCH /_streams/{name}`, {
       what: name,
     });

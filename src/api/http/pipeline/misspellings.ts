@@ -19,7 +19,7 @@ const POSITION_NAME = /^(?:(?:start|next|from)?[_-]?(?:seq|offset)|from|start|po
 
 const POSITION_PLACES = { seq: "on the Pico listener", offset: "on the Durable Streams listener", position: "for a whole topic" } as const;
 
-const SHARED_HEADERS = ["ttl", "expiresAt", "files", "segments", "closed", "producerId", "producerEpoch", "producerSeq"] as const;
+const SHARED_HEADERS = ["ttl", "expiresAt", "files", "segments", "closed", "create", "producerId", "producerEpoch", "producerSeq"] as const;
 
 export const IGNORED_BY_PICO: HeaderSpellings = new Map<string, string | null>([
   ...SHARED_HEADERS.map((key) => [DS[key], PICO[key]] as const),

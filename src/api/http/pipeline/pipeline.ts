@@ -2,7 +2,7 @@
  * The steps that every HTTP request goes through, on every listener:
  *
  *  1. The origin check, and the response to a preflight.
- *  2. The wait for a node that is starting; then authentication and authorization, if auth is on.
+ *  2. The wait for a node that is starting; then authentication, authorization and the token's limits, if auth is on.
  *  3. The protocol's handler. If it finds that another node owns the stream, or that the name is a topic, the request is routed again.
  *  4. Any error becomes a response in the protocol's format.
  *  5. The ownership check: a response that reports a stream's state waits until this node is known to still own the stream.
@@ -10,6 +10,7 @@
  *
  * A handler that does not wait is served without creating a promise.
  */
+
 import { InvariantError } from "../../../lib/assert.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
@@ -17,6 +18,7 @@ import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { dropBody, type Exchange, type ExchangeHandler } from "../server/exchange.ts";
 import type { ForwardHeaders } from "../server/forward-headers.ts";
+import { admitRequest, endRequest } from "../server/metering.ts";
 import type { OriginPolicy } from "../server/origin-policy.ts";
 import type { RequestObserver } from "../server/request-stats.ts";
 import { checkRequestOrigin } from "./origin-check.ts";
@@ -100,7 +102,15 @@ export class Pipeline {
   }
 
   #authorize(exchange: Exchange): Promise<Response> | null {
-    return this.protocol.authorize(exchange)?.then(() => this.protocol.handle(exchange)) ?? null;
+    const authorizing = this.protocol.authorize(exchange);
+    if (authorizing === null) {
+      admitRequest(exchange);
+      return null;
+    }
+    return authorizing.then(() => {
+      admitRequest(exchange);
+      return this.protocol.handle(exchange);
+    });
   }
 
   #fail(exchange: Exchange, error: unknown, startedMs: number): MaybePromise<Response> {
@@ -113,6 +123,7 @@ export class Pipeline {
 
   #errorResponse(exchange: Exchange, error: unknown): Response {
     exchange.error = error;
+    exchange.isStreamMetered = false;
     if (error instanceof InvariantError) this.deps.onInvariantBroken?.(error);
     return this.protocol.errorResponse(exchange, error);
   }
@@ -137,6 +148,7 @@ export class Pipeline {
   }
 
   #count(exchange: Exchange, response: Response, startedMs: number): Response {
+    if (!exchange.isStreamMetered) endRequest(exchange);
     const { observer, clock } = this.deps;
     if (observer === undefined) return response;
     try {

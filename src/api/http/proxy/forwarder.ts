@@ -8,6 +8,7 @@
  *   `unavailable` too, and any other request has an unknown outcome.
  * - A request to an owner that is fenced or silent is aborted, because that owner may never respond or close the connection.
  */
+
 import type { IncomingMessage } from "node:http";
 import type { TrustSource } from "../../../io/tls/sources.ts";
 import { type Clock, sleep, type Timer } from "../../../lib/clock.ts";
@@ -19,6 +20,7 @@ import type { RouteElsewhere, Router } from "../../../services/ownership/router.
 import { type Exchange, needsContentLength, targetOf } from "../server/exchange.ts";
 import type { ForwardHeaders } from "../server/forward-headers.ts";
 import { suspendIdleTimer } from "../server/listener.ts";
+import { meterBody } from "../server/metering.ts";
 import type { BodyChunks, RequestBodies } from "../server/request-body.ts";
 import { bodyOf, bodyOfUnknownLength } from "../server/response.ts";
 import { budgetOf, reserveUntilSent } from "../server/response-budget.ts";
@@ -158,10 +160,11 @@ export class RequestForwarder {
       const bytes = await this.#readWhole(forward, response, length);
       forward.end();
       const isLengthUnknown = isHead && init.status === 200 && !init.headers.has("content-length");
-      return new Response(isLengthUnknown ? bodyOfUnknownLength() : bytes.length === 0 ? null : bodyOf(bytes), init);
+      const body = isLengthUnknown ? bodyOfUnknownLength() : bytes.length === 0 ? null : bodyOf(bytes);
+      return new Response(init.status < 300 ? meterBody(exchange, body, bytes.length) : body, init);
     }
     forward.body = new RelayedBody(response, budgetOf(exchange), { onProgress: () => this.#noteProgress(forward), onEnd: forward.end });
-    return new Response(forward.body.stream, init);
+    return new Response(meterBody(exchange, forward.body.stream, 0), init);
   }
 
   #readWhole(forward: Forward, response: IncomingMessage, length: number): Promise<Uint8Array> {

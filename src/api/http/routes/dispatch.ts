@@ -1,10 +1,11 @@
 /** Authorizes a request of either protocol, and serves it if the table has a route for it. */
+
 import { Type as t } from "@sinclair/typebox";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { ListenerKind } from "../../../services/ownership/router.ts";
-import { toRejection } from "../../../wire/error-table.ts";
+import { retryAfterOf, toRejection } from "../../../wire/error-table.ts";
 import { parseStreamName } from "../../../wire/stream-name.ts";
 import { type Check, type RawParameters, streamPathCheck, UNLISTED } from "../access/permissions.ts";
 import { audienceOf } from "../access/request-authenticator.ts";
@@ -12,6 +13,7 @@ import type { ProtocolContext } from "../pipeline/context.ts";
 import type { OwnerRouting } from "../pipeline/owner-routing.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { type Exchange, methodNotAllowed, type ResponseHeaders } from "../server/exchange.ts";
+import { streamTrafficOf } from "../server/metering.ts";
 import { Call, jsonResponse } from "./framework/call.ts";
 import { allowedMethods, findRoute, type RouteMatch } from "./table.ts";
 
@@ -28,6 +30,7 @@ export function authorize(context: ProtocolContext, listener: ListenerKind, exch
   const rule = match === null ? streamPathCheck(listener, exchange) : (match.route?.permission ?? UNLISTED);
   if (rule === "open") return null;
   const parameters = match?.parameters ?? NO_PARAMETERS;
+  exchange.traffic = match === null ? streamTrafficOf(exchange) : (match.route?.traffic ?? "other");
   const grant = context.access.authenticate(exchange, audienceOf(listener, exchange));
   if (grant instanceof Promise) return grant.then((ready) => admit(exchange, ready, rule, parameters));
   admit(exchange, grant, rule, parameters);
@@ -83,8 +86,7 @@ export function familyError(protocol: StreamProtocol, exchange: Exchange, error:
   if (format === undefined) return null;
   const { status, document } = format.render(error);
   if (status === 500) protocol.context.log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
-  const head: ResponseHeaders = {};
+  const head: ResponseHeaders = retryAfterOf(toRejection(error));
   if (status === 405) head.allow = allowedMethods(exchange);
-  if (status === 503) head["retry-after"] = String(toRejection(error).details.retryAfterSeconds ?? 1);
   return jsonResponse(protocol, exchange, status, document, head);
 }

@@ -130,6 +130,7 @@ const reserve = route({
       "gone",
       "stream /videos is deleted; forks still need its records",
     ),
+    413: failure("The payload is larger than the token allows", "payload_too_large", "the token's payloadBytesMax is 1048576"),
   },
   async handle({ context: { payloads, settings }, exchange, body }) {
     const { stream, size, sha256, contentType = DEFAULT_CONTENT_TYPE } = await body();
@@ -140,6 +141,7 @@ const reserve = route({
     }
     const name = absoluteName(exchange, stream);
     exchange.grant?.require("append", name);
+    exchange.grant?.account.reservePayload(size);
     const { ticket, expiresAtMs, path, direct } = await payloads.reserve({
       name,
       sizeBytes: size,
@@ -187,6 +189,7 @@ const download = route({
   method: "GET",
   path: `${PAYLOADS_PATH}/{path}`,
   permission: onNamedStreams("read"),
+  traffic: "read",
   summary: "Download a payload",
   description: "Serves the `url` of a record's payload. Any node can respond.",
   query: {

@@ -232,6 +232,7 @@ const receive = route({
   method: "POST",
   path: "/_sys/queues/{queue}/receive",
   permission: requireConsume,
+  traffic: "read",
   summary: "Receive messages",
   description: "Leases messages that are ready. It can first settle earlier ones, which saves a request and a write.",
   body: { description: "How many messages, and how long to wait.", schema: Receive, example: { max: 10, waitMs: 0 } },
@@ -274,6 +275,7 @@ const dead = route({
   method: "GET",
   path: "/_sys/queues/{queue}/dead",
   permission: requireConsume,
+  traffic: "read",
   summary: "List dead letters",
   description: "Returns one page of the dead letters that have not been redriven or purged, as they were sent.",
   query: {

@@ -1,5 +1,7 @@
 /** `POST /_sys/sign`, in both protocols: makes a short-lived token that a web page can put into a URL. */
+
 import { Type as t } from "@sinclair/typebox";
+import { SUBJECT_BYTES_MAX } from "../../../lib/auth/subject-header.ts";
 import { PAYLOADS_PATH } from "../../../lib/claim-check.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { SIGNED_TOKEN_BYTES_MAX, SIGNED_TOKEN_SECONDS_DEFAULT, SIGNED_TOKEN_SECONDS_MAX } from "../../../lib/limits.ts";
@@ -7,6 +9,7 @@ import { parsePayloadPath, payloadPath } from "../../../metadata/state/payload-k
 import { invalidMember } from "../../../wire/json-object.ts";
 import { OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 import { Expecting, Omissible } from "../../../wire/schemas/read-value.ts";
+import { limitsSchema } from "../../../wire/schemas/token-limits.ts";
 import { requirePayload } from "../access/payload-access.ts";
 import { STREAM_PERMISSIONS } from "../access/permissions.ts";
 import { audienceOf } from "../access/request-authenticator.ts";
@@ -20,6 +23,14 @@ const NO_AUTH = "this node runs without --auth required, so its URLs need no tok
 const Matcher = Expecting(
   'a name, or a prefix such as {"prefix": "/rooms/"}',
   t.Union([t.String(), t.Object({ prefix: t.String() }, CLOSED), t.Object({ exact: t.String() }, CLOSED)]),
+);
+
+const Subject = Expecting(
+  `text of 1 to ${SUBJECT_BYTES_MAX} bytes, such as a user's id`,
+  t.String({
+    description: "Who holds the token. The server stamps it on each record that the token appends, as the header `pico-subject`",
+  }),
+  (value) => typeof value === "string" && value !== "" && value.isWellFormed() && Buffer.byteLength(value) <= SUBJECT_BYTES_MAX,
 );
 
 const SignRequest = t.Object(
@@ -40,6 +51,8 @@ const SignRequest = t.Object(
       ),
     ),
     ttlSeconds: t.Optional(t.Integer({ minimum: 1, maximum: SIGNED_TOKEN_SECONDS_MAX, default: SIGNED_TOKEN_SECONDS_DEFAULT })),
+    subject: t.Optional(Subject),
+    limits: t.Optional(limitsSchema("The token's own limits on each node. It also counts against those of the caller")),
   },
   { ...CLOSED, $id: "SignRequest" },
 );
@@ -76,11 +89,12 @@ const sign = routeOf(FAMILY)({
   async handle({ protocol, context: { access, payloads }, exchange, body }) {
     const { grant } = exchange;
     if (access === undefined || grant === null) throw new PicoError("bad_request", NO_AUTH, { what: "path" });
-    const { streams, payload, ops = null, ttlSeconds = SIGNED_TOKEN_SECONDS_DEFAULT } = await body();
+    const { streams, payload, ops = null, subject, limits, ttlSeconds = SIGNED_TOKEN_SECONDS_DEFAULT } = await body();
     const audience = audienceOf(protocol.listener, exchange);
     const ttlMs = ttlSeconds * 1000;
     if (payload !== undefined) {
-      if (streams !== undefined || ops !== null) throw invalidMember("payload", "the only member apart from ttlSeconds", payload);
+      if ((streams ?? ops ?? subject ?? limits) !== undefined)
+        throw invalidMember("payload", "the only member apart from ttlSeconds", payload);
       const path = readPayloadPath(payload);
       await requirePayload(payloads, grant, path);
       // The Durable Streams listener serves no payloads.
@@ -88,7 +102,14 @@ const sign = routeOf(FAMILY)({
     }
     if (streams === undefined) throw invalidMember("streams", STREAMS_EXPECTED, streams);
     const matchers = streams.map((item) => (typeof item === "string" ? { exact: item } : item));
-    const signed = await access.signer.sign(grant, { streams: matchers, ops: ops === null ? null : [...new Set(ops)], ttlMs, audience });
+    const signed = await access.signer.sign(grant, {
+      streams: matchers,
+      ops: ops === null ? null : [...new Set(ops)],
+      ttlMs,
+      audience,
+      subject,
+      limits,
+    });
     if (signed.token.length <= SIGNED_TOKEN_BYTES_MAX) return signed;
     const message = `the token would have ${signed.token.length} bytes, the limit is ${SIGNED_TOKEN_BYTES_MAX}; name fewer streams, or a prefix`;
     throw new PicoError("bad_request", message, { what: "streams" });

@@ -2,9 +2,11 @@
  * The state of one request: its target and headers, parsed once, and the values that its response needs. It is created for
  * every request on the hot path, so it allocates as little as possible.
  */
+
 import type { Server } from "bun";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import type { Account, Traffic } from "../../../services/auth/account.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { OwnershipGate } from "../../../services/streams/ownership-gate.ts";
 import { NO_QUERY, QueryParameters } from "../../../wire/query.ts";
@@ -43,6 +45,12 @@ export interface Exchange {
   forwarded: ForwardInfo | null;
   /** What the request's token allows. Null if auth is off, or if the route needs no token. */
   grant: Grant | null;
+  /** Which of its token's limits on bytes the request counts against. */
+  traffic: Traffic;
+  /** The account in which the request counts as a connection. Null without a token, and once the request has ended. */
+  openAccount: Account | null;
+  /** True if the response has a streamed body, which ends the request when it ends. */
+  isStreamMetered: boolean;
   /** The body, once fully read. Retained because the request may have to be routed again. */
   body: Uint8Array | null;
   /** Returns the body's memory to the budget for request bodies. Null if nothing is reserved. */
@@ -85,6 +93,9 @@ export function openExchange(request: Request, server: Server<unknown> | null): 
     authority: isAbsolute && pathStart > 0 ? url.slice(schemeEnd + 3, pathStart) : null,
     forwarded: null,
     grant: null,
+    traffic: "other",
+    openAccount: null,
+    isStreamMetered: false,
     body: null,
     releaseBody: null,
     allowOrigin: null,
@@ -95,6 +106,11 @@ export function openExchange(request: Request, server: Server<unknown> | null): 
     error: undefined,
     gate: null,
   };
+}
+
+/** Returns whose share of the node's budgets the request uses. */
+export function holderOf({ grant }: Pick<Exchange, "grant">): Account | null {
+  return grant === null ? null : grant.account;
 }
 
 /** Releases the request body once the response is ready. */

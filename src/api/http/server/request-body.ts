@@ -5,7 +5,8 @@
  * All bodies on a node share one memory budget, from their first byte until their response, which can take long if the store
  * hangs. A body is charged for the buffer that it has needed so far, so a client that declares a large body and sends nothing
  * takes no budget from others. A small body is cheaper to read in one call and is charged its declared length up front.
- * Declared lengths may use only a share of the budget; beyond that, small bodies are read like large ones.
+ * Declared lengths may use only a share of the budget; beyond that, small bodies are read like large ones. Each token gets only a
+ * fair share of it.
  *
  * The runtime aborts an upload that averages less than 16 KiB/s over the idle timeout. This file restarts the timeout at 1
  * KiB/s, so that clients on slow links succeed, while a client that holds budget must keep sending.
@@ -14,9 +15,10 @@
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { FairShares, type Holder } from "../../../lib/fair-shares.ts";
 import { KIB, REQUEST_BODIES_BYTES_MAX } from "../../../lib/limits.ts";
 import { parseStrictSize } from "../../../wire/integers.ts";
-import type { Exchange } from "./exchange.ts";
+import { type Exchange, holderOf } from "./exchange.ts";
 import { IDLE_SECONDS } from "./listener.ts";
 
 /** A body of this size arrives in a few packets. */
@@ -41,6 +43,7 @@ export class RequestBodies {
   readonly #bytesMax: number;
   readonly #bytesInFlightMax: number;
   readonly #idleSeconds: number;
+  readonly #shares = new FairShares();
   #bytesInFlight = 0;
   /** The part of `#bytesInFlight` that is reserved for small bodies that have not arrived yet. */
   #bytesDeclared = 0;
@@ -56,12 +59,15 @@ export class RequestBodies {
     return this.#bytesInFlight;
   }
 
-  get isFull(): boolean {
-    return this.#bytesInFlight >= this.#bytesInFlightMax;
+  /** Whether the budget, or the holder's share of it, is used up. */
+  isFull(holder: Holder | null): boolean {
+    const freeBytes = this.#bytesInFlightMax - this.#bytesInFlight;
+    return freeBytes <= 0 || !this.#shares.allows(holder, 0, freeBytes);
   }
 
   /** Counts bytes that another protocol has already received, even beyond the budget. A negative count releases them. */
-  charge(count: number): void {
+  charge(count: number, holder: Holder | null): void {
+    this.#shares.add(holder, count);
     this.#bytesInFlight += count;
   }
 
@@ -80,6 +86,7 @@ export class RequestBodies {
     const bytesMax = this.#bytesMax + extraBytes;
     const length = this.#checkedLength(exchange, bytesMax);
     if (length === 0) return use(EMPTY_BYTES);
+    chargeAppend(exchange, length ?? 0);
     if (length !== null && this.#canReserveUpFront(length)) return this.#readWhole(exchange, length, use);
     // Accessing `body` creates a stream, which costs more than reading most bodies, so the paths above avoid it.
     const { body } = exchange.request;
@@ -97,8 +104,9 @@ export class RequestBodies {
     if (body !== null) return body.length === 0 ? null : { length: body.length, chunks: once(body) };
     const length = this.#checkedLength(exchange, this.#bytesMax);
     if (length === 0) return null;
+    chargeAppend(exchange, length ?? 0);
     if (length !== null && this.#canReserveUpFront(length)) return { length, chunks: this.#singleChunk(exchange, length) };
-    return request.body === null ? null : { length, chunks: this.#countedChunks(exchange, request.body) };
+    return request.body === null ? null : { length, chunks: this.#countedChunks(exchange, request.body, length) };
   }
 
   /** Returns a body that is not held in memory, so neither the size limit nor the budget applies. Throws `bad_request` as `read` does. */
@@ -139,11 +147,9 @@ export class RequestBodies {
   }
 
   #readWhole<T>(exchange: Exchange, length: number, use: (body: Uint8Array) => MaybePromise<T>): Promise<T> {
-    this.#reserve(length);
+    this.#reserve(exchange, length);
     this.#bytesDeclared += length;
-    exchange.releaseBody = () => {
-      this.#bytesInFlight -= length;
-    };
+    exchange.releaseBody = () => this.charge(-length, holderOf(exchange));
     // Avoids `finally`, which creates three more promises.
     return exchange.request.bytes().then(
       (bytes) => {
@@ -163,16 +169,17 @@ export class RequestBodies {
     yield await this.#readWhole(exchange, length, (body) => body);
   }
 
-  async *#countedChunks(exchange: Exchange, body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
+  async *#countedChunks(exchange: Exchange, body: ReadableStream<Uint8Array>, length: number | null): AsyncGenerator<Uint8Array> {
     let size = 0;
     for await (const chunk of this.#receive(exchange, body)) {
       size += chunk.length;
       if (size > this.#bytesMax) throw tooLarge(this.#bytesMax, size);
-      this.#reserve(chunk.length);
+      if (length === null) chargeAppend(exchange, chunk.length);
+      this.#reserve(exchange, chunk.length);
       try {
         yield chunk;
       } finally {
-        this.#bytesInFlight -= chunk.length;
+        this.charge(-chunk.length, holderOf(exchange));
       }
     }
   }
@@ -196,15 +203,14 @@ export class RequestBodies {
     let size = 0;
     // Not `buffer.length`, which becomes 0 if the handler frees the body.
     let reservedBytes = 0;
-    exchange.releaseBody = () => {
-      this.#bytesInFlight -= reservedBytes;
-    };
+    exchange.releaseBody = () => this.charge(-reservedBytes, holderOf(exchange));
     for await (const chunk of this.#receive(exchange, body)) {
       const end = size + chunk.length;
       if (end > bytesMax) throw tooLarge(bytesMax, end);
+      if (length === null) chargeAppend(exchange, chunk.length);
       if (end > buffer.length) {
         const capacity = Math.max(end, Math.min(buffer.length * 2, length ?? bytesMax));
-        this.#reserve(capacity - buffer.length);
+        this.#reserve(exchange, capacity - buffer.length);
         reservedBytes = capacity;
         const larger = new Uint8Array(capacity);
         larger.set(buffer);
@@ -218,12 +224,21 @@ export class RequestBodies {
     return exchange.body;
   }
 
-  #reserve(count: number): void {
+  #reserve(exchange: Exchange, count: number): void {
     if (this.#bytesInFlight + count > this.#bytesInFlightMax) {
       throw unavailable(`${this.#bytesInFlight} bytes of request bodies are in flight, the limit is ${this.#bytesInFlightMax}`);
     }
-    this.#bytesInFlight += count;
+    const holder = holderOf(exchange);
+    if (!this.#shares.allows(holder, count, this.#bytesInFlightMax - this.#bytesInFlight)) {
+      throw unavailable("the token's request bodies in flight have used up its share of this node's memory");
+    }
+    this.charge(count, holder);
   }
+}
+
+/** A declared length is charged before the body arrives, so that concurrent requests cannot all pass the token's limit. */
+function chargeAppend({ traffic, grant }: Exchange, bytes: number): void {
+  if (traffic === "append") grant?.account.charge("append", bytes);
 }
 
 async function* once(body: Uint8Array): AsyncGenerator<Uint8Array> {

@@ -4,7 +4,7 @@ import type { Server, UnderlyingSource } from "bun";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PAGE_BYTES_DEFAULT } from "../../../lib/limits.ts";
 import { ResponseBudget } from "../../../lib/response-budget.ts";
-import type { Exchange } from "./exchange.ts";
+import { type Exchange, holderOf } from "./exchange.ts";
 
 /**
  * Creates a body whose next chunk is pulled only after the socket has accepted the previous one, so that `pull` can release
@@ -16,8 +16,12 @@ export function pacedBody(source: UnderlyingSource<Uint8Array>): ReadableStream<
 
 const budgets = new WeakMap<Server<unknown>, ResponseBudget>();
 
-/** Returns the budget of the listener that received the request. */
-export function budgetOf({ server }: Pick<Exchange, "server">): ResponseBudget {
+/** Returns the budget of the listener that received the request, as its token may use it. */
+export function budgetOf(exchange: Pick<Exchange, "server" | "grant">): ResponseBudget {
+  return listenerBudgetOf(exchange.server).heldBy(holderOf(exchange));
+}
+
+function listenerBudgetOf(server: Exchange["server"]): ResponseBudget {
   if (server === null) return new ResponseBudget({ pendingRequests: 1 });
   const known = budgets.get(server);
   if (known !== undefined) return known;

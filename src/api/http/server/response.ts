@@ -1,7 +1,9 @@
 /** Builds HTTP responses: their bodies, and the security and CORS headers that all of them share. */
+
 import { concatBytes } from "../../../lib/bytes.ts";
 import { KIB } from "../../../lib/limits.ts";
 import type { Exchange, ResponseHeaders } from "./exchange.ts";
+import { meterBody } from "./metering.ts";
 import { reserveUntilSent } from "./response-budget.ts";
 import { compressPage } from "./response-compression.ts";
 
@@ -34,8 +36,9 @@ export function buildResponse(exchange: Exchange, status: number, body: Body, he
   // The runtime sets `Content-Length` only for a non-streamed body, and an HTTP/1.0 proxy needs it to detect truncation.
   const sizeBytes = sizeOf(body);
   reserveUntilSent(exchange, sizeBytes);
-  const isPage = body !== null && status === 200 && exchange.method === "GET" && exchange.name !== null;
-  return new Response(isPage ? compressPage(exchange, body, sizeBytes, head) : body, { status, headers: head });
+  const metered = status < 300 ? meterBody(exchange, body, sizeBytes) : body;
+  const isPage = metered !== null && status === 200 && exchange.method === "GET" && exchange.name !== null;
+  return new Response(isPage ? compressPage(exchange, metered, sizeBytes, head) : metered, { status, headers: head });
 }
 
 /** The runtime copies these several times faster than it converts a record. Never modified. */

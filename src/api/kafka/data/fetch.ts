@@ -53,7 +53,8 @@ export async function fetch(
 async function gather(context: KafkaContext, request: RequestBody<"Fetch">, call: Call, all: readonly PartitionFetch[]): Promise<void> {
   const { clock, work, responses } = context;
   let deadlineMs = clock.monotonicMs() + Math.min(request.maxWaitMs, FETCH_WAIT_MS_MAX);
-  const bytesMax = Math.min(request.maxBytes, responses.shareBytes);
+  // With at most a second's worth of its token's limit, a consumer is throttled briefly.
+  const bytesMax = Math.min(request.maxBytes, responses.shareBytes, call.grant?.account.lowest("readBytesPerSec") ?? request.maxBytes);
   let sizeBytes = 0;
   let due = bytesMax < request.maxBytes ? inFairOrder(context, all, bytesMax) : all;
   while (due.length > 0) {

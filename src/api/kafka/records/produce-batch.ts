@@ -131,7 +131,7 @@ function* decode(
     }
   }
   const storage = compression === "none" ? new Uint8Array(sent) : null;
-  const records = yield* packRecords(storage ?? plain, count, isAppendTime ? null : baseTimestampMs);
+  const records = yield* packRecords(storage ?? plain, count, isAppendTime ? null : baseTimestampMs, true);
   return { records, storage, producer, compression, decompressedBytes };
 }
 

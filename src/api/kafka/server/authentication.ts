@@ -24,6 +24,9 @@ export type Credentials = Pick<Authenticator, "authenticate" | "anonymous"> | nu
 export interface AuthenticationEvents {
   /** The connection must close once the current response is sent. */
   onRefused(reason: string): void;
+  onAdmitted(grant: Grant): void;
+  /** The token has as many connections as it may. Clients retry after a closed connection, but not after an error of SASL. */
+  onLimited(reason: string): void;
   /** The token was revoked or has expired. */
   onEnded(): void;
 }
@@ -55,8 +58,7 @@ export class Authentication {
     if (this.#state === "settled") return this.grant?.isValid ?? true;
     if (api === "ApiVersions" || api === "SaslHandshake" || api === "SaslAuthenticate") return true;
     if (!this.isAdmitted) return false;
-    this.#settle(this.credentials?.anonymous("kafka") ?? null);
-    return true;
+    return this.#settle(this.credentials?.anonymous("kafka") ?? null);
   }
 
   handshake({ body, version }: KafkaRequest<"SaslHandshake">): ResponseBody<"SaslHandshake"> {
@@ -93,6 +95,7 @@ export class Authentication {
 
   close(): void {
     this.#unwatch?.();
+    this.grant?.account.close();
     if (this.#state !== "settled") this.#state = "closed";
   }
 
@@ -114,10 +117,21 @@ export class Authentication {
     }
   }
 
-  #settle(grant: Grant | null): void {
+  /** Returns false if the token may not open another connection. */
+  #settle(grant: Grant | null): boolean {
+    try {
+      grant?.account.open();
+    } catch (error) {
+      if (!isPicoError(error, "rate_limited")) throw error;
+      this.#state = "closed";
+      this.events.onLimited(error.message);
+      return false;
+    }
     this.#state = "settled";
     this.grant = grant;
     this.#unwatch = grant?.watch(() => this.events.onEnded()) ?? null;
+    if (grant !== null) this.events.onAdmitted(grant);
+    return true;
   }
 }
 

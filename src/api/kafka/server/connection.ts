@@ -28,6 +28,7 @@ import { Outbox } from "./outbox.ts";
 import type { ReadBudget } from "./read-budget.ts";
 import type { ClientSocket, SocketEvents } from "./socket.ts";
 import type { CloseReason, KafkaStats } from "./stats.ts";
+import { Throttle } from "./throttle.ts";
 
 /** After starting this many requests, a connection waits for the next turn of the event loop. */
 const STARTS_PER_TURN_MAX = 64;
@@ -45,7 +46,7 @@ export interface ConnectionDeps {
   readonly handlers: Handlers;
   readonly credentials: Credentials;
   readonly reads: ReadBudget;
-  readonly responses: Pick<ResponseBudget, "reserve" | "reserveRegardless">;
+  readonly responses: ResponseBudget;
   readonly stats: KafkaStats;
   /** Called once, when the socket is closed and no request is in progress. */
   readonly onFinished: (connection: Connection) => void;
@@ -70,6 +71,9 @@ export class Connection implements SocketEvents {
   readonly #inbox: Inbox;
   readonly #outbox: Outbox;
   readonly #authentication: Authentication;
+  /** Null until the client has a token. */
+  #throttle: Throttle | null = null;
+  #responses: ResponseBudget;
   readonly #waitsEnded = new AbortController();
   /** Oldest first. */
   readonly #slots: Slot[] = [];
@@ -97,9 +101,19 @@ export class Connection implements SocketEvents {
     this.#deps = deps;
     this.#clientHost = socket.remoteAddress;
     this.#inbox = new Inbox(socket, deps.reads);
-    this.#outbox = new Outbox(socket, deps.responses);
+    this.#responses = deps.responses;
+    this.#outbox = new Outbox(socket, { reserveRegardless: (bytes) => this.#responses.reserveRegardless(bytes) });
     this.#authentication = new Authentication(deps.credentials, {
       onRefused: (reason) => this.#refuse("authentication", "a Kafka client failed to authenticate", reason),
+      onAdmitted: ({ account }) => {
+        this.#inbox.chargeTo(account);
+        this.#responses = deps.responses.heldBy(account);
+        this.#throttle = new Throttle(account, deps.context.clock, () => this.#advance());
+      },
+      onLimited: (reason) => {
+        this.#refuse("limit", "closed a Kafka connection, because its token has too many", reason);
+        this.terminate();
+      },
       onEnded: () => this.#abort("authentication"),
     });
     this.#openedMs = deps.context.clock.monotonicMs();
@@ -168,6 +182,7 @@ export class Connection implements SocketEvents {
   checkTimeouts(nowMs: number): void {
     if (!this.#isOpen) return;
     this.#outbox.compact();
+    if (this.#throttle?.isHolding === true && this.#outbox.isEmpty) this.#hasProgressed = true;
     const isStalled = !this.#hasProgressed && (!this.#outbox.isEmpty || (this.#slots.length === 0 && this.#inbox.isMidFrame));
     this.#stalledMs = isStalled ? (this.#stalledMs ?? nowMs) : null;
     if (this.#hasProgressed || this.#slots.length > 0) this.#progressedMs = nowMs;
@@ -193,6 +208,7 @@ export class Connection implements SocketEvents {
 
   #stopTaking(): void {
     this.#takesRequests = false;
+    this.#throttle?.cancel();
     this.#inbox.discard();
     this.#inbox.release(this.#next?.frameBytes ?? 0);
     this.#next = null;
@@ -261,10 +277,21 @@ export class Connection implements SocketEvents {
     if (this.#next === null) return this.#takeFrame();
     const { request, frameBytes } = this.#next;
     if (last !== undefined && last.api !== request.api) return false;
+    if (request.api !== null && this.#isThrottled(request, frameBytes)) return false;
     this.#next = null;
     const slot = this.#addSlot(request.api, frameBytes);
     if (request.api === null) this.#rejectUnsupported(request, slot);
     else this.#dispatch(request, slot);
+    return true;
+  }
+
+  /** Also true if the connection has stopped taking requests instead. */
+  #isThrottled(request: KafkaRequest, frameBytes: number): boolean {
+    // The first request of an anonymous client admits it.
+    if (this.#throttle === null) this.#authentication.admit(request.api);
+    if (this.#throttle?.holds(request.api, frameBytes) !== true) return !this.#takesRequests;
+    // A client that gave up waiting sends the request again, unless it expects no response.
+    if (!this.#isOpen && !(request.api === "Produce" && request.body.acks === 0)) this.#stopTaking();
     return true;
   }
 
@@ -348,7 +375,7 @@ export class Connection implements SocketEvents {
     };
     const reserveResponse = (bytes: number) => {
       slot.release?.();
-      slot.release = this.#deps.responses.reserve(bytes);
+      slot.release = this.#responses.reserve(bytes);
     };
     const signal = WAITING_APIS.has(request.api) && !this.#inbox.beginWait() ? AbortSignal.abort() : this.#waitsEnded.signal;
     if (request.api === "ApiVersions") this.#clientSoftware = request.body.clientSoftwareName;
@@ -375,7 +402,7 @@ export class Connection implements SocketEvents {
     // A request that waited may have outlived its token.
     if (this.#authentication.grant?.isValid === false) this.#abort("authentication");
     try {
-      const response = body === null || !this.#sendsResponses ? [] : encodeResponse(head, body);
+      const response = body === null || !this.#sendsResponses ? [] : (this.#throttle?.encode(head, body) ?? encodeResponse(head, body));
       stats.onResponse(head.api, body, context.clock.monotonicMs() - startedMs);
       this.#complete(slot, response);
     } catch (error) {

@@ -1,4 +1,5 @@
 /** The bytes that a connection has received, from their arrival until their request has finished. Decides when the socket reads. */
+import type { Holder } from "../../../lib/fair-shares.ts";
 import { KIB, MIB } from "../../../lib/limits.ts";
 import { FrameSplitter } from "../wire/frame-splitter.ts";
 import type { ReadBudget, Reader } from "./read-budget.ts";
@@ -12,6 +13,8 @@ const CHUNK_BYTES_MIN = 256;
 const UNRESTRICTED_BYTES_MAX = 16 * KIB;
 
 export class Inbox implements Reader {
+  /** Whose share of the budgets it uses. */
+  holder: Holder | null = null;
   readonly #splitter = new FrameSplitter(0);
   /** The frames that were taken and not released. */
   #takenBytes = 0;
@@ -59,7 +62,7 @@ export class Inbox implements Reader {
   /** Until `endWait`, charges all that is held to the budget of waiting requests. Returns false if that has no room. */
   beginWait(): boolean {
     const heldBytes = this.#heldBytes;
-    this.#isWaiting = heldBytes < UNRESTRICTED_BYTES_MAX || this.budget.hasRoomToWait(heldBytes - this.#chargedWaitingBytes);
+    this.#isWaiting = heldBytes < UNRESTRICTED_BYTES_MAX || this.budget.hasRoomToWait(heldBytes - this.#chargedWaitingBytes, this.holder);
     return this.#isWaiting;
   }
 
@@ -75,10 +78,7 @@ export class Inbox implements Reader {
   settle(): void {
     const heldBytes = this.#heldBytes;
     const waitingBytes = this.#isWaiting ? heldBytes : 0;
-    this.budget.charge(heldBytes - waitingBytes - this.#chargedBytes);
-    this.budget.chargeWaiting(waitingBytes - this.#chargedWaitingBytes);
-    this.#chargedBytes = heldBytes - waitingBytes;
-    this.#chargedWaitingBytes = waitingBytes;
+    this.#setCharge(heldBytes - waitingBytes, waitingBytes);
     if (!this.#isOpen) return;
     const mayRead = this.#aheadBytes < READ_AHEAD_BYTES_MAX && (heldBytes < UNRESTRICTED_BYTES_MAX || this.#hasRoom());
     if (mayRead !== this.#isPaused) return;
@@ -87,8 +87,21 @@ export class Inbox implements Reader {
     else this.socket.pause();
   }
 
+  /** Call once the client has authenticated. */
+  chargeTo(holder: Holder): void {
+    this.#setCharge(0, 0);
+    this.holder = holder;
+  }
+
+  #setCharge(bytes: number, waitingBytes: number): void {
+    this.budget.charge(bytes - this.#chargedBytes, this.holder);
+    this.budget.chargeWaiting(waitingBytes - this.#chargedWaitingBytes, this.holder);
+    this.#chargedBytes = bytes;
+    this.#chargedWaitingBytes = waitingBytes;
+  }
+
   #hasRoom(): boolean {
-    return this.#isWaiting ? this.budget.hasRoomToWait(0) : this.budget.mayRead(this, this.#takenBytes === 0);
+    return this.#isWaiting ? this.budget.hasRoomToWait(0, this.holder) : this.budget.mayRead(this, this.#takenBytes === 0);
   }
 
   onRoom(): void {

@@ -4,21 +4,26 @@
  * exceed it to complete its frame.
  *
  * A connection whose request waits for as long as its client likes is charged to a separate budget, so that it cannot stop writes.
+ * A token gets only a fair share of either.
  */
+
 import type { Clock, Timer } from "../../../lib/clock.ts";
+import { FairShares, type Holder } from "../../../lib/fair-shares.ts";
 import { WAITING_BYTES_MAX } from "../limits.ts";
 
 /** The node's budget for request bodies, which the HTTP listeners use too. */
 export interface BodyBudget {
-  readonly isFull: boolean;
+  /** Whether the budget, or the holder's share of it, is used up. */
+  isFull(holder: Holder | null): boolean;
   /** Counts bytes that have been received, even beyond the budget. A negative count releases them. */
-  charge(count: number): void;
+  charge(count: number, holder: Holder | null): void;
 }
 
 /** HTTP requests release their share without notice. */
 const POLL_MS = 10;
 
 export interface Reader {
+  readonly holder: Holder | null;
   /** The reader should ask `mayRead` again. */
   onRoom(): void;
 }
@@ -28,6 +33,7 @@ export class ReadBudget {
   #overdrawing: Reader | null = null;
   #timer: Timer | null = null;
   #waitingRequestBytes = 0;
+  readonly #waitingShares = new FairShares();
 
   constructor(
     private readonly bodies: BodyBudget,
@@ -35,22 +41,25 @@ export class ReadBudget {
   ) {}
 
   /** A negative count releases. */
-  charge(bytes: number): void {
-    this.bodies.charge(bytes);
+  charge(bytes: number, holder: Holder | null): void {
+    if (bytes !== 0) this.bodies.charge(bytes, holder);
   }
 
   /** Like `charge`, for the budget of waiting requests. */
-  chargeWaiting(bytes: number): void {
+  chargeWaiting(bytes: number, holder: Holder | null): void {
+    if (bytes === 0) return;
+    this.#waitingShares.add(holder, bytes);
     this.#waitingRequestBytes += bytes;
   }
 
-  hasRoomToWait(bytes: number): boolean {
-    return this.#waitingRequestBytes + bytes < WAITING_BYTES_MAX;
+  hasRoomToWait(bytes: number, holder: Holder | null): boolean {
+    const freeBytes = WAITING_BYTES_MAX - this.#waitingRequestBytes;
+    return bytes < freeBytes && this.#waitingShares.allows(holder, bytes, freeBytes);
   }
 
   /** If false, `onRoom` follows. `isStuck` means that the reader can release nothing until it has read more. */
   mayRead(reader: Reader, isStuck: boolean): boolean {
-    if (!this.bodies.isFull) return true;
+    if (!this.bodies.isFull(reader.holder)) return true;
     if (isStuck) this.#overdrawing ??= reader;
     if (this.#overdrawing === reader) return true;
     this.#waiting.add(reader);

@@ -3,7 +3,7 @@
 import type { Exchange, ResponseHeaders } from "../../../api/http/server/exchange.ts";
 import { type Body, buildResponse } from "../../../api/http/server/response.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { toRejection } from "../../../wire/error-table.ts";
+import { retryAfterOf, toRejection } from "../../../wire/error-table.ts";
 
 /** `JSON.rawJSON` is ES2026 and not yet in the type definitions. */
 const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
@@ -26,9 +26,10 @@ export function errorResponse(exchange: Exchange, status: number, message: strin
 
 /** Turns any thrown value into an error response. A 500 is logged with its cause. */
 export function thrownErrorResponse(exchange: Exchange, error: unknown, log: Pick<Logger, "error">): Response {
-  const { status, message, details } = toRejection(error);
+  const rejection = toRejection(error);
+  const { status, message } = rejection;
   if (status === 500) log.error("admin request failed", { path: exchange.rawPath, error });
-  return errorResponse(exchange, status, message, status === 503 ? { "retry-after": String(details.retryAfterSeconds ?? 1) } : {});
+  return errorResponse(exchange, status, message, retryAfterOf(rejection));
 }
 
 export function methodNotAllowedResponse(exchange: Exchange, allowedMethods: readonly string[]): Response {

@@ -23,8 +23,8 @@ const UNAVAILABLE = unavailable("This node is not serving, the database does not
 
 const TokenParams = t.Object({ id: t.String({ description: "The token's id. It may contain slashes.", examples: ["chat/backend"] }) });
 
-/** The schema's type has mutable lists. */
-const shown = (scope: Scope): typeof ScopeSchema.static => scope as typeof ScopeSchema.static;
+/** Leaves out what a client cannot send back. The schema's type has mutable lists. */
+const shown = ({ limitedIssuers: _, ...scope }: Scope): typeof ScopeSchema.static => scope as typeof ScopeSchema.static;
 
 export function tokenRoutes(source: AdminService) {
   return new Elysia({ tags: ["Tokens"] })

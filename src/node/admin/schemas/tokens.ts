@@ -1,8 +1,10 @@
 /** The schemas of the routes about tokens. */
+
 import { Type as t } from "@sinclair/typebox";
 import { AUDIENCES, PERMISSIONS } from "../../../lib/auth/scope.ts";
 import { TOKEN_ID_BYTES_MAX } from "../../../lib/auth/token-format.ts";
 import { Count, Nullable, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
+import { limitsSchema } from "../../../wire/schemas/token-limits.ts";
 
 /** The last millisecond that a `Date` can hold. */
 const TIME_MS_MAX = 8.64e15;
@@ -46,8 +48,13 @@ export const ScopeSchema = t.Object(
         error: "send Unix milliseconds, or null",
       }),
     ),
+    limits: t.Optional(limitsSchema("Limits on each node. The token inherits those of its issuer, and counts against them too")),
   },
-  { ...CLOSED, $id: "Scope", description: "What a token may do. Whatever is missing is denied. Responses have every member" },
+  {
+    ...CLOSED,
+    $id: "Scope",
+    description: "What a token may do. Whatever is missing is denied. Responses have every member, but `limits` only if there are any",
+  },
 );
 
 const TokenId = t.String({ description: `The token's name, of 1 to ${TOKEN_ID_BYTES_MAX} bytes. It is not secret` });

@@ -5,6 +5,7 @@
 
 import type { TSchema } from "@sinclair/typebox";
 import type { MaybePromise } from "../../../../lib/async/maybe-promise.ts";
+import type { Traffic } from "../../../../services/auth/account.ts";
 import type { ListenerKind } from "../../../../services/ownership/router.ts";
 import type { Document } from "../../../../wire/schemas/parts.ts";
 import type { Rule } from "../../access/permissions.ts";
@@ -77,6 +78,8 @@ export interface Route<
   readonly method: (typeof METHODS)[number];
   readonly path: string;
   readonly permission: Rule;
+  /** Whether the request's body counts as appended by its token, or the response's as read. @default "other" */
+  readonly traffic?: Traffic;
   /** A request for which this is false needs the permission too, but gets the error for a reserved name. */
   readonly when?: (exchange: Exchange) => boolean;
   /** Returns the stream whose owner serves the request. Other nodes redirect or forward it. @default any node serves it */

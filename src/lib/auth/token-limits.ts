@@ -1,0 +1,27 @@
+/** The limits that a token can have. The admin API, signed tokens, the command line and the metrics all read this table. */
+
+export const TOKEN_LIMITS = {
+  requestsPerSec: { flag: "--requests-per-sec", isBytes: false, minimum: 1, description: "requests per second" },
+  appendBytesPerSec: { flag: "--append-bytes-per-sec", isBytes: true, minimum: 1, description: "bytes appended per second" },
+  readBytesPerSec: { flag: "--read-bytes-per-sec", isBytes: true, minimum: 1, description: "bytes read per second" },
+  connections: { flag: "--connections", isBytes: false, minimum: 1, description: "open requests, live reads and Kafka connections" },
+  payloadBytesMax: { flag: "--payload-bytes-max", isBytes: true, minimum: 0, description: "bytes in one payload" },
+} as const;
+
+export type LimitName = keyof typeof TOKEN_LIMITS;
+export const LIMIT_NAMES = Object.keys(TOKEN_LIMITS) as readonly LimitName[];
+
+/** Each applies to each node separately. One that is missing does not apply. */
+export type TokenLimits = { readonly [Name in LimitName]?: number };
+
+/** Returns `given`, with those of `inherited` that it leaves out, in the order of the table. Returns undefined if there is no limit. */
+export function inheritLimits(given: TokenLimits = {}, inherited: TokenLimits = {}): TokenLimits | undefined {
+  const entries = LIMIT_NAMES.map((name) => [name, given[name] ?? inherited[name]]).filter(([, value]) => value !== undefined);
+  return entries.length === 0 ? undefined : Object.fromEntries(entries);
+}
+
+/** Describes the first limit of `child` that is above that of `parent`. Returns null if there is none. */
+export function findHigherLimit(parent: TokenLimits = {}, child: TokenLimits = {}): string | null {
+  const name = LIMIT_NAMES.find((each) => (child[each] ?? 0) > (parent[each] ?? Number.POSITIVE_INFINITY));
+  return name === undefined ? null : `limits.${name} is ${child[name]}, which is above ${parent[name]}`;
+}

@@ -1,0 +1,179 @@
+/**
+ * What one token has used on this node, and whether its limits allow more. Accounts form chains: a signed token's parent is its signer,
+ * and a stored token's is its issuer, if that has limits. Everything is checked against, and charged to, the whole chain.
+ */
+import type { LimitName, TokenLimits } from "../../lib/auth/token-limits.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { PicoError } from "../../lib/errors.ts";
+import type { Holder } from "../../lib/fair-shares.ts";
+import { TokenBucket } from "../../lib/token-bucket.ts";
+
+/** Which limit on bytes applies to a request. */
+export type Traffic = "append" | "read" | "other";
+
+/** Totals since the node started, except for `connections`. */
+export interface Usage {
+  requests: number;
+  appendBytes: number;
+  readBytes: number;
+  /** Requests that a limit rejected or delayed. They are not in `requests` unless they ran. */
+  limitedRequests: number;
+  connections: number;
+}
+
+export interface AccountDeps {
+  readonly clock: Clock;
+  /** Called for each request that a limit rejects or delays. */
+  readonly onLimited: (limit: LimitName) => void;
+}
+
+/** Payloads have a bucket of their own at the rate for appends. Otherwise the append of a large one would wait for its own upload. */
+const RATES = { request: "requestsPerSec", append: "appendBytesPerSec", payload: "appendBytesPerSec", read: "readBytesPerSec" } as const;
+type Rate = keyof typeof RATES;
+
+interface Excess {
+  readonly account: Account;
+  readonly limit: LimitName;
+  readonly waitMs: number;
+}
+
+/** Nothing tells when a connection will close. */
+const CONNECTION_RETRY_MS = 1000;
+
+export class Account implements Holder {
+  readonly usage: Usage = { requests: 0, appendBytes: 0, readBytes: 0, limitedRequests: 0, connections: 0 };
+  readonly heldPerFree: number;
+  /** This account and its ancestors. */
+  readonly #chain: readonly Account[];
+  /** Those of the chain that have limits. */
+  readonly #limited: readonly Account[];
+  readonly #buckets: { [Name in Rate]?: TokenBucket } = {};
+
+  constructor(
+    readonly deps: AccountDeps,
+    /** Null for a signed token. */
+    readonly tokenId: string | null,
+    readonly limits: TokenLimits | undefined,
+    readonly parent: Account | null,
+  ) {
+    // A signed token gets less than its signer, so that it leaves room for the signer's other tokens.
+    this.heldPerFree = tokenId === null ? 1 : 3;
+    this.#chain = parent === null ? [this] : [this, ...parent.#chain];
+    this.#limited = this.#chain.filter((account) => account.limits !== undefined);
+    for (const [rate, limit] of Object.entries(RATES)) {
+      const perSecond = limits?.[limit];
+      if (perSecond !== undefined) this.#buckets[rate as Rate] = new TokenBucket(perSecond);
+    }
+  }
+
+  /** Counts a request, and a connection until `close`. Throws `rate_limited`, and then counts neither. */
+  admit(traffic: Traffic): void {
+    if (this.#limited.length > 0) this.#reject(this.#longestWait(traffic) ?? this.#connectionExcess());
+    this.#countConnections(1);
+    this.#countRequest();
+  }
+
+  /** Counts a connection until `close`. Throws `rate_limited`. */
+  open(): void {
+    this.#reject(this.#connectionExcess());
+    this.#countConnections(1);
+  }
+
+  close(): void {
+    this.#countConnections(-1);
+  }
+
+  /** Counts a request that is delayed rather than rejected, and returns its delay. So waiting requests run in the order of their arrival. */
+  enqueue(traffic: Traffic): number {
+    const excess = this.#longestWait(traffic);
+    this.#countRequest();
+    return excess === null ? 0 : this.#note(excess);
+  }
+
+  /** Returns the time for which the client should pause after a request, which then counts as limited. */
+  throttleMs(traffic: Traffic): number {
+    const excess = this.#longestWait(traffic);
+    return excess === null ? 0 : this.#note(excess);
+  }
+
+  /** Counts bytes, even beyond the limit. Returns the time until they are paid for. */
+  charge(traffic: "append" | "read", bytes: number): number {
+    for (const { usage } of this.#chain) {
+      if (traffic === "append") usage.appendBytes += bytes;
+      else usage.readBytes += bytes;
+    }
+    this.#take(traffic, bytes);
+    return this.#waitFor(traffic, 0)?.waitMs ?? 0;
+  }
+
+  /** Throws `payload_too_large`, or `rate_limited` while earlier payloads are not paid for. */
+  reservePayload(size: number): void {
+    const limit = this.lowest("payloadBytesMax");
+    if (size > limit) {
+      this.#note({ account: this, limit: "payloadBytesMax", waitMs: 0 });
+      const message = `the payload has ${size} bytes, but the token's payloadBytesMax is ${limit}; send a smaller one`;
+      throw new PicoError("payload_too_large", message, { limit, size });
+    }
+    this.#reject(this.#waitFor("payload", 0));
+    this.#take("payload", size);
+    for (const { usage } of this.#chain) usage.appendBytes += size;
+  }
+
+  /** Returns the lowest value of a limit in the chain, or infinity. */
+  lowest(limit: LimitName): number {
+    let lowest = Number.POSITIVE_INFINITY;
+    for (const { limits } of this.#limited) lowest = Math.min(lowest, limits?.[limit] ?? lowest);
+    return lowest;
+  }
+
+  #countRequest(): void {
+    for (const { usage } of this.#chain) usage.requests += 1;
+    this.#take("request", 1);
+  }
+
+  #countConnections(count: number): void {
+    for (const { usage } of this.#chain) usage.connections += count;
+  }
+
+  #take(rate: Rate, count: number): void {
+    for (const account of this.#limited) account.#buckets[rate]?.take(count, this.deps.clock.monotonicMs());
+  }
+
+  #longestWait(traffic: Traffic): Excess | null {
+    const forRequest = this.#waitFor("request", 1);
+    const forBytes = traffic === "other" ? null : this.#waitFor(traffic, 0);
+    return (forBytes?.waitMs ?? 0) > (forRequest?.waitMs ?? 0) ? forBytes : forRequest;
+  }
+
+  /** Returns the longest wait until every bucket for this rate has the balance, or null if all have it. */
+  #waitFor(rate: Rate, balance: number): Excess | null {
+    let longest: Excess | null = null;
+    for (const account of this.#limited) {
+      const waitMs = account.#buckets[rate]?.waitMs(balance, this.deps.clock.monotonicMs()) ?? 0;
+      if (waitMs > (longest?.waitMs ?? 0)) longest = { account, limit: RATES[rate], waitMs };
+    }
+    return longest;
+  }
+
+  #connectionExcess(): Excess | null {
+    const account = this.#limited.find(({ usage, limits }) => usage.connections >= (limits?.connections ?? Number.POSITIVE_INFINITY));
+    return account === undefined ? null : { account, limit: "connections", waitMs: CONNECTION_RETRY_MS };
+  }
+
+  #note({ limit, waitMs }: Excess): number {
+    for (const { usage } of this.#chain) usage.limitedRequests += 1;
+    this.deps.onLimited(limit);
+    return Math.ceil(waitMs);
+  }
+
+  #reject(excess: Excess | null): void {
+    if (excess === null) return;
+    const { account, limit } = excess;
+    const retryAfterSeconds = Math.ceil(this.#note(excess) / 1000);
+    const who = account.tokenId === null ? "the signed token" : `token ${JSON.stringify(account.tokenId)}`;
+    const relation = account === this ? "" : ", which this token counts against,";
+    const remedy = limit === "connections" ? "close one, or try again later" : `try again in ${retryAfterSeconds} s`;
+    const message = `${who}${relation} has reached its limit ${limit} of ${account.limits?.[limit]} on this node; ${remedy}`;
+    throw new PicoError("rate_limited", message, { retryAfterSeconds, limit });
+  }
+}

@@ -1,0 +1,87 @@
+/**
+ * The accounts of a node's tokens. An account is found by its token's id, limits and issuers, so a token that is issued again with
+ * the same limits continues its account. The account of a revoked issuer lasts as long as the tokens that count against it.
+ */
+import type { LimitedIssuer } from "../../lib/auth/scope.ts";
+import { LIMIT_NAMES, type LimitName, type TokenLimits } from "../../lib/auth/token-limits.ts";
+import { LruMap } from "../../lib/collections/lru-map.ts";
+import type { TokenEntry } from "../../metadata/state/entries.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { Account, type AccountDeps, type Usage } from "./account.ts";
+
+/** A signed token whose account is evicted starts afresh, but still counts against its signer. */
+const SIGNED_ACCOUNTS_MAX = 50_000;
+/** The accounts of revoked tokens are dropped once this many have been added since the last time. */
+const SWEEP_GROWTH_MIN = 1000;
+
+/** A token, and then the issuers that it counts against. Its JSON is the key of its account. */
+type Chain = readonly [{ readonly id: string; readonly limits: TokenLimits | undefined }, ...LimitedIssuer[]];
+
+export class Accounts {
+  /** How many requests each limit has rejected or delayed. */
+  readonly limitedCounts = Object.fromEntries(LIMIT_NAMES.map((name) => [name, 0])) as Record<LimitName, number>;
+  readonly #deps: AccountDeps;
+  readonly #stored = new Map<string, Account>();
+  readonly #signed = new LruMap<string, Account>(SIGNED_ACCOUNTS_MAX);
+  #sweepAtSize = SWEEP_GROWTH_MIN;
+
+  constructor(
+    clock: AccountDeps["clock"],
+    private readonly tokens: View["tokens"],
+  ) {
+    const onLimited = (limit: LimitName): void => {
+      this.limitedCounts[limit] += 1;
+    };
+    this.#deps = { clock, onLimited };
+  }
+
+  /** Returns an account that nothing else shares, for a grant without a token. */
+  unlimited(): Account {
+    return new Account(this.#deps, null, undefined, null);
+  }
+
+  ofStored(token: TokenEntry): Account {
+    if (this.#stored.size >= this.#sweepAtSize) this.#sweep();
+    return this.#find(chainOf(token));
+  }
+
+  /** Signed tokens with the same signer, `identity` and limits share an account. */
+  ofSigned(signer: TokenEntry, identity: string, limits: TokenLimits | undefined): Account {
+    const parent = this.ofStored(signer);
+    const key = JSON.stringify([signer.id, identity, limits]);
+    const known = this.#signed.get(key);
+    if (known?.parent === parent) return known;
+    const account = new Account(this.#deps, null, limits, parent);
+    this.#signed.set(key, account);
+    return account;
+  }
+
+  /** Returns null if neither the token, nor one that counts against it, has been used on this node. */
+  usageOf(token: TokenEntry): Readonly<Usage> | null {
+    return this.#stored.get(JSON.stringify(chainOf(token)))?.usage ?? null;
+  }
+
+  #find(chain: Chain): Account {
+    const key = JSON.stringify(chain);
+    const known = this.#stored.get(key);
+    if (known !== undefined) return known;
+    const [{ id, limits }, issuer, ...above] = chain;
+    const account = new Account(this.#deps, id, limits, issuer === undefined ? null : this.#find([issuer, ...above]));
+    this.#stored.set(key, account);
+    return account;
+  }
+
+  #sweep(): void {
+    const needed = new Set<string>();
+    for (const token of this.tokens()) {
+      const chain = chainOf(token);
+      for (let from = 0; from < chain.length; from++) needed.add(JSON.stringify(chain.slice(from)));
+    }
+    for (const key of this.#stored.keys()) if (!needed.has(key)) this.#stored.delete(key);
+    this.#sweepAtSize = 2 * this.#stored.size + SWEEP_GROWTH_MIN;
+  }
+}
+
+function chainOf({ id, scope: { limits, limitedIssuers = [] } }: TokenEntry): Chain {
+  return [{ id, limits }, ...limitedIssuers];
+}
