@@ -1,18 +1,24 @@
 /** The overview's alert about this node's failing subscriptions. */
 import { element, renderWhenChanged } from "../dom.js";
 import { formatNumberOf } from "../format.js";
+import { subscriptionHref } from "../routes.js";
 
 export function makeSubscriptions() {
   const alert = element("ul", { class: "alert subscriptions-alert", role: "alert", hidden: true });
   const show = ({ activity }) => {
     // The page may have been loaded from a newer node than the one that responds.
     const { failingCount = 0, failing = [] } = activity?.subscriptions ?? {};
-    const lines = failing.map(
-      ({ root, id, error }) => `The subscription "${id}"${root === "" ? "" : ` under ${root}`} is failing: ${error}`,
-    );
-    if (failingCount > failing.length) lines.push(`Failing on this node in all: ${formatNumberOf(failingCount, "subscription")}`);
-    renderWhenChanged(alert, lines, () => lines.map((text) => element("li", {}, text)));
-    alert.hidden = lines.length === 0;
+    const total = `Failing on this node in all: ${formatNumberOf(failingCount, "subscription")}`;
+    renderWhenChanged(alert, [failing, total], () => [
+      ...failing.map(failureLine),
+      ...(failingCount > failing.length ? [element("li", {}, total)] : []),
+    ]);
+    alert.hidden = failingCount === 0;
   };
   return { alert, show };
+}
+
+function failureLine({ root, id, error }) {
+  const link = element("a", { href: subscriptionHref({ root, id }) }, id);
+  return element("li", {}, 'The subscription "', link, `"${root === "" ? "" : ` under ${root}`} is failing: ${error}`);
 }

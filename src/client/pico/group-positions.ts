@@ -28,7 +28,7 @@ export async function findPositions(topic: PicoTopic, start: GroupStart, options
   return found.flat();
 }
 
-/** Finds the position in one unit. `segment` may be null if the name has only one. Throws `bad_request` for an offset out of range. */
+/** Finds the position in one unit. `segment` may be null if the name has only one. Throws `bad_request` for a unit or offset that does not exist. */
 export async function findUnitPosition(
   topic: PicoTopic,
   segment: number | null,
@@ -41,6 +41,11 @@ export async function findUnitPosition(
   const unit = formatUnit(topic.name, layout.kind, id);
   if (segment === null && ids.length > 1) {
     throw new StreamError("bad_request", `${topic.name} is a topic, and an offset belongs to one of its units; name one, such as ${unit}`);
+  }
+  if (!ids.includes(id)) {
+    const hint =
+      layout.kind === "stream" ? "it is a plain stream" : `its units end with ${formatUnit(topic.name, layout.kind, Math.max(...ids))}`;
+    throw new StreamError("bad_request", `${topic.name} has no partition or segment ${id}; ${hint}`);
   }
   if (typeof target === "string" || "since" in target) return { unit, position: await findPosition(topic.segment(id), target, options) };
   const { start, tail } = await topic.segment(id).head(options);

@@ -129,7 +129,7 @@ export class PicoGroup {
    * Moves the group to the start, the tail, a time or an offset, and returns the new positions by unit. Creates the group if needed.
    *
    * Errors: `conflict` while the group has members; `not_found` if a name does not exist, or if there are neither names nor offsets;
-   * `bad_request` for an offset that the unit does not have.
+   * `bad_request` for a partition, segment or offset that does not exist.
    */
   async reset(options: GroupResetOptions): Promise<Record<string, number>> {
     const call = callOptions(options);

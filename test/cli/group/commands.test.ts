@@ -133,7 +133,7 @@ test(
     expect(await succeed(`group reset skipper ${unit} --to start`)).toBe(`${unit} position=0\n`);
     expect((await pico(`group reset skipper ${unit} --offset 3`)).errors).toContain(`offset 3 is outside ${unit}; use one from 0 to 2`);
     expect((await pico("group reset skipper /parts --offset 1")).errors).toContain("name one, such as /parts?partition=0");
-    expect(await pico("group reset skipper /parts --partition 7 --to end")).toMatchObject({ exitCode: 1, output: "" });
+    expect((await pico("group reset skipper /parts --partition 7 --to end")).errors).toContain("/parts has no partition or segment 7");
     expect(await succeed("read /parts --group skipper --raw")).toBe("bad\ngood\n");
 
     await succeed("create /plain");

@@ -310,3 +310,20 @@ test("no token's secret is in the log or in the nodes' files", async () => {
     for (const form of [text, Buffer.from(text, "base64url")]) expect(contents.some((content) => content.includes(form))).toBe(false);
   }
 });
+
+test("/_sys/subscriptions shows a token only the roots that it covers", async () => {
+  const { pico } = cluster.forwarding;
+  const token = await issue(cluster.forwarding, {
+    streams: [{ prefix: "/tenant/" }],
+    ops: ["read", "create", "append", "delete"],
+    audiences: ["pico"],
+  });
+  const url = (id: string, root: string) => `${pico}/_sys/subscriptions/${id}?root=${root}`;
+  await ok(token, url("mine", "/tenant"), { method: "PUT", body: { type: "pull-wake", pattern: "*", wake_stream: "wake" } });
+  expect(await ok(token, `${pico}/_sys/subscriptions?limit=1`)).toEqual({ items: [{ root: "/tenant", id: "mine" }] });
+  for (const root of ["", "/other", "/tenant-2"]) {
+    for (const method of ["GET", "PUT", "DELETE"]) expect(await statusOf(token, url("hidden", root), { method })).toBe(403);
+  }
+  expect(await statusOf(token, url("hidden", "/tenant/../other"))).toBe(400);
+  expect(await statusOf(token, url("mine", "/tenant"), { method: "DELETE" })).toBe(204);
+});

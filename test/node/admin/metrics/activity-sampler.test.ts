@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { RequestStats } from "../../../../src/api/http/server/request-stats.ts";
+import { StoreMetrics } from "../../../../src/io/storage/metered-object-store.ts";
 import { ACTIVITY_SAMPLE_MS, ACTIVITY_SAMPLES_MAX, ActivitySampler } from "../../../../src/node/admin/metrics/activity-sampler.ts";
 import { StreamStats } from "../../../../src/services/streams/stats/stream-stats.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
@@ -32,6 +33,20 @@ describe("ActivitySampler", () => {
     expect(first).toMatchObject({ appends: 3, appendRecords: 30, appendBytes: 300, refused: 2, failed: 1, reads: 0, readP50Ms: null });
     expect(first).toMatchObject({ appendP50Ms: 4, appendP99Ms: 4, appendMaxMs: 4, spanMs: ACTIVITY_SAMPLE_MS });
     expect(second).toMatchObject({ appends: 0, appendP50Ms: null, appendMaxMs: null, refused: 0, failed: 0, reads: 1, readMaxMs: 1 });
+  });
+
+  test("counts the store's requests, from the moment that it is opened", async () => {
+    const clock = new ManualClock();
+    let store: StoreMetrics | null = null;
+    const sampler = new ActivitySampler(clock, new StreamStats(), [], () => store?.stats ?? null);
+    sampler.start();
+    store = new StoreMetrics(clock);
+    for (const operation of ["create", "delete", "read", "size", "list"] as const) await store.timed(operation, Promise.resolve());
+    await clock.advance(2 * ACTIVITY_SAMPLE_MS);
+    expect(sampler.samples(null)).toMatchObject([
+      { storeWrites: 2, storeReads: 3 },
+      { storeWrites: 0, storeReads: 0 },
+    ]);
   });
 
   test("retains ten minutes, and returns only the samples after `since`", async () => {

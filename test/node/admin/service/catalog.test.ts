@@ -65,3 +65,26 @@ test("reports no count for a stream whose owner cannot be reached, and still cou
     { name: "/there", records: null, lastWriteAtMs: null },
   ]);
 });
+
+test("a size includes records that are not uploaded, and shrinks with a trim", async () => {
+  using group = new NodeGroup();
+  const node = await group.start(1);
+  await create(node, "/empty");
+  await create(node, "/sized", ["a".repeat(1000)]);
+  await append(node, "/sized", "b".repeat(1000));
+  const sizes = async () => (await itemsOf(group, node)).map((item) => ("bytes" in item ? Math.floor((item.bytes ?? -1) / 1000) : null));
+  expect(await sizes()).toEqual([0, 2]);
+  await settled(node.streams.trim("/sized", 2n));
+  expect(await sizes()).toEqual([0, 0]);
+});
+
+test("the count of users' streams leaves out segments, hidden streams and deleted ones", async () => {
+  using group = new NodeGroup();
+  const node = await group.start(1);
+  for (const name of ["/kept", "/deleted", "/grown"]) await create(node, name);
+  await settled(node.groups.commit("readers", [{ unit: "/kept", streamId: null, position: 0, metadata: null }], null));
+  expect(node.metadata.view.listedStreamCount).toBe(3);
+  await settled(node.streams.delete("/deleted"));
+  await settled(node.topics.changeStream(entryOf(node, "/grown").streamId, { kind: "grow", partitions: 4 }));
+  expect(node.metadata.view.listedStreamCount).toBe(1);
+});

@@ -1,0 +1,36 @@
+import { expect, test } from "bun:test";
+import { settled } from "../../support/manual-clock.ts";
+import { append, create, NodeGroup } from "../ownership/node-group.ts";
+
+test("the lag in time is the age of the oldest unread record, and finding it renews no TTL", async () => {
+  using group = new NodeGroup();
+  const node = await group.start(1);
+  await create(node, "/jobs", ["a"], 100n);
+  await group.clock.advance(20_000);
+  await append(node, "/jobs", "b");
+  await group.clock.advance(10_000);
+  const lagSecondsAt = async (position: number) => {
+    await settled(node.groups.commit("workers", [{ unit: "/jobs", streamId: null, position, metadata: null }], null));
+    const { units } = await settled(node.groups.describe("workers", "pico", { withTimes: true }));
+    return Math.round((units[0]?.lagMs ?? Number.NaN) / 1000);
+  };
+  expect([await lagSecondsAt(0), await lagSecondsAt(1), await lagSecondsAt(2), await lagSecondsAt(9)]).toEqual([30, 10, 0, 0]);
+
+  await group.clock.advance(60_000);
+  expect(await lagSecondsAt(1)).toBe(70);
+  await group.clock.advance(40_000);
+  expect((await settled(node.groups.describe("workers", "pico"))).units).toEqual([]);
+});
+
+test("a position before the trim point lags from the oldest record that is left", async () => {
+  using group = new NodeGroup();
+  const node = await group.start(1);
+  await create(node, "/jobs", ["a"]);
+  await settled(node.groups.commit("workers", [{ unit: "/jobs", streamId: null, position: 0, metadata: null }], null));
+  await group.clock.advance(20_000);
+  await append(node, "/jobs", "b");
+  await settled(node.streams.trim("/jobs", 1n));
+  await group.clock.advance(5000);
+  const { units } = await settled(node.groups.describe("workers", "pico", { withTimes: true }));
+  expect(units.map(({ lag, lagMs }) => [lag, Math.round((lagMs ?? 0) / 1000)])).toEqual([[1, 5]]);
+});
