@@ -2,6 +2,7 @@
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { View } from "../../metadata/state/view.ts";
+import { liveEntry } from "../topics/live-entry.ts";
 import type { Entry } from "./entries.ts";
 import { fromDeadLetter } from "./message-format.ts";
 import type { SentMessage } from "./queue-service.ts";
@@ -34,4 +35,9 @@ export function messageOfEntry({ state, view }: QueueContext, { streamId }: Entr
   if (state.cursors.get(streamId)?.end === null) return { record, segmentId: view.streamById(streamId)?.segment?.segmentId ?? null };
   const letter = fromDeadLetter(record);
   return { record: letter.record, segmentId: letter.segmentId };
+}
+
+/** Call it for a message whose record is gone. One that compaction has removed counts as settled, and any other as lost. */
+export function noteMissing({ state, view }: QueueContext, { streamId, offset }: Pick<Entry, "streamId" | "offset">): void {
+  if (offset < (liveEntry(view, streamId)?.startOffset ?? Number.POSITIVE_INFINITY)) state.noteLost(1);
 }

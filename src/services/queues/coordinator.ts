@@ -16,7 +16,7 @@ import { QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../wire/queue-set
 import { findRewinds, type RestoreCheckDeps } from "../groups/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
 import { sizeOf } from "../topics/segments/merge-runs.ts";
-import { messageOfEntry, type QueueContext } from "./context.ts";
+import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
 import { DeadLetters } from "./dead-letters.ts";
 import type { Entry } from "./entries.ts";
 import { Intake } from "./intake.ts";
@@ -237,9 +237,9 @@ export class Coordinator {
       const record = found.get(entry);
       // An acknowledgement or a purge has overtaken the read.
       if (entry.state !== "reserved") continue;
-      if (record === "lost") {
+      if (record === "missing") {
         state.entries.remove(entry);
-        state.noteLost(1);
+        noteMissing(this.#context, entry);
       } else if (
         record === undefined ||
         record instanceof PicoError ||

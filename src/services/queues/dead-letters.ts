@@ -12,7 +12,7 @@ import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { BATCH_PAYLOADS_MAX, MIB } from "../../lib/limits.ts";
 import { invalidField } from "../../wire/schema-check.ts";
 import { sizeOf } from "../topics/segments/merge-runs.ts";
-import { messageOfEntry, type QueueContext } from "./context.ts";
+import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
 import type { Entry } from "./entries.ts";
 import { fromDeadLetter, isDeadLetterOf, toDeadLetter } from "./message-format.ts";
 import type { DeadLetter, DeadLetterPage } from "./queue-service.ts";
@@ -32,6 +32,8 @@ export class DeadLetters {
   /** Why the last append failed, or null if it did not. */
   failure: string | null = null;
   #moving: Promise<void> | null = null;
+  /** The entries of the latest batch. Null until they have been looked for among those that were stored. */
+  #batch: readonly Entry[] | null = null;
 
   constructor(
     private readonly context: QueueContext,
@@ -49,7 +51,7 @@ export class DeadLetters {
     this.#moving = this.#moveAll().finally(() => {
       this.#moving = null;
     });
-    inBackground(this.#moving);
+    inBackground(this.#moving.then(() => this.move()));
   }
 
   async catchUp(): Promise<void> {
@@ -81,7 +83,7 @@ export class DeadLetters {
     await store();
     const letters = Array.from(batch).flatMap(([entry, record]) => {
       if (record instanceof PicoError) throw record;
-      if (record === "lost") return [];
+      if (record === "missing") return [];
       const letter = toDeadLetter(
         { queue, queueId, source },
         messageOfEntry(this.context, entry, record),
@@ -97,8 +99,10 @@ export class DeadLetters {
       if (isPicoError(error, "fenced")) for (const entry of batch.keys()) state.entries.assignBatch(entry, 0);
       throw error;
     }
-    state.noteLost(Array.from(batch).filter(([entry, record]) => record === "lost" && entry.state === "dead").length);
-    for (const entry of batch.keys()) state.entries.remove(entry);
+    for (const [entry, record] of batch) {
+      if (record === "missing" && entry.state === "dead") noteMissing(this.context, entry);
+      state.entries.remove(entry);
+    }
     if (name === this.#name) state.setTotals({ dead: state.totals.dead + letters.length });
     await store();
   }
@@ -107,7 +111,7 @@ export class DeadLetters {
   async #nextBatch(): Promise<Map<Entry, Found>> {
     const { state, records, nowMs } = this.context;
     const { dead } = state.entries;
-    const begun = Array.from(dead.values().filter(({ dueAtMs }) => dueAtMs !== 0));
+    const begun = (this.#batch ?? [...dead]).filter((entry) => entry.state === "dead" && entry.dueAtMs !== 0);
     if (begun.length > 0) return records.load(begun, Number.POSITIVE_INFINITY);
     const batch = new Map<Entry, Found>();
     // The time is part of it, so that a number is not used again after a restore.
@@ -117,13 +121,14 @@ export class DeadLetters {
     for (const [entry, record] of await records.load(Array.from(dead.values().take(BATCH_PAYLOADS_MAX)), BATCH_BYTES)) {
       if (record instanceof PicoError) failure = record;
       else if (sizeBytes < BATCH_BYTES && entry.state === "dead") {
-        sizeBytes += record === "lost" ? 0 : sizeOf(record);
+        sizeBytes += record === "missing" ? 0 : sizeOf(record);
         batch.set(entry, record);
         state.entries.assignBatch(entry, number);
       }
     }
     if (batch.size === 0 && failure !== null) throw failure;
     state.setTotals({ lastBatch: number });
+    this.#batch = [...batch.keys()];
     return batch;
   }
 

@@ -14,7 +14,7 @@ import { unitsOf } from "../groups/units.ts";
 import { liveEntry } from "../topics/live-entry.ts";
 import { sizeOf } from "../topics/segments/merge-runs.ts";
 import type { ReadPart } from "../topics/segments/messages.ts";
-import type { QueueContext } from "./context.ts";
+import { noteMissing, type QueueContext } from "./context.ts";
 import { type Block, offsetsOf } from "./delayed-blocks.ts";
 import { Entry } from "./entries.ts";
 import { dueTimeOf, isDeadLetterOf, messageIdOf } from "./message-format.ts";
@@ -32,6 +32,9 @@ const SOON_MS = 1000;
 const UNSTORED_ROWS_MAX = 2000;
 /** Limits one look ahead, if the messages are large. */
 const LOOKAHEAD_BYTES = 256 * MIB;
+
+/** Whether another round may find more. `slow` means that it may once an owner has responded. */
+type Outcome = "more" | "slow" | "done";
 
 /** What is known about a stream, and not stored. */
 interface Progress {
@@ -51,8 +54,10 @@ export class Intake {
   #openIds: readonly number[] = [];
   /** The position in the command log for which `#openIds` holds, or -1 if it is outdated. */
   #viewIndex = -1;
-  #round: Promise<boolean> | null = null;
-  #nextRound: Promise<boolean> | null = null;
+  #round: Promise<Outcome> | null = null;
+  #nextRound: Promise<Outcome> | null = null;
+  /** The reads in flight, which may be those of earlier rounds. */
+  readonly #reads = new Set<Promise<void>>();
   #lookahead: Promise<void> | null = null;
   #takenBytes = 0;
 
@@ -87,8 +92,11 @@ export class Intake {
   /** Runs a round that starts after this call, and then others until `isEnough` or until there is nothing left to take. */
   async fill(isEnough: () => boolean): Promise<void> {
     const { clock, ended } = this.context;
-    // Reads from the cache never wait for I/O, so the rounds would block the event loop.
-    while ((await this.#joinRound()) && !isEnough() && !ended.aborted) await new Promise<void>((resolve) => clock.soon(resolve));
+    for (let outcome = await this.#joinRound(); outcome !== "done" && !isEnough() && !ended.aborted; outcome = await this.#joinRound()) {
+      if (outcome === "slow" && this.#reads.size > 0) await settlesWithin(clock, Promise.race(this.#reads), RETRY_MS);
+      // Reads from the cache never wait for I/O, so the rounds would block the event loop.
+      else await new Promise<void>((resolve) => clock.soon(resolve));
+    }
   }
 
   /** Takes messages although nobody has asked for them, so that delayed ones and duplicates can be told from those that are ready. */
@@ -185,7 +193,7 @@ export class Intake {
     });
   }
 
-  #joinRound(): Promise<boolean> {
+  #joinRound(): Promise<Outcome> {
     if (this.#round === null) {
       this.#round = this.#runRound().finally(() => {
         this.#round = null;
@@ -200,8 +208,7 @@ export class Intake {
     return this.#nextRound;
   }
 
-  /** Returns whether another round may find more. */
-  async #runRound(): Promise<boolean> {
+  async #runRound(): Promise<Outcome> {
     const { clock, state, reader, nowMs, store, inBackground } = this.context;
     const readable = this.#readableParts();
     const parts = this.stall === null ? readable.filter(({ streamId }) => !this.#progressOf(streamId).isBeingRead) : [];
@@ -213,12 +220,16 @@ export class Intake {
       const block = state.blocks.takeDue(nowMs());
       if (block !== null) reads.push(this.#readBlock(block));
     }
-    const done = Promise.all(reads);
-    inBackground(done);
-    await settlesWithin(clock, done, ROUND_WAIT_MS);
+    const hasEarlierReads = this.#reads.size > 0;
+    for (const read of reads) {
+      this.#reads.add(read);
+      inBackground(read.finally(() => this.#reads.delete(read)));
+    }
+    const isComplete = await settlesWithin(clock, Promise.all(reads), ROUND_WAIT_MS);
     if (state.changedCount >= UNSTORED_ROWS_MAX) await store();
     const known = new Set(readable.map(({ streamId }) => streamId));
-    return hasMore || this.hasDueBlocks || this.#readableParts().some(({ streamId }) => !known.has(streamId));
+    if (hasMore || this.hasDueBlocks || this.#readableParts().some(({ streamId }) => !known.has(streamId))) return "more";
+    return hasEarlierReads || !isComplete ? "slow" : "done";
   }
 
   /** Returns whether the streams have more. */
@@ -304,8 +315,8 @@ export class Intake {
     // The block may have gained or lost messages during the read.
     for (const offset of offsetsOf(block)) {
       const record = byOffset.get(offset);
-      if (record === "lost") {
-        state.noteLost(1);
+      if (record === "missing") {
+        noteMissing(this.context, { streamId, offset });
         continue;
       }
       const isRead = record !== undefined && !(record instanceof PicoError);

@@ -30,6 +30,8 @@ export class MessageIds {
   }
 
   forgetBefore(timestampMs: number): void {
+    // An iterator that stands still keeps the map's earlier tables in memory.
+    this.#oldest = null;
     for (const [digest, sentAtMs] of this.#sentAtMs) {
       if (sentAtMs >= timestampMs) return;
       this.#sentAtMs.delete(digest);

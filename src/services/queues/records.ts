@@ -18,8 +18,8 @@ interface Position {
   readonly offset: number;
 }
 
-/** `lost` means that the record no longer exists. */
-export type Found = StoredRecord | "lost" | PicoError;
+/** `missing` means that the record no longer exists. */
+export type Found = StoredRecord | "missing" | PicoError;
 
 export class Records {
   readonly #cache = new Map<Position, StoredRecord>();
@@ -62,7 +62,7 @@ export class Records {
           const byOffset = new Map(records.map((record) => [record.offset, record]));
           for (const position of rest.filter(({ offset }) => offset < next)) {
             const record = byOffset.get(position.offset);
-            found.set(position, record ?? "lost");
+            found.set(position, record ?? "missing");
             sizeBytes += record === undefined ? 0 : sizeOf(record);
           }
         } catch (error) {
