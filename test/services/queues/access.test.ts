@@ -1,0 +1,59 @@
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import type { Permission, ScopeInput } from "../../../src/lib/auth/scope.ts";
+import { MemoryNode } from "../../support/memory-node.ts";
+import { AUTH, issue, ok, READ_WRITE, ROOT, send, statusOf } from "../auth/secure-cluster.ts";
+
+let node: MemoryNode;
+let queues: string;
+
+beforeAll(async () => {
+  node = await MemoryNode.start({ auth: AUTH });
+  queues = `${node.pico}/_sys/queues`;
+  await ok(ROOT, `${queues}/own`, { method: "PUT", body: { source: "/own/jobs" } });
+  await ok(ROOT, `${queues}/other`, { method: "PUT", body: { source: "/secret" } });
+});
+afterAll(() => node[Symbol.asyncDispose]());
+
+const tokenWith = (ops: readonly Permission[], scope: ScopeInput = {}) =>
+  issue(node, { streams: [{ prefix: "/own/" }], ops, audiences: ["pico"], ...scope });
+
+test("a token neither uses nor lists a queue whose source it does not cover, and does not learn that source", async () => {
+  const token = await tokenWith([], READ_WRITE);
+  const requests = ["GET ", "PUT ", "PATCH ", "DELETE ", "POST /receive", "POST /settle", "GET /dead", "POST /redrive", "POST /purge"];
+  for (const [method = "", path] of requests.map((request) => request.split(" "))) {
+    const response = await send(token, `${queues}/other${path}`, { method });
+    expect([method, path, response.status, (await response.text()).includes("secret")]).toEqual([method, path, 403, false]);
+  }
+  expect(await ok(token, queues)).toEqual({ items: ["own"] });
+  expect(await statusOf(token, `${queues}/%2Fother%2Fnew`, { method: "PUT", body: { source: "/own/jobs" } })).toBe(403);
+});
+
+test("a sender may describe the queue, and only a reader may receive", async () => {
+  const [sender, worker] = [await tokenWith(["append"]), await tokenWith(["read"])];
+  expect(await ok(sender, `${queues}/own`)).toMatchObject({ source: "/own/jobs" });
+  expect(await statusOf(sender, `${queues}/own/receive`, { method: "POST" })).toBe(403);
+  expect(await ok(worker, `${queues}/own/receive`, { method: "POST" })).toEqual({ messages: [] });
+  expect(await statusOf(worker, `${queues}/own`, { method: "DELETE" })).toBe(403);
+});
+
+test("a token cannot have a queue create, append to or trim what it may not itself", async () => {
+  const put = async (ops: readonly Permission[], body: object, method = "PUT") =>
+    statusOf(await tokenWith(ops), `${queues}/second`, { method, body });
+  const source = "/own/jobs";
+  expect(await put(["read", "append", "trim"], { source: "/own/new" })).toBe(403);
+  expect(await put(["read", "create"], { source })).toBe(403);
+  expect(await put(["read", "create", "append"], { source, trim: true })).toBe(403);
+  expect(await put(["read", "create", "append"], { source, deadLetters: "/secret" })).toBe(403);
+  expect(await put(["read", "create", "append"], { source })).toBe(201);
+  expect(await put(["read", "create", "append"], { deadLetters: "/secret" }, "PATCH")).toBe(403);
+  expect(await put(["read"], { trim: true }, "PATCH")).toBe(403);
+  expect(await put(["read"], { leaseMs: 5000 }, "PATCH")).toBe(200);
+});
+
+test("a token with an automatic prefix has queues of its own", async () => {
+  const token = await tokenWith([], { ...READ_WRITE, streams: [{ prefix: "/acme/" }], autoPrefixStreams: true });
+  expect(await ok(token, `${queues}/own`, { method: "PUT" })).toMatchObject({ queue: "own", source: "/own", deadLetters: "/own/dead" });
+  await ok(token, `${node.pico}/own`, { method: "POST", body: "job" });
+  expect(await ok(ROOT, `${queues}/%2Facme%2Fown`)).toMatchObject({ source: "/acme/own", ready: 1 });
+  expect(await ok(token, queues)).toEqual({ items: ["own"] });
+});

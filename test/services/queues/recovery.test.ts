@@ -1,0 +1,66 @@
+import { expect, test } from "bun:test";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
+import { QueueState } from "../../../src/services/queues/state.ts";
+import { settled } from "../../support/manual-clock.ts";
+import { append, entryOf, NodeGroup } from "../ownership/node-group.ts";
+
+const NEVER = new AbortController().signal;
+
+async function receive({ queues }: NodeCore): Promise<number[]> {
+  const { messages } = await queues.receive("jobs", { max: 10, waitMs: 0, leaseMs: null }, NEVER);
+  return messages.map(({ record }) => record.offset);
+}
+
+/** The second node takes no streams. */
+async function start(nodes: NodeGroup): Promise<NodeCore> {
+  const node = await nodes.start(1);
+  await nodes.start(2, { slots: 0 });
+  await nodes.clock.advance(2000);
+  return node;
+}
+
+test("after a restore, the messages that reuse the offsets of lost records are delivered", async () => {
+  using nodes = new NodeGroup();
+  let node = await start(nodes);
+  await settled(node.queues.create("jobs", {}));
+  await append(node, "/jobs", "survives");
+  // The copy of the queue's stream is newer than that of the source: offsets 0 to 2 are settled, and 3 is leased.
+  const { streamId } = entryOf(node, "/jobs");
+  const entries = [[streamId, 3, 1, 1, 1, 1, Number.MAX_SAFE_INTEGER, 1, 1, 0, null]];
+  await append(node, "queue jobs", JSON.stringify({ version: 1, cursors: [[streamId, 4, null]], entries }));
+  for (const each of nodes.nodes) each.abandon();
+  await nodes.clock.advance(10_000);
+  node = await start(nodes);
+  for (const body of ["a", "b", "c"]) await append(node, "/jobs", body);
+  expect(await settled(receive(node))).toEqual([1, 2, 3]);
+});
+
+test("a receive without a wait waits for a read of the source that is slow", async () => {
+  using nodes = new NodeGroup();
+  const node = await nodes.start(1);
+  await settled(node.queues.create("jobs", {}));
+  await append(node, "/jobs", "a");
+  const read = node.streams.read.bind(node.streams);
+  const slow = Promise.withResolvers<void>();
+  node.streams.read = (request) => slow.promise.then(() => read(request));
+  const received = receive(node);
+  await nodes.clock.advance(3000);
+  slow.resolve();
+  expect(await settled(received)).toEqual([0]);
+});
+
+test("the stored form of version 1 is read, and written again the same", () => {
+  const entries = [
+    [7, 0, 2, 1, 1, 5, 9000, 1000, 900, 0, null],
+    [7, 2, 1, 2, 3, 4, 0, 1000, 900, 0, "failed"],
+    [7, 4, 1, 0, 2, 3, 8000, 1000, 950, 77, null],
+  ];
+  const head = { config: { settings: {} }, totals: { dead: 1, lost: 2, lastBatch: 3 }, cursors: [[7, 40, null]] };
+  const snapshot = [head, { entries }, { blocks: [[7, 32, -2147483647, 50_000]] }, { ids: [["digest", 900]] }];
+  const state = new QueueState();
+  const settledLater = [{ entries: [[7, 3, 1, 0, 0, 0, 0, 0, 900, 0, null]] }, { settled: [[7, 3, 1]] }];
+  for (const record of JSON.parse(JSON.stringify([...snapshot, ...settledLater]))) state.apply(record);
+  state.finishLoad(2000, 2000, () => 0);
+  expect(state.count(2000)).toEqual({ ready: 0, leased: 2, delayed: 3, oldestAgeMs: 1100 });
+  expect<unknown>([...state.snapshot()]).toEqual(snapshot);
+});
