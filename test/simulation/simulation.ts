@@ -21,6 +21,7 @@ import type { StreamIncarnation } from "./model/stream-history.ts";
 import { TopicHistory } from "./model/topics/topic-history.ts";
 import { TopicModel } from "./model/topics/topic-model.ts";
 import { createActors, drawPlans } from "./scenario/cast.ts";
+import { CompactionScenario } from "./scenario/compaction-scenario.ts";
 import { loseDatabase } from "./scenario/database-loss.ts";
 import { FileScenario } from "./scenario/file-scenario.ts";
 import { GroupScenario } from "./scenario/group-scenario.ts";
@@ -131,6 +132,8 @@ class Run {
   readonly #files: FileScenario | null;
   /** Null in a run without Kafka producers. */
   readonly #kafka: KafkaScenario | null;
+  /** Null in a run without compacted streams. */
+  readonly #compaction: CompactionScenario | null;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
   #faultsEndedMs = Number.POSITIVE_INFINITY;
@@ -169,6 +172,7 @@ class Run {
     this.#payloads = options.payloads === null ? null : new PayloadScenario(topicDeps, options.payloads);
     this.#files = options.files === null ? null : new FileScenario(topicDeps, options.files, topicNames, this.#payloads?.streams ?? []);
     this.#kafka = options.hasKafka ? new KafkaScenario(topicDeps, options) : null;
+    this.#compaction = options.cleaning === undefined ? null : new CompactionScenario(topicDeps, options);
     if (options.topics !== null) cluster.segmentObservers = { model: topicModel, ownership };
   }
 
@@ -188,7 +192,16 @@ class Run {
     const steadyUntilMs = world.nowMs + (steady?.durationMs ?? 0);
     world.faultsOn = steady === null;
     const streamActors = steady === null ? createActors(this.#stage, this.#cluster, this.#checker, this.#options) : [];
-    const parts = [this.#topics, this.#groups, this.#queues, this.#subscriptions, this.#payloads, this.#files, this.#kafka];
+    const parts = [
+      this.#topics,
+      this.#groups,
+      this.#queues,
+      this.#subscriptions,
+      this.#payloads,
+      this.#files,
+      this.#compaction,
+      this.#kafka,
+    ];
     const actors = [...streamActors, ...parts.flatMap((part) => part?.createActors() ?? [])];
     this.#groups?.startConsumers();
     this.#subscriptions?.start();
@@ -239,6 +252,7 @@ class Run {
     this.#untilUp("a crash at the end");
     this.#readBack("after a crash");
     this.#drainFiles();
+    this.#drain(this.#compaction, "the cleaner");
     this.#drain(this.#payloads, "the sweeps of payloads");
     if (this.#options.settling === "early") this.#settleStore();
     this.#stopLaggingPeer();
@@ -293,6 +307,7 @@ class Run {
       await this.#queues?.readBack();
       await this.#subscriptions?.readBack();
       await this.#kafka?.readBack();
+      await this.#compaction?.readBack();
       this.#checker.checkLiveObjects();
       checkInvariants(this.#checker.state);
       this.#checkStates();

@@ -34,6 +34,10 @@ function checkStreams(state: MetadataState): void {
     assert(state.streamByName(entry.name)?.streamId === entry.streamId, `the name of stream ${entry.streamId} is its own`);
     assert(entry.owner === null || state.registration(entry.owner) !== null, `the owner of stream ${entry.streamId} is known`);
     assert(entry.isDeleted ? entry.forkCount > 0 : true, `stream ${entry.streamId} is kept only for its forks`);
+    if (entry.base !== undefined) {
+      assert(state.streamOfBase(entry.base.streamId)?.streamId === entry.streamId, `the base of stream ${entry.streamId} is its own`);
+      assert(entry.fork === null && entry.forkCount === 0, `compacted stream ${entry.streamId} neither is nor has a fork`);
+    }
     if (entry.fork !== null) forks.set(entry.fork.sourceId, (forks.get(entry.fork.sourceId) ?? 0) + 1);
   }
   assert(listed.length === visible, "every stream that is not deleted or a topic segment is listed");

@@ -240,6 +240,9 @@ export class LogChecker implements StreamHistory {
         this.store.noteCommit(command.wal, command.to, row.index);
         for (const object of command.objects) this.#checkStored(object.objectId);
         break;
+      case "clean_streams":
+        for (const object of command.objects) this.#checkStored(object.objectId);
+        break;
       case "merge_objects":
         this.store.noteMerge(command.inputs, command.outputs);
         for (const object of command.outputs) this.#checkStored(object.objectId);

@@ -1,14 +1,21 @@
-/** Tells the streams of groups, queues, subscriptions and Kafka producers from those that the model of plain streams follows. */
+/** Tells the streams of groups, queues, subscriptions, compaction and Kafka producers from those that the model of plain streams follows. */
 import { groupStreamName } from "../../../src/services/groups/group-service.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import { SUBSCRIPTION_STREAM_PREFIX } from "../../../src/services/subscriptions/subscription-service.ts";
+import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import { QUEUE_SOURCE } from "./queue-options.ts";
 import { WAKE_STREAM_PREFIX } from "./subscription-options.ts";
 
 /** No run deletes such a stream, so its name identifies it. */
 export function isHiddenStream(name: string): boolean {
-  return [groupStreamName(""), queueStreamName(""), QUEUE_SOURCE, SUBSCRIPTION_STREAM_PREFIX, WAKE_STREAM_PREFIX, KAFKA_STREAM].some(
-    (prefix) => name.startsWith(prefix),
-  );
+  return [
+    groupStreamName(""),
+    queueStreamName(""),
+    QUEUE_SOURCE,
+    SUBSCRIPTION_STREAM_PREFIX,
+    WAKE_STREAM_PREFIX,
+    COMPACTED_STREAM,
+    KAFKA_STREAM,
+  ].some((prefix) => name.startsWith(prefix));
 }

@@ -3,6 +3,7 @@
  * printed with the seed, so that a failure report shows its conditions.
  */
 
+import type { CleaningLimits } from "../../../src/engine/cleaning/base-writer.ts";
 import type { MergeSettings } from "../../../src/engine/merging/settings.ts";
 import { type DiskFaultProfile, drawDiskFaultProfile } from "../backends/disk-fault-profile.ts";
 import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
@@ -31,6 +32,8 @@ export interface SimulationOptions {
   /** Null for a run without subscriptions. */
   readonly subscriptions: SubscriptionOptions | null;
   readonly hasKafka: boolean;
+  /** Absent for a run without compacted streams. */
+  readonly cleaning?: CleaningLimits;
   /** Null for a run without payloads. */
   readonly payloads: PayloadOptions | null;
   /** Null for a run that exports no files. */

@@ -1,6 +1,7 @@
 /** Decides which features a seed's run has, and draws its options. The seed's number decides, so that every range has its share of each. */
 
 import { drawClusterOptions } from "./cluster-options.ts";
+import { withCompaction } from "./compaction-options.ts";
 import { withFiles } from "./file-options.ts";
 import { withGroups } from "./group-options.ts";
 import { drawOptions, type SimulationOptions } from "./options.ts";
@@ -11,7 +12,7 @@ import { withSubscriptions } from "./subscription-options.ts";
 import { withTopics } from "./topic-options.ts";
 
 /** What a run has besides plain streams. `groups` brings topics and subscriptions. In a cluster, `steady` has a load instead of faults. */
-type Feature = "plain" | "topics" | "steady" | "groups" | "queues" | "kafka" | "payloads";
+type Feature = "plain" | "topics" | "steady" | "groups" | "queues" | "kafka" | "compaction" | "payloads";
 
 /** Consecutive seeds take these in turn. A run with topics takes about three times as long as a plain one, and with groups five times. */
 const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
@@ -27,14 +28,14 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
   ["steady"],
   ["plain"],
   ["topics", "files"],
-  ["plain"],
+  ["compaction"],
   ["payloads", "files"],
   ["groups"],
   ["queues"],
   ["kafka", "files"],
   ["topics"],
   ["plain", "files"],
-  ["plain"],
+  ["compaction"],
 ];
 
 export interface RunKind {
@@ -46,6 +47,7 @@ export interface RunKind {
   readonly hasPayloads: boolean;
   readonly hasFiles: boolean;
   readonly hasKafka: boolean;
+  readonly hasCompaction?: boolean;
 }
 
 export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
@@ -56,11 +58,12 @@ export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<Simu
 }
 
 /** A feature that was asked for replaces the seed's own, unless that includes it. */
-function chooseFeature(share: Feature, { hasTopics, hasGroups, hasQueues, hasPayloads, hasKafka }: RunKind): Feature {
+function chooseFeature(share: Feature, { hasTopics, hasGroups, hasQueues, hasPayloads, hasCompaction, hasKafka }: RunKind): Feature {
   if (hasPayloads) return "payloads";
   if (hasGroups) return "groups";
   if (hasQueues) return "queues";
   if (hasTopics) return share === "groups" || share === "steady" ? share : "topics";
+  if (hasCompaction === true) return "compaction";
   return hasKafka ? "kafka" : share;
 }
 
@@ -79,6 +82,8 @@ function drawWithFeature(seed: string, feature: Feature, isCluster: boolean, fix
       return withQueues(options);
     case "kafka":
       return { ...options, hasKafka: true };
+    case "compaction":
+      return withCompaction(options);
     case "payloads":
       return withPayloads(options);
   }

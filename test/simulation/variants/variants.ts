@@ -8,6 +8,7 @@ import { NO_FAULTS } from "../backends/fault-profile.ts";
 import type { NodeFactory } from "../cluster/cluster.ts";
 import { composeNodeFactory } from "../cluster/compose-node.ts";
 import { type ClusterOptions, drawClusterOptions, NODES_MAX } from "../scenario/cluster-options.ts";
+import { withCompaction } from "../scenario/compaction-options.ts";
 import { type FileOptions, withFiles } from "../scenario/file-options.ts";
 import { type GroupOptions, withGroups } from "../scenario/group-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
@@ -19,6 +20,7 @@ import { AcknowledgeBeforeDurable } from "./acknowledge-before-durable.ts";
 import { AcknowledgeOutOfOrder } from "./acknowledge-out-of-order.ts";
 import { acquireBeforeEnd } from "./acquire-before-end.ts";
 import { commitAnywhere } from "./commit-anywhere.ts";
+import { keepOldValues } from "./compaction-faults.ts";
 import { deleteBeforeMarker } from "./delete-before-marker.ts";
 import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
@@ -61,6 +63,7 @@ export interface Variant {
   readonly queues?: Partial<QueueOptions>;
   readonly hasPayloads?: boolean;
   readonly hasKafka?: boolean;
+  readonly hasCompaction?: boolean;
   /** Set if the fault only shows when files are exported. Holds the options of the export that all seeds share. */
   readonly files?: Partial<FileOptions>;
   /** Patches the classes in this process. Returns a function that undoes the patch. */
@@ -531,6 +534,13 @@ export const VARIANTS: readonly Variant[] = [
     install: nothing,
   },
   {
+    name: "cleaner-keeps-old-values",
+    fault: "a pass keeps the superseded records of the old base, so a deleted key returns when its tombstone expires",
+    factory: composeNodeFactory(),
+    hasCompaction: true,
+    install: keepOldValues,
+  },
+  {
     name: "file-before-plan",
     fault: "a file is written before its plan is recorded",
     factory: composeNodeFactory(),
@@ -553,6 +563,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
   if (variant.queues !== undefined) return withQueues(options, variant.queues);
   if (variant.hasPayloads === true) return withPayloads(options);
+  if (variant.hasCompaction === true) return withCompaction(options);
   if (variant.hasKafka === true) return { ...options, hasKafka: true };
   if (variant.files !== undefined) return withFiles(options, variant.files);
   if (topics === undefined) return options;

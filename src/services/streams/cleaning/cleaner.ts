@@ -31,7 +31,7 @@ const ROUND_STREAMS_MAX = 256;
 const ROUND_BYTES_MAX = 64 * MIB;
 const CONCURRENT_CHECKS_MAX = 8;
 const RETRY_MS_MIN = 2000;
-const RETRY_MS_MAX = 10 * 60_000;
+const RETRY_MS_MAX = 2 * 60_000;
 /** The maximum lag causes an early upload at most this often. */
 const EARLY_UPLOAD_INTERVAL_MS = 5000;
 
