@@ -180,10 +180,11 @@ function exampleText(examples: CommandDefinition["examples"], isColored: boolean
 function givenFlags(command: Command, definitions: readonly FlagDefinition[]): Map<string, readonly string[]> {
   const given = new Map<string, readonly string[]>();
   for (const definition of definitions) {
-    // `--x` and `--no-x` share an attribute, so only the command's own options count.
-    const attribute = command.options.find(({ long }) => long === definition.flag)?.attributeName();
-    if (attribute === undefined || command.getOptionValueSource(attribute) !== "cli") continue;
-    const value: unknown = command.getOptionValue(attribute);
+    // `--x` and `--no-x` share an attribute, so only the command's own options count. If it has both, the last one wins.
+    const option = command.options.find(({ long }) => long === definition.flag);
+    if (option === undefined || command.getOptionValueSource(option.attributeName()) !== "cli") continue;
+    const value: unknown = command.getOptionValue(option.attributeName());
+    if (option.negate !== (value === false)) continue;
     given.set(definition.flag, Array.isArray(value) ? value.map(String) : [String(value)]);
   }
   return given;

@@ -57,7 +57,6 @@ function negationOf(flag: string): string {
 }
 
 function readSwitch(flag: string, values: FlagValues): boolean | undefined {
-  values.assertAtMostOne([flag, negationOf(flag)]);
   if (values.isGiven(flag)) return true;
   return values.isGiven(negationOf(flag)) ? false : undefined;
 }

@@ -193,6 +193,6 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
       "start even if a previous run's WAL, the newest data objects or the database's newest commands are missing; data stored only there is lost",
       null,
     ),
-    defineFlag("--pause-retention", null, "trim nothing by retention, for example to read an old backup", null),
+    defineFlag("--pause-retention", null, "remove nothing by retention or compaction, for example to read an old backup", null),
   ]),
 ];

@@ -40,6 +40,7 @@ export const CREATE_COMMAND: CommandDefinition = {
     { line: "pico create /logs/app --content-type text/plain", description: "create a text stream" },
     { line: "pico create /sessions/42 --ttl 1h", description: "create a stream that expires after an hour without activity" },
     { line: "pico create /events --retention 7d --retention-bytes 10GiB", description: "keep a week of records, but at most 10 GiB" },
+    { line: "pico create /prices --compact", description: "keep only the latest record of each key" },
     { line: "pico create /orders --segments 1..64", description: "create a topic that scales with its load" },
     { line: "pico create /clicks --partitions 8 --retention 1d", description: "create a topic with eight partitions" },
     { line: "pico create /orders --files parquet --files-interval 1m", description: "also write a Parquet file every minute" },

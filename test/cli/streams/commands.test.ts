@@ -209,6 +209,15 @@ describe("settings", () => {
     expect([missing.exitCode, missing.errors]).toEqual([1, expect.stringContaining("there is no stream /missing")]);
   });
 
+  test("--compact and its settings are set by create, shown while in use, and undone by topic set", async () => {
+    await pico("create /compacted --compact --compact-dirty-ratio 0.25 --tombstone-retention 1h");
+    expect(await outputOf("head /compacted")).toEndWith(" compact=true\n");
+    expect(await outputOf("topic describe /compacted")).toMatch(/ compact=true tombstone-retention=1h .* compact-dirty-ratio=0.25 /);
+    const reset = "--no-compact --compact-dirty-ratio default --tombstone-retention default";
+    expect(await outputOf(`topic set /compacted ${reset}`)).toBe("name=/compacted partitions=1 retention=none retention-bytes=none\n");
+    expect(await outputOf("topic set /compacted --compact")).toContain(" compact=true ");
+  });
+
   test("ls takes a prefix, and --json prints what head --json does", async () => {
     await pico("create /listed/a --ttl 1h30m");
     await pico("create /listed/b --ttl 90 --retention-bytes 1000");

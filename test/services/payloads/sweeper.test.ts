@@ -76,6 +76,23 @@ describe("a stream", () => {
     expect(await cluster.stored()).toEqual(["newer"]);
   });
 
+  it("keeps the payloads of a compacted stream's survivors, and loses the superseded ones after each pass", async (cluster, node) => {
+    const overwrite = async (key: string) => {
+      await node.appendBatch("/s", [{ key, body: "small" }]);
+      await node.core.engine.uploadNow();
+      await cluster.clock.advance(3000);
+    };
+    await node.create("/s", { "pico-compact": "true" });
+    await node.core.topics.setOptions("/s", { options: { compactMaxLagMs: 1 }, retention: {} });
+    await node.store("/s", "first", "second", "third");
+    await overwrite("first");
+    await sweepLater(cluster);
+    expect(await cluster.stored()).toEqual(["second", "third"]);
+    await overwrite("second");
+    await cluster.clock.advance(RESWEEP_INTERVAL_MS + SWEEP_INTERVAL_MS);
+    expect([await cluster.stored(), await node.contents("/s")]).toEqual([["third"], ["third"]]);
+  });
+
   it("does not keep a payload for a copy of its claim check", async (cluster, node) => {
     await node.create("/s");
     await node.store("/s", "copied");

@@ -13,6 +13,7 @@ import type {
   StreamService,
   WaitOutcome,
 } from "../../../src/services/streams/stream-service.ts";
+import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import type { Batch } from "../model/batch.ts";
 import { isCertain, type Model } from "../model/model.ts";
@@ -176,7 +177,7 @@ export class Requests {
       if (response.kind !== "value") return;
       for (const item of response.value.items) {
         this.world.check(after === null || item.name > after, () => `list: ${item.name} is listed after ${after}`);
-        if (![TOPIC_PREFIX, PAYLOAD_PREFIX, QUEUE_SOURCE, KAFKA_STREAM].some((prefix) => item.name.startsWith(prefix)))
+        if (![TOPIC_PREFIX, PAYLOAD_PREFIX, QUEUE_SOURCE, COMPACTED_STREAM, KAFKA_STREAM].some((prefix) => item.name.startsWith(prefix)))
           found.add(item.name);
         after = item.name;
       }

@@ -36,10 +36,10 @@ export async function checkStream(deps: CheckDeps, entry: StreamEntry): Promise<
   const { metadata, engine } = deps;
   const { streamId, name, settings, startOffset, base } = entry;
   const waits: number[] = [];
-  /** Notes the wait if the time is not `ageMs` ago yet. */
+  /** Notes the wait if the time is not `ageMs` ago yet. For a while after a jump of the database's clock, it seems to be in the future. */
   const hasAged = (atMs: number, ageMs: number): boolean => {
     const leftMs = atMs - metadata.databaseTimeAgoMs(ageMs);
-    if (leftMs >= 0) waits.push(leftMs + 1);
+    if (leftMs >= 0) waits.push(Math.min(leftMs + 1, ageMs));
     return leftMs < 0;
   };
 
@@ -52,7 +52,7 @@ export async function checkStream(deps: CheckDeps, entry: StreamEntry): Promise<
     const cutoffMs = metadata.databaseTimeAgoMs(minLagMs);
     const young = await engine.findByTime({ ...entry, startOffset: from }, end, cutoffMs);
     end = Math.min(end, young.offset);
-    if (young.timestampMs !== null) waits.push(Math.max(young.timestampMs - cutoffMs, minLagMs / CHECKS_PER_MIN_LAG));
+    if (young.timestampMs !== null) waits.push(Math.max(Math.min(young.timestampMs - cutoffMs, minLagMs), minLagMs / CHECKS_PER_MIN_LAG));
   }
 
   const maxLagMs = optionOf(settings, "compactMaxLagMs");

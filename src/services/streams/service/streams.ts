@@ -253,7 +253,7 @@ export class Streams implements StreamService {
   start(): void {
     this.#table.dropProvisional();
     this.#deadlines.start();
-    if (this.#isRetentionPaused) this.#log.warn("retention is paused by --pause-retention; this node trims nothing");
+    if (this.#isRetentionPaused) this.#log.warn("retention is paused by --pause-retention; this node trims nothing, and compacts nothing");
     else this.#retention.start();
     this.#unsubscribe();
     this.#unsubscribe = this.#metadata.onApplied((commands, outcomes, proposer) => {

@@ -38,7 +38,8 @@ export class CompactedStream {
   /** Returns whether the change is known to be applied. */
   async setOptions(options: OptionsChange): Promise<boolean> {
     const { name } = this;
-    const subject = { name, detail: ` ${JSON.stringify(options)}`, isUnrouted: true };
+    // Any node serves it, so the response says nothing about the owner.
+    const subject = { name: "", detail: `${name} ${JSON.stringify(options)}` };
     const response = await this.client.ask("compaction settings", subject, (_service, topics) =>
       topics.setOptions(name, { options, retention: {} }),
     );
