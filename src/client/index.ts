@@ -56,6 +56,7 @@ export {
   PicoGroup,
   type PicoGroupBatch,
 } from "./pico/group.ts";
+export type { Latest, LatestOptions } from "./pico/latest.ts";
 export type { PicoListItem, PicoListPage } from "./pico/list.ts";
 export type { PicoPage, PicoPageOptions } from "./pico/page.ts";
 export type { PayloadRecordOptions } from "./pico/payload-record.ts";

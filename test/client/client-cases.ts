@@ -5,6 +5,7 @@ import { faultCases } from "./cases/fault-cases.ts";
 import { filesCases } from "./cases/files-cases.ts";
 import { groupCases } from "./cases/group-cases.ts";
 import { inputCases } from "./cases/input-cases.ts";
+import { latestCases } from "./cases/latest-cases.ts";
 import { liveCases } from "./cases/live-cases.ts";
 import { payloadCases } from "./cases/payload-cases.ts";
 import { picoCases } from "./cases/pico-cases.ts";
@@ -20,6 +21,7 @@ export const clientCases: readonly ClientCase[] = [
   ...durableCases,
   ...inputCases,
   ...liveCases,
+  ...latestCases,
   ...producerCases,
   ...faultCases,
   ...retentionCases,

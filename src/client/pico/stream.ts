@@ -32,6 +32,7 @@ import { followPages, readOnePage } from "../live/live-reader.ts";
 import type { PayloadSource } from "../payload/source.ts";
 import { Producer, type ProducerOptions } from "../producer/producer.ts";
 import { hasSeveralParts, readTopicAppend } from "../topic/append.ts";
+import { followLatest, type Latest, type LatestOptions } from "./latest.ts";
 import { PicoLiveSource } from "./live-source.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
 import { type PayloadRecordOptions, sendPayloadRecord, uploadPayloadRecord } from "./payload-record.ts";
@@ -324,6 +325,16 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
   /** Like `follow`, but yields single records. To resume later, pass `record.seq + 1` as `from`. */
   async *records(options: PicoFollowOptions = {}): AsyncGenerator<PicoRecord, void, undefined> {
     for await (const page of this.follow(options)) yield* page.records;
+  }
+
+  /**
+   * Loads the latest record of every key, yields them, and then yields again after each change. A tombstone deletes its key, and
+   * records without a key are ignored. It stops as `follow` does. The load reads the whole stream, which compaction keeps short.
+   *
+   * Errors: those of `follow`; `bad_request` for a key that is not UTF-8, unless you pass `decodeKey`.
+   */
+  latest(options: LatestOptions = {}): AsyncGenerator<Latest, void, undefined> {
+    return followLatest((followOptions) => this.follow(followOptions), options);
   }
 
   /**

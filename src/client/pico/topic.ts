@@ -14,6 +14,7 @@ import type { PayloadSource } from "../payload/source.ts";
 import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
 import { TopicHandle } from "../topic/handle.ts";
 import { TopicProducer, type TopicProducerOptions } from "../topic/producer.ts";
+import { followLatest, type Latest, type LatestOptions } from "./latest.ts";
 import type { PicoPageOptions } from "./page.ts";
 import { type PayloadRecordOptions, sendPayloadRecord, uploadPayloadRecord } from "./payload-record.ts";
 import {
@@ -53,7 +54,7 @@ export type PicoTopicProducer = TopicProducer<PicoRecordInput>;
 export type PicoTopicJsonProducer<Value = unknown> = TopicProducer<Value, JsonRecordOptions<Value>>;
 
 /** One segment as a stream that can be read and trimmed. A sealed segment reads as a closed stream. */
-export type TopicSegmentReader = Pick<PicoStream, "name" | "head" | "read" | "follow" | "records" | "trim">;
+export type TopicSegmentReader = Pick<PicoStream, "name" | "head" | "read" | "follow" | "records" | "latest" | "trim">;
 
 /** One partition as a stream. Appends go to it whatever their keys. */
 export type TopicPartition = TopicSegmentReader & Pick<PicoStream, "append" | "appendJson" | "appendPayload" | "producer" | "jsonProducer">;
@@ -168,6 +169,11 @@ export class PicoTopic extends TopicHandle {
   /** Like `follow`, but yields single records. Only pages have positions, so use `follow` if you need to resume. */
   async *records(options: TopicFollowOptions = {}): AsyncGenerator<TopicRecord, void, undefined> {
     for await (const page of this.follow(options)) yield* page.records;
+  }
+
+  /** Like `PicoStream.latest`, for all partitions together. */
+  latest(options: LatestOptions = {}): AsyncGenerator<Latest<TopicRecord>, void, undefined> {
+    return followLatest((followOptions) => this.follow(followOptions), options);
   }
 
   /** Returns a handle to one segment, or partition, without sending a request. Throws `bad_request` if the id is invalid. */

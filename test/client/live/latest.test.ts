@@ -1,0 +1,23 @@
+import { expect, test } from "bun:test";
+import { followLatest } from "../../../src/client/pico/latest.ts";
+import { TopicRecord } from "../../../src/client/pico/topic-page.ts";
+
+function recordOf(segment: number, timestampMs: number, key: string, body: string | null): TopicRecord {
+  return new TopicRecord(segment, {
+    seq: 0,
+    timestampMs,
+    key: Buffer.from(key),
+    headers: [],
+    body: body === null ? null : Buffer.from(body),
+  });
+}
+
+test("a key's older value in another partition replaces neither its newer value nor its tombstone", async () => {
+  async function* follow() {
+    const page = { next: "", isEnd: false, streamTag: null };
+    yield { ...page, isUpToDate: false, records: [recordOf(1, 20, "a", "new"), recordOf(1, 20, "b", null)] };
+    yield { ...page, isUpToDate: true, records: [recordOf(0, 10, "a", "old"), recordOf(0, 10, "b", "old")] };
+  }
+  const turns = await Array.fromAsync(followLatest(follow, {}));
+  expect(turns.map(({ values }) => Array.from(values, ([key, record]) => [key, record.text()]))).toEqual([[["a", "new"]]]);
+});
