@@ -247,8 +247,10 @@ export class Exporter {
     }
     // Not taken from the view afterwards: a plan that was recorded late may be there by then, and its file is not written yet.
     let to = plan?.to ?? from;
-    if (plan !== null) await this.#writer.resume(entry, from, plan);
-    else if (watch.sample !== null && (isFlushing || info.isClosed || this.#isDue(entry, watch))) {
+    if (plan !== null) {
+      // Compaction may have removed all of the plan's records while the export was off.
+      if (!isGap || sample.gapEnd < plan.to) await this.#writer.resume(entry, from, plan);
+    } else if (watch.sample !== null && (isFlushing || info.isClosed || this.#isDue(entry, watch))) {
       to = await this.#writer.write(entry, { format, from, end, firstTimestampMs: watch.sample.timestampMs });
     } else if (!isFlushing && error === null) return false;
     await this.#writer.propose({ type: "finish_file", streamId, to, flushedIndex: to >= end ? flushIndex : 0 });

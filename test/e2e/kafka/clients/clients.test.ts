@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "
 import type { Compression } from "../../../../src/engine/kafka-batch/compression.ts";
 import { GroupClient } from "../../../api/kafka/groups/group-client.ts";
 import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
+import { COMPACTED_TAIL, createCompactedStream, SURVIVORS } from "../../../support/compacted-history.ts";
 import { EventReader } from "../../../support/event-stream.ts";
 import { fetchWith, Security } from "../../../support/security.ts";
 import { type KafkaServer, startKafkaServer } from "../server.ts";
@@ -85,6 +86,10 @@ function contentOf({ key, value, headers }: TextRecord): TextRecord {
   return { key, value, headers };
 }
 
+function latestOf({ offset, key, value }: ConsumedRecord): string {
+  return `${offset} ${key}=${value}`;
+}
+
 /** Partitions interleave freely, so only the order within each key is defined. */
 function byKey(records: readonly TextRecord[]): Map<string | null, TextRecord[]> {
   return Map.groupBy(records.map(contentOf), ({ key }) => key);
@@ -143,6 +148,15 @@ describe.each(CLIENTS)("$name", ({ name, run, codecs, produced = RECORDS }) => {
     expect(committed).toEqual(PARTITIONS.map((partition) => stored.filter((record) => record.partition === partition).length));
   });
 
+  test.concurrent("consumes a compacted topic, and its group resumes across a trailing gap", async () => {
+    const [{ address, picoUrl }, topic] = [server, `compacted-${name}`];
+    const stream = await createCompactedStream(picoUrl, `/${topic}`);
+    const consume = async (count: number) => (await run({ name: "consume", address, topic, group: topic, count })).map(latestOf);
+    expect(await consume(SURVIVORS.length)).toEqual([...SURVIVORS]);
+    await stream.append({ key: "later", body: "1" });
+    expect(await consume(1)).toEqual([`${COMPACTED_TAIL} later=1`]);
+  });
+
   test.concurrent.each([...codecs])("produces and consumes with %s", async (codec) => {
     const topic = `${name}-${codec}`;
     const records = RECORDS.slice(0, 2).map((record) => ({ ...record, value: `${record.value}, `.repeat(1000) }));
@@ -153,6 +167,16 @@ describe.each(CLIENTS)("$name", ({ name, run, codecs, produced = RECORDS }) => {
     const consumed = await run({ name: "consume", address: tapped.address, topic, group: topic, count: records.length });
     expect(consumed.map(contentOf)).toEqual(records);
   });
+});
+
+test.concurrent.each([
+  { name: "kcat", run: kcat },
+  { name: "java", run: java.run },
+])("$name reaches the end of a compacted topic that ends with a gap", async ({ name, run }) => {
+  const [{ address, picoUrl }, topic] = [server, `restored-${name}`];
+  await createCompactedStream(picoUrl, `/${topic}`);
+  expect((await run({ name: "readToEnd", address, topic, offset: 0 })).map(latestOf)).toEqual([...SURVIVORS]);
+  expect(await run({ name: "readToEnd", address, topic, offset: COMPACTED_TAIL - 2 })).toEqual([]);
 });
 
 test.concurrent("kafkajs, which has only gzip, consumes what another client has compressed", async () => {

@@ -33,6 +33,8 @@ export type Command = { readonly address: string; readonly topic: string; readon
    * without waiting. Only the drivers for confluent-kafka and kafkajs support it.
    */
   | { readonly name: "recreate"; readonly partitions: number; readonly values: readonly string[] }
+  /** Reads partition 0 from an offset until its position is the end offset. Only the drivers for Java and kcat support it. */
+  | { readonly name: "readToEnd"; readonly offset: number }
   /** Joins the group, reads at least `count` records, commits and leaves. */
   | { readonly name: "consume"; readonly group: string; readonly count: number }
 );
@@ -66,6 +68,10 @@ export const kcat: Driver = async (command) => {
   if (command.name === "consume") {
     const options = ["-G", command.group, "-X", "auto.offset.reset=earliest", "-c", String(command.count), "-J"];
     return (await runProgram([...common, ...options, command.topic])).trim().split("\n").map(parseKcatRecord);
+  }
+  if (command.name === "readToEnd") {
+    const output = await runProgram([...common, "-C", "-t", command.topic, "-p", "0", "-o", String(command.offset), "-e", "-J"]);
+    return output.split("\n").filter(Boolean).map(parseKcatRecord);
   }
   if (command.name !== "produce") throw new Error(`kcat has no command ${command.name}`);
   // Headers are flags, so each record needs its own process.

@@ -9,6 +9,7 @@ import java.util.*;
 import java.util.concurrent.Future;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.serialization.*;
 import org.apache.kafka.common.utils.internals.Exit;
@@ -42,6 +43,7 @@ public class Driver {
     return switch (command.get("name").asText()) {
       case "produce" -> produce(command);
       case "consume" -> consume(command);
+      case "readToEnd" -> readToEnd(command);
       default -> runTool(command);
     };
   }
@@ -87,6 +89,21 @@ public class Driver {
       consumer.subscribe(List.of(command.get("topic").asText()));
       while (records.size() < command.get("count").asInt()) {
         for (var record : consumer.poll(Duration.ofSeconds(1))) records.add(describe(record));
+      }
+    }
+    return records;
+  }
+
+  /** Reads as Connect and Streams do when they restore their state. */
+  static Object readToEnd(JsonNode command) {
+    var partition = new TopicPartition(command.get("topic").asText(), 0);
+    var records = new ArrayList<Object>();
+    try (var consumer = new KafkaConsumer<>(settingsOf(command), new StringDeserializer(), new StringDeserializer())) {
+      consumer.assign(List.of(partition));
+      consumer.seek(partition, command.get("offset").asLong());
+      long end = consumer.endOffsets(List.of(partition)).get(partition);
+      while (consumer.position(partition) < end) {
+        for (var record : consumer.poll(Duration.ofMillis(100))) records.add(describe(record));
       }
     }
     return records;

@@ -1,0 +1,31 @@
+/** A history that compaction turns into three records, with gaps before, between and after them. */
+import { PicoClient, type PicoStream, type TopicPartition } from "../../src/client/index.ts";
+import { eventually } from "../e2e/cluster/eventually.ts";
+
+const HISTORY = [
+  ...Array.from({ length: 1000 }, (_, at) => ({ key: "a", body: String(at) })),
+  { key: "b", body: "0" },
+  { key: "b", body: "1" },
+  { key: "c", body: "0" },
+  { key: "deleted", body: "0" },
+  { key: "deleted", body: "1" },
+  { key: "deleted", body: null },
+];
+
+export const SURVIVORS: readonly string[] = ["999 a=999", "1001 b=1", "1002 c=0"];
+export const COMPACTED_TAIL = HISTORY.length;
+/** The lag forces an upload, which compaction needs. */
+export const QUICK_COMPACTION = { compact: true, compactMaxLagMs: 100, tombstoneRetentionMs: 0 } as const;
+
+/** Appends the history, and waits until only the survivors are left. */
+export async function appendAndCompact(stream: TopicPartition): Promise<void> {
+  await stream.append(HISTORY);
+  await eventually(`${stream.name} is compacted`, async () => (await stream.read()).records.length === SURVIVORS.length);
+}
+
+export async function createCompactedStream(picoUrl: string, name: string): Promise<PicoStream> {
+  const stream = new PicoClient({ url: picoUrl }).stream(name);
+  await stream.create({ contentType: "text/plain", ...QUICK_COMPACTION });
+  await appendAndCompact(stream);
+  return stream;
+}
