@@ -25,7 +25,8 @@ export async function appendAndCompact(stream: TopicPartition): Promise<void> {
 
 export async function createCompactedStream(picoUrl: string, name: string): Promise<PicoStream> {
   const stream = new PicoClient({ url: picoUrl }).stream(name);
-  await stream.create({ contentType: "text/plain", ...QUICK_COMPACTION });
+  await stream.create({ contentType: "text/plain" });
+  await stream.updateSettings(QUICK_COMPACTION);
   await appendAndCompact(stream);
   return stream;
 }

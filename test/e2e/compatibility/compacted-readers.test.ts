@@ -1,0 +1,103 @@
+/** This checkout's readers, and those of the second release, on streams that a real node has compacted. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { PicoClient, type PicoRecord } from "../../../src/client/index.ts";
+import { appendAndCompact, COMPACTED_TAIL, createCompactedStream, QUICK_COMPACTION, SURVIVORS } from "../../support/compacted-history.ts";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+import { ANY_PORTS, runPico, type Server, startServer, THIS_CHECKOUT } from "./checkout.ts";
+import { extractRelease, isReleaseThere, SECOND_RELEASE } from "./release.ts";
+
+setDefaultTimeout(300_000);
+
+const cleanup = new AsyncDisposableStack();
+let directory: string;
+let server: Server;
+let client: PicoClient;
+
+function shown(records: Iterable<PicoRecord>): string[] {
+  return Array.from(records, (record) => `${record.seq} ${Buffer.from(record.key ?? [])}=${record.text()}`);
+}
+
+async function readAll(url: string): Promise<string[]> {
+  return shown(await Array.fromAsync(new PicoClient({ url }).stream("/s").records({ live: "off", recordsMax: 1 })));
+}
+
+function pico(words: string, checkout = THIS_CHECKOUT) {
+  return runPico(checkout, words.split(" "), { environment: { PICO_ENDPOINT: server.pico, PICO_ADMIN_ENDPOINT: server.admin } });
+}
+
+function sequencesOf(jsonLines: string): number[] {
+  return jsonLines
+    .trim()
+    .split("\n")
+    .map((line) => JSON.parse(line).seq);
+}
+
+const SEQUENCES = SURVIVORS.map((survivor) => Number.parseInt(survivor, 10));
+
+beforeAll(async () => {
+  directory = cleanup.use(await makeTemporaryFolder()).path;
+  server = cleanup.use(await startServer(THIS_CHECKOUT, ["--data-dir", join(directory, "data"), ...ANY_PORTS]));
+  client = new PicoClient({ url: server.pico });
+  const topic = client.topic("/t");
+  await topic.create({ partitions: 2 });
+  await topic.updateSettings(QUICK_COMPACTION);
+  const streams = ["/s", "/trimmed"].map((name) => createCompactedStream(server.pico, name));
+  await Promise.all([...streams, appendAndCompact(topic.partition(0)), appendAndCompact(topic.partition(1))]);
+});
+
+afterAll(() => cleanup.disposeAsync());
+
+test("the client and Durable Streams read the survivors", async () => {
+  expect(await readAll(server.pico)).toEqual([...SURVIVORS]);
+  expect(shown((await client.stream("/s").read({ from: { since: 0 } })).records)).toEqual([...SURVIVORS]);
+  const topicRecords = await Array.fromAsync(client.topic("/t").records({ live: "off", recordsMax: 1 }));
+  expect(shown(topicRecords).sort()).toEqual([...SURVIVORS, ...SURVIVORS].sort());
+  const turns = await Array.fromAsync(client.topic("/t").latest({ live: "off" }));
+  expect(turns.map(({ values }) => shown(values.values()))).toEqual([[...SURVIVORS]]);
+  const response = await fetch(`${server.ds}/s?offset=-1`);
+  expect([await response.text(), Number(response.headers.get("stream-next-offset"))]).toEqual(["99910", COMPACTED_TAIL]);
+});
+
+test("a trim into a gap starts the stream there", async () => {
+  const stream = client.stream("/trimmed");
+  expect(await stream.trim(1000)).toEqual({ start: 1000 });
+  expect(shown((await stream.read()).records)).toEqual(SURVIVORS.slice(1));
+  await stream.trim(COMPACTED_TAIL - 1);
+  expect(await stream.read()).toMatchObject({ records: [], next: COMPACTED_TAIL, isUpToDate: true });
+});
+
+test("pico read in a group leaves no lag", async () => {
+  expect(sequencesOf((await pico("read /t --group g --json")).stdout)).toHaveLength(2 * SURVIVORS.length);
+  expect((await client.group("g").describe()).units).toMatchObject([{ lag: 0 }, { lag: 0 }]);
+});
+
+test("pico export, and files that are turned on later, write the survivors", async () => {
+  const { stdout, stderr } = await pico(`export /s --format jsonl --output ${join(directory, "lake")}`);
+  expect([sequencesOf(readFileSync(stdout.trim(), "utf8")), stderr]).toEqual([SEQUENCES, `records=3 files=1 next=${COMPACTED_TAIL}\n`]);
+  await client.stream("/s").updateSettings({ files: "jsonl" });
+  expect(await client.stream("/s").flushFiles()).toMatchObject({ fileCount: 1, lagRecords: 0 });
+  const paths = [...new Bun.Glob("data/files/s/*/*.jsonl").scanSync({ cwd: directory, absolute: true })];
+  expect(paths.map((path) => sequencesOf(readFileSync(path, "utf8")))).toEqual([SEQUENCES]);
+});
+
+test("a backup has the survivors, and a scrub finds nothing wrong", async () => {
+  const copy = join(directory, "copy");
+  expect(await pico(`backup --to ${copy} --data-dir ${join(directory, "data")}`)).toMatchObject({ exitCode: 0 });
+  expect(await pico("admin scrub --verify")).toMatchObject({ exitCode: 0 });
+  await using restored = await startServer(THIS_CHECKOUT, ["--data-dir", copy, ...ANY_PORTS]);
+  expect(await readAll(restored.pico)).toEqual([...SURVIVORS]);
+});
+
+test.skipIf(!isReleaseThere())("the released client fails at a gap without committing, and reads a whole topic", async () => {
+  using release = await extractRelease(SECOND_RELEASE);
+  const checkout = join(release.program[1] ?? "", "../../..");
+  expect(await pico("read /s --group old", checkout)).toMatchObject({
+    exitCode: 1,
+    stdout: "",
+    stderr: expect.stringContaining("the page from"),
+  });
+  expect(await pico("read /s --group old --json").then(({ stdout }) => sequencesOf(stdout))).toEqual(SEQUENCES);
+  expect(sequencesOf((await pico("read /t --json", checkout)).stdout)).toHaveLength(2 * SURVIVORS.length);
+});
