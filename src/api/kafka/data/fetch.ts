@@ -8,7 +8,7 @@ import { randomBelow } from "../../../lib/random.ts";
 import type { Waiter } from "../../../services/streams/stream-service.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { FETCH_WAIT_MS_MAX } from "../limits.ts";
-import { readableCodecs } from "../records/fetch-page.ts";
+import { acceptsEmptyBatch, readableCodecs } from "../records/fetch-page.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
 import { PartitionFetch, type PreparedPage } from "./partition-fetch.ts";
@@ -34,9 +34,10 @@ export async function fetch(
   if (request.sessionEpoch > 0) return { errorCode: ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND, responses: [] };
   checkPartitionCount(request.topics, (topic) => topic.partitions);
   const codecs = readableCodecs(version, call.clientSoftware);
+  const reportsGaps = acceptsEmptyBatch(version, call.clientSoftware);
   const topics = request.topics.map(({ topic, partitions }) => ({
     topic,
-    partitions: partitions.map((partition) => new PartitionFetch(context, prepared, codecs, topic, partition)),
+    partitions: partitions.map((partition) => new PartitionFetch(context, prepared, codecs, topic, partition, reportsGaps)),
   }));
   const all = topics.flatMap(({ partitions }) => partitions);
   await gather(context, request, call, all);
@@ -68,7 +69,7 @@ async function gather(context: KafkaContext, request: RequestBody<"Fetch">, call
         sizeBytes += partition.sizeBytes - before;
       }
     }
-    if (due.some(({ hasOnlyGap }) => hasOnlyGap)) deadlineMs = Math.min(deadlineMs, clock.monotonicMs() + GAP_WAIT_MS_MAX);
+    if (due.some(({ needsEmptyBatch }) => needsEmptyBatch)) deadlineMs = Math.min(deadlineMs, clock.monotonicMs() + GAP_WAIT_MS_MAX);
     const isFinal = due.some(({ errorCode, isFull }) => errorCode !== null || isFull);
     if (isFinal || sizeBytes >= Math.min(request.minBytes, bytesMax) || call.signal.aborted || clock.monotonicMs() >= deadlineMs) return;
     for (const partition of due) partition.compact();

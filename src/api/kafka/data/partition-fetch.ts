@@ -55,13 +55,15 @@ export class PartitionFetch {
     private readonly codecs: readonly Compression[],
     private readonly topic: string,
     readonly request: FetchPartition,
+    /** Whether the consumer can be moved past a gap with an empty batch. */
+    private readonly reportsGaps = false,
   ) {
     this.offset = Number(request.fetchOffset);
   }
 
-  /** True if the fetch has moved past offsets, but has no records. */
-  get hasOnlyGap(): boolean {
-    return this.#batches.length === 0 && this.offset > this.request.fetchOffset;
+  /** True if the fetch has moved past offsets, and has no records that would show it. */
+  get needsEmptyBatch(): boolean {
+    return this.reportsGaps && this.#batches.length === 0 && this.offset > this.request.fetchOffset;
   }
 
   /** Checks that this node leads the partition, and gets its watermarks. */
@@ -180,7 +182,7 @@ export class PartitionFetch {
       lastStableOffset: info.nextOffset,
       logStartOffset: info.startOffset,
       abortedTransactions: isReadCommitted ? [] : null,
-      records: this.hasOnlyGap ? [encodeEmptyBatch(this.offset)] : this.#batches,
+      records: this.needsEmptyBatch ? [encodeEmptyBatch(this.offset)] : this.#batches,
     };
   }
 

@@ -50,6 +50,14 @@ const BASIC_CODECS: readonly Compression[] = ["none", "gzip"];
 const CODECS_BEFORE_ZSTD: readonly Compression[] = [...BASIC_CODECS, "snappy", "lz4"];
 const ALL_CODECS: readonly Compression[] = [...CODECS_BEFORE_ZSTD, "zstd"];
 
+/** The highest version that the reader of kafka-go uses. It does not name its software. */
+const KAFKA_GO_FETCH_VERSION = 10;
+
+/** Given only an empty batch, kafka-go goes back to offset 1 and reads the partition again. It waits in a trailing gap instead. */
+export function acceptsEmptyBatch(fetchVersion: number, clientSoftware: string): boolean {
+  return fetchVersion !== KAFKA_GO_FETCH_VERSION || clientSoftware !== "";
+}
+
 /**
  * The codecs in which a consumer gets batches as they arrived. It gets the others uncompressed. kafka-python needs a plugin for any
  * codec but gzip, and so do libraries that do not name their software, such as KafkaJS and aiokafka.

@@ -25,9 +25,9 @@ beforeAll(async () => {
 
 afterAll(() => cleanup.disposeAsync());
 
-async function fetchBatch(fetchOffset: number, maxWaitMs = 0): Promise<Buffer> {
+async function fetchBatch(fetchOffset: number, maxWaitMs = 0, version = 12): Promise<Buffer> {
   const topics = [{ topic: "t", partitions: [{ partition: 0, fetchOffset, partitionMaxBytes: 10_000 }] }];
-  const { responses } = await client.request("Fetch", 12, { topics, minBytes: 1, maxWaitMs });
+  const { responses } = await client.request("Fetch", version, { topics, minBytes: 1, maxWaitMs });
   return Buffer.from(responses[0]?.partitions[0]?.records ?? []);
 }
 
@@ -46,6 +46,10 @@ test("a fetch in a trailing gap gets an empty batch that ends at the tail, witho
   const batch = await fetchBatch(12, 2 ** 31 - 1);
   expect([batch.length, batch.readInt32BE(COUNT_AT), endOffsetOf(batch)]).toEqual([RECORDS_AT, 0, 15]);
   expect(await fetchBatch(15)).toHaveLength(0);
+});
+
+test("kafka-go, which an empty batch would send back to the start, gets none", async () => {
+  expect(await fetchBatch(12, 0, 10)).toHaveLength(0);
 });
 
 function sliceAt(from: number) {
