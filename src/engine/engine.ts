@@ -389,7 +389,7 @@ export class Engine {
   /** Lists the data objects that contain the stream, for operators. Does not open the stream. */
   findObjects(streamId: number, objectsMax: number): Promise<StreamObjects> {
     const { metadata, readers } = this.#deps;
-    return findStreamObjects(metadata, readers, streamId, objectsMax);
+    return findStreamObjects(metadata, readers, streamId, objectsMax, metadata.view.streamById(streamId)?.base?.streamId);
   }
 
   /** Returns the timestamp, in Unix ms, of the record at `offset`, which must be readable. For a gap, see `RecordBatchView.timesAt`. */

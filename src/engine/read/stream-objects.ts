@@ -61,6 +61,25 @@ export async function findStreamObjects(
   readers: ObjectReader,
   streamId: number,
   objectsMax: number,
+  /** A compacted stream has its oldest records under the id of its base. */
+  baseId?: number,
+): Promise<StreamObjects> {
+  const own = await findById(metadata, readers, streamId, objectsMax);
+  if (baseId === undefined) return own;
+  const older = await findById(metadata, readers, baseId, objectsMax);
+  return {
+    tail: own.tail,
+    objects: [...own.objects, ...older.objects].slice(0, objectsMax),
+    coveringCount: own.coveringCount + older.coveringCount,
+    isComplete: own.isComplete && older.isComplete,
+  };
+}
+
+async function findById(
+  metadata: Pick<Metadata, "view" | "catchUp">,
+  readers: ObjectReader,
+  streamId: number,
+  objectsMax: number,
 ): Promise<StreamObjects> {
   for (let search = 1; search <= SEARCHES_MAX; search++) {
     try {

@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { MIB } from "../../../../src/lib/limits.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { SMALL_PASS_INTERVAL_MS } from "../../../../src/services/streams/cleaning/check.ts";
+import { FaultyStore, failure as storeFailure } from "../../../support/faulty-store.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { append, create, entryOf, NodeGroup, ownerOf, propose, startTransfer } from "../../ownership/node-group.ts";
 import { cleanedTo, contents, createCompacted, keyed, NAME, put, setOptions, textOf, upload } from "./compacted-stream.ts";
@@ -46,6 +47,7 @@ describe("a pass", () => {
     await cleanedTo(group, node, 2);
     for (const name of names) expect(await contents(node, name)).toBe("1:a=2");
     expect([...node.metadata.view.objects()]).toHaveLength(2);
+    expect((await settled(node.engine.findObjects(entryOf(node, NAME).streamId, 10))).objects).toHaveLength(2);
   });
 
   test("frees the space of superseded records, of replaced bases and of a deleted stream's base", async () => {
@@ -76,6 +78,39 @@ describe("a pass", () => {
     await group.until("the old base is gone", () => node.metadata.view.dedicatedObjectsOf(stale.base?.streamId ?? 0).length === 0);
     const page = await settled(Promise.resolve(node.engine.read(stale, { from: 0, end: 3, recordsMax: 0, bytesMax: MIB })));
     expect(textOf(page)).toBe("1:b=1 2:a=2");
+  });
+
+  test("changes nothing while the store fails, and is repeated", async () => {
+    const store = new FaultyStore();
+    using group = new NodeGroup(() => store);
+    const node = await group.start(1);
+    await createCompacted(node);
+    await put(node, "a=1 a=2");
+    await upload(node);
+    store.onCreate = (key) => {
+      if (key.includes("/data/")) throw storeFailure();
+    };
+    await group.until("the pass has failed", () => node.cleaner.stats.failingCount === 1);
+    expect([await contents(node), [...node.metadata.view.preparedObjects()]]).toEqual(["0:a=1 1:a=2", []]);
+    store.onCreate = () => {};
+    await cleanedTo(group, node, 2);
+    expect(node.cleaner.stats.failingCount).toBe(0);
+  });
+
+  test("takes a lost base for corruption, and still cleans the other streams", async () => {
+    const store = new FaultyStore();
+    using group = new NodeGroup(() => store);
+    const node = await group.start(1, { cleaning: { dedicatedBytesMin: 1 } });
+    for (const name of [NAME, "/other"]) await createCompacted(node, { compactMaxLagMs: 1 }, name);
+    await put(node, "a=1");
+    await cleanedTo(group, node, 1);
+    const [lost] = node.metadata.view.dedicatedObjectsOf(entryOf(node, NAME).base?.streamId ?? 0);
+    store.hides = (key) => key.endsWith(`${lost?.random}/${lost?.objectId}`);
+    for (const name of [NAME, "/other"]) await put(node, "b=1 b=2", name);
+    await cleanedTo(group, node, 2, "/other");
+    await group.until("the failure is reported", () => node.cleaner.loopStats.lastError?.includes(`stream ${NAME}`) === true);
+    expect([entryOf(node, NAME).base?.endOffset, node.isReady]).toEqual([1, true]);
+    expect(await failure(contents(node))).toMatchObject({ code: "corrupt" });
   });
 
   test("is not applied if the base, the options or the owner have changed", async () => {
