@@ -32,7 +32,7 @@ export function makeDeadLetters(name, refresh, signal) {
   const discard = element("button", { type: "button", class: "danger", onclick: () => openDiscard(name, refresh) }, "Discard all");
   const problem = element("p", { class: "form-problem", role: "alert" });
   const buttons = element("div", { class: "acts dead-letter-buttons", hidden: true }, redrive, discard, older, newer);
-  panel.node.append(problem, buttons);
+  panel.node.firstElementChild.after(buttons, problem);
 
   const load = async () => {
     const number = ++loadNumber;

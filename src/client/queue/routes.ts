@@ -33,6 +33,8 @@ export interface QueueStatus extends QueueSettings {
   readonly lost: number;
   /** Why the queue cannot take new messages or store dead letters, or null if it can. */
   readonly stalled: string | null;
+  /** The node that coordinates the queue. */
+  readonly nodeId: number;
 }
 
 export interface QueueSettlement {

@@ -179,7 +179,8 @@ export class Coordinator {
     }
     const counts = state.count(nowMs());
     const stalled = this.#intake.stall ?? this.#deadLetters.failure ?? this.#intake.failure;
-    return this.#stored({ ...this.#info(), ...counts, ready: counts.ready + untaken, dead, lost: state.totals.lost, stalled });
+    const nodeId = this.deps.metadata.registration?.nodeId ?? 0;
+    return this.#stored({ ...this.#info(), ...counts, ready: counts.ready + untaken, dead, lost: state.totals.lost, stalled, nodeId });
   }
 
   async settle(settlement: Settlement): Promise<readonly string[]> {

@@ -37,6 +37,8 @@ export interface QueueCounts {
   readonly oldestAgeMs: number;
   readonly lost: number;
   readonly stalled: string | null;
+  /** The node that coordinates the queue. */
+  readonly nodeId: number;
 }
 
 export interface QueueDescription extends QueueInfo, QueueCounts {}

@@ -143,6 +143,7 @@ const statusFields = {
   oldestAgeMs: Count("How long ago the oldest unsettled message first became due; 0 if there is none"),
   lost: Count("Messages that a trim, retention or a delete removed from the source before they were settled"),
   stalled: Nullable(Text("Why the queue cannot take new messages or store dead letters"), "if it can"),
+  nodeId: t.Integer({ description: "The node that coordinates the queue" }),
   createdAtMs: Timestamp("When the queue was created"),
   updatedAtMs: Timestamp("When its settings last changed"),
 };

@@ -44,6 +44,7 @@ const QUEUE = {
   oldestAgeMs: 250,
   lost: 0,
   stalled: null,
+  nodeId: 1,
   createdAtMs: SENT_AT_MS,
   updatedAtMs: SENT_AT_MS,
   source: "/emails",
@@ -112,9 +113,9 @@ function withAbsoluteNames({ exchange: { grant } }: AnyCall, input: QueueSetting
 
 function queueDocument({ exchange }: AnyCall, queue: string, description: QueueDescription): Document<typeof Queue> {
   const access = new GroupAccess(exchange.grant);
-  const { settings, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, createdAtMs, updatedAtMs } = description;
+  const { settings, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId, createdAtMs, updatedAtMs } = description;
   const names = { source: access.shown(settings.source), deadLetters: access.shown(settings.deadLetters) };
-  const counts = { ready, leased, delayed, dead, oldestAgeMs, lost, stalled };
+  const counts = { ready, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId };
   return { queue: access.listedName(queue), ...counts, createdAtMs, updatedAtMs, ...settings, ...names };
 }
 
