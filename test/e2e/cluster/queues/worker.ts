@@ -1,0 +1,46 @@
+/**
+ * A worker process of the chaos test. It works off each queue named, and appends what it sees to a file that all workers share.
+ *
+ *   bun test/e2e/cluster/queues/worker.ts URL FILE QUEUE...
+ */
+import { appendFileSync } from "node:fs";
+import { type Fetch, PermanentError, PicoClient, type QueueMessage } from "../../../../src/client/index.ts";
+import { type Entry, isPoison, type Job } from "./job-check.ts";
+
+const SLOW_MS = 3000;
+
+const [url = "", path = "", ...queues] = process.argv.slice(2);
+const unsettled = new Map<string, Entry>();
+const record = (entry: Entry) => appendFileSync(path, `${JSON.stringify(entry)}\n`);
+
+/** Records the acknowledgements that the server confirms. */
+const watched: Fetch = async (target, init) => {
+  const response = await fetch(target, init);
+  if (!response.ok) return response;
+  const text = await response.text();
+  const { ack = [] }: { ack?: string[] } = JSON.parse(new TextDecoder().decode(init.body));
+  const { stale = [] }: { stale?: string[] } = JSON.parse(text);
+  for (const receipt of ack) {
+    const entry = unsettled.get(receipt);
+    if (entry !== undefined && !stale.includes(receipt)) record({ ...entry, event: "acknowledged" });
+    unsettled.delete(receipt);
+  }
+  return new Response(text, response);
+};
+
+async function handle(queue: string, message: QueueMessage<Job>): Promise<void> {
+  const entry = { ...message.json(), queue, label: message.label, attempt: message.attempt, event: "started" } as const;
+  record(entry);
+  if (isPoison(entry)) throw new PermanentError("poison");
+  if (Math.random() < 0.05) throw new Error("flaky");
+  // A slow job outlasts its lease, unless that is extended.
+  await Bun.sleep(Math.random() < 0.005 ? SLOW_MS : 5 * Math.random());
+  record({ ...entry, event: "finished" });
+  unsettled.set(message.receipt, entry);
+}
+
+const stopping = new AbortController();
+process.on("SIGTERM", () => stopping.abort());
+const client = new PicoClient({ url, seams: { fetch: watched } });
+const options = { concurrency: 8, signal: stopping.signal, onError: () => {} };
+await Promise.all(queues.map((queue) => client.queue<Job>(queue).work((message) => handle(queue, message), options)));
