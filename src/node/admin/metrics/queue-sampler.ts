@@ -2,7 +2,7 @@
 import { type QueueCounts, type QueueService, queueStreamName } from "../../../services/queues/queue-service.ts";
 import { type CoordinatingCore, CoordinatorSampler } from "./coordinator-sampler.ts";
 
-export interface QueueSample extends QueueCounts {
+export interface QueueSample extends Omit<QueueCounts, "nodeId"> {
   readonly queue: string;
 }
 
