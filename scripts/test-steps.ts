@@ -111,6 +111,7 @@ const processes: Stage = [
   program("broken variants", "test/simulation/variants.ts", [], 40, 12),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
   bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 29, 8),
+  bunTests("LogCompactionTester and Debezium", kafkaPrograms("compaction-tester", "debezium"), 2, 8),
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
   // One per fault, and one for the check after a kill.
   program("store faults, 10 s each", "test/e2e/store-faults/run.ts", ["--seconds", "10"], 8, 8),
@@ -254,6 +255,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("loss of an owner, with a slow database", "test/e2e/cluster/owner-loss.ts", ["--database-ms", "50"], 2, 20)],
     [program("loss of the bucket, by one node and by all", "test/e2e/cluster/store-loss.ts", [], 6, 6)],
     [program("the same with the WAL in Postgres", "test/e2e/cluster/store-loss.ts", ["--postgres-wal"], 6, 6)],
+    [bunTests("Kafka Streams and MirrorMaker", kafkaPrograms("streams", "mirror-maker"), 2, 15)],
     // Three per seed, two checks of the list of differences, and one of the versions.
     [program("differences from Kafka, 100 seeds", "test/e2e/kafka/differential/run.ts", [], 303, 15)],
     // Without "./", Bun would not run a file whose name lacks ".test".
@@ -271,6 +273,10 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
 
 function program(name: string, file: string, args: readonly string[], passedMin: number, minutesMax: number): ProgramStep {
   return { kind: "program", name, file, arguments: args, passedMin, minutesMax };
+}
+
+function kafkaPrograms(...names: string[]): string[] {
+  return names.map((name) => `test/e2e/kafka/programs/${name}.test.ts`);
 }
 
 function bunTests(name: string, paths: readonly string[], passedMin: number, minutesMax: number): BunTestStep {

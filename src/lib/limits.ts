@@ -37,8 +37,6 @@ export const PRODUCER_IDLE_MS = 7 * 24 * 3600 * 1000;
 /** Kafka's idempotent producers per stream. A new one evicts those that have been idle this long, and at the limit the longest idle. */
 export const KAFKA_PRODUCERS_MAX = 10_000;
 export const KAFKA_PRODUCER_IDLE_MS = 24 * 3600 * 1000;
-/** How far a Kafka producer's timestamp may be ahead of the server's clock. */
-export const KAFKA_TIMESTAMP_AHEAD_MS_MAX = 3600 * 1000;
 /** Partitions in one Kafka request for records or offsets. */
 export const KAFKA_REQUEST_PARTITIONS_MAX = 20_000;
 /** Offsets, ids and indexes are integers that a double represents exactly. */

@@ -147,6 +147,14 @@ export const STREAM_SETTINGS = {
     flag: { name: "--kafka-timestamp-type", help: "whether records from Kafka producers keep their own timestamps" },
     kafka: { name: "message.timestamp.type", broker: { name: "log.message.timestamp.type", text: "The default of new topics." } },
   },
+  kafkaTimestampAheadMs: {
+    section: "kafka",
+    type: { kind: "duration" },
+    default: 3_600_000,
+    description: "A Kafka producer's timestamps may be this many milliseconds ahead of the server's clock",
+    flag: { name: "--kafka-timestamp-ahead", help: "how far a Kafka producer's timestamps may be in the future", example: "1h" },
+    kafka: { name: "message.timestamp.after.max.ms" },
+  },
   minSegments: {
     section: "scaling",
     type: { kind: "number", min: 1, max: TOPIC_SEGMENTS_MAX },

@@ -20,6 +20,8 @@ export interface StreamOptions extends Compaction {
   readonly kafkaMaxMessageBytes: number;
   /** With `LogAppendTime`, the time of the append replaces the timestamps that Kafka producers send. `CreateTime` by default. */
   readonly kafkaTimestampType: "CreateTime" | "LogAppendTime";
+  /** How far a Kafka producer's timestamps may be ahead of the server's clock. An hour by default. */
+  readonly kafkaTimestampAheadMs: number;
 }
 
 /** An absent member keeps its value, and null restores its default. */

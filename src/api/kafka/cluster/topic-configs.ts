@@ -1,10 +1,9 @@
 /**
  * The topic configs of Kafka 4.4, and those that it has removed. Those in the table of settings are stored. Any other config that
- * only tunes Kafka's own storage or replication is accepted and dropped, and so is a limit on timestamps that is stricter than ours. A
- * value is refused if dropping it would change what consumers see, trim records that Kafka keeps, or reject records that it allows.
+ * only tunes Kafka's own storage or replication is accepted and dropped, and so are the limits on old timestamps and on
+ * decompressed sizes.
  */
 
-import { KAFKA_TIMESTAMP_AHEAD_MS_MAX } from "../../../lib/limits.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import {
   byName,
@@ -33,6 +32,8 @@ export interface ConfigEntry {
 }
 
 const NO_LIMIT = "-1";
+/** Stored as the largest safe integer. Tools that compare configs must get back what they have set. */
+const LONG_MAX = "9223372036854775807";
 
 const STORED_CONFIGS = settingsWith("kafka", COMMON_SETTINGS);
 
@@ -43,14 +44,9 @@ const integer: Check = (value) => (/^[+-]?\d{1,19}$/.test(value) ? null : "expec
 const flag: Check = (value) => (/^(true|false)$/i.test(value) ? null : "expected true or false");
 const anything: Check = () => null;
 
-function atMost(limit: number): Check {
-  return (value) => integer(value) ?? (Number(value) <= limit ? null : `the limit is ${limit}, and records beyond it would be rejected`);
-}
-
 const checkAll = (names: readonly string[], check: Check) => names.map((name) => [name, check] as const);
 
 const CHECKS: ReadonlyMap<string, Check> = new Map([
-  ["message.timestamp.after.max.ms", atMost(KAFKA_TIMESTAMP_AHEAD_MS_MAX)],
   ["compression.type", (value) => (/^(producer|uncompressed|gzip|snappy|lz4|zstd)$/.test(value) ? null : "expected producer or a codec")],
   ...checkAll(["message.timestamp.before.max.ms", "message.timestamp.difference.max.ms", "max.decompressed.message.bytes"], integer),
   ...checkAll(
@@ -129,7 +125,8 @@ export function defaultConfig(
 
 function settingConfig(name: string, { type, kafka }: SettingWith<"kafka">, value: SettingValue, documentation: string): ConfigEntry {
   if (isNumberType(type)) {
-    return defaultConfig(name, value ?? kafka.noLimit ?? NO_LIMIT, (type.max ?? Infinity) < 2 ** 31 ? "int" : "long", documentation);
+    const shown = value === Number.MAX_SAFE_INTEGER ? LONG_MAX : (value ?? kafka.noLimit ?? NO_LIMIT);
+    return defaultConfig(name, shown, (type.max ?? Infinity) < 2 ** 31 ? "int" : "long", documentation);
   }
   return defaultConfig(
     name,

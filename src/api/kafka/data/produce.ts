@@ -9,7 +9,7 @@ import { type PackedRecords, WrappedBatch } from "../../../engine/records/packed
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Job, runInline, type Steps } from "../../../lib/async/work-queue.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { KAFKA_TIMESTAMP_AHEAD_MS_MAX, KIB, MIB, REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
+import { KIB, MIB, REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { CompressionGate } from "../../../metadata/log/compression-gate.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
@@ -257,13 +257,13 @@ export class Producing {
   }
 
   #append(
-    { name, streamId }: StreamEntry,
+    { name, streamId, settings }: StreamEntry,
     { records }: ProduceBatch,
     sent: SentBatch | null,
     version: number,
   ): MaybePromise<SubmittedAppend> {
     const { metadata, streams } = this.context;
-    checkTimestamps(records, metadata.databaseNowMs());
+    checkTimestamps(records, metadata.databaseNowMs(), optionOf(settings, "kafkaTimestampAheadMs"));
     const request = { name, records, close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
     if (sent === null) return streams.submit(request);
     const ifUnknown = this.#rejected.mayBeFirst(sent, streamId, version) ? "accept" : "retry";
@@ -288,12 +288,15 @@ function checkOptions({ acks, transactionalId }: RequestBody<"Produce">): void {
   if (acks < -1 || acks > 1) throw new KafkaError("INVALID_REQUIRED_ACKS", `invalid acks ${acks}: expected 0, 1 or all`);
 }
 
-/** Kafka's default limit. One record from the far future would slow every later search by time once it is trimmed. */
-function checkTimestamps({ batches }: PackedRecords, nowMs: number): void {
+/** One record from the far future would slow every later search by time once it is trimmed. */
+function checkTimestamps({ batches }: PackedRecords, nowMs: number, aheadMsMax: number): void {
   for (const { createTimes } of batches) {
-    if (createTimes === null || createTimes.maxMs <= nowMs + KAFKA_TIMESTAMP_AHEAD_MS_MAX) continue;
-    const problem = `the timestamp ${createTimes.maxMs} is more than an hour ahead of the server's time ${nowMs}`;
-    throw new KafkaError("INVALID_TIMESTAMP", `${problem}; use milliseconds since 1970, and check the producer's clock`);
+    if (createTimes === null || createTimes.maxMs <= nowMs + aheadMsMax) continue;
+    const problem = `the timestamp ${createTimes.maxMs} is more than ${aheadMsMax} ms ahead of the server's time ${nowMs}`;
+    throw new KafkaError(
+      "INVALID_TIMESTAMP",
+      `${problem}; use milliseconds since 1970, check the producer's clock, or raise message.timestamp.after.max.ms`,
+    );
   }
 }
 

@@ -66,7 +66,6 @@ test.each<[NewTopic, KafkaErrorName, string]>([
   [{ configs: configs({ "cleanup.policy": "compact,never" }) }, "INVALID_CONFIG", "expected delete, compact or both"],
   [{ configs: configs({ "message.timestamp.type": "Never" }) }, "INVALID_CONFIG", "LogAppendTime"],
   [{ configs: configs({ "max.message.bytes": "-1" }) }, "INVALID_CONFIG", "from 0 to"],
-  [{ configs: configs({ "message.timestamp.after.max.ms": "3600001" }) }, "INVALID_CONFIG", "the limit is"],
   [{ configs: configs({ "cleanup.policy": "", "retention.ms": "1000" }) }, "INVALID_CONFIG", "to keep all records"],
   [{ configs: configs({ "retention.ms": "1h" }) }, "INVALID_CONFIG", "whole number"],
   [{ configs: configs({ "retention.ms": "-2" }) }, "INVALID_CONFIG", "-1 or more"],
@@ -85,7 +84,7 @@ test.each<[NewTopic, KafkaErrorName, string]>([
 });
 
 test("every topic config of Kafka is accepted by each request, and so are limits that are stricter than ours", async () => {
-  const stricter = { "message.timestamp.before.max.ms": "1000", "message.timestamp.after.max.ms": "1000" };
+  const stricter = { "message.timestamp.before.max.ms": "1000" };
   const all = (retentionMs: string) =>
     configs({ ...KAFKA_TOPIC_CONFIG_DEFAULTS, ...stricter, "internal.segment.bytes": "1024", "retention.ms": retentionMs });
   expect(await create({ name: "all", configs: all("1000") })).toMatchObject({ errorCode: 0 });

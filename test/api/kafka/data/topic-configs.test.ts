@@ -56,6 +56,17 @@ test("with a raised max.message.bytes, a record may be as large as a request, an
   }
 });
 
+test("message.timestamp.after.max.ms can be lowered and lifted", async () => {
+  const produceAhead = (aheadMs: number) => produce(client, "ahead", ["x"], { timestampsMs: [Date.now() + aheadMs] });
+  await create("ahead", "message.timestamp.after.max.ms", 1000);
+  expect(await produceAhead(1_800_000)).toBe("INVALID_TIMESTAMP");
+  const [name, value] = ["message.timestamp.after.max.ms", "9223372036854775807"];
+  await change("ahead", name, value);
+  expect(await produceAhead(1000 * 86_400_000)).toBe(0);
+  const resources = [{ resourceType: 2, resourceName: "ahead", configurationKeys: [name] }];
+  expect((await client.request("DescribeConfigs", 4, { resources })).results[0]?.configs).toMatchObject([{ value }]);
+});
+
 /** The timestamp type, the highest timestamp and the number of records of each fetched batch. */
 async function fetchedBatches(topic: string) {
   const partitions = [{ partition: 0, fetchOffset: 0, partitionMaxBytes: MIB }];
