@@ -26,11 +26,10 @@ export async function trimSettled(context: QueueContext, { writer, floorsOf }: T
   const { source, deadLetters, trim } = state.config.settings;
   if (!trim) return;
   const own = new Map(await durableFloors(context));
-  // The other queues of the source have the same default stream of dead letters.
-  const ownsDeadLetters = deadLetters === defaultDeadLetters(source) && queuesOf(view, source).length === 1;
-  for (const name of ownsDeadLetters ? [source, deadLetters] : [source]) {
+  for (const name of deadLetters === defaultDeadLetters(source) ? [source, deadLetters] : [source]) {
     const behind = streamsOf(view, name).filter(({ streamId, startOffset }) => (own.get(streamId) ?? 0) > startOffset);
-    if (behind.length === 0) continue;
+    // The other queues of the source have the same default stream of dead letters.
+    if (behind.length === 0 || (name === deadLetters && queuesOf(view, source).length > 1)) continue;
     const others = queuesOf(view, name).filter(({ streamId }) => streamId !== queueId);
     const floors = (await Promise.all(others.map(({ streamId }) => floorsOf(streamId)))).flatMap((each) => (each ? [new Map(each)] : []));
     const trims = behind.map(({ streamId, startOffset }) => {
