@@ -102,7 +102,7 @@ export class EntryTable {
   /** Ends the delays that are over, and calls `onExpired` for each lease that is. That must end the lease. */
   advance(nowMs: number, onExpired: (entry: Entry) => void): void {
     for (let entry = this.#timers.peek(); entry !== undefined && entry.dueAtMs <= nowMs; entry = this.#timers.peek()) {
-      if (entry.state === "leased") onExpired(entry);
+      if (entry.state === "leased") onExpired(firstExpiredOfKey(entry, nowMs));
       else this.#move(entry, this.#waitingState(entry, nowMs));
     }
   }
@@ -221,6 +221,15 @@ export class EntryTable {
 
 function isOut({ state }: Entry): boolean {
   return state === "reserved" || state === "leased";
+}
+
+/** The leases of a run end at the same time. Ending them from the first on keeps their order if they become dead letters. */
+function firstExpiredOfKey(expired: Entry, nowMs: number): Entry {
+  let first = expired;
+  for (let entry = expired.previous; entry !== null; entry = entry.previous) {
+    if (entry.state === "leased" && entry.dueAtMs <= nowMs) first = entry;
+  }
+  return first;
 }
 
 function headOf(entry: Entry): Entry {
