@@ -66,6 +66,7 @@ const SEPARATE_DIRECTORIES = [
   "test/e2e/pico",
   "test/e2e/proxies",
   "test/e2e/quickstart",
+  "test/e2e/sqs",
   "test/e2e/store-faults",
 ];
 
@@ -112,6 +113,8 @@ const processes: Stage = [
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
   bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 29, 8),
   bunTests("LogCompactionTester and Debezium", kafkaPrograms("compaction-tester", "debezium"), 2, 8),
+  // Five clients, moto, and the script and six seeds of the differential test.
+  program("SQS clients, moto and ElasticMQ", "test/e2e/sqs/run.ts", [], 13, 8),
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
   // One per fault, and one for the check after a kill.
   program("store faults, 10 s each", "test/e2e/store-faults/run.ts", ["--seconds", "10"], 8, 8),
@@ -258,6 +261,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [bunTests("Kafka Streams and MirrorMaker", kafkaPrograms("streams", "mirror-maker"), 2, 15)],
     // Three per seed, two checks of the list of differences, and one of the versions.
     [program("differences from Kafka, 100 seeds", "test/e2e/kafka/differential/run.ts", [], 303, 15)],
+    [program("SQS with 200 seeds and failovers", "test/e2e/sqs/run.ts", ["--long"], 209, 15)],
     // Without "./", Bun would not run a file whose name lacks ".test".
     [
       bunTests(

@@ -64,6 +64,7 @@ import type { NodeDeps } from "./core/options.ts";
 import { coreSettings } from "./core-settings.ts";
 import { startKafka } from "./kafka.ts";
 import { logSlowStart } from "./slow-start-log.ts";
+import { buildSqsListener } from "./sqs.ts";
 
 /** The id that the admin API reports until an automatic node has registered. */
 const UNKNOWN_NODE_ID = 0;
@@ -71,8 +72,8 @@ const UNKNOWN_NODE_ID = 0;
 type ListenerName = "pico" | "durableStreams" | "admin" | "kafka";
 
 export interface RunningNode {
-  /** The bound `host:port` of each listener (IPv6 in brackets), or null if the listener is disabled. */
-  readonly addresses: Readonly<Record<ListenerName | "kafkaAdvertised", string | null>>;
+  /** The bound `host:port` of each listener (IPv6 in brackets), or null if it is disabled. `sqs` is then absent. */
+  readonly addresses: Readonly<Record<ListenerName | "kafkaAdvertised", string | null> & { sqs?: string }>;
   /** Stops gracefully, within `stopTimeoutSeconds`; `reason` is for the log. */
   stop(reason: string): Promise<void>;
   /** Reads the TLS files now, without waiting for the next poll. */
@@ -116,7 +117,7 @@ class Node implements RunningNode {
   readonly #stopping = new AbortController();
   readonly #startGate = new StartGate(systemClock);
   readonly #resolveStopped: (end: { readonly error: unknown }) => void;
-  readonly #bound: Record<ListenerName, string | null> = { pico: null, durableStreams: null, admin: null, kafka: null };
+  readonly #bound: Record<ListenerName | "sqs", string | null> = { pico: null, durableStreams: null, admin: null, kafka: null, sqs: null };
   #admin: HttpListener | null = null;
   /** The stream API on the admin listener, or null if that listener is disabled. */
   #picoMount: PicoMount | null = null;
@@ -149,12 +150,14 @@ class Node implements RunningNode {
 
   get addresses(): RunningNode["addresses"] {
     const kafkaAddress = this.#core?.kafkaAddress ?? null;
+    const sqs = withoutScheme(this.#bound.sqs);
     return {
       pico: withoutScheme(this.#bound.pico),
       durableStreams: withoutScheme(this.#bound.durableStreams),
       admin: withoutScheme(this.#bound.admin),
       kafka: this.#bound.kafka,
       kafkaAdvertised: kafkaAddress === null ? null : formatListenAddress(kafkaAddress),
+      ...(sqs !== null && { sqs }),
     };
   }
 
@@ -352,7 +355,7 @@ class Node implements RunningNode {
     };
     // The dashboard may only call its own origin and cannot follow a redirect, so its requests are always forwarded.
     this.#picoMount?.open({ ...context, forwarder });
-    const bind = (settings: StreamListenerSettings | null, listener: () => HttpListener): string | null => {
+    const bind = (settings: Pick<StreamListenerSettings, "listen"> | null, listener: () => HttpListener): string | null => {
       if (settings === null) return null;
       const created = listener();
       const { address } = created.listen(this.#listenOptions(settings.listen));
@@ -361,6 +364,7 @@ class Node implements RunningNode {
     };
     bound.pico = bind(pico, () => createPicoListener(context));
     bound.durableStreams = bind(durableStreams, () => createDurableStreamsListener(context));
+    bound.sqs = bind(this.#settings.sqs ?? null, () => buildSqsListener(core, context, requestBytesMax, this.#metrics.sqs));
     this.#startKafka(core, bodies);
     return { pico: this.#advertised("pico"), durableStreams: this.#advertised("durableStreams"), admin: bound.admin };
   }

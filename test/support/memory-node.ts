@@ -15,6 +15,8 @@ export class MemoryNode {
   readonly admin: string;
   /** `host:port`, or null unless the settings ask for a Kafka listener. */
   readonly kafka: string | null;
+  /** Null unless the settings ask for an SQS listener. */
+  readonly sqs: string | null;
 
   private constructor(
     private readonly node: RunningNode,
@@ -24,6 +26,7 @@ export class MemoryNode {
     this.durableStreams = `${scheme}://${node.addresses.durableStreams}`;
     this.admin = `${scheme}://${node.addresses.admin}`;
     this.kafka = node.addresses.kafka;
+    this.sqs = node.addresses.sqs === undefined ? null : `${scheme}://${node.addresses.sqs}`;
   }
 
   static async start(settings: Partial<Settings> = {}, log: Logger = silentLog): Promise<MemoryNode> {

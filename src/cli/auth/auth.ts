@@ -4,6 +4,7 @@ import { AUTH_GENERATE_COMMAND } from "./generate.ts";
 import { AUTH_INIT_COMMAND } from "./init.ts";
 import { AUTH_LOGIN_COMMAND, AUTH_LOGOUT_COMMAND } from "./login.ts";
 import { AUTH_SIGN_COMMAND } from "./sign.ts";
+import { AUTH_SQS_KEYS_COMMAND } from "./sqs-keys.ts";
 import { AUTH_STATUS_COMMAND } from "./status.ts";
 
 export const AUTH_GROUP: CommandGroup = {
@@ -14,7 +15,15 @@ export const AUTH_GROUP: CommandGroup = {
       "pico auth login has stored for the current profile.",
   ],
   flags: [],
-  commands: [AUTH_INIT_COMMAND, AUTH_LOGIN_COMMAND, AUTH_LOGOUT_COMMAND, AUTH_STATUS_COMMAND, AUTH_GENERATE_COMMAND, AUTH_SIGN_COMMAND],
+  commands: [
+    AUTH_INIT_COMMAND,
+    AUTH_LOGIN_COMMAND,
+    AUTH_LOGOUT_COMMAND,
+    AUTH_STATUS_COMMAND,
+    AUTH_GENERATE_COMMAND,
+    AUTH_SIGN_COMMAND,
+    AUTH_SQS_KEYS_COMMAND,
+  ],
   misplaced: new Map([
     ["issue", "use pico admin tokens issue"],
     ["revoke", "use pico admin tokens revoke"],

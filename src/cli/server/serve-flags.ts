@@ -103,6 +103,8 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
     defineFlag("--kafka-offsets-retention", "DURATION", "delete a Kafka group and its offsets once it is unused for this long", "none"),
   ]),
 
+  ...flagGroup("SQS:", [defineFlag("--sqs-listen", "HOST:PORT", "serve the queues to SQS clients at this address", null)]),
+
   ...flagGroup("TLS:", [
     defineFlag("--tls-cert", "FILE", "PEM certificate chain; turns on TLS for all listeners, and is reloaded when it changes", null),
     defineFlag("--tls-key", "FILE", "PEM private key of the certificate, without a passphrase", null),

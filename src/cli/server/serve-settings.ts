@@ -62,6 +62,7 @@ import {
 import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
 import { readAuthSettings } from "./serve-auth.ts";
 import { readKafkaSettings, readOffsetsRetention } from "./serve-kafka.ts";
+import { readSqsSettings } from "./serve-sqs.ts";
 import { readTlsSettings } from "./serve-tls.ts";
 
 /** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
@@ -89,7 +90,9 @@ export function readServeSettings(
   readInterfaces: () => NetworkInterfaces = networkInterfaces,
 ): Settings {
   const settings = withAutomaticId(values, readGivenSettings(values, workingDirectory), readInterfaces);
-  return { ...settings, kafka: readKafkaSettings(values, settings, readInterfaces) };
+  const withKafka = { ...settings, kafka: readKafkaSettings(values, settings, readInterfaces) };
+  const sqs = readSqsSettings(values, withKafka);
+  return sqs === null ? withKafka : { ...withKafka, sqs };
 }
 
 function withAutomaticId(values: FlagValues, settings: Settings, readInterfaces: () => NetworkInterfaces): Settings {

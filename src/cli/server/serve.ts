@@ -53,7 +53,7 @@ export async function serve(settings: Settings, log: Logger, start: StartNode, s
 }
 
 function announce(node: RunningNode, settings: Settings, self: ServeProcess): void {
-  const { pico, durableStreams, admin, kafka, kafkaAdvertised } = node.addresses;
+  const { pico, durableStreams, admin, kafka, kafkaAdvertised, sqs } = node.addresses;
   const scheme = schemeOf(settings);
   const main = pico ?? durableStreams;
   const mainUrl = (settings.pico ?? settings.durableStreams)?.advertisedUrl;
@@ -64,6 +64,7 @@ function announce(node: RunningNode, settings: Settings, self: ServeProcess): vo
   }
   if (admin !== null) self.print(`admin on ${scheme}://${admin}`);
   if (kafka !== null) self.print(`kafka on ${kafka} (advertised ${kafkaAdvertised})`);
+  if (sqs !== undefined) self.print(`sqs on ${scheme}://${sqs}`);
 }
 
 async function stop(node: RunningNode, signal: string, self: ServeProcess): Promise<number> {

@@ -134,6 +134,8 @@ export interface Settings {
   readonly durableStreams: StreamListenerSettings | null;
   /** The Kafka listener. Null or absent if disabled. */
   readonly kafka?: KafkaListenerSettings | null;
+  /** The SQS listener. Null or absent if disabled. */
+  readonly sqs?: { readonly listen: ListenAddress } | null;
   /** The admin listener, or null if disabled. @default 127.0.0.1:9090 */
   readonly admin: { readonly listen: ListenAddress } | null;
   /** @default not required, and no bootstrap token */

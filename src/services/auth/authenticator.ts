@@ -38,6 +38,7 @@ export class Authenticator {
   readonly #source: GrantSource;
   /** By credential. */
   readonly #grants = new LruMap<string, Grant>(CACHED_GRANTS_MAX);
+  readonly #grantsByToken = new WeakMap<TokenEntry, Grant>();
   #anonymous: Grant | null = null;
 
   constructor(private readonly deps: AuthenticatorDeps) {
@@ -78,6 +79,19 @@ export class Authenticator {
       grant.checkValid();
       return checkAudience(grant, audience);
     });
+  }
+
+  /**
+   * Returns the grant of the stored token with this id, or null if there is none. It is for a protocol whose credential is not the token
+   * itself. The caller must verify that credential, the grant's validity and its audience.
+   */
+  async unverifiedGrantOf(id: string): Promise<Grant | null> {
+    const find = (): TokenEntry | null => this.deps.metadata.view.token(id);
+    const token = find() ?? ((await this.#awaitView()) ? find() : null);
+    if (token === null || id === ANONYMOUS_ID) return null;
+    const grant = this.#grantsByToken.get(token) ?? this.#grantOf("stored", token);
+    this.#grantsByToken.set(token, grant);
+    return grant;
   }
 
   /** A token that was just issued on another node may not be in the view yet. */

@@ -9,6 +9,7 @@ import { PAYLOAD_ROUTES } from "./payloads.ts";
 import { PEER_ROUTES } from "./peer.ts";
 import { QUEUE_ROUTES } from "./queues.ts";
 import { SIGN_ROUTES } from "./sign.ts";
+import { SQS_KEY_ROUTES } from "./sqs-keys.ts";
 import { CONFIG_ROUTES } from "./stream-config.ts";
 import { SUBSCRIPTION_ADMIN_ROUTES } from "./subscription-admin.ts";
 import { SUBSCRIPTION_ROUTES } from "./subscriptions.ts";
@@ -23,6 +24,7 @@ export const ROUTE_FAMILIES: readonly RouteFamily[] = [
   CONFIG_ROUTES,
   LAYOUT_ROUTES,
   SIGN_ROUTES,
+  SQS_KEY_ROUTES,
   PAYLOAD_ROUTES,
   PEER_ROUTES,
 ];

@@ -2,6 +2,7 @@
 import { version } from "../../../../package.json";
 import { RequestStats } from "../../../api/http/server/request-stats.ts";
 import { KafkaStats } from "../../../api/kafka/server/stats.ts";
+import { SqsStats } from "../../../api/sqs/server/stats.ts";
 import type { LogCache } from "../../../engine/log-cache/log-cache.ts";
 import type { BlockCache } from "../../../engine/read/block-cache.ts";
 import type { StoreStats } from "../../../io/storage/metered-object-store.ts";
@@ -36,6 +37,7 @@ export class MetricsCollector {
   /** Request stats for each protocol's listener. */
   readonly traffic = { pico: new RequestStats(), durableStreams: new RequestStats() };
   readonly kafka = new KafkaStats();
+  readonly sqs = new SqsStats();
   /** Stream operation stats, shared by all protocols. */
   readonly streams = new StreamStats();
   readonly #deps: MetricsCollectorDeps;
@@ -93,6 +95,7 @@ export class MetricsCollector {
       bunVersion: Bun.version,
       traffic: { pico: this.traffic.pico, durable_streams: this.traffic.durableStreams },
       kafka: this.kafka,
+      sqs: this.sqs,
       streams: this.streams,
       eventLoopDelays: this.#sampler.eventLoopDelays,
       residentBytes: process.memoryUsage.rss(),

@@ -21,6 +21,7 @@ import {
 } from "./metric.ts";
 import type { CoreStats, NodeStats } from "./node-stats.ts";
 import { QUEUE_METRICS } from "./queue-metrics.ts";
+import { SQS_METRICS } from "./sqs-metrics.ts";
 
 function perProtocol(stats: NodeStats, values: (traffic: RequestStats) => readonly Value[]): Value[] {
   return Object.entries(stats.traffic).flatMap(([protocol, traffic]) =>
@@ -434,6 +435,7 @@ const PROCESS: readonly MetricDefinition[] = [
 export const METRICS: readonly MetricDefinition[] = [
   ...REQUESTS,
   ...KAFKA,
+  ...SQS_METRICS,
   ...STREAMS,
   ...TOPICS,
   ...GROUPS,

@@ -2,6 +2,7 @@
 
 import type { RequestStats } from "../../../api/http/server/request-stats.ts";
 import type { KafkaStats } from "../../../api/kafka/server/stats.ts";
+import type { SqsStats } from "../../../api/sqs/server/stats.ts";
 import type { EngineStats } from "../../../engine/engine.ts";
 import type { GcStats } from "../../../engine/gc/collector.ts";
 import type { MergeStats } from "../../../engine/merging/merger.ts";
@@ -73,6 +74,7 @@ export interface NodeStats {
   readonly bunVersion: string;
   readonly traffic: Readonly<Record<"pico" | "durable_streams", RequestStats>>;
   readonly kafka: KafkaStats;
+  readonly sqs: SqsStats;
   readonly streams: StreamStats;
   /** How late timers fired. */
   readonly eventLoopDelays: DurationHistogram;

@@ -50,7 +50,7 @@ export async function* checkPorts(settings: Settings, isRunning: boolean | null)
   if (settings.kafka) yield await checkKafkaPort(settings.kafka, isRunning);
 }
 
-function listenersOf({ pico, durableStreams, admin }: Settings): readonly Listener[] {
+function listenersOf({ pico, durableStreams, admin, sqs }: Settings): readonly Listener[] {
   return [
     pico === null
       ? []
@@ -61,6 +61,7 @@ function listenersOf({ pico, durableStreams, admin }: Settings): readonly Listen
     admin === null
       ? []
       : [{ what: "admin listener", flag: "--admin-listen", listen: admin.listen, method: "GET", path: "/health", isOurs: isHealth }],
+    sqs ? [{ what: "sqs listener", flag: "--sqs-listen", listen: sqs.listen, method: "GET", path: "/", isOurs: isSqsError }] : [],
   ].flat();
 }
 
@@ -73,6 +74,10 @@ const DURABLE_STREAMS = {
 
 function isListOfStreams({ status }: Response, text: string): boolean {
   return status === 401 ? text.startsWith('{"error":"unauthenticated"') : /^\{"items":\[/.test(text);
+}
+
+function isSqsError(_: Response, text: string): boolean {
+  return /This is an SQS endpoint|pico auth sqs-keys/.test(text);
 }
 
 function isHealth({ status }: Response, text: string): boolean {

@@ -39,7 +39,7 @@ export async function installGoDriver(source = join(import.meta.dir, "go"), name
   return [program];
 }
 
-async function runTool(words: readonly string[]): Promise<void> {
+export async function runTool(words: readonly string[]): Promise<void> {
   const child = Bun.spawn([...words], { stdio: ["ignore", "ignore", "pipe"], timeout: INSTALL_MS_MAX });
   const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited]);
   if (exitCode !== 0) throw new Error(`${words.join(" ")} exited with ${exitCode}:\n${errors}`);

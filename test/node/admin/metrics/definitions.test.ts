@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { RequestStats } from "../../../../src/api/http/server/request-stats.ts";
 import { SERVER_ERROR_CODES } from "../../../../src/api/kafka/error-mapping.ts";
 import { KafkaStats } from "../../../../src/api/kafka/server/stats.ts";
+import { SqsStats } from "../../../../src/api/sqs/server/stats.ts";
 import { ScrubReport, type ScrubRun } from "../../../../src/engine/scrub/report.ts";
 import type { StoreCallStats } from "../../../../src/io/storage/metered-object-store.ts";
 import { DurationHistogram } from "../../../../src/lib/telemetry/duration-histogram.ts";
@@ -37,6 +38,12 @@ function scrubRun(): ScrubRun {
   return { request, startedAtMs: 0, endedAtMs: 1, progress: { phase: "done", done: 0, total: null }, report, error: null };
 }
 
+function sqsStats(): SqsStats {
+  const stats = new SqsStats();
+  for (const error of [null, "OverLimit"]) stats.onResponse("SendMessage", error, 250);
+  return stats;
+}
+
 function kafkaStats(): KafkaStats {
   const closes = { limit: 704, bad_request: 705, authentication: 706, timeout: 707, failure: 708 };
   const stats = Object.assign(new KafkaStats(), { connectionCount: 701, receivedBytes: 702, sentBytes: 703, closes });
@@ -51,6 +58,7 @@ const STATS: NodeStats = {
   bunVersion: "6.5.4",
   traffic: { pico: new RequestStats(), durable_streams: new RequestStats() },
   kafka: kafkaStats(),
+  sqs: sqsStats(),
   streams: Object.assign(new StreamStats(), { appendRecords: 101, appendBytes: 102, readRecords: 103, readBytes: 104 }),
   eventLoopDelays: durations(7, 2000),
   residentBytes: 105,
@@ -149,6 +157,10 @@ const ESCAPED_GROUP = String.raw`a \"b\"\\c`;
 
 /** Every series except the HTTP traffic. Histograms are listed by count and sum. */
 const EXPECTED = {
+  'pico_sqs_requests_total{"action":"SendMessage"}': 2,
+  'pico_sqs_errors_total{"action":"SendMessage","error":"OverLimit"}': 1,
+  'pico_sqs_request_duration_seconds_count{"action":"SendMessage"}': 2,
+  'pico_sqs_request_duration_seconds_sum{"action":"SendMessage"}': 0.5,
   pico_kafka_connections: 701,
   pico_kafka_received_bytes_total: 702,
   pico_kafka_sent_bytes_total: 703,

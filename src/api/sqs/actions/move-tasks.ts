@@ -1,0 +1,193 @@
+/**
+ * Message move tasks, which bring dead letters back to their queues. The node that gets the request does the work as a client would: it
+ * receives, sends and then deletes, so an interruption loses nothing. It reports its progress in a label of the source queue, where any
+ * node can read it.
+ */
+import type { NewRecord } from "../../../engine/records/record.ts";
+import { sleep } from "../../../lib/clock.ts";
+import { isObject, tryParseJson } from "../../../lib/json-value.ts";
+import type { Message } from "../../../services/queues/queue-service.ts";
+import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
+import { nameInArn } from "../addresses.ts";
+import type { Action, Call, Queue } from "../call.ts";
+import { headerText, SQS_HEADERS, textHeader } from "../message-record.ts";
+import { OUTAGE_MS_MAX, rideOutOutage } from "../outage.ts";
+import { invalidParameter, SqsError, toSqsError } from "../wire/errors.ts";
+import { placeIdOf } from "./receive.ts";
+
+const TASK_LABEL_PREFIX = "sqs:move:";
+/** Holds the id of the task that was last cancelled. It is apart from the task's label, which only the task writes. */
+const CANCEL_LABEL = "sqs:cancelled-move";
+const TASKS_KEPT = 10;
+const RATE_MAX = 500;
+const MESSAGES_PER_STEP_MAX = 100;
+const LEASE_MS = 30_000;
+/** A running task that has not reported for this long has lost its node. */
+const SILENCE_MS_MAX = 2 * OUTAGE_MS_MAX;
+const INTERRUPTED = "The node that ran the task has stopped. No message is lost; start another task to move the rest.";
+
+interface Task {
+  readonly id: string;
+  readonly status: "RUNNING" | "CANCELLING" | "CANCELLED" | "COMPLETED" | "FAILED";
+  /** Null moves each message to the queue that it came from. */
+  readonly destination: string | null;
+  readonly rate: number | null;
+  readonly moved: number;
+  /** The messages that were ready at the start. Moving no more than that ends the task even if they keep coming back. */
+  readonly total: number;
+  readonly startedAtMs: number;
+  readonly reportedAtMs: number;
+  readonly failure?: string;
+}
+
+export const startMessageMoveTask: Action = async (call) => {
+  const source = await queueOfArn(call, "SourceArn");
+  const destination = call.input.text("DestinationArn") ? await queueOfArn(call, "DestinationArn") : null;
+  if (destination !== null && (destination.name === source.name || destination.isFifo !== source.isFifo)) {
+    throw invalidParameter("DestinationArn", destination.name, "The destination must be another queue of the same type as the source.");
+  }
+  const rate = call.input.integer("MaxNumberOfMessagesPerSecond", 1, RATE_MAX);
+  requireMove(call);
+  const { ready } = await call.queues.describe(source.storedName);
+  // If the action is repeated, the task may be stored already.
+  const earlier = tasksOf(call, source).filter(({ id }) => id !== call.requestId);
+  if (earlier.some(isActive)) {
+    throw new SqsError("UnsupportedOperation", "There is already a task running. Only one active task is allowed for each source queue.");
+  }
+  const nowMs = call.context.clock.nowMs();
+  const progress = { status: "RUNNING", moved: 0, total: ready, startedAtMs: nowMs, reportedAtMs: nowMs } as const;
+  const task: Task = { id: call.requestId, destination: destination?.name ?? null, rate, ...progress };
+  const removed = Object.fromEntries(earlier.slice(TASKS_KEPT - 1).map(({ id }) => [TASK_LABEL_PREFIX + id, null]));
+  await call.context.queues.update(source.storedName, { labels: { ...removed, [TASK_LABEL_PREFIX + task.id]: JSON.stringify(task) } });
+  run(call, source, task).catch((error: unknown) => {
+    call.context.log.error("failed to store the result of a message move task", { queue: source.storedName, error });
+  });
+  return { TaskHandle: handleOf(source, task) };
+};
+
+export const listMessageMoveTasks: Action = async (call) => {
+  const source = await queueOfArn(call, "SourceArn");
+  call.grant?.require("read");
+  const tasks = tasksOf(call, source).slice(0, call.input.integer("MaxResults", 1, TASKS_KEPT) ?? 1);
+  return {
+    Results: tasks.map((task) => ({
+      TaskHandle: task.status === "RUNNING" ? handleOf(source, task) : undefined,
+      Status: task.status,
+      SourceArn: call.arnOf(source.name),
+      DestinationArn: task.destination === null ? undefined : call.arnOf(task.destination),
+      MaxNumberOfMessagesPerSecond: task.rate ?? undefined,
+      ApproximateNumberOfMessagesMoved: task.moved,
+      ApproximateNumberOfMessagesToMove: task.total,
+      FailureReason: task.failure,
+      StartedTimestamp: task.startedAtMs,
+    })),
+  };
+};
+
+export const cancelMessageMoveTask: Action = async (call) => {
+  const [name = "", id] = call.input.requiredText("TaskHandle").split(":", 2);
+  const source = await call.findQueue(name);
+  requireMove(call);
+  const task = source === null ? undefined : tasksOf(call, source).find((each) => each.id === id && isActive(each));
+  if (source === null || task === undefined) throw new SqsError("ResourceNotFoundException", "No running task has this TaskHandle.");
+  await call.context.queues.update(source.storedName, { labels: { [CANCEL_LABEL]: task.id } });
+  return { ApproximateNumberOfMessagesMoved: task.moved };
+};
+
+function requireMove({ grant }: Call): void {
+  grant?.require("read");
+  grant?.require("append");
+}
+
+async function queueOfArn(call: Call, parameter: string): Promise<Queue> {
+  const arn = call.input.requiredText(parameter);
+  const name = nameInArn(arn);
+  if (name === null) throw invalidParameter(parameter, arn, "It must be the ARN of a queue.");
+  const queue = await call.findQueue(name);
+  if (queue !== null) return queue;
+  throw new SqsError("ResourceNotFoundException", `The resource that you specified for the ${parameter} parameter doesn't exist.`);
+}
+
+function handleOf({ name }: Queue, { id }: Task): string {
+  return `${name}:${id}`;
+}
+
+function isActive({ status }: Task): boolean {
+  return status === "RUNNING" || status === "CANCELLING";
+}
+
+/** Newest first. */
+function tasksOf({ context }: Call, { settings: { labels } }: Queue): Task[] {
+  const stored = Object.entries(labels).flatMap(([name, text]) => (name.startsWith(TASK_LABEL_PREFIX) ? [tryParseJson(text)] : []));
+  const tasks = (stored.filter(isObject) as unknown as Task[]).map((task): Task => {
+    if (task.status !== "RUNNING") return task;
+    if (context.clock.nowMs() - task.reportedAtMs > SILENCE_MS_MAX) return { ...task, status: "FAILED", failure: INTERRUPTED };
+    return labels[CANCEL_LABEL] === task.id ? { ...task, status: "CANCELLING" } : task;
+  });
+  return tasks.sort((left, right) => right.startedAtMs - left.startedAtMs);
+}
+
+async function run(call: Call, source: Queue, started: Task): Promise<void> {
+  const { context } = call;
+  const { clock, stopping } = context;
+  let task = started;
+  while (task.status === "RUNNING" && !stopping.aborted) {
+    const stepStartedMs = clock.monotonicMs();
+    const max = Math.min(MESSAGES_PER_STEP_MAX, task.rate ?? RATE_MAX, task.total - task.moved);
+    let count = 0;
+    try {
+      // Also ends the task if the queue was deleted and created again, because the new one has no label of it.
+      const { labels } = (await rideOutOutage(context, () => context.queues.info(source.storedName))).settings;
+      if (labels[TASK_LABEL_PREFIX + task.id] === undefined) return;
+      const isCancelled = labels[CANCEL_LABEL] === task.id;
+      count = isCancelled || max === 0 ? 0 : await moveSome(call, source, task.destination, max);
+      task = { ...task, moved: task.moved + count };
+      if (count === 0 || task.moved === task.total) task = { ...task, status: isCancelled ? "CANCELLED" : "COMPLETED" };
+    } catch (error) {
+      task = { ...task, status: "FAILED", failure: stopping.aborted ? INTERRUPTED : toSqsError(error).message };
+    }
+    const labels = { [TASK_LABEL_PREFIX + task.id]: JSON.stringify({ ...task, reportedAtMs: clock.nowMs() }) };
+    await rideOutOutage(context, () => context.queues.update(source.storedName, { labels }));
+    if (task.rate !== null) await sleep(clock, stepStartedMs + (count * 1000) / task.rate - clock.monotonicMs(), stopping);
+  }
+}
+
+/** Returns the number of messages moved. */
+async function moveSome(call: Call, source: Queue, destination: string | null, max: number): Promise<number> {
+  const { context, queues, grant } = call;
+  grant?.checkValid();
+  const request = { max, waitMs: 0, leaseMs: LEASE_MS, keyRuns: true };
+  const { messages } = await rideOutOutage(context, () => queues.receive(source.storedName, request, context.stopping));
+  try {
+    for (const [name, group] of Map.groupBy(messages, (message) => destination ?? originOf(call, message))) {
+      await rideOutOutage(context, () => call.send(call.storedName(name), group.map(toNewRecord)));
+      const ack = group.map(({ receipt }) => receipt);
+      await rideOutOutage(context, () => queues.settle(source.storedName, { ack, acceptsOldReceipts: true }));
+    }
+  } catch (error) {
+    await rideOutOutage(context, () => queues.settle(source.storedName, { release: messages.map(({ receipt }) => receipt) }));
+    throw error;
+  }
+  return messages.length;
+}
+
+function originOf(call: Call, { record }: Message): string {
+  const origin = call.shownName(headerText(record, DEAD_LETTER_HEADERS.queue) ?? "");
+  if (origin !== null) return origin;
+  throw new SqsError("InvalidParameterValue", "CouldNotDetermineMessageSource: a message is not a dead letter. Give a DestinationArn.");
+}
+
+const DROPPED_HEADERS: ReadonlySet<string> = new Set([
+  ...Object.values(DEAD_LETTER_HEADERS),
+  ...Object.values(MESSAGE_HEADERS),
+  SQS_HEADERS.id,
+]);
+
+/** As in SQS, the moved message is a new one. Its id follows from its place, so the destination drops a second copy. */
+function toNewRecord(message: Message): NewRecord {
+  const { key, headers, body, isReference } = message.record;
+  if (isReference) throw new SqsError("UnsupportedOperation", "A message is a payload, which only pico queue redrive can bring back.");
+  const id = placeIdOf(message);
+  const kept = headers.filter(({ name }) => !DROPPED_HEADERS.has(name));
+  return { key, body, headers: [...kept, textHeader(SQS_HEADERS.id, id), textHeader(MESSAGE_HEADERS.messageId, id)] };
+}

@@ -1,0 +1,130 @@
+/** The actions that create, describe, change and delete a queue. */
+import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import { FIFO_SUFFIX, isQueueName } from "../addresses.ts";
+import type { Action, Call, Queue } from "../call.ts";
+import {
+  type AttributeChange,
+  attributeOf,
+  hasAttribute,
+  isStoredAttribute,
+  RETENTION_SECONDS_DEFAULT,
+  readQueueAttributes,
+  showQueueAttributes,
+  unknownAttribute,
+} from "../queue-attributes.ts";
+import { missingParameter, SqsError } from "../wire/errors.ts";
+import { labelsOfTags } from "./tags.ts";
+
+const RETENTION = "MessageRetentionPeriod";
+/** A create that is repeated within this time may be the retry of one that failed before it had set the retention. */
+const CREATE_RETRY_MS = 60_000;
+
+/** By the attribute that reports each. */
+const COUNTS = {
+  ApproximateNumberOfMessages: "ready",
+  ApproximateNumberOfMessagesNotVisible: "leased",
+  ApproximateNumberOfMessagesDelayed: "delayed",
+} as const;
+
+export const createQueue: Action = async (call) => {
+  const name = call.input.text("QueueName") ?? "";
+  const given = call.input.textMap("Attributes");
+  const isFifo = given.get("FifoQueue")?.toLowerCase() === "true";
+  const existing = await call.findQueue(name);
+  // As for any other attribute, a request need not repeat that an existing queue is FIFO.
+  if (existing === null || given.has("FifoQueue")) checkName(name, isFifo);
+  const change = await readQueueAttributes(call, existing ?? { name, isFifo }, given);
+  const queue = existing ?? (await create(call, name, isFifo, change));
+  const current = showQueueAttributes(call, queue);
+  const [different] = [...change.values].find(([attribute, value]) => (current.get(attribute) ?? "") !== value) ?? [];
+  if (different !== undefined) {
+    throw new SqsError("QueueNameExists", `A queue already exists with the same name and a different value for attribute ${different}`);
+  }
+  const isRecent = call.context.clock.nowMs() - queue.createdAtMs < CREATE_RETRY_MS;
+  if (existing === null || isRecent) await applyRetention(call, queue);
+  return { QueueUrl: call.urlOf(name) };
+};
+
+function checkName(name: string, isFifo: boolean): void {
+  if (isQueueName(name) && name.endsWith(FIFO_SUFFIX) === isFifo) return;
+  const message = isFifo
+    ? "The name of a FIFO queue can only include alphanumeric characters, hyphens, or underscores, must end with .fifo suffix and be 1 to 80 in length."
+    : "Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 in length";
+  throw new SqsError("InvalidParameterValue", message);
+}
+
+/** SQS has no backoff, and no limit on attempts without a redrive policy. */
+async function create(call: Call, name: string, isFifo: boolean, { settings }: AttributeChange): Promise<Queue> {
+  const defaults = await readQueueAttributes(call, { name, isFifo }, new Map([[RETENTION, String(RETENTION_SECONDS_DEFAULT)]]));
+  const tags = new Map([...call.input.textMap("tags"), ...call.input.textMap("Tags")]);
+  const labels = { ...defaults.settings.labels, ...settings.labels, ...labelsOfTags(name, tags, []) };
+  try {
+    await call.queues.create(call.storedName(name), { attemptsMax: null, backoffMs: 0, ordered: isFifo, ...settings, labels });
+  } catch (error) {
+    // If another request has just created the queue, the caller compares the attributes.
+    if (!isPicoError(error, "conflict") || (await call.findQueue(name)) === null) throw error;
+  }
+  return call.queueNamed(name);
+}
+
+/** A stream that the queue did not create, or does not trim, has other readers. The retention period never removes its records. */
+async function applyRetention({ context: { topics, metadata }, queues }: Call, queue: Queue): Promise<void> {
+  const { source, trim } = queue.settings;
+  if (!queue.hasCreatedSource || !trim || !hasAttribute(queue, RETENTION)) return;
+  const retention = { ms: Number(attributeOf(queue, RETENTION)) * 1000 };
+  if ((await topics.lookUp(source)) !== null) {
+    await topics.configure(source, { retention, scaling: {}, partitions: null });
+    return;
+  }
+  // A create that was interrupted, or is still running, has not made the stream yet.
+  if (metadata.view.streamByName(source) === null) await queues.create(queue.storedName, {});
+  const stream = metadata.view.streamByName(source);
+  if (stream === null) throw unavailable(`the stream ${source} of the queue was not found`);
+  if (stream.settings.retention?.ms !== retention.ms) await topics.changeStream(stream.streamId, { kind: "retention", retention });
+}
+
+export const getQueueUrl: Action = async (call) => {
+  const { name } = await call.queueNamed(call.input.requiredText("QueueName"));
+  return { QueueUrl: call.urlOf(name) };
+};
+
+export const getQueueAttributes: Action = async (call) => {
+  const queue = await call.queue();
+  call.grant?.require("read");
+  const names = call.input.texts("AttributeNames");
+  const isWanted = (name: string): boolean => names.includes(name) || names.includes("All");
+  const attributes = showQueueAttributes(call, queue)
+    .set("QueueArn", call.arnOf(queue.name))
+    .set("CreatedTimestamp", String(Math.floor(queue.createdAtMs / 1000)))
+    .set("LastModifiedTimestamp", String(Math.floor(queue.updatedAtMs / 1000)));
+  if (Object.keys(COUNTS).some(isWanted)) {
+    const counts = await call.queues.describe(queue.storedName);
+    for (const [name, count] of Object.entries(COUNTS)) attributes.set(name, String(counts[count]));
+  }
+  const unknown = names.find((name) => name !== "All" && !attributes.has(name) && !isStoredAttribute(name));
+  if (unknown !== undefined) throw unknownAttribute(unknown);
+  const wanted = [...attributes].filter(([name]) => isWanted(name));
+  return { Attributes: wanted.length === 0 ? undefined : Object.fromEntries(wanted) };
+};
+
+export const setQueueAttributes: Action = async (call) => {
+  const queue = await call.queue();
+  const given = call.input.textMap("Attributes");
+  if (given.size === 0) throw missingParameter("Attributes");
+  const { settings, values } = await readQueueAttributes(call, queue, given);
+  if (values.has(RETENTION)) call.grant?.require("trim");
+  const changed = await call.queues.update(queue.storedName, settings).finally(() => call.forget(queue));
+  if (values.has(RETENTION)) await applyRetention(call, { ...queue, ...changed });
+  return null;
+};
+
+export const purgeQueue: Action = async (call) => {
+  await call.queues.purge((await call.queue()).storedName, "messages");
+  return null;
+};
+
+export const deleteQueue: Action = async (call) => {
+  const queue = await call.queue();
+  await call.queues.delete(queue.storedName).finally(() => call.forget(queue));
+  return null;
+};

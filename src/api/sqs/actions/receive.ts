@@ -1,0 +1,105 @@
+/** `ReceiveMessage`. The visibility timeout is a lease, and the receipt handle is its receipt. */
+import { hash } from "node:crypto";
+import { SUBJECT_HEADER } from "../../../lib/auth/subject-header.ts";
+import type { Message } from "../../../services/queues/queue-service.ts";
+import { parseReceipt } from "../../../services/queues/receipt.ts";
+import { sizeOf } from "../../../services/topics/segments/merge-runs.ts";
+import { DEAD_LETTER_HEADERS } from "../../../wire/queue-settings.ts";
+import { ACCOUNT_ID } from "../addresses.ts";
+import type { Action, Call, Queue } from "../call.ts";
+import { md5OfAttributes, showAttributes } from "../message-attributes.ts";
+import { fromRecord, headerText, SQS_HEADERS, textOf } from "../message-record.ts";
+import { attributeOf, VISIBILITY_SECONDS_MAX, WAIT_SECONDS_MAX } from "../queue-attributes.ts";
+import { uuidOf } from "../uuid.ts";
+import { parseInteger } from "../wire/input.ts";
+import type { Output } from "../wire/protocol.ts";
+import { BATCH_ENTRIES_MAX } from "./batch.ts";
+import { sequenceNumberOf } from "./send.ts";
+
+export const receiveMessage: Action = async (call) => {
+  const { input } = call;
+  const queue = await call.queue("recent");
+  const max = input.integer("MaxNumberOfMessages", 1, BATCH_ENTRIES_MAX) ?? 1;
+  const waitSeconds = input.integer("WaitTimeSeconds", 0, WAIT_SECONDS_MAX) ?? Number(attributeOf(queue, "ReceiveMessageWaitTimeSeconds"));
+  const visibilitySeconds = input.integer("VisibilityTimeout", 0, VISIBILITY_SECONDS_MAX);
+  const systemNames = [...input.texts("AttributeNames"), ...input.texts("MessageSystemAttributeNames")];
+  const patterns = input.texts("MessageAttributeNames");
+  const request = {
+    max,
+    // The wait counts from the request, even if the action is repeated.
+    waitMs: Math.max(0, Math.ceil(call.startedMs + waitSeconds * 1000 - call.context.clock.monotonicMs())),
+    leaseMs: visibilitySeconds === null ? null : visibilitySeconds * 1000,
+    keyRuns: queue.isFifo,
+  };
+  const { messages } = await whileWanted(call, (signal) => call.queues.receive(queue.storedName, request, signal));
+  if (messages.length === 0) return {};
+  call.grant?.account.charge(
+    "read",
+    messages.reduce((sum, { record }) => sum + sizeOf(record), 0),
+  );
+  return { Messages: messages.map((message) => showMessage(call, queue, message, systemNames, patterns)) };
+};
+
+/** The signal aborts if the client leaves, its token ends or the node stops. */
+async function whileWanted<Result>({ exchange, context, grant }: Call, run: (signal: AbortSignal) => Promise<Result>): Promise<Result> {
+  const wanted = new AbortController();
+  const end = (): void => wanted.abort();
+  const signals = [exchange.request.signal, context.stopping];
+  for (const signal of signals) {
+    if (signal.aborted) end();
+    signal.addEventListener("abort", end);
+  }
+  const unwatch = grant?.watch(end);
+  try {
+    const result = await run(wanted.signal);
+    grant?.checkValid();
+    return result;
+  } finally {
+    unwatch?.();
+    for (const signal of signals) signal.removeEventListener("abort", end);
+  }
+}
+
+function showMessage(call: Call, queue: Queue, message: Message, systemNames: readonly string[], patterns: readonly string[]): Output {
+  const { body, attributes: all } = fromRecord(message.record);
+  const attributes = all.filter(({ name }) => patterns.some((pattern) => matches(pattern, name)));
+  const system = systemNames.length === 0 ? [] : Object.entries(systemAttributesOf(call, queue, message));
+  const selected = system.filter(([name, value]) => value !== null && (systemNames.includes("All") || systemNames.includes(name)));
+  return {
+    MessageId: headerText(message.record, SQS_HEADERS.id) ?? placeIdOf(message),
+    ReceiptHandle: message.receipt,
+    MD5OfBody: hash("md5", body),
+    Body: body,
+    Attributes: selected.length === 0 ? undefined : Object.fromEntries(selected.map(([name, value]) => [name, String(value)])),
+    MD5OfMessageAttributes: md5OfAttributes(attributes),
+    MessageAttributes: showAttributes(attributes),
+  };
+}
+
+/** Returns an id that follows from where the message is stored, so it is the same in every delivery. */
+export function placeIdOf({ receipt, record }: Message): string {
+  return uuidOf(`${parseReceipt(receipt)?.streamId} ${record.offset} ${record.timestampMs}`);
+}
+
+function matches(pattern: string, name: string): boolean {
+  if (pattern === "All" || pattern === "*" || pattern === name) return true;
+  return pattern.endsWith(".*") && name.startsWith(pattern.slice(0, -2));
+}
+
+/** A dead letter keeps its receive count and, unless the queue is FIFO, the time when it was first sent. */
+function systemAttributesOf(call: Call, { isFifo }: Queue, message: Message): Record<string, string | number | null> {
+  const { record, attempt, firstReceivedAtMs } = message;
+  const origin = call.shownName(headerText(record, DEAD_LETTER_HEADERS.queue) ?? "");
+  const numberIn = (header: string): number | null => parseInteger(headerText(record, header) ?? "");
+  return {
+    SenderId: headerText(record, SUBJECT_HEADER) ?? ACCOUNT_ID,
+    SentTimestamp: (isFifo ? null : numberIn(DEAD_LETTER_HEADERS.timestamp)) ?? record.timestampMs,
+    ApproximateReceiveCount: (numberIn(DEAD_LETTER_HEADERS.attempts) ?? 0) + attempt,
+    ApproximateFirstReceiveTimestamp: firstReceivedAtMs,
+    SequenceNumber: isFifo ? sequenceNumberOf(record.offset) : null,
+    MessageDeduplicationId: headerText(record, SQS_HEADERS.deduplicationId),
+    MessageGroupId: textOf(record.key),
+    AWSTraceHeader: headerText(record, SQS_HEADERS.trace),
+    DeadLetterQueueSourceArn: origin === null ? null : call.arnOf(origin),
+  };
+}

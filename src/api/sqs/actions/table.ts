@@ -1,0 +1,47 @@
+/** Every action of SQS, by name. */
+import type { Traffic } from "../../../services/auth/account.ts";
+import type { Action } from "../call.ts";
+import { NO_PERMISSIONS } from "../queue-attributes.ts";
+import { SqsError } from "../wire/errors.ts";
+import { listDeadLetterSourceQueues, listQueues } from "./lists.ts";
+import { cancelMessageMoveTask, listMessageMoveTasks, startMessageMoveTask } from "./move-tasks.ts";
+import { createQueue, deleteQueue, getQueueAttributes, getQueueUrl, purgeQueue, setQueueAttributes } from "./queues.ts";
+import { receiveMessage } from "./receive.ts";
+import { sendMessage, sendMessageBatch } from "./send.ts";
+import { changeMessageVisibility, changeMessageVisibilityBatch, deleteMessage, deleteMessageBatch } from "./settle.ts";
+import { listQueueTags, tagQueue, untagQueue } from "./tags.ts";
+
+/** Returns which of a token's limits on bytes applies to the action. */
+export function trafficOf(action: string): Traffic {
+  return action.startsWith("SendMessage") ? "append" : action === "ReceiveMessage" ? "read" : "other";
+}
+
+const rejectPermissions: Action = () => Promise.reject(new SqsError("UnsupportedOperation", NO_PERMISSIONS));
+
+export const ACTIONS: ReadonlyMap<string, Action> = new Map(
+  Object.entries({
+    AddPermission: rejectPermissions,
+    CancelMessageMoveTask: cancelMessageMoveTask,
+    ChangeMessageVisibility: changeMessageVisibility,
+    ChangeMessageVisibilityBatch: changeMessageVisibilityBatch,
+    CreateQueue: createQueue,
+    DeleteMessage: deleteMessage,
+    DeleteMessageBatch: deleteMessageBatch,
+    DeleteQueue: deleteQueue,
+    GetQueueAttributes: getQueueAttributes,
+    GetQueueUrl: getQueueUrl,
+    ListDeadLetterSourceQueues: listDeadLetterSourceQueues,
+    ListMessageMoveTasks: listMessageMoveTasks,
+    ListQueues: listQueues,
+    ListQueueTags: listQueueTags,
+    PurgeQueue: purgeQueue,
+    ReceiveMessage: receiveMessage,
+    RemovePermission: rejectPermissions,
+    SendMessage: sendMessage,
+    SendMessageBatch: sendMessageBatch,
+    SetQueueAttributes: setQueueAttributes,
+    StartMessageMoveTask: startMessageMoveTask,
+    TagQueue: tagQueue,
+    UntagQueue: untagQueue,
+  }),
+);

@@ -1,0 +1,145 @@
+/** One request as an action sees it: its parameters, its token, and the queues under the names that the client uses. */
+import type { NewRecord } from "../../engine/records/record.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { LruMap } from "../../lib/collections/lru-map.ts";
+import { isPicoError } from "../../lib/errors.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { Grant } from "../../services/auth/grant.ts";
+import { stampSubject } from "../../services/auth/subject.ts";
+import type { QueueInfo, QueueService, Sent } from "../../services/queues/queue-service.ts";
+import type { TopicService } from "../../services/topics/topic-service.ts";
+import { defaultSource } from "../../wire/queue-settings.ts";
+import { type Exchange, reachedAt } from "../http/server/exchange.ts";
+import { FIFO_SUFFIX, isQueueName, nameInUrl, queueArn, queueUrl, REGION_DEFAULT } from "./addresses.ts";
+import { missingParameter, queueDoesNotExist } from "./wire/errors.ts";
+import type { Input } from "./wire/input.ts";
+import type { Output } from "./wire/protocol.ts";
+import { claimedRegionOf } from "./wire/signature.ts";
+
+/** How long sends and receives may use settings that another node has since changed. SQS allows itself a minute. */
+const SETTINGS_AGE_MS_MAX = 1000;
+
+/**
+ * Returns null if the action has no result. While a queue is moving to another node, an action is run again with the same call, so it
+ * must be safe to repeat.
+ */
+export type Action = (call: Call) => Promise<Output | null>;
+
+export interface SqsContext {
+  readonly clock: Clock;
+  readonly log: Pick<Logger, "error">;
+  /** Checks no token. */
+  readonly queues: QueueService;
+  readonly topics: Pick<TopicService, "changeStream" | "configure" | "lookUp">;
+  readonly metadata: Pick<Metadata, "view" | "databaseNowMs">;
+  /** By the stored name of the queue. */
+  readonly recentSettings: LruMap<string, { readonly info: QueueInfo; readonly readAtMs: number }>;
+  /** The messages that this node has sent to FIFO queues, by the id of the queue and the one that they are deduplicated by. */
+  readonly recentSends: LruMap<string, RecentSend>;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
+}
+
+export interface RecentSend {
+  readonly id: string;
+  readonly offset: number;
+  readonly sentAtMs: number;
+}
+
+export interface Queue extends QueueInfo {
+  /** As the client knows it. */
+  readonly name: string;
+  /** With the automatic prefix of the token, if it has one. */
+  readonly storedName: string;
+  readonly isFifo: boolean;
+}
+
+export class Call {
+  readonly grant: Grant | null;
+  /** Checks the token. */
+  readonly queues: QueueService;
+  /** On the monotonic clock. */
+  readonly startedMs: number;
+
+  constructor(
+    readonly context: SqsContext,
+    readonly exchange: Exchange,
+    readonly input: Input,
+    readonly requestId: string,
+  ) {
+    this.grant = exchange.grant;
+    this.queues = context.queues.authorizedBy(exchange.grant);
+    this.startedMs = context.clock.monotonicMs();
+  }
+
+  storedName(name: string): string {
+    return this.grant?.resolve(name) ?? name;
+  }
+
+  /** The inverse of `storedName`. Returns null if SQS has no name for the queue. */
+  shownName(storedName: string): string | null {
+    const prefix = this.storedName("");
+    const name = storedName.slice(prefix.length);
+    return storedName.startsWith(prefix) && isQueueName(name) ? name : null;
+  }
+
+  urlOf(name: string): string {
+    return queueUrl(reachedAt(this.exchange) ?? "http://localhost", name);
+  }
+
+  arnOf(name: string): string {
+    return queueArn(claimedRegionOf(this.exchange) ?? REGION_DEFAULT, name);
+  }
+
+  /** Returns the queue that the request is for. The query protocol may send the request to the queue's URL instead of naming it. */
+  queue(freshness: "current" | "recent" = "current"): Promise<Queue> {
+    const url = this.input.text("QueueUrl") ?? this.exchange.rawPath;
+    if (url === "/" || url === "") throw missingParameter("QueueUrl");
+    return this.queueNamed(nameInUrl(url), freshness);
+  }
+
+  async queueNamed(name: string, freshness: "current" | "recent" = "current"): Promise<Queue> {
+    const queue = await this.findQueue(name, freshness);
+    if (queue === null) throw queueDoesNotExist();
+    return queue;
+  }
+
+  /** Any token that covers the queue's source may find it. Another token does not learn whether the queue exists. */
+  async findQueue(name: string, freshness: "current" | "recent" = "current"): Promise<Queue | null> {
+    if (!isQueueName(name)) return null;
+    const storedName = this.storedName(name);
+    const info = (freshness === "recent" ? this.#recentInfo(storedName) : null) ?? (await this.#readInfo(storedName));
+    const { grant } = this;
+    if (grant?.covers(info?.settings.source ?? defaultSource(storedName)) === false) throw grant.notCovered(`the queue ${name}`);
+    return info === null ? null : { ...info, name, storedName, isFifo: info.settings.ordered && name.endsWith(FIFO_SUFFIX) };
+  }
+
+  send(storedName: string, records: readonly NewRecord[]): Promise<Sent> {
+    return this.queues.send(storedName, stampSubject(records, this.grant?.subject ?? null));
+  }
+
+  /** Call it after changing or deleting a queue. */
+  forget({ storedName }: Queue): void {
+    this.context.recentSettings.delete(storedName);
+  }
+
+  #recentInfo(storedName: string): QueueInfo | null {
+    const { clock, recentSettings } = this.context;
+    const known = recentSettings.get(storedName);
+    return known !== undefined && clock.monotonicMs() - known.readAtMs < SETTINGS_AGE_MS_MAX ? known.info : null;
+  }
+
+  async #readInfo(storedName: string): Promise<QueueInfo | null> {
+    const { clock, queues, recentSettings } = this.context;
+    try {
+      const info = await queues.info(storedName);
+      recentSettings.set(storedName, { info, readAtMs: clock.monotonicMs() });
+      return info;
+    } catch (error) {
+      if (!isPicoError(error, "not_found")) throw error;
+      recentSettings.delete(storedName);
+      return null;
+    }
+  }
+}

@@ -1,0 +1,32 @@
+/** The JSON protocol, which current SDKs use. */
+import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { isObject, tryParseJson } from "../../../lib/json-value.ts";
+import { SqsError, shown } from "./errors.ts";
+import { Input } from "./input.ts";
+import { type Protocol, REQUEST_ID_HEADER } from "./protocol.ts";
+
+/** Names the action. A request with this header uses the JSON protocol. */
+export const TARGET_HEADER = "x-amz-target";
+const TARGET_PREFIX = "AmazonSQS.";
+const CONTENT_TYPE = "application/x-amz-json-1.0";
+
+export const JSON_PROTOCOL: Protocol = {
+  decode({ headers }, body) {
+    const target = headers[TARGET_HEADER] ?? "";
+    if (!target.startsWith(TARGET_PREFIX)) {
+      throw new SqsError("InvalidAction", `The target ${shown(target)} is not an action of SQS, the only service of this endpoint.`);
+    }
+    const members = body.length === 0 ? {} : tryParseJson(decodeUtf8(body) ?? "");
+    if (!isObject(members)) throw new SqsError("SerializationException", "The request body must be a JSON object in UTF-8.");
+    return { action: target.slice(TARGET_PREFIX.length), input: new Input(members) };
+  },
+
+  success(_action, output, requestId) {
+    return new Response(JSON.stringify(output ?? {}), { headers: { "content-type": CONTENT_TYPE, [REQUEST_ID_HEADER]: requestId } });
+  },
+
+  failure({ type, code, fault, message, status }, requestId) {
+    const headers = { "content-type": CONTENT_TYPE, [REQUEST_ID_HEADER]: requestId, "x-amzn-query-error": `${code};${fault}` };
+    return new Response(JSON.stringify({ __type: `com.amazonaws.sqs#${type}`, message }), { status, headers });
+  },
+};

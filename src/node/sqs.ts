@@ -1,0 +1,34 @@
+/** Builds the SQS listener on a node's core. */
+
+import type { ProtocolContext } from "../api/http/pipeline/context.ts";
+import { originPolicyOf } from "../api/http/pipeline/origin-check.ts";
+import type { HttpListener } from "../api/http/server/listener.ts";
+import type { SqsContext } from "../api/sqs/call.ts";
+import { createSqsListener } from "../api/sqs/server/listener.ts";
+import type { SqsStats } from "../api/sqs/server/stats.ts";
+import { LruMap } from "../lib/collections/lru-map.ts";
+import type { NodeCore } from "./core/node-core.ts";
+
+/** The queues whose settings are cached. Each may have 64 KiB of labels, though most have a few dozen bytes. */
+const CACHED_QUEUES_MAX = 1000;
+/** A duplicate of one of this many latest FIFO messages gets the id of its original. */
+const CACHED_SENDS_MAX = 10_000;
+
+/** `http` is what the stream listeners share. */
+export function buildSqsListener(core: NodeCore, http: ProtocolContext, requestBytesMax: number, stats: SqsStats): HttpListener {
+  const { clock, random, log, stopping, bodies, startGate, onInvariantBroken } = http;
+  const { queues, topics, metadata } = core;
+  const context: SqsContext = {
+    clock,
+    log,
+    stopping,
+    queues,
+    topics,
+    metadata,
+    recentSettings: new LruMap(CACHED_QUEUES_MAX),
+    recentSends: new LruMap(CACHED_SENDS_MAX),
+  };
+  const authenticator = http.access?.authenticator ?? null;
+  const policy = originPolicyOf(http);
+  return createSqsListener({ context, random, bodies, requestBytesMax, authenticator, stats, policy, startGate, onInvariantBroken });
+}

@@ -1,0 +1,155 @@
+import { describe, expect, test } from "bun:test";
+import { eventually } from "../../e2e/cluster/eventually.ts";
+import { type Json, RawSqsClient } from "./support/raw-client.ts";
+import { startSqsNode, useSqsNode } from "./support/sqs-node.ts";
+
+const { node, client } = await useSqsNode();
+
+const text = (StringValue: string, DataType = "String") => ({ DataType, StringValue });
+const inGroup = (MessageGroupId: string, MessageDeduplicationId: string) => ({ MessageGroupId, MessageDeduplicationId });
+
+describe("a standard queue", () => {
+  test("hides a received message until it is released, and forgets a deleted one", async () => {
+    const queue = await client.createQueue("basic");
+    const { MessageId, MD5OfMessageBody } = await queue.send("hello");
+    expect(MD5OfMessageBody).toBe("5d41402abc4b2a76b9719d911017c592");
+    const [first] = await queue.receive();
+    expect(first).toMatchObject({ MessageId, Body: "hello", MD5OfBody: MD5OfMessageBody, Attributes: { ApproximateReceiveCount: "1" } });
+    expect([await queue.receive(), await queue.counts()]).toEqual([[], [0, 1, 0]]);
+    await queue.call("ChangeMessageVisibility", { ReceiptHandle: first?.ReceiptHandle, VisibilityTimeout: 0 });
+    expect(await queue.receive()).toMatchObject([{ MessageId, Attributes: { ApproximateReceiveCount: "2" } }]);
+    await queue.call("DeleteMessage", { ReceiptHandle: first?.ReceiptHandle });
+    expect(await queue.counts()).toEqual([0, 0, 0]);
+  });
+
+  test("has no limit on attempts and no backoff", async () => {
+    const queue = await client.createQueue("again", { VisibilityTimeout: "0" });
+    await queue.send("a");
+    for (let attempt = 0; attempt < 8; attempt++) expect(await queue.receiveBodies()).toEqual(["a"]);
+  });
+
+  test("lets the delay of a message override that of the queue, even with 0", async () => {
+    const queue = await client.createQueue("delays", { DelaySeconds: "900" });
+    await queue.send("queue's");
+    await queue.send("own", { DelaySeconds: 600 });
+    await queue.send("none", { DelaySeconds: 0 });
+    expect([await queue.receiveBodies(), await queue.counts()]).toEqual([["none"], [0, 1, 2]]);
+  });
+
+  test("stores the valid entries of a batch, and reports the others", async () => {
+    const queue = await client.createQueue("batch", { MaximumMessageSize: "1024" });
+    const bodies = ["a", "\u0000", "b".repeat(1025), "c"];
+    const sent = await queue.call("SendMessageBatch", { Entries: bodies.map((MessageBody, at) => ({ Id: `e${at}`, MessageBody })) });
+    expect(sent.Failed).toMatchObject([
+      { Id: "e1", Code: "InvalidMessageContents", SenderFault: true },
+      { Id: "e2", Code: "InvalidParameterValue" },
+    ]);
+    const messages = await queue.receive();
+    expect(messages.map(({ MessageId }) => MessageId)).toEqual(sent.Successful.map(({ MessageId }: Json) => MessageId));
+    const receipts = [messages[0]?.ReceiptHandle, "1-2-3-4"];
+    const deleted = await queue.call("DeleteMessageBatch", {
+      Entries: receipts.map((ReceiptHandle, at) => ({ Id: `e${at}`, ReceiptHandle })),
+    });
+    expect(deleted).toMatchObject({ Successful: [{ Id: "e0" }], Failed: [{ Id: "e1", Code: "ReceiptHandleIsInvalid" }] });
+    expect(await queue.counts()).toEqual([0, 1, 0]);
+  });
+
+  test("ends a long poll when a message arrives", async () => {
+    const queue = await client.createQueue("poll", { ReceiveMessageWaitTimeSeconds: "20" });
+    const waiting = queue.receiveBodies();
+    await queue.counts();
+    await queue.send("a");
+    expect(await waiting).toEqual(["a"]);
+  });
+
+  test("gives no message to a long poll whose client has left", async () => {
+    const queue = await client.createQueue("left");
+    const count = async () =>
+      /requests_total\{action="ReceiveMessage"\} (\d+)/.exec(await (await fetch(`${node.admin}/metrics`)).text())?.[1];
+    const before = await count();
+    const leaving = new AbortController();
+    const waiting = queue.attempt("ReceiveMessage", { WaitTimeSeconds: 20 }, leaving.signal).catch(() => null);
+    await queue.counts();
+    leaving.abort();
+    await waiting;
+    await eventually("the poll has ended", async () => (await count()) !== before, 15_000);
+    await queue.send("a");
+    expect(await queue.receiveBodies()).toEqual(["a"]);
+  });
+
+  test("ends a long poll without an error when the node stops", async () => {
+    const stopping = await startSqsNode();
+    const queue = await new RawSqsClient(stopping.sqs ?? "").createQueue("stop");
+    const waiting = queue.receive({ WaitTimeSeconds: 20 });
+    await queue.counts();
+    await stopping[Symbol.asyncDispose]();
+    expect(await waiting).toEqual([]);
+  });
+});
+
+describe("a FIFO queue", () => {
+  test("delivers a group in order, and blocks it while any of its messages is out", async () => {
+    const queue = await client.createQueue("order.fifo");
+    for (const body of ["a1", "a2", "a3", "b1"]) await queue.send(body, inGroup(body.slice(0, 1), body));
+    const [first, second] = await queue.receive({ MaxNumberOfMessages: 2 });
+    expect([first?.Body, second?.Body]).toEqual(["a1", "a2"]);
+    expect(first?.Attributes.SequenceNumber < second?.Attributes.SequenceNumber).toBe(true);
+    await queue.call("DeleteMessage", { ReceiptHandle: first?.ReceiptHandle });
+    expect(await queue.receiveBodies()).toEqual(["b1"]);
+    await queue.call("ChangeMessageVisibility", { ReceiptHandle: second?.ReceiptHandle, VisibilityTimeout: 0 });
+    expect(await queue.receiveBodies()).toEqual(["a2", "a3"]);
+  });
+
+  test("responds to a duplicate as it did to the original", async () => {
+    const queue = await client.createQueue("retried.fifo");
+    const original = await queue.send("a", inGroup("g", "1"));
+    expect(await queue.send("a", inGroup("g", "1"))).toEqual(original);
+    expect(await queue.receive()).toMatchObject([
+      { MessageId: original.MessageId, Attributes: { SequenceNumber: original.SequenceNumber } },
+    ]);
+  });
+
+  test.each([
+    ["queue", ["same"]],
+    ["messageGroup", ["same", "same"]],
+  ])("deduplicates by content within the %s", async (DeduplicationScope, expected) => {
+    const queue = await client.createQueue(`${DeduplicationScope}.fifo`, { ContentBasedDeduplication: "true", DeduplicationScope });
+    for (const MessageGroupId of ["a", "a", "b"]) await queue.send("same", { MessageGroupId });
+    expect(await queue.receiveBodies()).toEqual(expected);
+  });
+});
+
+describe("the stream of a queue", () => {
+  test("has the body, the group as key and the attributes as headers", async () => {
+    const queue = await client.createQueue("log");
+    await queue.send("grüße", { MessageGroupId: "g", MessageAttributes: { trace: text("a1") } });
+    expect(await (await fetch(`${node.pico}/log?format=json`)).json()).toMatchObject([
+      { body: "grüße", key: "g", headers: expect.arrayContaining([{ name: "trace", value: "a1" }]) },
+    ]);
+  });
+
+  test("delivers appended records with a lasting id, and those that are not text in base64", async () => {
+    const queue = await client.createQueue("foreign", { VisibilityTimeout: "0" });
+    for (const body of ["text", Uint8Array.of(0, 255)]) await fetch(`${node.pico}/foreign`, { method: "POST", body });
+    const messages = await queue.receive();
+    expect(messages).toMatchObject([{ Body: "text" }, { Body: "AP8=", MessageAttributes: { "pico.encoding": text("base64") } }]);
+    expect((await queue.receive()).map(({ MessageId }) => MessageId)).toEqual(messages.map(({ MessageId }) => MessageId));
+  });
+
+  test("returns attributes unchanged, even if they are named like headers that steer a message", async () => {
+    const queue = await client.createQueue("steer");
+    const MessageAttributes = Object.fromEntries([
+      ["pico-deliver-at", text(String(Date.now() + 3_600_000))],
+      ["pico-message-id", text("same")],
+      ["__proto__", text("1.5", "Number.float")],
+      ["raw", { DataType: "Binary", BinaryValue: "AP8=" }],
+    ]);
+    const { MD5OfMessageAttributes } = await queue.send("a", { MessageAttributes });
+    await queue.send("a", { MessageAttributes });
+    const received = (await queue.receive()).map((message) => [
+      JSON.stringify(message.MessageAttributes).length,
+      message.MD5OfMessageAttributes,
+    ]);
+    expect(received).toEqual(new Array(2).fill([JSON.stringify(MessageAttributes).length, MD5OfMessageAttributes]));
+  });
+});

@@ -1,0 +1,149 @@
+import { describe, expect, test } from "bun:test";
+import { eventually } from "../../e2e/cluster/eventually.ts";
+import type { Json, RawQueue } from "./support/raw-client.ts";
+import { useSqsNode } from "./support/sqs-node.ts";
+
+const { node, client } = await useSqsNode();
+
+const redriveTo = ({ arn }: RawQueue) => ({ RedrivePolicy: JSON.stringify({ deadLetterTargetArn: arn, maxReceiveCount: 1 }) });
+const retentionOf = async (stream: string) => (await fetch(node.pico + stream, { method: "HEAD" })).headers.get("pico-retention-ms");
+
+describe("a queue", () => {
+  test("is the PicoMQ queue of the same name", async () => {
+    await client.createQueue("same", { VisibilityTimeout: "7", DelaySeconds: "2" });
+    expect(await (await fetch(`${node.pico}/_sys/queues/same`)).json()).toMatchObject({ source: "/same", leaseMs: 7000, delayMs: 2000 });
+    await fetch(`${node.pico}/_sys/queues/native`, { method: "PUT", body: '{"leaseMs":9000}' });
+    expect(await client.queue("native").attributes()).toMatchObject({ VisibilityTimeout: "9" });
+  });
+
+  test("ignores labels that another client has made invalid", async () => {
+    const queue = await client.createQueue("labels");
+    const labels = { "sqs:MessageRetentionPeriod": "-1.5", "sqs:MaximumMessageSize": "big", "sqs:move:a": "null" };
+    await fetch(`${node.pico}/_sys/queues/labels`, { method: "PATCH", body: JSON.stringify({ labels }) });
+    await client.createQueue("labels");
+    expect(await queue.attributes()).toMatchObject({ MessageRetentionPeriod: "1209600", MaximumMessageSize: "1048576" });
+    expect(await client.call("ListMessageMoveTasks", { SourceArn: queue.arn })).toEqual({ Results: [] });
+  });
+
+  test("is empty when it is created again, and rejects the receipts of its predecessor", async () => {
+    const queue = await client.createQueue("twice");
+    await queue.send("a");
+    const [message] = await queue.receive();
+    await queue.call("DeleteQueue");
+    expect((await queue.attempt("SendMessage", { MessageBody: "b" })).code).toBe("AWS.SimpleQueueService.NonExistentQueue");
+    await client.createQueue("twice");
+    expect(await queue.counts()).toEqual([0, 0, 0]);
+    expect((await queue.attempt("DeleteMessage", { ReceiptHandle: message?.ReceiptHandle })).code).toBe("ReceiptHandleIsInvalid");
+  });
+
+  test("can be created by several requests at once", async () => {
+    const queues = await Promise.all([1, 2, 3, 4].map(() => client.createQueue("race", { DelaySeconds: "1" })));
+    expect(new Set(queues.map(({ url }) => url)).size).toBe(1);
+  });
+
+  test("sets the retention of a stream that it created", async () => {
+    const queue = await client.createQueue("kept");
+    expect(await retentionOf("/kept")).toBe("345600000");
+    await queue.call("SetQueueAttributes", { Attributes: { MessageRetentionPeriod: "60" } });
+    expect([await retentionOf("/kept"), (await queue.attributes()).MessageRetentionPeriod]).toEqual(["60000", "60"]);
+  });
+
+  test("leaves the retention and the records of an existing stream alone", async () => {
+    await fetch(`${node.pico}/events`, { method: "PUT" });
+    await fetch(`${node.pico}/events`, { method: "POST", body: "old" });
+    const queue = await client.createQueue("events", { MessageRetentionPeriod: "60" });
+    expect([await retentionOf("/events"), await queue.receiveBodies()]).toEqual([null, ["old"]]);
+    await queue.call("DeleteQueue");
+    expect(await (await fetch(`${node.pico}/events?format=raw`)).text()).toBe("old");
+  });
+
+  test.each([
+    [{ Policy: "{}" }, "AWS.SimpleQueueService.UnsupportedOperation", "pico auth sqs-keys"],
+    [{ KmsMasterKeyId: "alias/key" }, "AWS.SimpleQueueService.UnsupportedOperation", "does not encrypt"],
+    [{ VisibilityTimeout: "43201" }, "InvalidAttributeValue", "from 0 to 43200"],
+    [{ ContentBasedDeduplication: "true" }, "InvalidAttributeName", "ContentBasedDeduplication"],
+    [{ RedrivePolicy: "{" }, "InvalidParameterValue", "not a valid JSON map"],
+    [redriveTo(client.queue("rejected")), "InvalidParameterValue", "its own dead-letter queue"],
+  ])("is not created with %j", async (Attributes, code, message) => {
+    const reply = await client.attempt("CreateQueue", { QueueName: "rejected", Attributes });
+    expect([reply.code, reply.body.message]).toEqual([code, expect.stringContaining(message)]);
+    expect(await client.call("ListQueues", { QueueNamePrefix: "rejected" })).toEqual({});
+  });
+
+  test("is listed in pages, which leave out names that SQS does not allow", async () => {
+    for (const name of ["page-a", "page-c", "page-d"]) await client.createQueue(name);
+    await fetch(`${node.pico}/_sys/queues/page-b.x`, { method: "PUT" });
+    const request = { QueueNamePrefix: "page", MaxResults: 2 };
+    const { QueueUrls, NextToken } = await client.call("ListQueues", request);
+    expect(QueueUrls).toEqual([client.queue("page-a").url, client.queue("page-c").url]);
+    expect(await client.call("ListQueues", { ...request, NextToken })).toEqual({ QueueUrls: [client.queue("page-d").url] });
+  });
+});
+
+describe("dead letters", () => {
+  async function deadLettersOf(name: string, bodies: readonly string[]) {
+    const dead = await client.createQueue(`${name}-dead`);
+    const queue = await client.createQueue(name, redriveTo(dead));
+    for (const body of bodies) await queue.send(body, { MessageAttributes: { a: { DataType: "Number", StringValue: "1" } } });
+    const received = await queue.receive({ VisibilityTimeout: 0 });
+    await eventually("the messages are dead", async () => (await dead.counts())[0] === bodies.length);
+    return { queue, dead, received };
+  }
+
+  async function endOfTask({ arn }: RawQueue): Promise<Json> {
+    const latest = async () => (await client.call("ListMessageMoveTasks", { SourceArn: arn })).Results[0];
+    await eventually("the task has ended", async () => !(await latest()).Status.endsWith("ING"));
+    return latest();
+  }
+
+  test("keep their id and attributes, and name their queue", async () => {
+    const { queue, dead, received } = await deadLettersOf("poison", ["a"]);
+    const { MessageId, MD5OfMessageAttributes, Attributes } = received[0] as Json;
+    const expected = { DeadLetterQueueSourceArn: queue.arn, ApproximateReceiveCount: "2", SentTimestamp: Attributes.SentTimestamp };
+    expect(await dead.receive()).toMatchObject([{ MessageId, MD5OfMessageAttributes, Attributes: expected }]);
+    expect(await dead.call("ListDeadLetterSourceQueues")).toEqual({ queueUrls: [queue.url] });
+    await queue.call("SetQueueAttributes", { Attributes: { RedrivePolicy: "" } });
+    expect(await dead.call("ListDeadLetterSourceQueues")).toEqual({ queueUrls: [] });
+  });
+
+  test("are moved back to their queue as new messages", async () => {
+    const { queue, dead } = await deadLettersOf("back", ["a", "b", "c"]);
+    await client.call("StartMessageMoveTask", { SourceArn: dead.arn });
+    expect(await endOfTask(dead)).toMatchObject({ Status: "COMPLETED", ApproximateNumberOfMessagesMoved: 3 });
+    const moved = (await queue.receive()).map(({ Body, Attributes }) => Body + Attributes.ApproximateReceiveCount);
+    expect(moved.sort()).toEqual(["a1", "b1", "c1"]);
+    expect(await dead.counts()).toEqual([0, 0, 0]);
+  });
+
+  test("of a FIFO group keep their order, there and back", async () => {
+    const dead = await client.createQueue("dead.fifo");
+    const queue = await client.createQueue("live.fifo", { ...redriveTo(dead), ContentBasedDeduplication: "true" });
+    const bodies = [..."abcde"];
+    for (const body of bodies) await queue.send(body, { MessageGroupId: "g" });
+    await queue.receive({ VisibilityTimeout: 0 });
+    await eventually("the messages are dead", async () => (await dead.counts())[0] === bodies.length);
+    expect(await dead.receiveBodies({ VisibilityTimeout: 0 })).toEqual(bodies);
+    await client.call("StartMessageMoveTask", { SourceArn: dead.arn });
+    await endOfTask(dead);
+    expect(await queue.receiveBodies()).toEqual(bodies);
+  });
+
+  test("are each in one queue after a move is cancelled, and only one move runs at a time", async () => {
+    const { dead } = await deadLettersOf("slow", [..."abcdefghij"]);
+    const other = await client.createQueue("elsewhere");
+    const request = { SourceArn: dead.arn, DestinationArn: other.arn, MaxNumberOfMessagesPerSecond: 1 };
+    const { TaskHandle } = await client.call("StartMessageMoveTask", request);
+    expect((await client.attempt("StartMessageMoveTask", request)).code).toBe("AWS.SimpleQueueService.UnsupportedOperation");
+    await client.call("CancelMessageMoveTask", { TaskHandle });
+    const { Status, ApproximateNumberOfMessagesMoved: moved } = await endOfTask(dead);
+    expect([Status, await other.counts(), await dead.counts()]).toEqual(["CANCELLED", [moved, 0, 0], [10 - moved, 0, 0]]);
+  });
+
+  test("stay where they are if their queue is gone", async () => {
+    const { queue, dead } = await deadLettersOf("gone", ["a"]);
+    await queue.call("DeleteQueue");
+    await client.call("StartMessageMoveTask", { SourceArn: dead.arn });
+    expect(await endOfTask(dead)).toMatchObject({ Status: "FAILED", FailureReason: "The specified queue does not exist." });
+    expect(await dead.receiveBodies()).toEqual(["a"]);
+  });
+});

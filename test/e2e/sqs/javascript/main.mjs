@@ -1,0 +1,67 @@
+/** Uses the JavaScript SDK and sqs-consumer with their default settings. The endpoint and the keys come from the environment. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { SQS } from "@aws-sdk/client-sqs";
+import { Consumer } from "sqs-consumer";
+
+const sqs = new SQS({ endpoint: process.env.AWS_ENDPOINT_URL });
+
+/** One message fails once, and one takes longer than its visibility timeout, which the heartbeat extends. */
+async function tour() {
+  const { QueueUrl } = await sqs.createQueue({ QueueName: "consumer" });
+  const bodies = ["slow", "flaky", "grüße", "d", "e"];
+  await sqs.sendMessageBatch({ QueueUrl, Entries: bodies.map((MessageBody, at) => ({ Id: String(at), MessageBody })) });
+  const attempts = {};
+  const errors = [];
+  const consumer = Consumer.create({
+    queueUrl: QueueUrl,
+    sqs,
+    batchSize: 10,
+    visibilityTimeout: 3,
+    heartbeatInterval: 1,
+    terminateVisibilityTimeout: true,
+    messageSystemAttributeNames: ["ApproximateReceiveCount"],
+    async handleMessage(message) {
+      attempts[message.Body] = Number(message.Attributes.ApproximateReceiveCount);
+      if (message.Body === "flaky" && attempts.flaky === 1) throw new Error("not yet");
+      if (message.Body === "slow") await sleep(3500);
+      return message;
+    },
+  });
+  consumer.on("error", (error) => errors.push(error.message));
+  const processed = new Set();
+  await new Promise((resolve) => {
+    consumer.on("message_processed", ({ Body }) => processed.add(Body).size === bodies.length && resolve());
+    consumer.start();
+  });
+  consumer.stop({ abort: true });
+  const missing = await sqs.getQueueUrl({ QueueName: "missing" }).catch((error) => error.constructor.name);
+  return { attempts, errors, missing };
+}
+
+/** Sends and consumes until stdin ends. An error that the SDK's own retries let through ends the program. */
+async function load(QueueName) {
+  const { QueueUrl } = await sqs.getQueueUrl({ QueueName });
+  const unseen = new Set();
+  const consumer = Consumer.create({ queueUrl: QueueUrl, sqs, batchSize: 10, handleMessage: async (message) => message });
+  consumer.on("message_processed", ({ Body }) => {
+    unseen.delete(Body);
+    console.log("done", Body);
+  });
+  consumer.on("error", (error) => {
+    console.error(error);
+    process.exit(1);
+  });
+  consumer.start();
+  let sent = 0;
+  for (process.stdin.resume(); !process.stdin.readableEnded; await sleep(20)) {
+    unseen.add(String(++sent));
+    await sqs.sendMessage({ QueueUrl, MessageBody: String(sent) });
+  }
+  while (unseen.size > 0) await sleep(20);
+  consumer.removeAllListeners("error").on("error", () => {});
+  consumer.stop({ abort: true });
+  return { sent };
+}
+
+const [command, ...operands] = process.argv.slice(2);
+console.log(JSON.stringify(await { tour, load }[command](...operands)));
