@@ -48,19 +48,18 @@ export class MessageCommand {
       errorTail = (errorTail + text).slice(-ERROR_TAIL_CHARACTERS);
     });
     const exited = this.#watch(child);
-    message.signal.addEventListener("abort", () => this.#end(child), { once: true });
-    const inputFailure = this.#writeInput(child, message, client).then(
-      () => null,
-      (error: unknown) => {
-        // Closing stdin instead would pass a part of the payload off as the whole.
-        this.#signal(child, "SIGKILL");
-        return new Error(`failed to download the payload: ${messageOf(error)}`, { cause: error });
-      },
-    );
+    if (message.signal.aborted) this.#end(child);
+    else message.signal.addEventListener("abort", () => this.#end(child), { once: true });
+    let inputFailure: Error | null = null;
+    this.#writeInput(child, message, client).catch((error: unknown) => {
+      inputFailure = new Error(`failed to download the payload: ${messageOf(error)}`, { cause: error });
+      // Closing stdin instead would pass a part of the payload off as the whole.
+      this.#signal(child, "SIGKILL");
+    });
     const exit = await exited;
     if (exit === 0) return;
     const text = `${typeof exit === "number" ? `exit code ${exit}` : `ended by ${exit}`}${errorTail.trim() === "" ? "" : `: ${errorTail.trim()}`}`;
-    throw exit === EXIT_CODE_REJECT ? new PermanentError(text) : ((await inputFailure) ?? new Error(text));
+    throw exit === EXIT_CODE_REJECT ? new PermanentError(text) : (inputFailure ?? new Error(text));
   }
 
   endAll(): void {

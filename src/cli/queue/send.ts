@@ -120,14 +120,26 @@ async function sendInput({ values, self }: CommandCall, { settings, queue }: Ope
   };
   const open = async (firstLine: Uint8Array) => ({
     producer: openWriteOnlyLines(new Transport(toClientOptions(settings, notice), picoError), source, options, PRODUCER_QUEUE_BYTES),
-    // A line of a log may start with a bracket too.
-    isJson: format === "json" || (format === "auto" && /^\s*(\[\s*)?(\{\s*("|\}|$)|(?<=\[\s*)$)/.test(utf8Decoder.decode(firstLine))),
+    isJson: format === "auto" ? isJsonInput(utf8Decoder.decode(firstLine)) : format === "json",
   });
   const hints = new AppendHints(source, values, queue.name);
   const run = new AppendRun({ input: self.input, encoding, fromLine, key, allowsEmptyRecords: true, hints, acks, open, cleanLine });
   const exitCode = await runUntilInterrupted(self, run, stopping, () => {});
   if (exitCode === 0) self.errors.write(`sent=${acks.count}\n`);
   return exitCode;
+}
+
+/** Judges by the first line. Throws if that would make one job of what is probably a list of them. */
+function isJsonInput(firstLine: string): boolean {
+  if (/^\s*\{\s*("|\}|$)/.test(firstLine)) return true;
+  // A line of a log may start with a bracket too.
+  if (/^\s*\[\s*([{"]|$)/.test(firstLine)) {
+    const remedy = "send its elements with jq -c '.[]' FILE | pico queue send, or each array as one message with --format json";
+    throw new PicoError("bad_request", `the input starts with a JSON array; ${remedy}`);
+  }
+  if (!/\r./s.test(firstLine)) return false;
+  const remedy = "convert them with tr '\\r' '\\n', or keep them in the message with --format lines";
+  throw new PicoError("bad_request", `the input has carriage returns without line feeds; ${remedy}`);
 }
 
 /** Neither a blank line nor a byte order mark is a job. Joined files have a mark at the start of each. */

@@ -25,7 +25,7 @@ export function queueSettingFlags(command: "create" | "set"): readonly FlagDefin
     return defineCallFlag(
       flag,
       placeholderOf(setting),
-      ifNull === undefined ? help : `${help}; ${nullWord(setting)} ${ifNull}`,
+      ifNull === undefined ? help : `${help}; write "${nullWord(setting)}" ${ifNull}`,
       defaultText,
     );
   });

@@ -3,7 +3,7 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
 import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { malformed, StreamError } from "../core/stream-error.ts";
-import { queryOf } from "../core/stream-path.ts";
+import { normalizeName, queryOf } from "../core/stream-path.ts";
 import { readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
 import { readDocument } from "../group/documents.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
@@ -83,12 +83,12 @@ export class QueueRoutes {
   }
 
   async create(settings: QueueSettingsInput, signal: Signal): Promise<QueueStatus & { readonly isNew: boolean }> {
-    const { status, body } = await this.#transport.attempt(this.#request("PUT", "", signal, settings));
+    const { status, body } = await this.#transport.attempt(this.#request("PUT", "", signal, withSlashes(settings)));
     return { ...readStatus(readDocument(body)), isNew: status === 201 };
   }
 
   async update(changes: QueueSettingsInput, signal: Signal): Promise<QueueStatus> {
-    return readStatus(await this.#call(this.#request("PATCH", "", signal, changes)));
+    return readStatus(await this.#call(this.#request("PATCH", "", signal, withSlashes(changes))));
   }
 
   async describe(signal: Signal): Promise<QueueStatus> {
@@ -143,6 +143,16 @@ export class QueueRoutes {
   async #call(request: HttpRequest): Promise<JsonObject> {
     return readDocument((await this.#transport.attempt(request)).body);
   }
+}
+
+/** As elsewhere in the client, the leading slash of a name is optional. */
+function withSlashes(settings: QueueSettingsInput): QueueSettingsInput {
+  const { source, deadLetters } = settings;
+  return {
+    ...settings,
+    ...(typeof source === "string" && { source: normalizeName(source) }),
+    ...(typeof deadLetters === "string" && { deadLetters: normalizeName(deadLetters) }),
+  };
 }
 
 /** Checks the members that the client itself relies on. */

@@ -2,9 +2,10 @@
 import type { NewRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX } from "../../wire/queue-settings.ts";
-import { binaryOf, describeValue, invalidInput } from "../core/input.ts";
+import { binaryOf, invalidInput } from "../core/input.ts";
 import { encodeJson } from "../core/json-input.ts";
 import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../pico/record-input.ts";
+import { checkOptionNames } from "./option-names.ts";
 
 export interface SendOptions extends PicoRecordFields {
   /** Delays the message by up to 30 days. It counts from the call, on this machine's clock. */
@@ -17,12 +18,9 @@ export interface SendOptions extends PicoRecordFields {
 
 const OPTION_NAMES: readonly string[] = ["key", "headers", "delayMs", "deliverAt", "id"] satisfies (keyof SendOptions)[];
 
-/** Throws `bad_request`. An unknown option is an error, because `{ delay: 5000 }` would otherwise be delivered at once. */
+/** Throws `bad_request`. */
 export function toMessageRecord(value: unknown, options: SendOptions, nowMs: number): NewRecord {
-  if (typeof options !== "object" || options === null)
-    throw invalidInput(`the options of send are ${describeValue(options)}; pass an object`);
-  const unknown = Object.keys(options).find((name) => !OPTION_NAMES.includes(name));
-  if (unknown !== undefined) throw invalidInput(`send has no option ${JSON.stringify(unknown)}; use ${OPTION_NAMES.join(", ")}`);
+  checkOptionNames("send", options, OPTION_NAMES);
   const body = binaryOf(value, "the message") ?? encodeJson(value);
   const { key = null, headers = [] } = options;
   const steering = steeringHeaders(options, nowMs);

@@ -1,10 +1,12 @@
 /** The options of `work`, and their defaults. */
-import { messageOf } from "../../lib/errors.ts";
+
 import { QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../wire/queue-settings.ts";
 import { printWarning } from "../core/environment.ts";
 import type { RetryOptions } from "../core/retry.ts";
 import { checkInteger } from "../group/options.ts";
+import { errorText } from "./error-text.ts";
 import type { QueueMessage } from "./message.ts";
+import { checkOptionNames } from "./option-names.ts";
 
 export const WORK_CONCURRENCY_MAX = 10_000;
 /** Short, so that work resumes soon after a failover. */
@@ -33,10 +35,13 @@ export interface WorkOptions<Value = unknown> {
   readonly retry?: RetryOptions;
 }
 
+const OPTION_NAMES = ["concurrency", "signal", "untilEmpty", "timeoutMs", "leaseMs", "onError", "retry"] satisfies (keyof WorkOptions)[];
+
 export type WorkSettings = WorkOptions & Required<Pick<WorkOptions, "concurrency" | "untilEmpty" | "onError" | "retry">>;
 
 /** Throws `bad_request`. */
 export function toWorkSettings(queue: string, options: WorkOptions, clientRetry: RetryOptions): WorkSettings {
+  checkOptionNames("work", options, OPTION_NAMES);
   const { concurrency = 1, untilEmpty = false, timeoutMs = 1, leaseMs = QUEUE_LEASE_MS_MIN } = options;
   checkInteger("concurrency", concurrency, 1, WORK_CONCURRENCY_MAX);
   checkInteger("timeoutMs", timeoutMs, 1);
@@ -44,7 +49,7 @@ export function toWorkSettings(queue: string, options: WorkOptions, clientRetry:
   const unlimited = { attemptsMax: Number.POSITIVE_INFINITY, totalMs: Number.POSITIVE_INFINITY, pauseMsMax: RETRY_PAUSE_MS_MAX };
   const warn = (error: unknown, message: QueueMessage | null): void => {
     const what = message === null ? "retrying" : `attempt ${message.attempt} of message ${message.label} failed`;
-    printWarning(`queue ${queue}: ${what}: ${messageOf(error)}`);
+    printWarning(`queue ${queue}: ${what}: ${errorText(error)}`);
   };
   return {
     ...options,

@@ -7,12 +7,13 @@
  *   all exchanges are in flight share the next.
  * - One *poll* at a time waits for the slots that exchanges could not fill. It carries no outcomes, so it delays none.
  */
-import { messageOf } from "../../lib/errors.ts";
+
 import { QUEUE_RECEIVE_MAX } from "../../wire/queue-settings.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
 import { isStreamError } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 import { afterMicrotasks } from "./after-microtasks.ts";
+import { errorText } from "./error-text.ts";
 import { Leases } from "./leases.ts";
 import { PermanentError, QueueMessage, RetryLaterError } from "./message.ts";
 import { Outcomes } from "./outcomes.ts";
@@ -221,8 +222,8 @@ export class QueueWorker {
       await this.#call(message);
       this.#outcomes.ack(receipt);
     } catch (error) {
-      if (error instanceof PermanentError) this.#outcomes.reject(receipt, messageOf(error));
-      else this.#outcomes.retry(receipt, messageOf(error), error instanceof RetryLaterError ? error.delayMs : undefined);
+      if (error instanceof PermanentError) this.#outcomes.reject(receipt, errorText(error));
+      else this.#outcomes.retry(receipt, errorText(error), error instanceof RetryLaterError ? error.delayMs : undefined);
       this.#report(error, message);
     }
     this.#leases.remove(receipt);

@@ -33,7 +33,9 @@ export function checkSameSettings(queue: string, current: QueueSettings, input: 
   const [name, setting] = DECLARED.find(([each]) => !Bun.deepEquals(wanted[each], current[each])) ?? [];
   if (name === undefined) return;
   const difference = name === "labels" ? "other labels" : `${name} ${JSON.stringify(current[name])}`;
-  const remedy = setting?.isFixed ? "choose another name, or delete it first" : "leave that setting out, or change it with PATCH";
+  const remedy = setting?.isFixed
+    ? "choose another name, or delete it first"
+    : "leave that setting out, or change it first (PATCH, updateSettings or pico queue set)";
   throw new PicoError("conflict", `queue ${JSON.stringify(queue)} already exists with ${difference}; ${remedy}`, { what: name });
 }
 

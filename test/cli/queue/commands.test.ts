@@ -82,6 +82,14 @@ test.each([
   expect(await bodiesOf(queue)).toEqual(bodies);
 });
 
+test.each([
+  ['[{"a":1},{"a":2}]\n', "jq -c '.[]'"],
+  ["one\rtwo\r", "carriage returns"],
+])("send rejects %j, which would become a single message", async (input, remedy) => {
+  await start("create lists");
+  expect(await start("send lists", { input })).toMatchObject({ exitCode: 1, errors: expect.stringContaining(remedy) });
+});
+
 test("send stops at invalid input, and its advice to resume keeps the delay", async () => {
   await start("create partial");
   const { exitCode, errors } = await start("send partial --delay 1h", { input: '{"a":1}\nnonsense\n{"a":3}\n' });
@@ -116,7 +124,7 @@ test("a payload arrives on stdin, and a command that times out is ended", async 
   expect(await start("work large --until-empty", shell('wc -c >"$OUT/size"'))).toMatchObject({ exitCode: 0, errors: "" });
   expect(readFileSync(pathOf("size"), "utf8").trim()).toBe("300000");
   await client.queue("large").send(new Uint8Array(300_000));
-  expect((await start("work large --until-empty --timeout 50ms -- sleep 600")).errors).toContain("timed out after 50 ms");
+  expect((await start("work large --until-empty --timeout 1ms -- sleep 600")).errors).toContain("timed out after 1 ms");
 });
 
 test("the first interrupt lets commands finish, and the second ends them", async () => {

@@ -99,7 +99,7 @@ export const queueCases: readonly ClientCase[] = [
     async run({ pico, name }) {
       await pico.topic(name).create({ partitions: 2 });
       const queue = pico.queue(`${name}/jobs`);
-      await queue.create({ source: name });
+      await queue.create({ source: name.slice(1) });
       await queue.send("later", { delayMs: 3_600_000 });
       const options = { key: "k", headers: [{ name: "h", value: "v" }], id: "one" };
       await Promise.all([queue.send(Uint8Array.of(0xff, 0), options), queue.send("repeat", options)]);
@@ -127,7 +127,7 @@ export const queueCases: readonly ClientCase[] = [
       const handle = (message: QueueMessage<string>) => {
         const kind = message.json();
         if (kind === "broken") throw new Error(`attempt ${message.attempt} ${"x".repeat(5000)}`);
-        if (kind === "invalid") throw new PermanentError("no such user");
+        if (kind === "invalid") throw new PermanentError("no", { cause: new Error("user") });
         if (message.attempt === 1) throw kind === "flaky" ? "a string" : new RetryLaterError("slow down", -0.5);
       };
       await queue.work(handle, { untilEmpty: true, concurrency: 4, onError: (_, message) => reported.push(message?.json() ?? "outage") });
@@ -137,7 +137,7 @@ export const queueCases: readonly ClientCase[] = [
         letters.sort(),
         [
           ["broken", 2, "attempt 2 xx"],
-          ["invalid", 1, "no such user"],
+          ["invalid", 1, "no: user"],
         ],
         "dead letters",
       );
