@@ -10,6 +10,7 @@
 import { settlesWithin, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { BATCH_PAYLOADS_MAX, MIB } from "../../lib/limits.ts";
+import { toRejection } from "../../wire/error-table.ts";
 import { invalidField } from "../../wire/schema-check.ts";
 import { sizeOf } from "../topics/segments/merge-runs.ts";
 import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
@@ -67,7 +68,7 @@ export class DeadLetters {
         this.failure = null;
       } catch (error) {
         if (!isPicoError(error)) throw error;
-        this.failure = `dead letters cannot be appended to ${this.#name}: ${error.message}`;
+        this.failure = `dead letters cannot be appended to ${this.#name}: ${toRejection(error).message}`;
         await sleep(clock, RETRY_MS, ended);
       }
     }

@@ -9,6 +9,7 @@ import { settlesWithin, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { hashKey } from "../../lib/key-hash.ts";
 import { MIB } from "../../lib/limits.ts";
+import { toRejection } from "../../wire/error-table.ts";
 import { QUEUE_BLOCKS_MAX, QUEUE_ENTRIES_MAX, QUEUE_LOOKAHEAD } from "../../wire/queue-settings.ts";
 import { unitsOf } from "../groups/units.ts";
 import { liveEntry } from "../topics/live-entry.ts";
@@ -75,7 +76,7 @@ export class Intake {
   /** Why a stream of the source cannot be read, or null. */
   get failure(): string | null {
     const failure = this.#openIds.map((streamId) => this.#progressOf(streamId).failure).find((each) => each !== null);
-    return failure === undefined ? null : `the source cannot be read: ${failure.message}`;
+    return failure === undefined ? null : `the source cannot be read: ${toRejection(failure).message}`;
   }
 
   /** No record of the source that has not been taken is older than this. */

@@ -1,4 +1,6 @@
 import { describe, expect, test } from "bun:test";
+import { Value } from "@sinclair/typebox/value";
+import { DeadLetters, Queue, Received } from "../../../src/wire/schemas/queues.ts";
 import { quiet } from "../../support/manual-clock.ts";
 import { outcomeOf, PayloadCluster } from "../payloads/payload-cluster.ts";
 import { bodiesOf, QueueRequests, receiptsOf } from "./queue-requests.ts";
@@ -23,6 +25,16 @@ describe("settings", () => {
     expect(changed).toMatchObject({ source: "/jobs", deadLetters: "/jobs/dead", trim: true, leaseMs: 5000, attemptsMax: null, ready: 0 });
     expect(changed.labels).toEqual({ records: "2" });
     expect(await (await fetch(`${queue.node.url}/_sys/queues`)).json()).toEqual({ items: ["jobs"] });
+  });
+
+  test("the responses that are encoded by hand match their schemas", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster, { attemptsMax: null });
+    await queue.sendAll([{ key: "k", body_b64: "/w==" }, "b"]);
+    const received = await queue.call("POST", "/receive", { reject: [{ receipt: (await queue.receiveOne()).receipt, error: '"\n' }] });
+    const [dead, description] = [await queue.call("GET", "/dead"), await queue.describe()];
+    expect([received, dead]).toMatchObject([{ messages: [{ body: "b" }], stale: [] }, { messages: [{ error: '"\n' }] }]);
+    expect([...Value.Errors(Received, received), ...Value.Errors(DeadLetters, dead), ...Value.Errors(Queue, description)]).toEqual([]);
   });
 
   test("a queue on an existing stream can start at its tail, and neither trims nor deletes it", async () => {
@@ -362,16 +374,28 @@ describe("a cluster", () => {
     await queue.sendAll(["leased", "delayed"]);
     await queue.receiveOne({ leaseMs: 600_000 });
     await queue.settle({ retry: [{ receipt: (await queue.receiveOne()).receipt, delayMs: 600_000 }] });
+    const workPastSnapshots = async () => {
+      for (let round = 0; round < 80; round++) {
+        await commit(round);
+        await queues.update("jobs", { labels: { filler: "f".repeat(60_000) } });
+        await queue.send(`${round}`);
+        expect(await queue.settle({ ack: [(await queue.receiveOne()).receipt] })).toEqual([]);
+        await quiet();
+      }
+    };
     cluster.isDatabaseDown = true;
-    for (let round = 0; round < 80; round++) {
-      await commit(round);
-      await queues.update("jobs", { labels: { filler: "f".repeat(60_000) } });
-      await queue.send(`${round}`);
-      expect(await queue.settle({ ack: [(await queue.receiveOne()).receipt] })).toEqual([]);
-      await quiet();
-    }
+    await workPastSnapshots();
+    await queue.send("dies");
+    await queue.settle({ reject: [{ receipt: (await queue.receiveOne()).receipt }] });
+    await cluster.clock.advance(3000);
+    expect(await cluster.during(queue.describe())).toMatchObject({
+      dead: 1,
+      stalled: expect.stringContaining("cannot be appended to /jobs/dead"),
+    });
     cluster.isDatabaseDown = false;
     await cluster.clock.advance(5000);
+    expect(bodiesOf(await queue.dead())).toEqual(["dies"]);
+    await workPastSnapshots();
     for (const name of ["queue jobs", "group g"]) expect(metadata.view.streamByName(name)?.startOffset).toBeGreaterThan(0);
     expect(await (await queue.restart()).describe()).toMatchObject({ ready: 0, leased: 1, delayed: 1 });
   });
