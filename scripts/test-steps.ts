@@ -105,7 +105,7 @@ const FAILOVER_PROCESSES = ["automatic-id", "failover", "postgres", "removal", "
 const processes: Stage = [
   bunTests("failovers of real processes", FAILOVER_PROCESSES, 28, 12),
   { ...bunTests("other real processes", ["test/e2e/cluster"], 110, 12), ignore: [TOPIC_PROCESSES, ...FAILOVER_PROCESSES] },
-  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 65, 12),
+  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 66, 12),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
   program("simulation of clusters, 160 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "160", "--jobs", "1"], 160, 12),
   program("simulation, 140 seeds", "test/simulation/run.ts", ["--seeds", "140", "--jobs", "1"], 140, 10),

@@ -10,6 +10,11 @@ export function formatCount(value) {
   return isNumber(value) ? integer.format(value) : NO_VALUE;
 }
 
+/** The records of a compacted stream are counted by their offsets, which include the removed ones. */
+export function formatRecordCount(count, isCompacted) {
+  return `${isCompacted && isNumber(count) ? "≤ " : ""}${formatCount(count)}`;
+}
+
 /** At most four characters and a letter: `950`, `1.25k`, `18.3M`. */
 export function formatCompact(value) {
   if (!isNumber(value)) return NO_VALUE;

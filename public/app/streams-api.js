@@ -36,6 +36,7 @@ export async function headOfStream(name, segment, signal) {
     startOffset: Number(headers.get("pico-start-seq") ?? 0),
     nextOffset: Number(headers.get("pico-next-seq") ?? 0),
     isClosed: headers.get("pico-closed") === "true",
+    isCompact: headers.get("pico-compact") === "true",
     ttlSeconds: headers.get("pico-ttl"),
     expiresAt: headers.get("pico-expires-at"),
     topicKind: headers.has("pico-topic-version") ? kind : null,

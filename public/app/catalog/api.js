@@ -26,7 +26,7 @@ export async function readCatalog({ prefix, search, isFlat, cursor, sort }, sign
   }
 }
 
-/** Calls `onTotals` with a stream's or topic's `{ records, bytes }` now, and at every third poll. A failure leaves the last values. */
+/** Calls `onTotals` with a stream's or topic's `{ records, compacted, bytes }` now, and at every third poll. A failure leaves the last values. */
 export function watchTotals(name, feed, signal, onTotals) {
   let pollCount = 0;
   let isBusy = false;
@@ -40,7 +40,7 @@ export function watchTotals(name, feed, signal, onTotals) {
     // A token's scope never changes.
     isBusy = isDenied(reason);
     const [item] = value?.value.items ?? [];
-    if (item?.name === name && !signal.aborted) onTotals({ records: item.records, bytes: item.bytes });
+    if (item?.name === name && !signal.aborted) onTotals({ records: item.records, compacted: item.compacted, bytes: item.bytes });
   };
   feed.listen(() => {
     pollCount += 1;

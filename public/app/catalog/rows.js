@@ -1,6 +1,6 @@
 /** The rows of the stream list: folders, streams and topics. */
 import { element } from "../dom.js";
-import { formatAge, formatBytes, formatCount, formatInstant, formatNumberOf, formatTtl } from "../format.js";
+import { formatAge, formatBytes, formatCount, formatInstant, formatNumberOf, formatRecordCount, formatTtl } from "../format.js";
 import { streamHref, streamsHref } from "../routes.js";
 
 export const COLUMNS = [
@@ -49,13 +49,17 @@ function streamRow(item, search, nowMs) {
   );
 }
 
-function tailCells({ records, bytes = null, lastWriteAtMs }, nowMs) {
+function tailCells({ records, compacted, bytes = null, lastWriteAtMs }, nowMs) {
   if (records === null) {
     const title = "The stream's node or the object store did not respond in time";
     return [0, 1, 2].map(() => element("td", { "data-cell": "absent", title }, "unknown"));
   }
   return [
-    element("td", { class: "number", "data-cell": "records", "data-unit": records === 1 ? "record" : "records" }, formatCount(records)),
+    element(
+      "td",
+      { class: "number", "data-cell": "records", "data-unit": records === 1 ? "record" : "records" },
+      formatRecordCount(records, compacted),
+    ),
     bytes === null
       ? element("td", { "data-cell": "absent" }, "unknown")
       : element("td", { class: "number", "data-cell": "size" }, formatBytes(bytes)),

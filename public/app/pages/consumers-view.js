@@ -1,16 +1,19 @@
-/** The Consumers tab: the groups that read a stream or topic. Only a group knows what it reads, so every group is asked. */
+/** The Consumers tab: the groups and queues that read a stream or topic. Only they know what they read, so each one is asked. */
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatNumberOf } from "../format.js";
 import { describeGroup, listGroups } from "../group/api.js";
 import { GROUP_COLUMNS, summarizeGroup } from "../group/summary.js";
 import { parseUnit } from "../group/units.js";
 import { mapLimited } from "../map-limited.js";
+import { describeQueue, listQueues } from "../queue/api.js";
+import { COLUMNS as QUEUE_COLUMNS } from "../queue/list-page.js";
 import { errorMessage, isDenied } from "../requests.js";
 import { makeListLoader } from "./list-loader.js";
 import { tablePanel } from "./table-panel.js";
 
 /** How many names one search asks about. The user may continue it. */
 const SEARCH_NAMES = 500;
+const REPEATED_NAMES_MAX = 100;
 
 export function showConsumersView(container, { name, signal }) {
   const groups = {
@@ -25,10 +28,17 @@ export function showConsumersView(container, { name, signal }) {
       return units.length === 0 ? null : summarizeGroup({ ...found, units });
     },
   };
-  container.append(...[groups].map((kind) => consumerPanel(kind, signal)));
+  const queues = {
+    title: "Queues",
+    noun: "queue",
+    columns: QUEUE_COLUMNS,
+    list: listQueues,
+    describe: (queue, request) => describeQueue(queue, request).then((found) => (found?.source === name ? found : null)),
+  };
+  container.append(...[groups, queues].map((kind) => consumerPanel(kind, signal)));
 }
 
-/** `describe` returns null for a name that does not read the stream. A refresh asks only about the others. */
+/** `describe` returns null for a name that does not read the stream. After a long search, a refresh asks only about those found. */
 function consumerPanel({ title, noun, columns, list, describe }, signal) {
   const body = element("tbody");
   const panel = tablePanel(
@@ -47,7 +57,13 @@ function consumerPanel({ title, noun, columns, list, describe }, signal) {
   let cursor = "";
   let isSearching = true;
   const fetchPage = async (request) => {
+    // A short search is repeated, so that new consumers appear.
+    const isRepeated = cursor === undefined && askedCount <= REPEATED_NAMES_MAX;
+    if (isRepeated) return search([], await list({ limit: SEARCH_NAMES, signal: request }), 0, request);
     const listed = isSearching ? await list({ cursor, limit: SEARCH_NAMES, signal: request }) : { items: [], next: cursor };
+    return search(known, listed, askedCount, request);
+  };
+  const search = async (earlier, listed, earlierCount, request) => {
     const ask = (item) =>
       describe(item, request).then(
         (summary) => ({ item, summary }),
@@ -56,11 +72,11 @@ function consumerPanel({ title, noun, columns, list, describe }, signal) {
           return isDenied(error) ? { item, summary: null } : { item, problem: errorMessage(error) };
         },
       );
-    return { listed, rows: (await mapLimited([...known, ...listed.items], ask)).filter(({ summary }) => summary !== null) };
+    return { listed, earlierCount, rows: (await mapLimited([...earlier, ...listed.items], ask)).filter(({ summary }) => summary !== null) };
   };
-  const showPage = ({ listed, rows }) => {
+  const showPage = ({ listed, earlierCount, rows }) => {
     known = rows.map(({ item }) => item);
-    askedCount += listed.items.length;
+    askedCount = earlierCount + listed.items.length;
     cursor = listed.next;
     isSearching = false;
     const found = rows.filter(({ summary }) => summary !== undefined);

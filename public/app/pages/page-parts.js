@@ -33,7 +33,7 @@ function pathLinks(name) {
   return links;
 }
 
-export function headTags({ isClosed, contentType, ttlSeconds, expiresAt, topicKind, segmentRange, nextSegments }) {
+export function headTags({ isClosed, isCompact, contentType, ttlSeconds, expiresAt, topicKind, segmentRange, nextSegments }) {
   const lifetime =
     ttlSeconds !== null ? `expires ${formatTtl(ttlSeconds)} after its last use` : expiresAt !== null ? `expires ${expiresAt}` : null;
   const state = nextSegments.length > 0 ? "sealed" : isClosed ? "closed" : "open";
@@ -42,6 +42,7 @@ export function headTags({ isClosed, contentType, ttlSeconds, expiresAt, topicKi
     element("span", { class: "tag", "data-state": isClosed ? "quiet" : "good" }, state),
     topicKind === null ? null : element("span", { class: "tag", "data-state": "topic" }, `${topicKind} topic${limits}`),
     element("span", { class: "tag mono" }, contentType === "" ? "no content type" : contentType),
+    isCompact ? element("span", { class: "tag" }, "compacted") : null,
     lifetime === null ? null : element("span", { class: "tag", "data-state": "warn" }, lifetime),
   ].filter((tag) => tag !== null);
 }

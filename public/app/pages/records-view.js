@@ -99,7 +99,12 @@ export async function showRecordsView(container, { name, segment, from, stream, 
     const hasGaps = page.records.length < page.next - start;
     const found = hasGaps ? `${formatNumberOf(page.records.length, "record")} at ` : "";
     const range = first === undefined ? "No records here" : `${matching}${found}${formatCount(first.seq)} to ${formatCount(last.seq)}`;
-    setText(status, newer > 0 ? `${range}; ${hasGaps ? "up to " : ""}${formatNumberOf(newer, "newer record")}` : `${range}, the end`);
+    setText(
+      status,
+      newer > 0
+        ? `${range}; ${hasGaps || stream.head.isCompact ? "up to " : ""}${formatNumberOf(newer, "newer record")}`
+        : `${range}, the end`,
+    );
     pager.show({ start, next: page.next, startOffset, nextOffset });
   };
   const load = async () => {

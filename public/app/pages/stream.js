@@ -2,7 +2,7 @@
 import { watchTotals } from "../catalog/api.js";
 import { openCreateDialog } from "../create-dialog.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatBytes, formatCount, NO_VALUE } from "../format.js";
+import { formatBytes, formatCount, formatRecordCount, NO_VALUE } from "../format.js";
 import { errorMessage, isDenied, RequestError } from "../requests.js";
 import { streamHref, streamsHref } from "../routes.js";
 import { openSettingsDialog } from "../settings/edit-dialog.js";
@@ -272,7 +272,7 @@ function childLinks(name, { nextSegments }) {
 /** `totals` is null for a segment. */
 function statTiles(head, inspection, totals) {
   const rows = [
-    ["Records", head === null ? NO_VALUE : formatCount(head.nextOffset - head.startOffset)],
+    ["Records", head === null ? NO_VALUE : formatRecordCount(head.nextOffset - head.startOffset, head.isCompact || totals?.compacted)],
     ...(totals === null ? [] : [["Size", formatBytes(totals.bytes)]]),
     ["First offset", head === null ? NO_VALUE : formatCount(head.startOffset)],
     ["Next offset", head === null ? NO_VALUE : formatCount(head.nextOffset)],

@@ -1,7 +1,7 @@
 /** The page for one topic: its stats, and the Segments or Partitions, Records, Live tail, Append, Consumers and Details tabs. */
 import { watchTotals } from "../catalog/api.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatBytes, formatCompact, formatCount } from "../format.js";
+import { formatBytes, formatCompact, formatCount, formatRecordCount } from "../format.js";
 import { showAppendView } from "../pages/append-view.js";
 import { showConsumersView } from "../pages/consumers-view.js";
 import { showFilesPanel } from "../pages/files-panel.js";
@@ -102,13 +102,13 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
   return { update };
 }
 
-function statTiles(isElastic, layout, { records, bytes }) {
+function statTiles(isElastic, layout, { records, compacted, bytes }) {
   const active = layout === null ? [] : activeOf(layout);
   const count = (value) => formatCount(layout === null ? null : value);
   const load = totalLoad(active);
   const sealed = layout === null ? null : layout.segments.length - active.length + layout.omittedSegments;
   return [
-    statTile("Records", formatCount(records)),
+    statTile("Records", formatRecordCount(records, compacted)),
     statTile("Size", formatBytes(bytes)),
     statTile(isElastic ? "Segments" : "Partitions", count(active.length)),
     ...(isElastic ? [statTile("Sealed", count(sealed))] : []),

@@ -2,9 +2,10 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { SETTINGS } from "../../../src/wire/stream-settings.ts";
+import { eventually } from "../cluster/eventually.ts";
 import { Dashboard, HOSTILE, until } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
-import { appendMany, createStream } from "./streams.ts";
+import { append, appendMany, createStream } from "./streams.ts";
 
 describeInBrowser("operations", () => {
   let dashboard: Dashboard;
@@ -38,7 +39,7 @@ describeInBrowser("operations", () => {
   }
 
   test(
-    "a topic lists its groups, and a group skips a record, is reset and is deleted",
+    "a topic lists its groups and queues, and a group skips a record, is reset and is deleted",
     async () => {
       const group = `/_groups/${encodeURIComponent(HOSTILE)}`;
       await createStream(dashboard.picoUrl, "/jobs", { "pico-segments": "1..4" });
@@ -48,6 +49,8 @@ describeInBrowser("operations", () => {
       await send("PUT", "/_groups/other/offsets", { offsets: { "/idle": { position: 0 } } });
       await send("PUT", `${group}/offsets`, { offsets: { "/jobs?segment=0": { position: 2 } } });
       const { memberId } = await send("POST", `${group}/members`, { subscription: ["/jobs"], sessionTimeoutMs: TEST_MS_MAX });
+      await send("PUT", "/_sys/queues/mail", { source: "/jobs" });
+      await send("PUT", "/_sys/queues/other", { source: "/idle" });
       const position = async () => (await send("GET", `${group}/offsets`)).offsets["/jobs?segment=0"].position;
 
       const page = await dashboard.open("#/groups?sort=lag");
@@ -55,6 +58,7 @@ describeInBrowser("operations", () => {
       expect((await page.locator("tbody tr:last-child td").allTextContents()).slice(0, 3)).toEqual(["stable", "1", "3"]);
       await page.goto(`${dashboard.adminUrl}/#/streams/jobs?view=consumers`);
       await page.getByRole("region", { name: "Groups" }).getByRole("link", { name: HOSTILE }).waitFor();
+      await page.getByRole("region", { name: "Queues" }).getByRole("link", { name: "mail" }).waitFor();
       expect(await page.getByRole("link", { name: "other" }).count()).toBe(0);
       await page.getByRole("link", { name: HOSTILE }).click();
 
@@ -158,6 +162,44 @@ describeInBrowser("operations", () => {
         true,
       ]);
       await checkPhoneWidth(page);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a compacted stream is paged and followed across its gaps, and shows tombstones",
+    async () => {
+      const write = (records: readonly object[]) =>
+        append(dashboard.picoUrl, "/latest", JSON.stringify({ records }), { "content-type": "application/vnd.picomq.batch+json" });
+      const page = await dashboard.open("#/streams");
+      await page.getByRole("button", { name: "Create stream" }).click();
+      await page.getByLabel("Name", { exact: true }).fill("/latest");
+      await page.getByText("More settings").click();
+      await page.getByLabel("Compact", { exact: true }).selectOption("on");
+      await page.getByLabel("Compact max lag", { exact: true }).fill("1");
+      await page.getByLabel("Unit of compact max lag").selectOption("seconds");
+      await submit(page, "Create");
+      // Of the first 6,000 records, every hundredth survives, and the tombstone replaces the others.
+      const records = Array.from({ length: 6000 }, (_, n) => ({ key: n % 100 === 0 ? `kept-${n}` : "hot", body: "1" }));
+      await write([...records, { key: "hot", body: null }]);
+      await eventually("the stream is compacted", async () => (await send("GET", "/latest?seq=1&count=1"))[0].seq === 100, TEST_MS_MAX);
+
+      await page.reload();
+      await page.getByText(/^\d\d records at [\d,]+ to 6,000, the end$/).waitFor();
+      await page.locator('[data-offset="6000"]').getByText("tombstone").waitFor();
+      await page.getByText("≤ 6,001").waitFor();
+      await page.getByRole("button", { name: "First" }).click();
+      await page.getByText(/^50 records at 0 to 4,900; up to 1,\d+ newer records$/).waitFor();
+      await page.getByRole("button", { name: "Next" }).click();
+      await page.getByText("11 records at 5,000 to 6,000, the end").waitFor();
+      await page.getByRole("button", { name: "Previous" }).click();
+      await page.locator('[data-offset="4900"]').waitFor();
+
+      await page.getByRole("link", { name: "Live tail" }).click();
+      await page.locator('.live-panel [data-offset="6000"]').waitFor();
+      await write([{ key: "new", body: "2" }]);
+      await page.locator('[data-offset="6001"]').waitFor();
+      expect(await page.locator(".record-offset").allTextContents()).toEqual(["6001", "6000"]);
     },
     TEST_MS_MAX,
   );

@@ -80,7 +80,15 @@ async function peekTails({ metadata, topics }: CatalogNode, clock: Clock, entrie
 /** `parts` has the stream itself, or all segments of the topic. */
 function describeEntry(entry: NamedEntry, parts: readonly StreamEntry[], tails: Tails): Static<typeof CatalogStream> {
   const { contentType, ttlSeconds, expiresAtMs } = entry.settings;
-  const common = { name: entry.name, contentType, ttlSeconds, expiresAtMs, ...sumTails(parts, tails), bytes: sumSizes(parts, tails) };
+  const common = {
+    name: entry.name,
+    contentType,
+    ttlSeconds,
+    expiresAtMs,
+    ...sumTails(parts, tails),
+    bytes: sumSizes(parts, tails),
+    ...(parts.some(({ base }) => base !== undefined) && { compacted: true as const }),
+  };
   if (isStream(entry)) return { kind: "stream", ...common, partitions: 1, closed: tails.get(entry.streamId)?.isClosed ?? entry.isClosed };
   const kind = entry.scaling === null ? "partitioned" : "elastic";
   return { kind, ...common, partitions: entry.active.length, closed: entry.status === "closed" };
