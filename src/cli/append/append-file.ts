@@ -2,7 +2,12 @@
 import { openAsBlob } from "node:fs";
 import fs from "node:fs/promises";
 import { basename, resolve } from "node:path";
+import type { PartSelector } from "../../client/core/stream-path.ts";
 import type { PayloadRecordOptions } from "../../client/pico/payload-record.ts";
+import type { PicoAppendResult } from "../../client/pico/stream.ts";
+import type { PicoTopic } from "../../client/pico/topic.ts";
+import type { TopicAppendPart } from "../../client/topic/append.ts";
+import type { TopicKind } from "../../client/topic/settings.ts";
 import { errnoOf } from "../../io/storage/file/errors.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { FILE_NAME_HEADER } from "../../lib/file-name.ts";
@@ -22,7 +27,7 @@ import { readPart } from "../streams/part-flags.ts";
 import { readRecordFlags } from "./record-flags.ts";
 
 /** These describe an input of lines. */
-const LINE_FLAGS = ["--key-field", "--batch", "--from-line", "--encoding"] as const;
+export const LINE_FLAGS = ["--key-field", "--batch", "--from-line", "--encoding"] as const;
 
 export async function appendFile({ operands: [name = ""], values, self }: CommandCall, file: RawValue): Promise<number> {
   const settings = await readClientSettings(values, self);
@@ -42,16 +47,30 @@ export async function appendFile({ operands: [name = ""], values, self }: Comman
     onProgress: (state) => progress.show(() => formatProgressBar(state)),
   };
   // Finds a wrong name or address before the file is hashed.
-  const kind = (await unlessDenied(topic.head()))?.kind ?? null;
-  const isRouted = part === null || !("partition" in part);
-  if (!isRouted && kind === "elastic") throw unsupported(`${topic.name} has segments, which take records only by key; omit --partition`);
-  const appended = isRouted
-    ? topic.appendPayload(source, options).then(({ parts }) => parts[0])
-    : topic.partition(part.partition).appendPayload(source, options);
+  const { kind, partition } = await checkTarget(topic, part);
+  const appended =
+    partition === null
+      ? topic.appendPayload(source, options).then(({ parts }) => parts[0])
+      : topic.partition(partition).appendPayload(source, options);
   const ack = await appended.finally(() => progress.clear());
-  const segment = kind !== "stream" && kind !== null && ack !== undefined && "segment" in ack ? `segment=${ack.segment} ` : "";
-  self.errors.write(`${segment}start=${ack?.start ?? "-"} next=${ack?.next ?? "-"}\n`);
+  self.errors.write(formatSingleAck(kind, ack));
   return 0;
+}
+
+/** `kind` is null if the token may not look the name up, and `partition` if the record is routed by its key. */
+export async function checkTarget(
+  topic: PicoTopic,
+  part: PartSelector | null,
+): Promise<{ readonly kind: TopicKind | null; readonly partition: number | null }> {
+  const kind = (await unlessDenied(topic.head()))?.kind ?? null;
+  if (part === null || !("partition" in part)) return { kind, partition: null };
+  if (kind === "elastic") throw unsupported(`${topic.name} has segments, which take records only by key; omit --partition`);
+  return { kind, partition: part.partition };
+}
+
+export function formatSingleAck(kind: TopicKind | null, ack: TopicAppendPart | PicoAppendResult | undefined): string {
+  const segment = kind !== "stream" && kind !== null && ack !== undefined && "segment" in ack ? `segment=${ack.segment} ` : "";
+  return `${segment}start=${ack?.start ?? "-"} next=${ack?.next ?? "-"}\n`;
 }
 
 /** Throws `settings`. */

@@ -13,6 +13,7 @@ import { EXIT_CODE_INTERRUPTED, type ProgramProcess } from "../framework/program
 import { PARTITION_FLAG, readPart } from "../streams/part-flags.ts";
 import { AppendAcks } from "./acks.ts";
 import { appendFile } from "./append-file.ts";
+import { appendTombstone } from "./append-tombstone.ts";
 import { AppendHints } from "./hints.ts";
 import { INPUT_ENCODINGS } from "./input-encoding.ts";
 import { RECORD_FLAGS, readRecordFlags } from "./record-flags.ts";
@@ -46,6 +47,7 @@ export const APPEND_COMMAND: CommandDefinition = {
   operands: [STREAM_OPERAND],
   flags: [
     defineCallFlag("--file", "PATH", "upload this file as a payload, and append one record that refers to it", null),
+    defineCallFlag("--tombstone", null, "append one record without a body, which deletes --key in a compacted stream", null),
     ...RECORD_FLAGS,
     { ...PARTITION_FLAG, help: "append to this partition of a topic, whatever the keys" },
     defineCallFlag(
@@ -68,6 +70,7 @@ export const APPEND_COMMAND: CommandDefinition = {
   examples: [
     { line: "echo hello | pico append /logs/app", description: "append one record" },
     { line: "echo paid | pico append /orders --key o-17 --header source=shop", description: "append a record with a key and a header" },
+    { line: "pico append /prices --key tea --tombstone", description: "delete a key in a compacted stream" },
     { line: "pico append /videos --file big.mp4 --key u7", description: "append a large file by reference" },
     { line: "pico append /orders --key-field customer.id < orders.jsonl", description: "take each record's key from its JSON value" },
     {
@@ -80,6 +83,7 @@ export const APPEND_COMMAND: CommandDefinition = {
     },
   ],
   run(call) {
+    if (call.values.isOn("--tombstone")) return appendTombstone(call);
     const file = call.values.text("--file");
     return file === null ? append(call) : appendFile(call, file);
   },

@@ -68,6 +68,18 @@ test("a trim into a gap starts the stream there", async () => {
   expect(await stream.read()).toMatchObject({ records: [], next: COMPACTED_TAIL, isUpToDate: true });
 });
 
+test("pico append --tombstone deletes a key, and needs one", async () => {
+  const topic = client.topic("/deletions");
+  await topic.create({ partitions: 2, compact: true });
+  await topic.append(["tea", "coffee"].map((key) => ({ key, body: "1" })));
+  expect(await pico("append /deletions --tombstone")).toMatchObject({ stderr: expect.stringContaining("add --key") });
+  expect(await pico("append /deletions --key tea --tombstone")).toMatchObject({
+    exitCode: 0,
+    stderr: expect.stringMatching(/^segment=\d start=/),
+  });
+  expect(await Array.fromAsync(topic.latest({ live: "off" }), ({ values }) => [...values.keys()])).toEqual([["coffee"]]);
+});
+
 test("pico read in a group leaves no lag", async () => {
   expect(sequencesOf((await pico("read /t --group g --json")).stdout)).toHaveLength(2 * SURVIVORS.length);
   expect((await client.group("g").describe()).units).toMatchObject([{ lag: 0 }, { lag: 0 }]);

@@ -341,3 +341,16 @@ test("gaps are left out of files, and a range without records moves the watermar
   const lines = [...stage.store.texts.values()].flatMap((text) => text.trimEnd().split("\n"));
   expect([stage.store.files(), lines.map((line) => JSON.parse(line).seq)]).toEqual([["abc"], [5, 7, 12]]);
 });
+
+test("a planned file whose records are all removed before it is written is left out", async () => {
+  const stage = await setUp();
+  await stage.append("--");
+  stage.store.fault = "before";
+  await stage.clock.advance(INTERVAL_MS + 2000);
+  expect(stage.core.metadata.view.streamByName("/s")?.files?.plan).toMatchObject({ to: 2 });
+  using _ = hideRecords();
+  await stage.restart();
+  stage.store.fault = null;
+  await stage.flush();
+  expect([stage.store.files(), (await stage.status())?.lagRecords]).toEqual([[], 0]);
+});

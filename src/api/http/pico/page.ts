@@ -19,7 +19,8 @@ import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { type Body, sharedBody } from "../server/response.ts";
 import { respondWhenEncoded } from "../server/response-budget.ts";
 import { picoResponse } from "./responses.ts";
-import type { PicoFormat } from "./unbounded-read.ts";
+
+export type PicoFormat = "json" | "binary" | "raw";
 
 /** Response bodies, encoded once for all readers of a page. */
 const jsonBodies = new SteppedPageCache<Body>(function* (page) {

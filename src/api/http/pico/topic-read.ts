@@ -21,11 +21,10 @@ import { suspendIdleTimer } from "../server/listener.ts";
 import { type Body, EVENT_STREAM_CACHING, NO_STORE, sharedBody } from "../server/response.ts";
 import { budgetOf, respondWhenEncoded } from "../server/response-budget.ts";
 import type { PicoContext } from "./context.ts";
-import { checkFormat, FORMAT_TYPES } from "./page.ts";
+import { checkFormat, FORMAT_TYPES, type PicoFormat } from "./page.ts";
 import { picoResponse } from "./responses.ts";
 import { PICO_READ_PARAMETERS, picoReadQuery } from "./schemas.ts";
 import { encodePage, TopicEvents } from "./topic-events.ts";
-import type { PicoFormat } from "./unbounded-read.ts";
 import { rejectUnsupportedParameters } from "./unsupported.ts";
 
 /** Every page visits every segment, so the default page size grows with each this many. */

@@ -12,9 +12,7 @@ import { encodePicoBinaryItems, encodePicoJsonItems, isOversized, partsOf, picoJ
 import type { Exchange } from "../server/exchange.ts";
 import { budgetOf } from "../server/response-budget.ts";
 import { type EncodePart, type PageSources, readNextPage, streamedPageBytes } from "../server/streamed-pages.ts";
-import type { PageSpan } from "./page.ts";
-
-export type PicoFormat = "json" | "binary" | "raw";
+import type { PageSpan, PicoFormat } from "./page.ts";
 
 /** A binary batch counts its records in 32 bits. */
 const BINARY_RECORDS_MAX = 2 ** 32 - 1;
