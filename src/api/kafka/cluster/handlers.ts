@@ -2,7 +2,6 @@
 import type { Handlers, KafkaContext } from "../handler.ts";
 import { ACL_HANDLERS } from "./acls.ts";
 import { configHandlers } from "./config-requests.ts";
-import { describeLogDirs } from "./log-dirs.ts";
 import { ClusterMetadata } from "./metadata.ts";
 import { TopicAdmin } from "./topic-admin.ts";
 import { TopicIds } from "./topic-ids.ts";
@@ -16,7 +15,6 @@ export function clusterHandlers(context: KafkaContext): Handlers {
     Metadata: (request, call) => cluster.metadata(request, call),
     DescribeCluster: (request, call) => cluster.describeCluster(request, call),
     DescribeTopicPartitions: ({ body }, call) => cluster.describeTopicPartitions(body, call),
-    DescribeLogDirs: ({ body }, call) => describeLogDirs(context, body, call),
     ...ACL_HANDLERS,
     ...topicHandlers(context, admin, ids),
     ...configHandlers(context, admin),

@@ -1,6 +1,7 @@
 /** The APIs that write and read records. */
 import type { Handlers, KafkaContext } from "../handler.ts";
 import { fetch } from "./fetch.ts";
+import { describeLogDirs } from "./log-dirs.ts";
 import { deleteRecords, listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
 import type { PreparedPage } from "./partition-fetch.ts";
 import { PreparedBatches } from "./prepared-batches.ts";
@@ -16,5 +17,6 @@ export function dataHandlers(context: KafkaContext): Handlers {
     ListOffsets: (request, call) => listOffsets(context, request, call),
     OffsetForLeaderEpoch: ({ body }, call) => offsetForLeaderEpoch(context, body, call),
     DeleteRecords: ({ body }, call) => deleteRecords(context, body, call),
+    DescribeLogDirs: ({ body }, call) => describeLogDirs(context, body, call),
   };
 }

@@ -2,15 +2,15 @@
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { takeTurn } from "../../../lib/async/work-queue.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import { checkPartitionCount } from "../data/request-size.ts";
+import { checkCount } from "../cluster/each-topic.ts";
+import { DESCRIBE_PERMISSIONS } from "../cluster/permissions.ts";
+import { awaitFreshView, listTopics } from "../cluster/topic-lookup.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { authorizeTopic } from "../partitions.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
-import { checkCount } from "./each-topic.ts";
-import { DESCRIBE_PERMISSIONS } from "./permissions.ts";
-import { awaitFreshView, listTopics } from "./topic-lookup.ts";
+import { checkPartitionCount } from "./request-size.ts";
 
 const LOG_DIR = "/picomq";
 const CONCURRENT_PARTITIONS_MAX = 8;
