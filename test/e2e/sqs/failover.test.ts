@@ -19,7 +19,7 @@ describeOnPostgres("SQS on a cluster", (postgres) => {
       const addresses = [await freePort(), await freePort(), await freePort()].map((port) => `127.0.0.1:${port}`);
       await using cluster = await PostgresCluster.start({
         metadata: postgres().url(await postgres().makeDatabase()),
-        storage: minio().uri(`sqs-${end}`),
+        storage: minio().uri(`/sqs-${end}`),
         flagsOf: (nodeId) => ["--sqs-listen", addresses[nodeId - 1] ?? ""],
       });
       const [first = "", second = "", third = ""] = addresses.map((address) => `http://${address}`);
