@@ -57,7 +57,8 @@ function drawBatches(): Uint8Array<ArrayBuffer>[] {
 
 async function measure(isCompacted: boolean): Promise<string[]> {
   await using cleanup = new AsyncDisposableStack();
-  const store = cleanup.adopt(makeTempDirectory(), removeDirectory);
+  // The WAL goes next to it.
+  const store = join(cleanup.adopt(makeTempDirectory(), removeDirectory), "objects");
   const cluster = await LocalCluster.start({ nodeCount: 1, fromSource: values.source, flags: ["--storage", `1@file://${store}`] });
   const { pico, admin, server } = cleanup.use(cluster).first;
   await fetch(pico + NAME, { method: "PUT", headers: { "pico-compact": String(isCompacted) } });
