@@ -49,6 +49,14 @@ for (const setting of COMMON_SETTINGS) {
       expect([await topic.head(), await topic.settings(), ...items]).toMatchObject([changed, changed, changed]);
     });
 
+    test.if(setting.header === undefined)("is rejected by the client's create, which cannot send it", async () => {
+      const error = await client
+        .topic(nameOf("create"))
+        .create({ partitions, ...changed })
+        .catch((thrown: unknown) => thrown);
+      expect(error).toMatchObject({ code: "bad_request", message: expect.stringContaining("updateSettings") });
+    });
+
     test.if(setting.kafka !== undefined)("is set, described and reset as a Kafka config", async () => {
       const name = nameOf("kafka");
       const config = { name: setting.kafka?.name ?? "", value: String(value) };
