@@ -261,7 +261,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [bunTests("Kafka Streams and MirrorMaker", kafkaPrograms("streams", "mirror-maker"), 2, 15)],
     // Three per seed, two checks of the list of differences, and one of the versions.
     [program("differences from Kafka, 100 seeds", "test/e2e/kafka/differential/run.ts", [], 303, 15)],
-    [program("SQS with 200 seeds and failovers", "test/e2e/sqs/run.ts", ["--long"], 209, 15)],
+    [program("SQS with 200 seeds and failovers", "test/e2e/sqs/run.ts", ["--long"], 211, 15)],
     // Without "./", Bun would not run a file whose name lacks ".test".
     [
       bunTests(
