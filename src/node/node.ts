@@ -69,6 +69,9 @@ import { buildSqsListener } from "./sqs.ts";
 /** The id that the admin API reports until an automatic node has registered. */
 const UNKNOWN_NODE_ID = 0;
 
+/** How long a cluster node waits for its SQS requests, which have been told to end, before it goes on stopping. */
+const SQS_STOP_MS_MAX = 2000;
+
 type ListenerName = "pico" | "durableStreams" | "admin" | "kafka";
 
 export interface RunningNode {
@@ -119,6 +122,8 @@ class Node implements RunningNode {
   readonly #resolveStopped: (end: { readonly error: unknown }) => void;
   readonly #bound: Record<ListenerName | "sqs", string | null> = { pico: null, durableStreams: null, admin: null, kafka: null, sqs: null };
   #admin: HttpListener | null = null;
+  /** It is among `#listeners` too. */
+  #sqs: HttpListener | null = null;
   /** The stream API on the admin listener, or null if that listener is disabled. */
   #picoMount: PicoMount | null = null;
   readonly #listeners: Pick<HttpListener, "stop">[] = [];
@@ -364,7 +369,10 @@ class Node implements RunningNode {
     };
     bound.pico = bind(pico, () => createPicoListener(context));
     bound.durableStreams = bind(durableStreams, () => createDurableStreamsListener(context));
-    bound.sqs = bind(this.#settings.sqs ?? null, () => buildSqsListener(core, context, requestBytesMax, this.#metrics.sqs));
+    bound.sqs = bind(this.#settings.sqs ?? null, () => {
+      this.#sqs = buildSqsListener(core, context, requestBytesMax, this.#metrics.sqs);
+      return this.#sqs;
+    });
     this.#startKafka(core, bodies);
     return { pico: this.#advertised("pico"), durableStreams: this.#advertised("durableStreams"), admin: bound.admin };
   }
@@ -437,6 +445,9 @@ class Node implements RunningNode {
       await core?.stop();
       return;
     }
+    // No peer sends SQS clients here, and they retry too briefly to outlast the stop. A refused connection makes their load balancer
+    // choose another node.
+    await this.#sqs?.stop(Math.min(SQS_STOP_MS_MAX, deadlineMs));
     // Peers redirect clients here until they read the end of the registration. A refused connection gives those clients no hint,
     // whereas a 503 makes them retry, and by then another node serves the stream.
     await core.stop();
