@@ -57,6 +57,7 @@ describe("a request", () => {
   test.each([
     ["JSON that is cut short", "SerializationException", '{"QueueUrl":', JSON_SEND],
     ["deeply nested JSON", "SerializationException", "[".repeat(1_000_000), JSON_SEND],
+    ["a flood of values", "SerializationException", `{"a":[${"{},".repeat(100_000)}{}]}`, JSON_SEND],
     ["bytes that are not UTF-8", "SerializationException", Uint8Array.of(0x7b, 0xff, 0x7d), JSON_SEND],
     ["a parameter of the wrong type", "InvalidParameterValue", '{"QueueUrl":[]}', JSON_SEND],
     ["no queue", "MissingParameter", "{}", JSON_SEND],
@@ -71,6 +72,13 @@ describe("a request", () => {
   ])("with %s gets %s", async (_, code, body, headers) => {
     const reply = await post(body, headers);
     expect([reply.code, reply.status < 500, reply.body.message.length < 1000]).toEqual([code, true, true]);
+  });
+
+  test("may carry a message that is itself a flood of JSON values", async () => {
+    const queue = await client.createQueue("nested");
+    const body = JSON.stringify(new Array(20_000).fill({ a: '\\"' }));
+    await queue.send(body);
+    expect((await queue.receiveBodies())[0] === body).toBe(true);
   });
 
   test("may carry the largest message, however it is escaped", async () => {

@@ -21,7 +21,10 @@ async function startBalancer(addresses: readonly string[]): Promise<AsyncDisposa
   const address = `127.0.0.1:${await freePort()}`;
   const servers = addresses.map((each, at) => `server node${at} ${each} check${at === 0 ? "" : " backup"}`);
   const timeouts = ["connect 5s", "client 60s", "server 60s"].map((timeout) => `timeout ${timeout}`);
-  await Bun.write(path, ["global", "maxconn 100", "listen sqs", `bind ${address}`, "option redispatch", ...timeouts, ...servers, ""].join("\n"));
+  await Bun.write(
+    path,
+    ["global", "maxconn 100", "listen sqs", `bind ${address}`, "option redispatch", ...timeouts, ...servers, ""].join("\n"),
+  );
   cleanup.use(new Program(["haproxy", "-db", "-f", path], { url: "" }));
   const client = new RawSqsClient(`http://${address}`);
   await eventually("HAProxy responds", () => client.attempt("ListQueues").then(Boolean, () => false));
@@ -65,7 +68,9 @@ describeOnPostgres("SQS on a cluster", (postgres) => {
       const endedMs = performance.now();
       await cluster.node(1).process[end]();
       await progress();
-      console.log(`${end}, ${route}: both clients had done ${MESSAGES_PER_PHASE} more messages after ${Math.round(performance.now() - endedMs)} ms`);
+      console.log(
+        `${end}, ${route}: both clients had done ${MESSAGES_PER_PHASE} more messages after ${Math.round(performance.now() - endedMs)} ms`,
+      );
       for (const program of [boto, consumer]) {
         const lines = (await program.finish()).trim().split("\n");
         expect(new Set(lines.slice(0, -1)).size).toBe(JSON.parse(lines.at(-1) ?? "").sent);

@@ -2,6 +2,7 @@
  * The query protocol, which older SDKs use: a form in the body or the URL, and XML in the response. Lists and maps are flattened
  * under a singular name, so `{"Tags": {"a": "b"}}` is sent as `Tag.1.Key=a&Tag.1.Value=b`.
  */
+import { SPACE } from "../../../lib/ascii.ts";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { isObject, type JsonObject } from "../../../lib/json-value.ts";
 import { SqsError, shown } from "./errors.ts";
@@ -44,12 +45,13 @@ const ELEMENTS = new Map<string, Omit<Collection, "member"> & { readonly name: s
   ["queueUrls", { name: "QueueUrl" }],
 ]);
 
+const PLUS = 0x2b;
 const PROLOGUE = '<?xml version="1.0" encoding="UTF-8"?>';
 const NAMESPACE = 'xmlns="http://queue.amazonaws.com/doc/2012-11-05/"';
 
 export const QUERY_PROTOCOL: Protocol = {
   decode({ rawQuery }, body) {
-    const form = decodeUtf8(body);
+    const form = decodeUtf8(withSpaces(body));
     if (form === null) throw malformed("The request body is not UTF-8.");
     const parameters = [...parseForm(rawQuery), ...parseForm(form)];
     const input = new Input(toStructure(parameters.map(([name, value]) => ({ path: name.split(".", NAME_PARTS_MAX), value }))));
@@ -86,6 +88,13 @@ export function parseForm(text: string): [name: string, value: string][] {
         throw malformed(`The parameter ${shown(name)} is not percent-encoded UTF-8.`);
       }
     });
+}
+
+/** Replacing a million plus signs is far quicker in bytes than in a string. */
+function withSpaces(form: Uint8Array): Uint8Array {
+  const copy = new Uint8Array(form);
+  for (let at = 0; at < copy.length; at++) if (copy[at] === PLUS) copy[at] = SPACE;
+  return copy;
 }
 
 function decodeComponent(text: string): string {
@@ -150,12 +159,11 @@ function toXml(action: string, value: OutputValue): string {
   return xml;
 }
 
-/** A parser turns a literal carriage return into a line feed, after which the body's MD5 would not match. */
-const ESCAPES: Readonly<Record<string, string>> = { "&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\r": "&#xD;" };
-const NEEDS_ESCAPE = new RegExp(`[&<>"\\r]|${FORBIDDEN_CHARACTER.source}`, "gu");
+const FORBIDDEN_CHARACTERS = new RegExp(FORBIDDEN_CHARACTER, "gu");
 
+/** A parser turns a literal carriage return into a line feed, after which the body's MD5 would not match. */
 function escapeXml(text: string): string {
-  return text.replace(NEEDS_ESCAPE, (character) => ESCAPES[character] ?? "\ufffd");
+  return Bun.escapeHTML(text.replace(FORBIDDEN_CHARACTERS, "\ufffd")).split("\r").join("&#xD;");
 }
 
 function element(name: string, content: string): string {
