@@ -1,5 +1,6 @@
 /** Work queues: sending, the worker's loop, and the handle's other methods. */
 import {
+  type ClientClock,
   type Fetch,
   PermanentError,
   PicoClient,
@@ -15,6 +16,7 @@ import { all, type ClientCase, expectError } from "../client-suite.ts";
 const QUIET = { onError: () => {} };
 const DRAIN = { ...QUIET, untilEmpty: true };
 const POLL_MS = 10;
+const HOUR_MS = 3_600_000;
 
 function range(count: number): number[] {
   return Array.from({ length: count }, (_, index) => index);
@@ -40,12 +42,12 @@ async function countsOf(queue: PicoQueue): Promise<number[]> {
 }
 
 /** A client that reports each request's URL and body before it is sent. */
-function watchedClient(url: string, onRequest: (url: string, body: string) => unknown): PicoClient {
+function watchedClient(url: string, onRequest: (url: string, body: string) => unknown, seams: { clock?: ClientClock } = {}): PicoClient {
   const watched: Fetch = async (target, init) => {
     await onRequest(target, new TextDecoder().decode(init.body));
     return fetch(target, init);
   };
-  return new PicoClient({ url, seams: { fetch: watched } });
+  return new PicoClient({ url, seams: { ...seams, fetch: watched } });
 }
 
 export const queueCases: readonly ClientCase[] = [
@@ -100,7 +102,7 @@ export const queueCases: readonly ClientCase[] = [
       await pico.topic(name).create({ partitions: 2 });
       const queue = pico.queue(`${name}/jobs`);
       await queue.create({ source: name.slice(1) });
-      await queue.send("later", { delayMs: 3_600_000 });
+      await queue.send("later", { delayMs: HOUR_MS });
       const options = { key: "k", headers: [{ name: "h", value: "v" }], id: "one" };
       await Promise.all([queue.send(Uint8Array.of(0xff, 0), options), queue.send("repeat", options)]);
       const [message, ...others] = await queue.receive({ max: 10, waitMs: 10_000 });
@@ -120,7 +122,7 @@ export const queueCases: readonly ClientCase[] = [
     name: "queue: failures are retried, become dead letters with their errors, and can be redriven",
     async run({ pico, name }) {
       const queue = pico.queue<string>(name);
-      await queue.create({ attemptsMax: 2, backoffMs: 3_600_000 });
+      await queue.create({ attemptsMax: 2, backoffMs: HOUR_MS });
       await queue.updateSettings({ backoffMs: 0 });
       await sendAll(queue, ["flaky", "broken", "invalid", "limited"]);
       const reported: string[] = [];
@@ -206,18 +208,32 @@ export const queueCases: readonly ClientCase[] = [
     async run({ server, pico, name }) {
       await pico.queue(name).create();
       await pico.queue(name).send("slow");
+      // The lease lasts an hour, which passes only on the worker's clock, and in steps.
+      let nowMs = 0;
+      const clock: ClientClock = {
+        nowMs: () => Date.now(),
+        monotonicMs: () => nowMs,
+        schedule(delayMs, run) {
+          const timer = setTimeout(run, delayMs > HOUR_MS / 20 ? POLL_MS : delayMs);
+          return { cancel: () => clearTimeout(timer) };
+        },
+      };
       let extensionCount = 0;
-      const client = watchedClient(
-        server.picoUrl,
-        (_, body) => body.includes('"extend"') && ++extensionCount === 2 && pico.queue(name).purge(),
-      );
+      const onRequest = async (_: string, body: string) => {
+        if (!body.includes('"extend"')) return;
+        if (++extensionCount === 4) await pico.queue(name).purge();
+        else nowMs += HOUR_MS / 3;
+      };
       const stopping = new AbortController();
+      let reason = "";
       const handle = async ({ signal }: QueueMessage) => {
-        await until(() => signal.aborted && extensionCount >= 2);
+        nowMs += HOUR_MS / 3;
+        await until(() => signal.aborted);
+        reason = signal.reason.message;
         stopping.abort();
       };
-      await client.queue(name).work(handle, { ...QUIET, leaseMs: 1000, signal: stopping.signal });
-      equal(extensionCount, 2, "extensions");
+      await watchedClient(server.picoUrl, onRequest, { clock }).queue(name).work(handle, { leaseMs: HOUR_MS, signal: stopping.signal });
+      equal([extensionCount, reason], [4, "the lease was lost"], "extensions, and the reason for the abort");
     },
   },
   {

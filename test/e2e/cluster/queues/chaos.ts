@@ -100,7 +100,10 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     for (const name of QUEUES) await untilRecovered(`the queue ${name} is empty`, () => isEmpty(name));
     for (const worker of workers) worker.kill("SIGTERM");
     const exitCodes = await Promise.all(workers.map(({ exited }) => exited));
-    return exitCodes.filter((code) => code !== 0).map((code) => `a worker exited with ${code}`);
+    // A worker that is still starting does not handle the signal yet.
+    return exitCodes
+      .filter((code, at) => code !== 0 && workers[at]?.signalCode !== "SIGTERM")
+      .map((code) => `a worker exited with ${code}`);
   });
   for (const worker of workers) worker.kill("SIGKILL");
   verdicts.judge("senders and workers ride out every fault", [...runProblems, ...operator.problems, ...(await sending)]);
