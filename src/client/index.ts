@@ -5,6 +5,7 @@
 // Only the names exported here are public.
 // biome-ignore-start lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.
 
+export type { TokenLimits } from "../lib/auth/token-limits.ts";
 export type { QueueSettings, QueueSettingsInput } from "../wire/queue-settings.ts";
 export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit, Upload, UploadInit } from "./core/environment.ts";
 export type { FileFormat, FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus } from "./core/files.ts";

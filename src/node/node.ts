@@ -145,6 +145,7 @@ class Node implements RunningNode {
       log: recentErrors,
       core: () => this.#core,
       certificateExpiresAtMs: () => this.#tls?.certificate?.current.expiresAtMs ?? null,
+      limitedCounts: () => this.#access?.authenticator.accounts.limitedCounts ?? null,
       storeStats: () => this.#backends?.storeStats ?? null,
       isReady: () => this.#isServing && this.#core?.isReady === true,
     });
@@ -293,6 +294,7 @@ class Node implements RunningNode {
       core: () => this.#core,
       isServing: () => this.#isServing,
       collector: this.#metrics,
+      accounts: () => this.#access?.authenticator.accounts ?? null,
       work: this.#work,
       advertisedAddress: () => this.#advertised("pico") ?? this.#advertised("durableStreams") ?? "",
       durableStreamsUrl: () => this.#advertised("durableStreams"),

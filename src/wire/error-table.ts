@@ -2,7 +2,9 @@
  * Maps every error code to its HTTP status and wire code. The wire codes belong to the Pico protocol and are never renamed.
  * `docs/reference/errors.md` explains them.
  */
+
 import { type ErrorCode, type ErrorDetails, invalidBody, isPicoError } from "../lib/errors.ts";
+import { LIMIT_HEADER } from "./header-names.ts";
 
 export interface WireError {
   readonly status: number;
@@ -83,9 +85,11 @@ export function toRejection(error: unknown): Rejection {
   return { ...wire, errorCode: error.code, message, details: error.details };
 }
 
-/** Returns the `Retry-After` header of a rejection that a later attempt may avoid, and no header for any other. */
-export function retryAfterOf({ status, errorCode, details }: Rejection): { "retry-after"?: string } {
-  return status === 503 || errorCode === "rate_limited" ? { "retry-after": String(details.retryAfterSeconds ?? 1) } : {};
+/** Returns the headers of a rejection that a later attempt may avoid, and none for any other. */
+export function retryHeadersOf({ status, errorCode, details }: Rejection): Record<string, string> {
+  const retryAfter = { "retry-after": String(details.retryAfterSeconds ?? 1) };
+  if (errorCode === "rate_limited") return { ...retryAfter, [LIMIT_HEADER]: String(details.limit) };
+  return status === 503 ? retryAfter : {};
 }
 
 /** Bun rejects the body with an `AbortError` if the client aborts the upload. */

@@ -14,6 +14,7 @@ export const PICO_HEADERS = {
   upToDate: "pico-up-to-date",
   closed: "pico-closed",
   create: "pico-create",
+  contentType: "pico-content-type",
   ttl: "pico-ttl",
   expiresAt: "pico-expires-at",
   files: "pico-files",
@@ -75,6 +76,9 @@ export function settingHeader({ prefix }: ProtocolHeaders, { header }: { readonl
 
 /** In both protocols, requests a read from data objects, whichever node owns the stream. */
 export const COMMITTED_READ_HEADER = "pico-read";
+
+/** On every listener, marks a 429 that is due to a token's limit, and names that limit. */
+export const LIMIT_HEADER = "pico-limit";
 
 /** Content types of bodies that contain several records. */
 export const PICO_JSON_BATCH_TYPE = "application/vnd.picomq.batch+json";

@@ -16,7 +16,7 @@ const QUEUE_COMMANDS = "create set ls describe send work dead redrive purge dele
 const AUTH_COMMANDS = ["init", "login", "logout", "status", "generate", "sign"];
 const CONFIG_COMMANDS = ["set", "get", "ls", "use", "rm", "path"];
 const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc tokens".split(" ");
-const TOKENS_COMMANDS = ["ls", "issue", "revoke"];
+const TOKENS_COMMANDS = ["ls", "issue", "revoke", "usage"];
 
 async function run(words: string, options: FakeProcessOptions = {}) {
   const self = new FakeProcess(options);

@@ -3,6 +3,7 @@ import { openDialog } from "../dialogs.js";
 import { element, field } from "../dom.js";
 import { formatInstant } from "../format.js";
 import { issueToken } from "./api.js";
+import { makeLimitFields } from "./limits.js";
 import { ABILITIES, AUDIENCE_LABELS, allows, formatMatcher, hasAbility, parseMatchers } from "./scope.js";
 
 const HOUR_MS = 3_600_000;
@@ -28,6 +29,7 @@ export function openIssueDialog(own, onIssued) {
   );
   const autoPrefix = checkbox(true, "Stream names are relative to the prefix", true, false, "Needs exactly one prefix under Streams.");
   const expiry = expirySelect(own.expiresAtMs);
+  const limits = makeLimitFields(own.limits);
   const tokensField = field("Tokens that it manages", tokens, matcherHint("id", own.tokens));
   const concerns = (group) =>
     chosen(abilities).some((ability) => ability.group === group) ||
@@ -41,6 +43,7 @@ export function openIssueDialog(own, onIssued) {
     tokensField,
     checkboxGroup("Accepted by", audiences),
     field("Expires", expiry),
+    limits.node,
     element("details", {}, element("summary", {}, "More options"), checkboxGroup("Single operations", operations), autoPrefix.node),
   );
   tokensField.hidden = true;
@@ -59,7 +62,7 @@ export function openIssueDialog(own, onIssued) {
     };
   };
   const submit = async () => {
-    const scope = readScope();
+    const scope = { ...readScope(), limits: limits.read() };
     // The node would accept these scopes, but the chosen permissions would have no effect.
     if (concerns("stream") && scope.streams.length === 0) throw new Error("Enter the streams that the token may use, or * for all.");
     if (concerns("tokens") && scope.tokens.length === 0) throw new Error("Enter the tokens that it may manage, or * for all.");

@@ -1,4 +1,4 @@
-/** The Tokens page: lists, issues and revokes tokens. */
+/** The Tokens page: lists tokens with their limits and usage, and issues and revokes them. */
 import { confirmByName, showToast } from "../dialogs.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatInstant, formatNumberOf } from "../format.js";
@@ -7,14 +7,17 @@ import { makeListLoader } from "../pages/list-loader.js";
 import { makeNameSearch } from "../pages/name-search.js";
 import { listTokens, revokeToken } from "./api.js";
 import { openIssueDialog } from "./issue-dialog.js";
+import { describeLimits, describeUsage } from "./limits.js";
 import { AUDIENCE_LABELS, allows, describeAbilities, formatMatcher } from "./scope.js";
 
-const COLUMNS = ["Id", "Permissions", "Streams", "Accepted by", "Expires", "Issued"];
+const COLUMNS = ["Id", "Permissions", "Streams", "Accepted by", "Limits", "Usage", "Expires", "Issued"];
 const ROWS_MAX = 200;
+const USAGE_NOTE = "Usage is that of this node since it started.";
 
 export function showTokens(root, _route, { feed, signal }) {
   /** Null until the first response. */
   let tokens = null;
+  let loadedMs = 0;
   let wanted = "";
   const onIssued = (issued) => {
     // If the user has closed the form and left the page meanwhile, the secret is lost.
@@ -73,10 +76,14 @@ export function showTokens(root, _route, { feed, signal }) {
     empty.hidden = !table.hidden;
     renderWhenChanged(empty, tokens.length, () => [element("h2", {}, tokens.length === 0 ? "No tokens yet" : "No id contains this text")]);
     const omitted = matches.length > shown.length ? `; the first ${formatCount(ROWS_MAX)} are shown` : "";
-    if (status.dataset.state === undefined) setText(status, table.hidden ? "" : formatNumberOf(matches.length, "token") + omitted);
+    if (status.dataset.state === undefined)
+      setText(status, table.hidden ? "" : `${formatNumberOf(matches.length, "token")}${omitted}. ${USAGE_NOTE}`);
   };
   const showPage = (page) => {
-    tokens = page;
+    const previous = new Map(tokens?.map(({ id, usage }) => [id, usage]));
+    const seconds = (performance.now() - loadedMs) / 1000;
+    loadedMs = performance.now();
+    tokens = page.map((token) => ({ ...token, usageLines: token.usage && describeUsage(token.usage, previous.get(token.id), seconds) }));
     show();
   };
   const load = makeListLoader({ fetchPage: listTokens, showPage, panel, status, signal });
@@ -99,10 +106,12 @@ function secretPanel({ id, token }) {
   return panel;
 }
 
-function tokenRow({ id, scope, createdAtMs, issuedBy }, identity, onRevoked) {
+function tokenRow({ id, scope, createdAtMs, issuedBy, countsAgainst, usage, usageLines }, identity, onRevoked) {
   const isOwn = id === identity.id;
   const managed = scope.tokens.length === 0 ? null : `on the tokens ${scope.tokens.map(formatMatcher).join(", ")}`;
   const note = (text) => (text === null ? null : element("p", { class: "hint" }, text));
+  const lines = (texts, otherwise) =>
+    texts.length === 0 ? [otherwise] : texts.map((text) => element("p", { class: "figure-line" }, text));
   const cells = [
     [describeAbilities(scope).join(", "), note(managed)],
     [
@@ -110,6 +119,11 @@ function tokenRow({ id, scope, createdAtMs, issuedBy }, identity, onRevoked) {
       note(scope.autoPrefixStreams ? "names are relative" : null),
     ].flat(),
     scope.audiences.map((audience) => AUDIENCE_LABELS[audience] ?? audience).join(", "),
+    [...lines(describeLimits(scope.limits), "none"), note(countsAgainst ? `shared with ${countsAgainst.join(", ")}` : null)],
+    [
+      ...lines(usageLines ?? [], "none"),
+      usage?.limitedRequests ? element("p", { class: "limited" }, `${formatCount(usage.limitedRequests)} limited`) : null,
+    ],
     scope.expiresAtMs === null ? "never" : formatInstant(scope.expiresAtMs),
     [formatInstant(createdAtMs), note(issuedBy === "" ? null : `by ${issuedBy}`)],
   ];

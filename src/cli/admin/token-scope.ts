@@ -1,9 +1,11 @@
 /** The scope of `pico admin tokens issue`: built from flags, or read as JSON. */
+
 import fs from "node:fs/promises";
 import { resolve } from "node:path";
 import { AUDIENCES, type Audience, OPERATION_GROUPS, type OperationGroup, PERMISSIONS, type ScopeInput } from "../../lib/auth/scope.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { isObject } from "../../lib/json-value.ts";
+import { LIMIT_FLAGS, readLimits } from "../connection/limit-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import { parsePrefix, readStreamPrefixes, readWords } from "../connection/scope-flags.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
@@ -33,6 +35,7 @@ const PART_FLAGS: readonly FlagDefinition[] = [
   repeatable("--tokens-prefix", "PREFIX", "allow listing, issuing and revoking the tokens whose ids start with this"),
   defineCallFlag("--all-tokens", null, "like --tokens-prefix, for every id", null),
   repeatable("--audience", "NAME", `where the token is valid: ${AUDIENCES.join(", ")}`, "wherever its permissions apply"),
+  ...LIMIT_FLAGS,
 ];
 
 export const SCOPE_FLAGS: readonly FlagDefinition[] = [
@@ -81,7 +84,7 @@ function buildScope(values: FlagValues): ScopeInput {
   }
   const given = readWords(values, "--audience", AUDIENCES);
   const needed: Audience[] = [...(uses("stream") ? STREAM_AUDIENCES : []), ...(isAdmin ? (["admin"] as const) : [])];
-  return { streams, tokens, groups, ops, audiences: given.length > 0 ? given : needed, autoPrefixStreams };
+  return { streams, tokens, groups, ops, audiences: given.length > 0 ? given : needed, autoPrefixStreams, ...readLimits(values) };
 }
 
 function incomplete(flag: string, message: string): PicoError {

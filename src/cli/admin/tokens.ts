@@ -29,6 +29,28 @@ const LS_COMMAND: CommandDefinition = {
   },
 };
 
+const USAGE_COMMAND: CommandDefinition = {
+  name: "usage",
+  summary: "show what each token has used",
+  description: [
+    "Prints the totals of the node that responds, since it started, for each token that has been used there. A token's figures include " +
+      "the tokens that count against it.",
+  ],
+  operands: [],
+  flags: [],
+  isClient: false,
+  examples: [{ line: "pico admin tokens usage", description: "see who uses this node" }],
+  async run(call) {
+    const reply = await (await AdminClient.of(call)).tokens();
+    const lines = reply.body.tokens.flatMap(({ id, usage }) =>
+      usage === undefined ? [] : [toPlainLine([`id=${id}`, ...Object.entries(usage).map(([name, value]) => `${name}=${value}`)].join(" "))],
+    );
+    await printReply(call, reply, () => lines);
+    if (lines.length === 0) printNote(call.self, "this node has counted no token; it needs --auth required for that");
+    return 0;
+  },
+};
+
 const ISSUE_COMMAND: CommandDefinition = {
   name: "issue",
   summary: "create a token",
@@ -41,6 +63,7 @@ const ISSUE_COMMAND: CommandDefinition = {
   isClient: false,
   examples: [
     { line: "pico admin tokens issue svc/chat --prefix /chat/ --read --write --expires-in 30d", description: "for a service" },
+    { line: "pico admin tokens issue acme --prefix /acme/ --read --write --append-bytes-per-sec 1MiB", description: "for a tenant" },
     { line: "pico admin tokens issue prometheus --op cluster_read", description: "for scraping /metrics" },
     { line: "pico admin tokens issue anonymous --prefix /public/ --read", description: "let anyone read some streams" },
   ],
@@ -88,6 +111,7 @@ function describeScope(scope: ScopeInput): string {
     `ops=${PERMISSIONS.every((operation) => allowed.has(operation)) ? "all" : [...allowed].join(",")}`,
     `audiences=${audiences.join(",")}`,
     `expires=${expiry}`,
+    ...Object.entries(scope.limits ?? {}).map(([name, value]) => `${name}=${value}`),
   ].join(" ");
 }
 
@@ -100,7 +124,7 @@ export const ADMIN_TOKENS_GROUP: CommandGroup = {
   summary: "list, issue or revoke tokens",
   description: ["These commands also work while the cluster runs without --auth required, so that tokens can be handed out first."],
   flags: [],
-  commands: [LS_COMMAND, ISSUE_COMMAND, REVOKE_COMMAND],
+  commands: [LS_COMMAND, ISSUE_COMMAND, REVOKE_COMMAND, USAGE_COMMAND],
   misplaced: new Map([
     ["list", "use pico admin tokens ls"],
     ["create", "use pico admin tokens issue"],

@@ -1,4 +1,5 @@
 /** `pico auth sign`: asks a node for a short-lived token, or for a URL that carries one. */
+
 import { pathOf, withQuery } from "../../client/core/stream-path.ts";
 import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
 import { PicoClient } from "../../client/pico-client.ts";
@@ -6,6 +7,7 @@ import { OPERATION_GROUPS } from "../../lib/auth/scope.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { SIGNED_TOKEN_SECONDS_MAX } from "../../lib/limits.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
+import { LIMIT_FLAGS, readLimits } from "../connection/limit-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import { readStreamPrefixes, readWords } from "../connection/scope-flags.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
@@ -29,6 +31,8 @@ export const AUTH_SIGN_COMMAND: CommandDefinition = {
     { ...defineCallFlag("--prefix", "PREFIX", "every stream whose name starts with this; may be repeated", null), isRepeatable: true },
     { ...defineCallFlag("--ops", "LIST", `operations, with commas: ${OPERATIONS.join(", ")}`, "read,head"), isRepeatable: true },
     defineCallFlag("--ttl", "DURATION", "how long the token is valid, at most 1d", "10m"),
+    defineCallFlag("--subject", "TEXT", "who holds the token; the server stamps it on each record that the token appends", null),
+    ...LIMIT_FLAGS,
     defineCallFlag("--url", null, "print a URL instead of the token", null),
     defineCallFlag("--json", null, "print the token, its expiry and any URL as JSON", null),
   ],
@@ -52,9 +56,16 @@ async function sign({ operands, values, self }: CommandCall): Promise<number> {
   const ops = readWords(values, "--ops", OPERATIONS);
   const ttlSeconds = readSeconds(values, "--ttl", SIGNED_TOKEN_SECONDS_MAX);
   if (ttlSeconds === 0) throw invalidFlagValue({ text: "0", origin: "--ttl" }, "is too short; use 1s or more");
+  const subject = values.text("--subject")?.text;
+  const holder = { ...(subject === undefined ? {} : { subject }), ...readLimits(values) };
   const settings = await readClientSettings(values, self);
   const client = new (settings.protocol === "pico" ? PicoClient : DurableStreamsClient)(toClientOptions(settings));
-  const signed = await client.sign({ streams, ...(ops.length === 0 ? {} : { ops }), ...(ttlSeconds === null ? {} : { ttlSeconds }) });
+  const signed = await client.sign({
+    streams,
+    ...holder,
+    ...(ops.length === 0 ? {} : { ops }),
+    ...(ttlSeconds === null ? {} : { ttlSeconds }),
+  });
   const events = ops.length === 0 || ops.includes("read") ? { offset: settings.protocol === "ds" ? "-1" : undefined, live: "sse" } : {};
   const base = settings.endpoint.replace(/\/+$/, "");
   const url = isUrl && name !== undefined ? base + withQuery(pathOf(name), { ...events, access_token: signed.token }) : undefined;

@@ -4,8 +4,10 @@
  * Requests are retried only after the server has responded at least once, even if only to say that it is busy or starting. An
  * address that has never responded is probably wrong, so that fails immediately.
  */
+
 import type { Fetch } from "../../client/core/environment.ts";
 import type { RetryOptions } from "../../client/core/retry.ts";
+import type { StreamError } from "../../client/core/stream-error.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { describeError } from "../framework/format-error.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
@@ -23,6 +25,7 @@ export class OutageNotice {
   /** The monotonic time at which the outage began, or null if there is none. */
   #sinceMs: number | null = null;
   #isReported = false;
+  #hasReportedLimit = false;
   /** Whether any response has arrived, regardless of its status. */
   #hasResponded = false;
 
@@ -40,6 +43,8 @@ export class OutageNotice {
       totalMs: this.#retryMs,
       pauseMsMax: PAUSE_MS_MAX,
       onPause: ({ error }) => this.#failed(error),
+      ...(this.#retryMs === 0 ? { limitWaitMsMax: 0 } : {}),
+      onLimit: ({ error }) => this.#limited(error),
     };
   }
 
@@ -60,6 +65,12 @@ export class OutageNotice {
     if (this.#isReported || nowMs - this.#sinceMs < QUIET_MS) return;
     this.#isReported = true;
     this.#print(`${describeError(error)}; retrying${this.#retryMs === OFFSET_MAX ? "" : ` for up to ${this.#retryMs / 1000} s`}`);
+  }
+
+  /** A long run may wait every second, so only the first wait is reported. */
+  #limited({ facts }: StreamError): void {
+    if (!this.#hasReportedLimit) this.#print(`the token has reached its limit ${facts.limit}; going on as fast as it allows`);
+    this.#hasReportedLimit = true;
   }
 
   #recovered(): void {

@@ -16,6 +16,14 @@ export interface RetryOptions {
   readonly pauseMsMax?: number;
   /** Called before each retry delay, for example to report an outage. If it throws, the call fails with that error. */
   readonly onPause?: (pause: RetryPause) => void;
+  /**
+   * How long one request may wait for a limit of its token, in milliseconds. Such a request did nothing, so any request is sent again,
+   * and the options above do not apply. Beyond this, the call fails with `capacity_exceeded`. Only the client's option counts.
+   * @default unlimited
+   */
+  readonly limitWaitMsMax?: number;
+  /** Called before each wait for a limit of the token. Only the client's option counts. */
+  readonly onLimit?: (pause: RetryPause) => void;
 }
 
 /** Describes an upcoming retry: the error that caused it and the delay. */

@@ -59,6 +59,8 @@ export interface StreamErrorFacts {
   readonly receivedSeq?: number;
   /** The delay requested by `Retry-After`, in milliseconds. */
   readonly retryAfterMs?: number;
+  /** The limit of the token that was reached, such as `requestsPerSec`. */
+  readonly limit?: string;
   /** The URLs that redirected the request, in order. */
   readonly hops?: readonly string[];
   /** The number of attempts made, if more than one. */
@@ -119,11 +121,11 @@ export class StreamError extends Error {
   }
 
   /** Returns a copy of this error with `facts` merged in and `changes` applied. */
-  with(facts: StreamErrorFacts, changes: Pick<StreamErrorOptions, "isOutcomeUnknown"> = {}): StreamError {
+  with(facts: StreamErrorFacts, changes: Pick<StreamErrorOptions, "isOutcomeUnknown" | "isRetryable"> = {}): StreamError {
     return new StreamError(this.code, this.message, {
       ...(this.status === null ? {} : { status: this.status }),
       facts: { ...this.facts, ...facts },
-      isRetryable: this.isRetryable,
+      isRetryable: changes.isRetryable ?? this.isRetryable,
       isOutcomeUnknown: changes.isOutcomeUnknown ?? this.isOutcomeUnknown,
       ...(this.wireCode === null ? {} : { wireCode: this.wireCode }),
       cause: this.cause ?? this,

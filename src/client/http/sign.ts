@@ -1,5 +1,6 @@
 /** `POST /_sys/sign`, the same in both protocols: short-lived tokens for web pages. */
 
+import type { TokenLimits } from "../../lib/auth/token-limits.ts";
 import { isObject } from "../../lib/json-value.ts";
 import { toBytes } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
@@ -17,6 +18,10 @@ export interface SignOptions extends CallOptions {
   readonly ops?: readonly StreamOperation[];
   /** At most 86,400. @default 600 */
   readonly ttlSeconds?: number;
+  /** Who holds the token, in up to 256 bytes. The server stamps it on each record that the token appends, as the header `pico-subject`. */
+  readonly subject?: string;
+  /** The token's own limits on each node. It also counts against those of the client's token. */
+  readonly limits?: TokenLimits;
 }
 
 export interface SignedToken {
@@ -48,17 +53,17 @@ export interface PayloadUrl {
   readonly expiresAtMs: number | null;
 }
 
-export async function sign(transport: Transport, { streams, ops, ttlSeconds, signal }: SignOptions): Promise<SignedToken> {
+export async function sign(transport: Transport, { streams, ops, ttlSeconds, subject, limits, signal }: SignOptions): Promise<SignedToken> {
   const matchers = streams.map((item) => (typeof item === "string" ? normalizeName(item) : { prefix: normalizePrefix(item.prefix) }));
-  return requestToken(transport, { streams: matchers, ops, ttlSeconds }, signal);
+  return requestToken(transport, { streams: matchers, ops, ttlSeconds, subject, limits }, signal);
 }
 
 async function requestToken(transport: Transport, members: object, signal: AbortSignal | undefined): Promise<SignedToken> {
   const body = toBytes(JSON.stringify(members));
   const request = { method: "POST", path: "/_sys/sign", headers: { "content-type": "application/json" }, body, signal } as const;
   const response = await transport.request({ ...request, isRepeatable: true }).catch((error: unknown) => {
-    // A server without the route takes the path for a reserved stream name. A later one knows it, but not for payloads.
-    const isMissing = isStreamError(error, "bad_request") && /\/_sys\/sign|unknown member "payload"/.test(error.message);
+    // A server without the route takes the path for a reserved stream name. A later one knows it, but not every member.
+    const isMissing = isStreamError(error, "bad_request") && /\/_sys\/sign|unknown member "(payload|subject|limits)"/.test(error.message);
     throw isMissing ? new StreamError("unsupported", "the server cannot sign such tokens; upgrade it", { cause: error }) : error;
   });
   const document = parseJson(new TextDecoder().decode(response.body));

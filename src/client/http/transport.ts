@@ -4,16 +4,20 @@
  * - A cluster redirects to the stream's owner. This file follows `307` and `308` itself, up to `CLIENT_HOPS_MAX` times, because
  *   `fetch` drops the token on a cross-origin redirect.
  * - After a 401, a request is sent once more if the token function has a new token. The rejected request had no effect.
+ * - After a 429 for a limit of the token, any request waits and is sent again. That does not count as another attempt.
  * - Only idempotent requests are retried. For any other request, a lost response is an `unknown_outcome`.
  */
+
 import { KIB } from "../../lib/limits.ts";
 import { redactUrl } from "../../lib/plain-text.ts";
+import { LIMIT_HEADER } from "../../wire/header-names.ts";
 import { Deadline, TimedOut } from "../core/deadline.ts";
 import { type ClientSeams, type Fetch, globalSeams } from "../core/environment.ts";
 import { CLIENT_RESPONSE_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_TIMEOUT_MS } from "../core/limits.ts";
 import type { ClientOptions } from "../core/options.ts";
 import { RetryBudget, type RetryOptions } from "../core/retry.ts";
 import { StreamError } from "../core/stream-error.ts";
+import { waitingForLimits } from "./limit-wait.ts";
 import { discard, readBody, readBodyPrefix } from "./response-body.ts";
 import { codeOf, TLS_FAILURE_TEXTS, tlsFailureOf } from "./tls-failure.ts";
 import { TokenSource } from "./token-source.ts";
@@ -141,7 +145,16 @@ export class Transport {
   }
 
   /** Makes one attempt. Throws `StreamError`, or the reason of the request's signal. */
-  async attempt(request: HttpRequest): Promise<HttpResponse> {
+  attempt(request: HttpRequest): Promise<HttpResponse> {
+    return waitingForLimits(this, request.signal, () => this.#attempt(request));
+  }
+
+  /** Makes one attempt and returns the body as a stream. */
+  open(request: HttpRequest): Promise<StreamingResponse> {
+    return waitingForLimits(this, request.signal, () => this.#open(request));
+  }
+
+  async #attempt(request: HttpRequest): Promise<HttpResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
     const trail: string[] = [];
     const { timeoutMs = this.timeoutMs } = request;
@@ -158,8 +171,7 @@ export class Transport {
     }
   }
 
-  /** Makes one attempt and returns the body as a stream. */
-  async open(request: HttpRequest): Promise<StreamingResponse> {
+  async #open(request: HttpRequest): Promise<StreamingResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
     const trail: string[] = [];
     deadline.set(this.timeoutMs);
@@ -270,7 +282,9 @@ export class Transport {
   async errorOf(response: Response, request: HttpRequest): Promise<StreamError> {
     const text = await readBodyPrefix(response, CLIENT_ERROR_BYTES_MAX);
     const retryAfterMs = parseRetryAfter(response.headers.get("retry-after"), this.seams.clock.nowMs());
-    return this.#toError({ request, status: response.status, headers: response.headers, text, retryAfterMs });
+    const error = this.#toError({ request, status: response.status, headers: response.headers, text, retryAfterMs });
+    const limit = response.status === 429 ? response.headers.get(LIMIT_HEADER) : null;
+    return limit === null || retryAfterMs === undefined ? error : error.with({ limit, retryAfterMs });
   }
 
   /** Converts a failure of `fetch` or of reading the body to a `StreamError`. If the caller aborted, returns the abort reason. */

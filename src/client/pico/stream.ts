@@ -60,6 +60,11 @@ export interface PicoAppendOptions extends AppendOptions {
    * has the actual tail.
    */
   readonly expectedTail?: number;
+  /**
+   * For `append` and `appendJson`: creates the stream in the same request if there is none, with default settings. After `appendJson` its
+   * type is `application/json`. @default false
+   */
+  readonly create?: boolean;
 }
 
 export interface PicoAppendResult extends AppendResult<number> {
@@ -214,7 +219,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
     values: readonly Value[] | Value,
     options: JsonRecordOptions<Value> & PicoAppendOptions = {},
   ): Promise<PicoAppendResult> {
-    return this.#post(toJsonRecords(values, options).map(encodePicoNewRecord), options, options.producer !== undefined);
+    return this.#post(toJsonRecords(values, options).map(encodePicoNewRecord), options, options.producer !== undefined, "application/json");
   }
 
   /**
@@ -358,8 +363,15 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
     return new PicoLiveSource(this.#transport, this.#path, identity, options);
   }
 
-  async #post(bodies: readonly Uint8Array[], options: PicoAppendOptions, isRepeatable: boolean): Promise<PicoAppendResult> {
-    const response = await this.#transport.request({ ...this.#appendRequest(bodies, options), isRepeatable });
+  async #post(
+    bodies: readonly Uint8Array[],
+    options: PicoAppendOptions,
+    isRepeatable: boolean,
+    typeIfNew?: string,
+  ): Promise<PicoAppendResult> {
+    const request = this.#appendRequest(bodies, options);
+    const creating = options.create === true ? { [NAMES.create]: "true", [NAMES.contentType]: typeIfNew } : {};
+    const response = await this.#transport.request({ ...request, headers: { ...request.headers, ...creating }, isRepeatable });
     return readAppend(response, bodies.length, options.producer);
   }
 

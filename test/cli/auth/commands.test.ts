@@ -176,3 +176,23 @@ test(
   },
   CASE_MS_MAX,
 );
+
+test(
+  "tokens are issued and signed with limits, an append waits for them, and the usage shows it",
+  async () => {
+    await user.ok("create /limited/s");
+    const flags = "--prefix /limited/ --read --write";
+    expect(await user.run(`admin tokens issue limited ${flags} --read-bytes-per-sec fast`)).toMatchObject(
+      failure("is not a size above 0", 2),
+    );
+    const token = await user.ok(`admin tokens issue limited ${flags} --append-bytes-per-sec 1MiB --payload-bytes-max 0`);
+    expect(await user.ok("admin tokens ls")).toContain("expires=never appendBytesPerSec=1048576 payloadBytesMax=0 issuedBy=root");
+    const signed = await user.ok(`auth sign /limited/s --ops head,append --subject u1 --requests-per-sec 1 --token ${token}`);
+    expect(await user.run(`append /limited/s --token ${signed}`, { input: "a\n" })).toMatchObject({ exitCode: 0 });
+    expect(await user.ok("read /limited/s --json")).toMatch(/^[^\n]*"pico-subject"[^\n]*"u1"[^\n]*$/);
+    expect(await user.ok("admin tokens usage")).toMatch(
+      /^id=limited requests=\d+ appendBytes=[1-9]\d* readBytes=0 limitedRequests=\d+ connections=0$/m,
+    );
+  },
+  CASE_MS_MAX,
+);

@@ -38,8 +38,8 @@ export function picoLocation(exchange: Exchange, name: string): string {
 /** The stream that an append creates if there is none. The type of a batch says nothing about its records. */
 export function readImpliedCreate(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {
   const mime = mimeOf(headers["content-type"] ?? "");
-  const request = readCreateRequest(headers, name);
-  return mime === PICO_JSON_BATCH_TYPE || mime === PICO_BINARY_BATCH_TYPE ? { ...request, contentType: DEFAULT_CONTENT_TYPE } : request;
+  const isBatch = mime === PICO_JSON_BATCH_TYPE || mime === PICO_BINARY_BATCH_TYPE;
+  return readCreateRequest(isBatch ? { ...headers, "content-type": headers[PICO_HEADERS.contentType] } : headers, name);
 }
 
 function readCreateRequest(headers: HeaderRecord, name: string): Omit<CreateRequest, "records"> {

@@ -27,6 +27,7 @@ export const picoAppendHeaders = compileFields(
     [PICO_HEADERS.trimSeq]: U64Field("Trims the records before this position; the body must be empty."),
     [PICO_HEADERS.closed]: FlagField("Closes the stream after appending the records."),
     [PICO_HEADERS.create]: FlagField("Creates the stream if there is none, with the content type, lifetime and settings in the headers."),
+    [PICO_HEADERS.contentType]: TextField("The content type of a stream that a batch creates."),
     [PICO_HEADERS.key]: TextField("Key of the record."),
     [PICO_HEADERS.delayMs]: U64Field("Queues deliver the record no sooner than this many milliseconds from now, at most 30 days."),
     [PICO_HEADERS.messageId]: TextField("Queues drop the record if one with the same id was sent shortly before it."),

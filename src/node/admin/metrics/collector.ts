@@ -29,6 +29,7 @@ export interface MetricsCollectorDeps {
   readonly storeStats: () => StoreStats | null;
   /** When the TLS certificate expires, or null without TLS. */
   readonly certificateExpiresAtMs?: () => number | null;
+  readonly limitedCounts?: () => NodeStats["limitedCounts"];
   /** Whether the node is ready for requests. */
   readonly isReady: () => boolean;
 }
@@ -102,6 +103,7 @@ export class MetricsCollector {
       cpuSeconds: (user + system) / 1e6,
       openFileDescriptors,
       certificateExpiresAtMs: this.#deps.certificateExpiresAtMs?.() ?? null,
+      limitedCounts: this.#deps.limitedCounts?.() ?? null,
       isReady: this.#deps.isReady(),
       logCounts: this.#deps.log.counts,
       core: core === null ? null : coreStats(core),

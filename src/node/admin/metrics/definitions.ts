@@ -64,6 +64,13 @@ const REQUESTS: readonly MetricDefinition[] = [
         [...operations].map(([operation, { durations }]) => ({ labels: { protocol, operation }, durations })),
       ),
   },
+  labelled(
+    "counter",
+    "pico_limited_requests_total",
+    "Requests that a token's limit rejected or throttled",
+    ["limit"],
+    ({ limitedCounts }) => Object.entries(limitedCounts ?? {}).map(([limit, value]) => ({ labels: { limit }, value })),
+  ),
   labelled("gauge", "pico_live_readers", "Open live reads", ["protocol", "kind"], (stats) =>
     perProtocol(stats, ({ longPollCount, eventStreamCount }) => [
       { labels: { kind: "long_poll" }, value: longPollCount },

@@ -85,6 +85,8 @@ export interface NodeStats {
   readonly openFileDescriptors: number | null;
   /** Null without TLS. */
   readonly certificateExpiresAtMs: number | null;
+  /** The requests that each limit of tokens has rejected or throttled. Null without auth. */
+  readonly limitedCounts: Readonly<Record<string, number>> | null;
   /** Whether the node is ready for requests. */
   readonly isReady: boolean;
   /** Warnings and errors logged since startup. */

@@ -52,7 +52,12 @@ export function tokenRoutes(source: AdminService) {
         const tokens = await source.listTokens(grantOf(request));
         return {
           count: tokens.length,
-          tokens: tokens.map(({ id, scope, createdAtMs, issuedBy }) => ({ id, scope: shown(scope), createdAtMs, issuedBy })),
+          tokens: tokens.map((token) => {
+            const { id, scope, createdAtMs, issuedBy } = token;
+            const countsAgainst = scope.limitedIssuers?.map((issuer) => issuer.id);
+            const usage = source.tokenUsage(token);
+            return { id, scope: shown(scope), createdAtMs, issuedBy, ...(countsAgainst && { countsAgainst }), ...(usage && { usage }) };
+          }),
         };
       },
       {
@@ -60,7 +65,10 @@ export function tokenRoutes(source: AdminService) {
           200: response(TokensResponse, "The tokens, by id", { count: 1, tokens: [{ ...TOKEN_EXAMPLE, issuedBy: "root" }] }),
           503: unavailable("The metadata is not loaded yet"),
         },
-        detail: { summary: "List tokens", description: "Lists the tokens whose ids the caller's scope covers, without their secrets." },
+        detail: {
+          summary: "List tokens",
+          description: "Lists the tokens whose ids the caller's scope covers, without their secrets, and what each has used on this node.",
+        },
       },
     )
     .post(

@@ -71,6 +71,19 @@ export const IssuedTokenResponse = t.Object(
   { $id: "IssuedToken" },
 );
 
+const Usage = t.Object(
+  {
+    requests: Count("Requests admitted"),
+    appendBytes: Count("Bytes of appends and reserved payloads"),
+    readBytes: Count("Bytes of reads"),
+    limitedRequests: Count("Requests that a limit rejected or throttled"),
+    connections: Count("Requests, live reads and Kafka connections that are open now"),
+  },
+  {
+    description: "Totals on this node since it started, including the tokens that count against this one. Absent if there has been no use",
+  },
+);
+
 export const TokensResponse = t.Object(
   {
     count: Count("Tokens listed"),
@@ -80,6 +93,8 @@ export const TokensResponse = t.Object(
         scope: ScopeSchema,
         createdAtMs: Timestamp("When it was issued"),
         issuedBy: t.String({ description: "Id of the issuing token. Empty for a first token, and for one issued without auth" }),
+        countsAgainst: t.Optional(t.Array(t.String(), { description: "Ids of the issuers whose limits it shares, nearest first" })),
+        usage: t.Optional(Usage),
       }),
     ),
   },

@@ -1,5 +1,7 @@
 /** What the admin API needs from the node. Each result is a point-in-time view. No method opens a stream or takes ownership of one. */
+
 import type { Static } from "@sinclair/typebox";
+import type { Accounts } from "../../../services/auth/accounts.ts";
 import type { Tokens } from "../../../services/auth/tokens.ts";
 import type { CatalogRequest } from "../../../services/streams/listing/catalog.ts";
 import type { Activity } from "../schemas/activity.ts";
@@ -48,6 +50,7 @@ export interface AdminService {
   readonly listTokens: Tokens["list"];
   readonly issueToken: Tokens["issue"];
   readonly revokeToken: Tokens["revoke"];
+  readonly tokenUsage: Accounts["usageOf"];
   /** Returns the public URL of the Durable Streams listener, or null if there is none or it has not started yet. */
   durableStreamsUrl(): string | null;
 }

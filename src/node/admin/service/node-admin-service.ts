@@ -6,6 +6,7 @@ import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { ADMIN_ITEMS_MAX, PROPOSAL_WAIT_MS } from "../../../lib/limits.ts";
 import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
 import type { ObjectStats, View } from "../../../metadata/state/view.ts";
+import type { Accounts } from "../../../services/auth/accounts.ts";
 import type { FailoverEvent, MoveEvent } from "../../../services/ownership/cluster-history.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { NodeCore } from "../../core/node-core.ts";
@@ -28,6 +29,8 @@ export interface AdminServiceDeps {
   readonly core: () => NodeCore | null;
   readonly isServing: () => boolean;
   readonly collector: MetricsCollector;
+  /** Null without auth. */
+  readonly accounts?: () => Accounts | null;
   readonly work: WorkQueue;
   readonly advertisedAddress: () => string;
   readonly durableStreamsUrl: () => string | null;
@@ -57,6 +60,7 @@ export function createAdminService(deps: AdminServiceDeps): AdminService {
     listTokens: async (caller) => requireLoaded(core()).tokens.list(caller),
     issueToken: async (caller, id, scope) => withTimeout(clock, requireReady(core()).tokens.issue(caller, id, scope)),
     revokeToken: async (caller, id) => withTimeout(clock, requireReady(core()).tokens.revoke(caller, id)),
+    tokenUsage: (token) => deps.accounts?.()?.usageOf(token) ?? null,
     scrub: () => describeScrub(core()?.maintenance.scrubber.run ?? null, settings.scrubIntervalSeconds),
     startScrub: (request) => {
       const node = requireReady(core());

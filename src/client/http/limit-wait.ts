@@ -1,0 +1,27 @@
+/** Waits out the limits of a token. A request that a limit rejects has had no effect, so it is safe to send again whatever it does. */
+
+import { type ClientSeams, pause } from "../core/environment.ts";
+import type { RetryOptions } from "../core/retry.ts";
+import { StreamError } from "../core/stream-error.ts";
+
+/** Spreads the clients of one token. Much more would waste its rate, because a token saves up only one second. */
+const JITTER_MS = 100;
+
+export async function waitingForLimits<T>(
+  { retry, seams }: { readonly retry: RetryOptions; readonly seams: ClientSeams },
+  signal: AbortSignal | undefined,
+  send: () => Promise<T>,
+): Promise<T> {
+  for (let failures = 1, waitedMs = 0; ; failures++) {
+    try {
+      return await send();
+    } catch (error) {
+      if (!(error instanceof StreamError) || error.facts.limit === undefined) throw error;
+      const pauseMs = (error.facts.retryAfterMs ?? 0) + Math.floor(seams.random.fraction() * JITTER_MS);
+      waitedMs += pauseMs;
+      if (waitedMs > (retry.limitWaitMsMax ?? Number.POSITIVE_INFINITY)) throw error.with({}, { isRetryable: false });
+      retry.onLimit?.({ error, failures, pauseMs });
+      await pause(seams.clock, pauseMs, signal);
+    }
+  }
+}
