@@ -58,6 +58,13 @@ describe("limits", () => {
     expect((await send(token, `${node.pico}/log`, { method: "HEAD" })).headers.get("pico-next-seq")).toBe(tail);
   });
 
+  test("the owner's 429 reaches a client whose large body another node is still forwarding", async () => {
+    const token = await limited({ appendBytesPerSec: 10 });
+    await ok(token, `${node.pico}/log`, post(LARGE));
+    const response = await send(token, `${cluster.forwarding.pico}/log`, post(LARGE.repeat(50)));
+    expect([response.status, response.headers.get("pico-limit")]).toEqual([429, "appendBytesPerSec"]);
+  });
+
   test("a body without a length counts too", async () => {
     const token = await limited({ appendBytesPerSec: 10 });
     const body = new Response(LARGE).body?.pipeThrough(new TransformStream()) ?? null;
