@@ -296,7 +296,7 @@ const EXPECTED = {
   pico_log_propose_duration_seconds_count: 5,
   pico_log_propose_duration_seconds_sum: 1.25,
   pico_lease_held: 1,
-  'pico_limited_requests_total{limit="requestsPerSec"}': 3,
+  'pico_limited_requests_total{"limit":"requestsPerSec"}': 3,
   pico_snapshot_index: 129,
   pico_snapshot_last_bytes: 130,
   pico_snapshot_last_duration_seconds: 131,
