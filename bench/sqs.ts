@@ -1,7 +1,7 @@
 /**
  * Measures send, receive and delete through the SQS listener, beside ElasticMQ, which keeps its messages only in memory.
  *
- *   bun bench/sqs.ts [--seconds 5] [--warm-seconds 20] [--rounds 3] [--clients 1,64] [--bucket] [--source]
+ *   bun bench/sqs.ts [--seconds 5] [--warm-seconds 50] [--rounds 3] [--clients 1,64] [--bucket] [--source]
  *
  * Each client sends, receives and deletes in a loop, with one message or ten per request. The servers take turns in every round.
  * `--bucket` measures only PicoMQ, on a bucket with cloud latency. Otherwise it needs Java and Maven.
@@ -21,11 +21,13 @@ import { median } from "./lib/statistics.ts";
 import { ourServer } from "./lib/subjects.ts";
 
 const BODY = "x".repeat(256);
+/** A JVM needs far longer to reach its speed. */
+const PICO_WARM_SHARE = 0.1;
 
 const { values } = parseArgs({
   options: {
     seconds: { type: "string", default: "5" },
-    "warm-seconds": { type: "string", default: "20" },
+    "warm-seconds": { type: "string", default: "50" },
     rounds: { type: "string", default: "3" },
     clients: { type: "string", default: "1,64" },
     bucket: { type: "boolean", default: false },
@@ -92,8 +94,10 @@ async function startServers(cleanup: AsyncDisposableStack): Promise<Server[]> {
 await using cleanup = new AsyncDisposableStack();
 console.log(describeMachine("fetch in Bun").join("\n"));
 const servers = await startServers(cleanup);
-const warmSeconds = Number(values["warm-seconds"]);
-for (const server of servers) for (const batchSize of [1, 10]) await measure(server, 16, batchSize, warmSeconds / 2);
+for (const [at, server] of servers.entries()) {
+  const warmSeconds = Number(values["warm-seconds"]) * (at === 0 ? PICO_WARM_SHARE : 1);
+  for (const batchSize of [1, 10]) await measure(server, 16, batchSize, warmSeconds / 2);
+}
 const rows = [["clients", "batch", "server", ...FIGURES]];
 for (const clientCount of values.clients.split(",").map(Number)) {
   for (const batchSize of [1, 10]) {

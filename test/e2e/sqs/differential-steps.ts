@@ -13,7 +13,7 @@ function observe(client: RawSqsClient, { code, body }: Reply): Json {
     if (typeof value === "string") return value.replace(client.url, "");
     return name !== "" && typeof value === "object" && Object.keys(value ?? {}).length === 0 ? undefined : value;
   };
-  return code === null ? JSON.parse(JSON.stringify(body, mask)) : body.__type.split("#")[1];
+  return code === null ? JSON.parse(JSON.stringify(body, mask)) : body.__type.split("#").at(-1);
 }
 
 /** Returns the path and the text of each element that has text, in sorted order. */
@@ -200,6 +200,8 @@ export async function runSeed(client: RawSqsClient, seed: number, stepCount: num
   const held: Message[] = [];
   let storedAtMost = 0;
   for (let at = 0; at < stepCount; at++) {
+    // ElasticMQ counts a message as delayed during the millisecond in which it becomes visible.
+    await Bun.sleep(2);
     const choice = below(10);
     if (choice < 3 && storedAtMost < 10) {
       const deduplicationId = below(5) === 0 ? below(at + 1) : at;

@@ -10,7 +10,7 @@ const IS_LONG = process.env.PICO_TEST_SQS_LONG === "true";
 /** The other files test moto's own server, IAM, CloudFormation, Lambda and accounts. */
 const FILES = ["test_sqs.py", "test_sqs_message_attributes.py"].map((name) => `tests/test_sqs/${name}`);
 
-/** The tests that fail, by the reason. `docs/guides/sqs.md` lists these differences. */
+/** The tests that fail, by the reason. `docs/guides/sqs.md` lists the differences in behaviour. */
 const KNOWN_FAILURES: Readonly<Record<string, readonly string[]>> = {
   "no permissions and no encryption": [
     "test_add_permission_errors",
@@ -22,6 +22,12 @@ const KNOWN_FAILURES: Readonly<Record<string, readonly string[]>> = {
     "test_set_queue_attribute_empty_policy_removes_attr",
   ],
   "a purge may be repeated at once": ["test_purge_queue_twice_raises_purge_in_progress"],
+  "an expired visibility timeout cannot be changed": [
+    "test_batch_change_message_visibility_on_old_message",
+    "test_change_message_visibility_on_old_message",
+  ],
+  "uses a retention period below the minimum of SQS": ["test_message_retention_period"],
+  "sends a deduplication id to a standard queue": ["test_message_delay_is_more_than_15_minutes"],
   "expects moto's own address": ["test_create_queues_in_multiple_region", "test_get_queue_with_prefix"],
   "expects spaces in the JSON of a redrive policy": ["test_get_queue_attributes"],
   "expects another wording": ["test_change_message_visibility_on_unknown_receipt_handle", "test_delete_message_errors"],
