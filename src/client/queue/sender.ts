@@ -28,6 +28,8 @@ import { afterMicrotasks } from "./after-microtasks.ts";
 const PRODUCER_IDS = 2048;
 /** Messages queued or in flight, and calls waiting for space. A burst of sends is rarely awaited one by one. */
 const MESSAGES_MAX = 10 * PRODUCER_CALLS_WAITING_MAX;
+/** Short pauses, so that sending resumes soon after a failover. The limit on time ends the retries. */
+const RETRY = { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMax: 1000 };
 /** The rejections that one message of a batch can cause. */
 const MESSAGE_ERRORS: readonly StreamErrorCode[] = ["payload_too_large", "schema_violation", "bad_request"];
 
@@ -98,7 +100,7 @@ export class QueueSender {
   }
 
   async #append(source: string, body: Uint8Array<ArrayBuffer>): Promise<void> {
-    const budget = this.#transport.budget();
+    const budget = this.#transport.budget({ ...RETRY, ...this.#transport.retry });
     for (let restamps = 0; ; ) {
       const stamp = this.#stamp ?? this.#newStamp();
       this.#stamp = stamp;
