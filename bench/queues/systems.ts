@@ -1,0 +1,164 @@
+/** The job queues that the benchmark compares, each on a fresh server, behind one interface. Their clients all run in this process. */
+import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { freePort } from "../../scripts/free-port.ts";
+import { startPostgres } from "../../scripts/postgres.ts";
+import { PicoClient } from "../../src/client/index.ts";
+import { LocalCluster } from "../lib/local-cluster.ts";
+import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";
+import { PEERS_DIRECTORY } from "../lib/subjects.ts";
+
+export const CONCURRENCY = 100;
+const PACKAGES = ["bullmq@6.9.0", "ioredis@6.2.0", "pg-boss@12.40.0"];
+const PACKAGES_DIRECTORY = join(PEERS_DIRECTORY, "queues");
+
+export interface Job {
+  readonly id: number;
+  readonly to: string;
+  readonly subject: string;
+}
+
+export interface JobSystem extends AsyncDisposable {
+  /** Resolves once the server has accepted the job. */
+  send(job: Job): Promise<unknown>;
+  sendMany(jobs: readonly Job[]): Promise<unknown>;
+  /** Starts a worker. The function that it returns stops the worker, and resolves once its jobs are acknowledged. */
+  work(handle: (job: Job) => void): Promise<() => Promise<unknown>>;
+}
+
+export interface SystemDefinition {
+  readonly id: string;
+  readonly label: string;
+  /** Whether an accepted job survives a power failure. */
+  readonly isDurable: boolean;
+  start(fromSource: boolean): Promise<JobSystem>;
+}
+
+export const SYSTEMS: readonly SystemDefinition[] = [
+  { id: "pico", label: "PicoMQ", isDurable: true, start: startPico },
+  {
+    id: "bullmq",
+    label: "BullMQ, appendfsync always",
+    isDurable: true,
+    start: () => startBullMq(["--appendonly", "yes", "--appendfsync", "always"]),
+  },
+  { id: "bullmq-default", label: "BullMQ, Redis's defaults", isDurable: false, start: () => startBullMq([]) },
+  { id: "pg-boss", label: "pg-boss", isDurable: true, start: startPgBoss },
+];
+
+export function jobOf(id: number): Job {
+  return { id, to: `user-${id}@example.com`, subject: "Your order has shipped and should arrive on Thursday" };
+}
+
+async function startPico(fromSource: boolean): Promise<JobSystem> {
+  const cluster = await LocalCluster.start({ nodeCount: 1, fromSource });
+  const queue = new PicoClient({ url: cluster.first.pico }).queue<Job>("jobs");
+  await queue.create();
+  return {
+    send: (job) => queue.send(job),
+    sendMany: (jobs) => Promise.all(jobs.map((job) => queue.send(job))),
+    async work(handle) {
+      const stopping = new AbortController();
+      const stopped = queue.work((message) => handle(message.json()), { concurrency: CONCURRENCY, signal: stopping.signal });
+      return () => {
+        stopping.abort();
+        return stopped;
+      };
+    },
+    [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose](),
+  };
+}
+
+interface BullMq {
+  Queue: new (
+    name: string,
+    options: object,
+  ) => { add(name: string, job: Job): Promise<unknown>; addBulk(jobs: object[]): Promise<unknown>; close(): Promise<void> };
+  Worker: new (
+    name: string,
+    handle: (job: { data: Job }) => Promise<void>,
+    options: object,
+  ) => { waitUntilReady(): Promise<unknown>; close(): Promise<void> };
+}
+
+/** Finished jobs are removed, as PicoMQ trims them. */
+async function startBullMq(flags: readonly string[]): Promise<JobSystem> {
+  const { Queue, Worker } = await importPeer<BullMq>("bullmq");
+  if (Bun.which("redis-server") === null) throw new Error("redis-server is missing; install the package redis-server");
+  const [port, directory] = [await freePort(), makeTempDirectory()];
+  const command = ["redis-server", "--bind", "127.0.0.1", "--port", String(port), "--dir", directory, ...flags];
+  const redis = Bun.spawn(command, { stdio: ["ignore", "ignore", "inherit"] });
+  while (redis.exitCode === null && Bun.spawnSync(["redis-cli", "-p", String(port), "ping"]).exitCode !== 0) await Bun.sleep(20);
+  const connection = { host: "127.0.0.1", port };
+  const queue = new Queue("jobs", { connection, defaultJobOptions: { removeOnComplete: true } });
+  return {
+    send: (job) => queue.add("job", job),
+    sendMany: (jobs) => queue.addBulk(jobs.map((data) => ({ name: "job", data }))),
+    async work(handle) {
+      const worker = new Worker("jobs", async ({ data }) => handle(data), { connection, concurrency: CONCURRENCY });
+      await worker.waitUntilReady();
+      return () => worker.close();
+    },
+    async [Symbol.asyncDispose]() {
+      await queue.close();
+      redis.kill("SIGKILL");
+      await redis.exited;
+      removeDirectory(directory);
+    },
+  };
+}
+
+interface PgBossPackage {
+  PgBoss: new (
+    options: object,
+  ) => {
+    start(): Promise<unknown>;
+    createQueue(name: string, options: object): Promise<unknown>;
+    send(name: string, job: Job): Promise<unknown>;
+    insert(name: string, jobs: object[]): Promise<unknown>;
+    work(name: string, options: object, handle: (jobs: { data: Job }[]) => Promise<void>): Promise<unknown>;
+    offWork(name: string, options: object): Promise<unknown>;
+    stop(options: object): Promise<unknown>;
+  };
+}
+
+/** By default pg-boss polls every two seconds. Here it is notified, and fetches a batch for all slots without a pause. */
+async function startPgBoss(): Promise<JobSystem> {
+  const { PgBoss } = await importPeer<PgBossPackage>("pg-boss");
+  const database = await startPostgres();
+  const boss = new PgBoss({ connectionString: database.url(), useListenNotify: true });
+  await boss.start();
+  await boss.createQueue("jobs", { notify: true });
+  return {
+    send: (job) => boss.send("jobs", job),
+    sendMany: (jobs) =>
+      boss.insert(
+        "jobs",
+        jobs.map((data) => ({ data })),
+      ),
+    async work(handle) {
+      const options = { batchSize: CONCURRENCY, burstWhenBatchFull: true, pollingIntervalSeconds: 0.5, notifyPollingIntervalSeconds: 0.5 };
+      await boss.work("jobs", options, async (jobs) => {
+        for (const { data } of jobs) handle(data);
+      });
+      return () => boss.offWork("jobs", { wait: true });
+    },
+    async [Symbol.asyncDispose]() {
+      await boss.stop({ graceful: false });
+      await database.stop();
+    },
+  };
+}
+
+/** Installs the peers' clients on first use. */
+async function importPeer<Package>(name: string): Promise<Package> {
+  const manifest = join(PACKAGES_DIRECTORY, "package.json");
+  if (!existsSync(join(PACKAGES_DIRECTORY, "node_modules", name))) {
+    mkdirSync(PACKAGES_DIRECTORY, { recursive: true });
+    // Keeps npm from using a package.json in a parent directory.
+    writeFileSync(manifest, '{"private":true}\n');
+    await Bun.$`npm install --prefix ${PACKAGES_DIRECTORY} --no-audit --no-fund ${PACKAGES}`;
+  }
+  return import(createRequire(manifest).resolve(name));
+}
