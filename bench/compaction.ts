@@ -66,9 +66,9 @@ async function measure(isCompacted: boolean): Promise<string[]> {
   const allMs = await appendOnSchedule(pico + NAME);
   const cpuMicroseconds = ((server.cpuSeconds() - cpuBefore) * 1e6) / Number(values.updates);
   const latenciesMs = allMs.slice(Math.floor(allMs.length * WARM_UP_SHARE));
+  const passes = (await NodeMetrics.read(admin)).value("pico_cleaner_passes_total");
   if (isCompacted) console.error("the load has ended; waiting until the store has settled");
   const storedBytes = isCompacted ? await settledBytesIn(store) : bytesIn(store);
-  const passes = (await NodeMetrics.read(admin)).value("pico_cleaner_passes_total");
   return [
     isCompacted ? "compacted" : "plain",
     ...[percentile(latenciesMs, 0.5), percentile(latenciesMs, 0.99), cpuMicroseconds].map((value) => value.toFixed(1)),
