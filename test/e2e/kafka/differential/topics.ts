@@ -156,7 +156,8 @@ async function getMetadata(session: Session): Promise<void> {
 }
 
 async function describePartitions(session: Session): Promise<void> {
-  const names = pickNames(session);
+  // An empty name makes Kafka fail the whole request.
+  const names = pickNames(session).filter((name) => name !== "");
   // No names ask for all topics, including those of other sessions.
   if (names.length === 0) return;
   const topicName = session.mostly(session.random.pick(names), "unnamed");
