@@ -150,8 +150,14 @@ describe("the keys of a token", () => {
   });
 
   test("end with its expiry", async () => {
-    const client = await issue("expiring", { groups: ALL_OPERATIONS, expiresAtMs: Date.now() + 1000 });
-    await eventually("the keys have expired", async () => (await codeOf(client)) !== null);
+    let client: RawSqsClient | null = null;
+    // On a slow machine, the token may expire before its keys have worked once.
+    for (let lifetimeMs = 300; client === null && lifetimeMs < 20_000; lifetimeMs *= 2) {
+      const issued = issue(`expiring-${lifetimeMs}`, { groups: ALL_OPERATIONS, expiresAtMs: Date.now() + lifetimeMs });
+      client = await issued.then((each) => each.call("ListQueues").then(() => each)).catch(() => null);
+    }
+    const working = client ?? expect.unreachable("the keys never worked");
+    await eventually("the keys have expired", async () => (await codeOf(working)) === "InvalidClientTokenId");
   });
 
   test("are not given to a signed token, which allows less than its signer", async () => {

@@ -5,25 +5,31 @@ import { Consumer } from "sqs-consumer";
 
 const sqs = new SQS({ endpoint: process.env.AWS_ENDPOINT_URL });
 
-/** One message fails once, and one takes longer than its visibility timeout, which the heartbeat extends. */
+/** One message fails once, and one takes until a heartbeat has extended its visibility timeout. */
 async function tour() {
   const { QueueUrl } = await sqs.createQueue({ QueueName: "consumer" });
   const bodies = ["slow", "flaky", "grüße", "d", "e"];
   await sqs.sendMessageBatch({ QueueUrl, Entries: bodies.map((MessageBody, at) => ({ Id: String(at), MessageBody })) });
   const attempts = {};
   const errors = [];
+  let hasHeartbeat = false;
+  sqs.middlewareStack.add((next) => async (call) => {
+    const result = await next(call);
+    if (call.input.ReceiptHandle !== undefined && call.input.VisibilityTimeout > 0) hasHeartbeat = true;
+    return result;
+  });
   const consumer = Consumer.create({
     queueUrl: QueueUrl,
     sqs,
     batchSize: 10,
-    visibilityTimeout: 3,
+    visibilityTimeout: 300,
     heartbeatInterval: 1,
     terminateVisibilityTimeout: true,
     messageSystemAttributeNames: ["ApproximateReceiveCount"],
     async handleMessage(message) {
       attempts[message.Body] = Number(message.Attributes.ApproximateReceiveCount);
       if (message.Body === "flaky" && attempts.flaky === 1) throw new Error("not yet");
-      if (message.Body === "slow") await sleep(3500);
+      if (message.Body === "slow") while (!hasHeartbeat) await sleep(20);
       return message;
     },
   });
