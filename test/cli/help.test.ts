@@ -72,6 +72,7 @@ test("serve --help groups its flags by subject, with the common ones first", asy
     "Storage:",
     "Network:",
     "Kafka:",
+    "SQS:",
     "TLS:",
     "Access control:",
     "Cluster:",
