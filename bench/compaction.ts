@@ -1,7 +1,7 @@
 /**
  * Writes ten million updates of 100,000 keys to a plain stream and to a compacted one, and compares the two nodes.
  *
- *   bun bench/compaction.ts [--updates 10000000] [--keys 100000] [--rate 250000] [--source]
+ *   bun bench/compaction.ts [--updates 10000000] [--keys 100000] [--rate 100000] [--source]
  *
  * The nodes run one after the other, with their defaults. Values are 100 random bytes, which do not compress. They are sent in batches of
  * 500 on a fixed schedule, so a slow response does not lower the load. The compacted node is then left idle until its store has stopped
@@ -32,7 +32,7 @@ const { values } = parseArgs({
   options: {
     updates: { type: "string", default: "10000000" },
     keys: { type: "string", default: "100000" },
-    rate: { type: "string", default: "250000" },
+    rate: { type: "string", default: "100000" },
     source: { type: "boolean", default: false },
   },
 });
