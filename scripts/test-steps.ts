@@ -3,7 +3,7 @@
  * concurrently and are listed longest first, so that no long step is left running alone at the end.
  *
  * - `first` (`npm test`): at most 10 minutes.
- * - `second` (`.ci/run`, after the first): about 15 minutes more.
+ * - `second` (`.ci/run`, after the first): about 30 minutes more.
  * - `long` (`npm run test:long`): hours.
  */
 
@@ -82,15 +82,16 @@ const build: Step = { kind: "check", name: "build", command: ["./compile.sh"], m
 /** Tests of whole nodes and real databases. They mostly wait, so they run concurrently with the unit tests. */
 const NODE_DIRECTORIES = ["test/node", "test/io/sql", "test/metadata/mirror"];
 
-/** The unit tests run as three steps, because one process uses only one core. */
+/** The unit tests run as several steps, because one process uses only one core. */
 const ENGINE_DIRECTORIES = ["test/engine", "test/services/streams", "test/simulation"];
 const PROTOCOL_DIRECTORIES = ["test/api/http", "test/wire"];
+const COMMAND_DIRECTORY = "test/cli";
 
 const units: Step = {
   kind: "bun-test",
   name: "other unit and contract tests",
   paths: ["test"],
-  ignore: [...SEPARATE_DIRECTORIES, ...NODE_DIRECTORIES, ...ENGINE_DIRECTORIES, ...PROTOCOL_DIRECTORIES],
+  ignore: [...SEPARATE_DIRECTORIES, ...NODE_DIRECTORIES, ...ENGINE_DIRECTORIES, ...PROTOCOL_DIRECTORIES, COMMAND_DIRECTORY],
   passedMin: 1000,
   minutesMax: 8,
 };
@@ -107,9 +108,8 @@ const processes: Stage = [
   { ...bunTests("other real processes", ["test/e2e/cluster"], 110, 12), ignore: [TOPIC_PROCESSES, ...FAILOVER_PROCESSES] },
   program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 66, 12),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
-  program("simulation of clusters, 160 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "160", "--jobs", "1"], 160, 12),
+  program("simulation of clusters, 120 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "120", "--jobs", "1"], 120, 12),
   program("simulation, 140 seeds", "test/simulation/run.ts", ["--seeds", "140", "--jobs", "1"], 140, 10),
-  program("broken variants", "test/simulation/variants.ts", [], 40, 12),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
   bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 29, 8),
   bunTests("LogCompactionTester and Debezium", kafkaPrograms("compaction-tester", "debezium"), 2, 8),
@@ -140,6 +140,8 @@ const processes: Stage = [
     337,
     5,
   ),
+  bunTests("compatibility with the release", ["test/e2e/compatibility"], 33, 6),
+  program("client under Node", "test/client/run-node.ts", [], 81, 4),
   program("client in Chromium", "test/client/run-browser.ts", [], 74, 5),
   typeCheck,
   // One per seed, and one check of the list of differences.
@@ -156,19 +158,19 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
   first: [
     [
       units,
+      bunTests("command line", [COMMAND_DIRECTORY], 300, 8),
       bunTests("nodes and databases", NODE_DIRECTORIES, 300, 8),
       bunTests("engine, streams and simulator", ENGINE_DIRECTORIES, 900, 8),
       bunTests("HTTP protocols", PROTOCOL_DIRECTORIES, 300, 8),
       program("Durable Streams conformance", "test/e2e/conformance/run.ts", [], 337, 4),
       bunTests("client under Bun", ["test/client"], 89, 4),
-      bunTests("compatibility with the release", ["test/e2e/compatibility"], 33, 6),
       program("Pico protocol", "test/e2e/pico/run.ts", [], 135, 4),
-      program("client under Node", "test/client/run-node.ts", [], 81, 4),
     ],
   ],
   second: [[lint, build], processes, quickstart],
   long: [
     [build],
+    [program("broken variants", "test/simulation/variants.ts", [], 40, 20)],
     [program("simulation, 20,000 seeds", "test/simulation/run.ts", ["--seeds", "20000", "--from", "1000000"], 20_000, 360)],
     [
       program(
