@@ -1,6 +1,9 @@
 /** Creates, changes and deletes topics, on any node. Names are absolute and already authorized. Methods reject with `KafkaError`. */
 
 import { isPicoError } from "../../../lib/errors.ts";
+import { KAFKA_BATCH_BYTES_DEFAULT } from "../../../lib/limits.ts";
+import { hasFeature } from "../../../metadata/commands/features.ts";
+import { type OptionsChange, withOptions } from "../../../metadata/commands/stream-options.ts";
 import { DEFAULT_CONTENT_TYPE } from "../../../wire/header-names.ts";
 import { SUBSCRIPTIONS_PATH } from "../../../wire/stream-name.ts";
 import type { SettingsChange, StoredSections } from "../../../wire/stream-settings.ts";
@@ -13,6 +16,7 @@ import { KafkaError } from "../wire/errors.ts";
 const ADMIN_ERRORS: ErrorOverrides = { unavailable: "NOT_CONTROLLER", fenced_node: "NOT_CONTROLLER" };
 /** A wait this long is for an operator, for example to upgrade a node. A client that retried would never show the reason. */
 const OPERATOR_WAIT_SECONDS = 60;
+const COMPACTION_TUNING = ["tombstoneRetentionMs", "compactMinLagMs", "compactMaxLagMs", "compactDirtyRatio"];
 
 export class TopicAdmin {
   constructor(private readonly context: KafkaContext) {}
@@ -38,10 +42,10 @@ export class TopicAdmin {
    * Returns the topic's id. One partition makes a plain stream. Kafka's values are arbitrary bytes, which only the default content
    * type keeps intact in every protocol. The Pico protocol still shows them as text whenever they are UTF-8.
    */
-  async create(name: string, partitions: number, settings: StoredSections): Promise<number> {
+  async create(name: string, partitions: number, { retention, options = {} }: StoredSections): Promise<number> {
     const { streams, topics } = this.context;
     this.checkFree(name);
-    const shared = { name, contentType: DEFAULT_CONTENT_TYPE, ...settings };
+    const shared = { name, contentType: DEFAULT_CONTENT_TYPE, retention, ...withOptions({}, this.#withoutIgnored(options)) };
     try {
       if (partitions > 1) {
         const { isNew, topic } = await topics.create({ ...shared, shape: { partitions } });
@@ -78,10 +82,23 @@ export class TopicAdmin {
 
   async configure({ name, id, isPlainStream }: KafkaTopic, { retention, options }: SettingsChange): Promise<void> {
     const { topics } = this.context;
-    const changed = await this.#run(topics.setOptions(name, { retention, options }), { conflict: "INVALID_CONFIG" });
+    const changed = await this.#run(topics.setOptions(name, { retention, options: this.#withoutIgnored(options) }), {
+      conflict: "INVALID_CONFIG",
+    });
     if (changed !== null || Object.keys(retention).length === 0) return;
     const change = { retention, scaling: {}, partitions: null };
     await this.#run<unknown>(isPlainStream ? topics.changeStream(id, { kind: "retention", retention }) : topics.configure(name, change));
+  }
+
+  /**
+   * Older versions accept these configs and ignore them. No option can be stored while such a node runs, so they are still ignored
+   * then, and the programs that set them keep working during an upgrade.
+   */
+  #withoutIgnored(options: OptionsChange): OptionsChange {
+    if (options.compact === true || hasFeature(this.context.metadata.view, "streamOptions")) return options;
+    const isRaised = Number(options.kafkaMaxMessageBytes) > KAFKA_BATCH_BYTES_DEFAULT;
+    const isIgnored = (name: string): boolean => COMPACTION_TUNING.includes(name) || (name === "kafkaMaxMessageBytes" && !isRaised);
+    return Object.fromEntries(Object.entries(options).filter(([name]) => !isIgnored(name)));
   }
 
   async #run<T>(change: Promise<T>, overrides?: ErrorOverrides): Promise<T> {
