@@ -28,9 +28,16 @@ export interface CleaningLimits {
   readonly objectBytesTarget: number;
   /** A stream of this stored size gets dedicated objects. */
   readonly dedicatedBytesMin: number;
+  /** Streams are cleaned together up to this stored size. */
+  readonly roundBytesMax: number;
 }
 
-export const CLEANING_LIMITS: CleaningLimits = { keysMax: 1_250_000, objectBytesTarget: 16 * MIB, dedicatedBytesMin: DEDICATED_BYTES_MIN };
+export const CLEANING_LIMITS: CleaningLimits = {
+  keysMax: 1_250_000,
+  objectBytesTarget: 16 * MIB,
+  dedicatedBytesMin: DEDICATED_BYTES_MIN,
+  roundBytesMax: 64 * MIB,
+};
 
 const READ_CACHE_BYTES = 8 * MIB;
 /** A pass reads twice, decompresses and pauses, so its objects stay prepared for longer than those of an upload. */

@@ -33,7 +33,7 @@ export interface SimulationOptions {
   readonly subscriptions: SubscriptionOptions | null;
   readonly hasKafka: boolean;
   /** Absent for a run without compacted streams. */
-  readonly cleaning?: CleaningLimits;
+  readonly cleaning?: Partial<CleaningLimits>;
   /** Null for a run without payloads. */
   readonly payloads: PayloadOptions | null;
   /** Null for a run that exports no files. */

@@ -16,7 +16,6 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
-import { MIB } from "../../../lib/limits.ts";
 import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
@@ -26,9 +25,8 @@ import type { StreamIdAllocator } from "../service/id-allocator.ts";
 import { checkStream } from "./check.ts";
 
 const TICK_MS = 1000;
-/** A round checks this many streams, a few at a time, and cleans as many of them as take this many bytes. */
+/** A round checks this many streams, a few at a time. */
 const ROUND_STREAMS_MAX = 256;
-const ROUND_BYTES_MAX = 64 * MIB;
 const CONCURRENT_CHECKS_MAX = 8;
 const RETRY_MS_MIN = 2000;
 const RETRY_MS_MAX = 2 * 60_000;
@@ -221,13 +219,15 @@ export class Cleaner {
   }
 
   async #clean(plans: readonly CleaningPlan[]): Promise<void> {
-    const { clock, ids } = this.deps;
+    const { clock, ids, limits } = this.deps;
     const taken: CleaningPlan[] = [];
     let bytes = 0;
-    for (const plan of plans) {
+    // Otherwise a stream that is due in every round would keep a large one waiting for good.
+    const cleanedAtMs = ({ entry }: CleaningPlan): number => entry.base?.cleanedAtMs ?? entry.createdAtMs;
+    for (const plan of plans.toSorted((left, right) => cleanedAtMs(left) - cleanedAtMs(right))) {
       // Also for one that is taken, because its command may be rejected.
       this.#checkIn(plan.entry.streamId, TICK_MS);
-      if (taken.length > 0 && bytes + plan.sizeBytes > ROUND_BYTES_MAX) continue;
+      if (taken.length > 0 && bytes + plan.sizeBytes > limits.roundBytesMax) continue;
       taken.push(plan);
       bytes += plan.sizeBytes;
     }

@@ -36,6 +36,20 @@ describe("a pass", () => {
     expect([await contents(node), node.cleaner.stats.passCount]).toEqual(["3:c=1 4:a= 5:d=1 6:b=2", 3]);
   });
 
+  test("takes turns among streams that are always due and do not fit into one round", async () => {
+    using group = new NodeGroup();
+    const node = await group.start(1, { cleaning: { roundBytesMax: 1 } });
+    const names = [NAME, "/other"];
+    for (const name of names) await createCompacted(node, { compactMaxLagMs: 1 }, name);
+    for (let round = 0; round < 8; round++) {
+      for (const name of names) await put(node, "a=1", name);
+      await upload(node);
+      const { passCount } = node.cleaner.stats;
+      await group.until("one more pass has ended", () => node.cleaner.stats.passCount > passCount);
+    }
+    for (const name of names) expect(entryOf(node, name).base?.endOffset).toBeGreaterThan(5);
+  });
+
   test("writes the bases of small streams and partitions into one object", async () => {
     using group = new NodeGroup();
     const node = await group.start(1);
