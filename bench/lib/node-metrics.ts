@@ -9,6 +9,7 @@ export class NodeMetrics {
 
   static async read(adminUrl: string): Promise<NodeMetrics> {
     const response = await fetch(`${adminUrl}/metrics`);
+    if (!response.ok) throw new Error(`${adminUrl}/metrics: ${response.status} ${await response.text()}`);
     const values = new Map<string, number>();
     for (const line of (await response.text()).split("\n")) {
       const at = line.lastIndexOf(" ");
