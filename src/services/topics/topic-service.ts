@@ -157,7 +157,7 @@ export interface TopicService {
   wait(page: Pick<TopicPage, "topic" | "tails">, listener: ListenerKind, timeoutMs: number, signal: AbortSignal): Promise<void>;
   /** Returns the durable tails of any streams, by id, wherever they are. Leaves out those whose owners do not respond. */
   tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>>;
-  /** Returns the timestamps of the records at `offsets`, both by stream id. Leaves out those that cannot be found. Renews no TTL. */
+  /** Returns the timestamps of the first records from `offsets` on, both by stream id. Leaves out those not found. Renews no TTL. */
   timestampsAt(offsets: ReadonlyMap<number, number>, listener: ListenerKind): Promise<ReadonlyMap<number, number>>;
   /** Returns for each stream its first offset at or after `sinceMs`, its tail if that is null, or the reason why it cannot be found. */
   firstOffsetsSince(streamIds: readonly number[], sinceMs: number | null): Promise<ReadonlyMap<number, number | PicoError>>;

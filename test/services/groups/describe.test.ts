@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { settled } from "../../support/manual-clock.ts";
 import { append, create, NodeGroup } from "../ownership/node-group.ts";
+import { cleanedTo, createCompacted, NAME, put } from "../streams/cleaning/compacted-stream.ts";
 
 test("the lag in time is the age of the oldest unread record, and finding it renews no TTL", async () => {
   using group = new NodeGroup();
@@ -33,4 +34,17 @@ test("a position before the trim point lags from the oldest record that is left"
   await group.clock.advance(5000);
   const { units } = await settled(node.groups.describe("workers", "pico", { withTimes: true }));
   expect(units.map(({ lag, lagMs }) => [lag, Math.round((lagMs ?? 0) / 1000)])).toEqual([[1, 5]]);
+});
+
+test("a position in a gap lags from the next record", async () => {
+  using group = new NodeGroup();
+  const node = await group.start(1);
+  await createCompacted(node);
+  await put(node, "a=1 b=1");
+  await group.clock.advance(20_000);
+  await put(node, "b=2");
+  await cleanedTo(group, node, 3);
+  await settled(node.groups.commit("workers", [{ unit: NAME, streamId: null, position: 1, metadata: null }], null));
+  const { units } = await settled(node.groups.describe("workers", "pico", { withTimes: true }));
+  expect(units[0]?.lagMs).toBeWithin(0, 10_000);
 });

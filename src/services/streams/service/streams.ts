@@ -230,9 +230,10 @@ export class Streams implements StreamService {
     return this.#engine.sizes.sizeOf(entry);
   }
 
-  /** Returns the timestamp of a durable record of an open stream. Unlike a read, it does not renew the TTL. */
-  timestampAt(entry: StreamEntry, offset: number): Promise<number> {
-    return this.#engine.timestampAt(entry, offset);
+  /** Returns the timestamp of an open stream's first record from `from` on, if any is below `end`. Unlike a read, it renews no TTL. */
+  async firstTimestamp(entry: StreamEntry, from: number, end: number): Promise<number | undefined> {
+    const [slice] = (await this.#engine.read(entry, { from, end, recordsMax: 1, bytesMax: 1 })).slices;
+    return slice?.batch.cursorAt(slice.from).timestampMs;
   }
 
   /** Whether the stream is past its deadline, as far as this node knows. */

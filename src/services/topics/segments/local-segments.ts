@@ -40,7 +40,7 @@ export interface LocalSegmentsDeps {
   readonly view: View;
   readonly streams: Pick<
     Streams,
-    "append" | "head" | "read" | "wait" | "inspect" | "peek" | "sizeOf" | "timestampAt" | "scanPayloads" | "delete" | "setRetention"
+    "append" | "head" | "read" | "wait" | "inspect" | "peek" | "sizeOf" | "firstTimestamp" | "scanPayloads" | "delete" | "setRetention"
   >;
   /** Gives a plain stream partitions. */
   readonly grow: (name: string, partitions: number) => Promise<unknown>;
@@ -151,7 +151,8 @@ export class LocalSegments implements SegmentHandlers {
         const info = page === null ? await this.#head(entry) : checkIdentity(page.info, entry.streamId);
         const position = { offset: page?.from ?? info.nextOffset, isSealed: this.#isSealed(info) };
         if (part.timeAt !== undefined && part.timeAt < info.nextOffset) {
-          return { ...position, timestampMs: await this.deps.streams.timestampAt(entry, Math.max(part.timeAt, entry.startOffset)) };
+          const timestampMs = await this.deps.streams.firstTimestamp(entry, Math.max(part.timeAt, entry.startOffset), info.nextOffset);
+          if (timestampMs !== undefined) return { ...position, timestampMs };
         }
         return listsImports === true ? { ...position, imports: this.#importsOf(entry) } : position;
       }),

@@ -21,7 +21,7 @@ export interface ReadPart extends SegmentPart {
 }
 
 export interface LocatePart extends SegmentPart {
-  /** Also returns the timestamp of the record at this offset. An older owner ignores it. */
+  /** Also returns the timestamp of the first record from this offset on. An older owner ignores it. */
   readonly timeAt?: number;
 }
 
