@@ -1,6 +1,7 @@
 /** Error responses that several admin routes declare. */
 import { withHeaders } from "@elysiajs/openapi/openapi";
 import { Type as t } from "@sinclair/typebox";
+import { RATE_LIMITED } from "../../../api/http/routes/framework/operation-spec.ts";
 import { ADMIN_BODY_BYTES_MAX } from "../http/json-body.ts";
 import { AdminError } from "../schemas/common.ts";
 import { response } from "../schemas/response-schema.ts";
@@ -19,6 +20,7 @@ export const COMMON_FAILURES = {
     "The token does not allow the request, or it comes from a web page whose origin or host is not allowed (`--admin-cors-origin`, `--allowed-host`)",
     "forbidden: the origin is not allowed; add it with --admin-cors-origin",
   ),
+  429: failure(RATE_LIMITED.description, RATE_LIMITED.message),
   500: failure("The node failed; its log has the cause", "the server failed; its log has the cause"),
 };
 

@@ -101,6 +101,19 @@ test("the Durable Streams operations are omitted if that listener is off", async
   await other.listener.stop(0);
 });
 
+test("every operation that takes a token lists the 429 of its limits", () => {
+  const lacking = served.filter(
+    ([, method, path]) => !document.paths[path]?.[method.toLowerCase()]?.responses[429]?.description.includes("Pico-Limit"),
+  );
+  expect(lacking.map(([name]) => name).sort()).toEqual([
+    "GET /__ds/jwks.json",
+    "POST /__ds/subscriptions/{id}/ack",
+    "POST /__ds/subscriptions/{id}/callback",
+    "POST /__ds/subscriptions/{id}/release",
+    "PUT /pico/_sys/payloads/{scope}/{period}/{object}",
+  ]);
+});
+
 test.each(served)("%s has a summary, and describes itself, its parameters and its responses", (_, method, path) => {
   const operation = document.paths[path]?.[method.toLowerCase()];
   expect(operation?.summary).toMatch(/^[A-Z].*[^.]$/);

@@ -83,6 +83,17 @@ export function header(description: string, schema: TSchema = t.String(), isRequ
 
 export const RETRY_AFTER = { "Retry-After": header("Seconds to wait before retrying", t.Integer({ minimum: 0 }), true) };
 
+/** Its headers are optional, because an operation may have other reasons for a 429. */
+export const RATE_LIMITED = {
+  description: "The token has reached the limit that `Pico-Limit` names. The request did nothing; send it again after `Retry-After`",
+  code: "rate_limited",
+  message: 'token "acme" has reached its limit requestsPerSec of 500 on this node; try again in 1 s',
+  headers: {
+    "Retry-After": { ...RETRY_AFTER["Retry-After"], isRequired: false },
+    "Pico-Limit": header("The name of the token's limit, such as `requestsPerSec`"),
+  },
+} satisfies Failure;
+
 /** The 307 response of operations that only a stream's owner serves. */
 export const REDIRECT: ResponseSpec = {
   description: "Another node owns the stream. Repeat the request there unchanged, including its body",

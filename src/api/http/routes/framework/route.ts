@@ -92,7 +92,7 @@ export interface Route<
   readonly headers?: readonly ParameterSpec[];
   /** The handler of a body that is not JSON reads it from the exchange. */
   readonly body?: JsonBody<Body> | BodySpec;
-  /** By status. Every route also has the protocol's 401, 403, 500 and 503. */
+  /** By status. Every route also has the protocol's 401, 403, 500 and 503, and unless it is open, the 429 of a token's limits. */
   readonly responses: R;
   /** Returns the document of its 200 (or else of its 201), nothing for a 204, or a response that it has built. */
   handle(call: Call<Params, NoInfer<Query>, NoInfer<Body>>): MaybePromise<Result<NoInfer<R>>>;

@@ -14,6 +14,7 @@ import {
   header,
   invalid,
   NOT_FOUND,
+  RATE_LIMITED,
   REDIRECT,
   RETRY_AFTER,
   TOO_LARGE,
@@ -29,6 +30,7 @@ import {
   NAME_PARAMETER,
   parametersOf,
   type StreamOperation,
+  withRateLimit,
 } from "./shared.ts";
 import { SELECTOR_PARAMETERS, topicFields } from "./topic-fields.ts";
 
@@ -97,12 +99,15 @@ const DATA_BODY: BodySpec = {
 export const DURABLE_STREAMS_PATHS: readonly string[] = durableStreamsOperations().map(({ path }) => path);
 
 export function durableStreamsOperations(): readonly StreamOperation[] {
-  return [
+  const onStreams: readonly StreamOperation[] = [
     { path: DURABLE_STREAMS_PATH, method: "PUT", spec: createSpec() },
     { path: DURABLE_STREAMS_PATH, method: "POST", spec: appendSpec() },
     { path: DURABLE_STREAMS_PATH, method: "GET", spec: readSpec() },
     { path: DURABLE_STREAMS_PATH, method: "HEAD", spec: headSpec() },
     { path: DURABLE_STREAMS_PATH, method: "DELETE", spec: deleteSpec() },
+  ];
+  return [
+    ...onStreams.map((operation) => withRateLimit(operation, describeFailure(RATE_LIMITED))),
     ...routeOperations({ listener: "durableStreams", basePath: "", tag: TAG, responses: COMMON_RESPONSES, describeFailure }),
   ];
 }

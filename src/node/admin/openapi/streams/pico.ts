@@ -3,7 +3,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../../../api/http/pico/schemas.ts";
 import type { BodySpec, ParameterSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
-import { Bytes, GONE, header, Offset, TOO_LARGE } from "../../../../api/http/routes/framework/operation-spec.ts";
+import { Bytes, GONE, header, Offset, RATE_LIMITED, TOO_LARGE } from "../../../../api/http/routes/framework/operation-spec.ts";
 import { PAYLOAD_PARAMETER } from "../../../../api/http/routes/payloads.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../lib/limits.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../../wire/header-names.ts";
@@ -38,6 +38,7 @@ import {
   NAME_PARAMETER,
   parametersOf,
   type StreamOperation,
+  withRateLimit,
 } from "./shared.ts";
 import { SELECTOR_PARAMETERS, topicFields } from "./topic-fields.ts";
 
@@ -71,13 +72,16 @@ const POSITION_PARAMETER: ParameterSpec = {
 };
 
 export function picoOperations(): readonly StreamOperation[] {
-  return [
+  const onStreams: readonly StreamOperation[] = [
     { path: PICO_PATH, method: "GET", spec: listSpec() },
     { path: STREAM_PATH, method: "PUT", spec: createSpec() },
     { path: STREAM_PATH, method: "POST", spec: appendSpec() },
     { path: STREAM_PATH, method: "GET", spec: readSpec() },
     { path: STREAM_PATH, method: "HEAD", spec: headSpec() },
     { path: STREAM_PATH, method: "DELETE", spec: deleteSpec() },
+  ];
+  return [
+    ...onStreams.map((operation) => withRateLimit(operation, describeFailure(RATE_LIMITED))),
     ...routeOperations({
       listener: "pico",
       basePath: PICO_PATH,

@@ -1,11 +1,17 @@
 /** Describes the routes in the table, as one of the stream protocols serves them. */
 
-import type { BodySpec, Failure, ParameterSpec, ResponseSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
+import {
+  type BodySpec,
+  type Failure,
+  type ParameterSpec,
+  RATE_LIMITED,
+  type ResponseSpec,
+} from "../../../../api/http/routes/framework/operation-spec.ts";
 import type { Route, RouteFamily } from "../../../../api/http/routes/framework/route.ts";
 import { ROUTE_FAMILIES } from "../../../../api/http/routes/table.ts";
 import { assert } from "../../../../lib/assert.ts";
 import type { ListenerKind } from "../../../../services/ownership/router.ts";
-import { pathParameter, type StreamOperation } from "./shared.ts";
+import { pathParameter, type StreamOperation, withRateLimit } from "./shared.ts";
 
 export interface ProtocolDescription {
   readonly listener: ListenerKind;
@@ -36,7 +42,7 @@ function describeRoute(protocol: ProtocolDescription, family: RouteFamily, route
   for (const [status, response] of Object.entries(route.responses)) {
     responses[status] = "code" in response ? describeFailure(protocol, family, response) : response;
   }
-  return {
+  const operation: StreamOperation = {
     path: protocol.basePath + path,
     method,
     spec: {
@@ -48,6 +54,7 @@ function describeRoute(protocol: ProtocolDescription, family: RouteFamily, route
       responses,
     },
   };
+  return route.permission === "open" ? operation : withRateLimit(operation, describeFailure(protocol, family, RATE_LIMITED));
 }
 
 function describeBody(body: NonNullable<Route["body"]>): BodySpec {

@@ -1,7 +1,7 @@
 /** Shared by the OpenAPI descriptions of both stream protocols. Parameters are derived from the schemas that validate them. */
 
 import { type TProperties, type TSchema, Type as t } from "@sinclair/typebox";
-import type { OperationSpec, ParameterSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
+import type { OperationSpec, ParameterSpec, ResponseSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
 import { type PathParameter, STREAM_NAME } from "../../../../api/http/routes/framework/parameters.ts";
 import { type CompiledFields, titleCase } from "../../../../wire/schema-check.ts";
 
@@ -62,4 +62,13 @@ export function parametersOf<T extends TProperties>(
       schema: schema as TSchema,
       ...(examples[name] === undefined ? {} : { example: examples[name] }),
     }));
+}
+
+/** Adds the 429 of a token's limits, which is `limited` in the operation's format of errors, to any 429 of its own. */
+export function withRateLimit({ spec, ...operation }: StreamOperation, limited: ResponseSpec): StreamOperation {
+  const own = spec.responses[429];
+  const description = own === undefined ? limited.description : `${own.description}. Or: ${limited.description}`;
+  const headers = { ...limited.headers, ...own?.headers };
+  const response = { ...(operation.method === "HEAD" ? {} : (own ?? limited)), description, headers };
+  return { ...operation, spec: { ...spec, responses: { ...spec.responses, 429: response } } };
 }
