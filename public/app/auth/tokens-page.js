@@ -25,7 +25,7 @@ export function showTokens(root, _route, { feed, signal }) {
     secrets.prepend(secretPanel(issued));
     void load();
   };
-  const onclick = () => openIssueDialog(feed.identity.scope, onIssued);
+  const onclick = () => openIssueDialog({ ...feed.identity.scope, limits: feed.identity.limits }, onIssued);
   const issue = element("button", { type: "button", class: "primary", disabled: true, onclick }, "Issue token");
   const offNotice = element(
     "p",
@@ -106,7 +106,7 @@ function secretPanel({ id, token }) {
   return panel;
 }
 
-function tokenRow({ id, scope, createdAtMs, issuedBy, countsAgainst, usage, usageLines }, identity, onRevoked) {
+function tokenRow({ id, scope, limits, createdAtMs, issuedBy, countsAgainst, usage, usageLines }, identity, onRevoked) {
   const isOwn = id === identity.id;
   const managed = scope.tokens.length === 0 ? null : `on the tokens ${scope.tokens.map(formatMatcher).join(", ")}`;
   const note = (text) => (text === null ? null : element("p", { class: "hint" }, text));
@@ -119,7 +119,7 @@ function tokenRow({ id, scope, createdAtMs, issuedBy, countsAgainst, usage, usag
       note(scope.autoPrefixStreams ? "names are relative" : null),
     ].flat(),
     scope.audiences.map((audience) => AUDIENCE_LABELS[audience] ?? audience).join(", "),
-    [...lines(describeLimits(scope.limits), "none"), note(countsAgainst ? `shared with ${countsAgainst.join(", ")}` : null)],
+    [...lines(describeLimits(limits), "none"), note(countsAgainst ? `shared with ${countsAgainst.join(", ")}` : null)],
     [
       ...lines(usageLines ?? [], "none"),
       usage?.limitedRequests ? element("p", { class: "limited" }, `${formatCount(usage.limitedRequests)} limited`) : null,

@@ -1,5 +1,6 @@
 /** `pico admin tokens`: lists, issues and revokes the cluster's tokens. */
 import { type Matcher, OPERATION_GROUPS, PERMISSIONS, type ScopeInput } from "../../lib/auth/scope.ts";
+import type { TokenLimits } from "../../lib/auth/token-limits.ts";
 import { parseTokenId } from "../connection/credential.ts";
 import type { CommandCall, CommandDefinition, OperandDefinition } from "../framework/command-definition.ts";
 import type { CommandGroup } from "../framework/command-group.ts";
@@ -22,7 +23,7 @@ const LS_COMMAND: CommandDefinition = {
   async run(call) {
     const reply = await (await AdminClient.of(call)).tokens();
     await printReply(call, reply, ({ tokens }) =>
-      tokens.map(({ id, scope, issuedBy }) => toPlainLine(`id=${id} ${describeScope(scope)} issuedBy=${textOrDash(issuedBy)}`)),
+      tokens.map((token) => toPlainLine(`id=${token.id} ${describeScope(token)} issuedBy=${textOrDash(token.issuedBy)}`)),
     );
     if (reply.body.tokens.length === 0) printNote(call.self, "there are no tokens; create one with pico admin tokens issue");
     return 0;
@@ -72,7 +73,7 @@ const ISSUE_COMMAND: CommandDefinition = {
     const scope = await readScope(call);
     const reply = await (await AdminClient.of(call)).issueToken(id, scope);
     await printReply(call, reply, ({ token }) => [token]);
-    call.self.errors.write(`${toPlainLine(`issued id=${id} ${describeScope(reply.body.scope)}`)}\n`);
+    call.self.errors.write(`${toPlainLine(`issued id=${id} ${describeScope(reply.body)}`)}\n`);
     return 0;
   },
 };
@@ -97,7 +98,7 @@ function readId({ operands: [text = ""] }: CommandCall): string {
   return parseTokenId({ text, origin: ID_OPERAND.name });
 }
 
-function describeScope(scope: ScopeInput): string {
+function describeScope({ scope, limits = {} }: { readonly scope: ScopeInput; readonly limits?: TokenLimits }): string {
   const { streams = [], tokens = [], groups = {}, ops = [], audiences = [], autoPrefixStreams = false, expiresAtMs = null } = scope;
   const grouped = (["stream", "tokens", "admin"] as const).flatMap((group) =>
     (["read", "write"] as const).flatMap((flag) => (groups[group]?.[flag] ? OPERATION_GROUPS[group][flag] : [])),
@@ -111,7 +112,7 @@ function describeScope(scope: ScopeInput): string {
     `ops=${PERMISSIONS.every((operation) => allowed.has(operation)) ? "all" : [...allowed].join(",")}`,
     `audiences=${audiences.join(",")}`,
     `expires=${expiry}`,
-    ...Object.entries(scope.limits ?? {}).map(([name, value]) => `${name}=${value}`),
+    ...Object.entries(limits).map(([name, value]) => `${name}=${value}`),
   ].join(" ");
 }
 

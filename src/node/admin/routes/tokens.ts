@@ -1,6 +1,7 @@
 /** Lists, issues and revokes tokens, and tells a caller what its own token allows. */
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
+import { RATE_LIMITED } from "../../../api/http/routes/framework/operation-spec.ts";
 import { ROOT_SCOPE, type Scope } from "../../../lib/auth/scope.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
@@ -23,8 +24,10 @@ const UNAVAILABLE = unavailable("This node is not serving, the database does not
 
 const TokenParams = t.Object({ id: t.String({ description: "The token's id. It may contain slashes.", examples: ["chat/backend"] }) });
 
-/** Leaves out what a client cannot send back. The schema's type has mutable lists. */
-const shown = ({ limitedIssuers: _, ...scope }: Scope): typeof ScopeSchema.static => scope as typeof ScopeSchema.static;
+function shown({ limitedIssuers: _, limits, ...scope }: Scope): Pick<typeof IdentityResponse.static, "scope" | "limits"> {
+  // The schema's type has mutable lists.
+  return { scope: scope as typeof ScopeSchema.static, ...(limits && { limits }) };
+}
 
 export function tokenRoutes(source: AdminService) {
   return new Elysia({ tags: ["Tokens"] })
@@ -35,7 +38,7 @@ export function tokenRoutes(source: AdminService) {
         return {
           auth: grant === null ? ("off" as const) : ("required" as const),
           id: grant?.token?.id ?? null,
-          scope: shown(grant?.scope ?? ROOT_SCOPE),
+          ...shown(grant?.scope ?? ROOT_SCOPE),
         };
       },
       {
@@ -56,7 +59,7 @@ export function tokenRoutes(source: AdminService) {
             const { id, scope, createdAtMs, issuedBy } = token;
             const countsAgainst = scope.limitedIssuers?.map((issuer) => issuer.id);
             const usage = source.tokenUsage(token);
-            return { id, scope: shown(scope), createdAtMs, issuedBy, ...(countsAgainst && { countsAgainst }), ...(usage && { usage }) };
+            return { id, ...shown(scope), createdAtMs, issuedBy, ...(countsAgainst && { countsAgainst }), ...(usage && { usage }) };
           }),
         };
       },
@@ -75,7 +78,7 @@ export function tokenRoutes(source: AdminService) {
       "/admin/tokens",
       async ({ request, body, status }) => {
         const issued = await source.issueToken(grantOf(request), body.id, body.scope);
-        return status(201, { ...issued, scope: shown(issued.scope) });
+        return status(201, { ...issued, ...shown(issued.scope) });
       },
       {
         ...jsonBody(IssueTokenRequest, {
@@ -88,7 +91,10 @@ export function tokenRoutes(source: AdminService) {
           400: failure("The body is invalid, or the scope would allow nothing", "scope has no audience"),
           409: failure("A token has this id", 'token "chat/backend" exists; revoke it first, or choose another id'),
           413: BODY_TOO_LARGE,
-          429: failure("The cluster has as many tokens as it can store", "the cluster has reached its limit of tokens"),
+          429: failure(
+            `${RATE_LIMITED.description}. Also if the cluster has as many tokens as it can store`,
+            "the cluster has reached its limit of tokens",
+          ),
           503: UNAVAILABLE,
         },
         detail: {

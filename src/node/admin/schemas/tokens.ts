@@ -53,9 +53,15 @@ export const ScopeSchema = t.Object(
   {
     ...CLOSED,
     $id: "Scope",
-    description: "What a token may do. Whatever is missing is denied. Responses have every member, but `limits` only if there are any",
+    description: "What a token may do. Whatever is missing is denied. Responses have every member but `limits`, which is beside the scope",
   },
 );
+
+/** Released programs reject a scope with a member that they do not know, so responses must have any new one beside it. */
+const SHOWN_SCOPE = {
+  scope: ScopeSchema,
+  limits: t.Optional(limitsSchema("The scope's limits on each node, including inherited ones. Absent if there are none")),
+};
 
 const TokenId = t.String({ description: `The token's name, of 1 to ${TOKEN_ID_BYTES_MAX} bytes. It is not secret` });
 
@@ -65,7 +71,7 @@ export const IssuedTokenResponse = t.Object(
   {
     id: TokenId,
     token: t.String({ description: "The credential. It is shown only here" }),
-    scope: ScopeSchema,
+    ...SHOWN_SCOPE,
     createdAtMs: Timestamp("When it was issued"),
   },
   { $id: "IssuedToken" },
@@ -90,7 +96,7 @@ export const TokensResponse = t.Object(
     tokens: t.Array(
       t.Object({
         id: TokenId,
-        scope: ScopeSchema,
+        ...SHOWN_SCOPE,
         createdAtMs: Timestamp("When it was issued"),
         issuedBy: t.String({ description: "Id of the issuing token. Empty for a first token, and for one issued without auth" }),
         countsAgainst: t.Optional(t.Array(t.String(), { description: "Ids of the issuers whose limits it shares, nearest first" })),
@@ -105,7 +111,7 @@ export const IdentityResponse = t.Object(
   {
     auth: OneOf(["required", "off"], "Whether this node requires tokens"),
     id: Nullable(TokenId, "if auth is off"),
-    scope: ScopeSchema,
+    ...SHOWN_SCOPE,
   },
   { $id: "Identity" },
 );
