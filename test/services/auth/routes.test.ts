@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { Elysia } from "elysia";
 import { openExchange } from "../../../src/api/http/server/exchange.ts";
-import { AUDIENCES, PERMISSIONS, type Permission, ROOT_SCOPE } from "../../../src/lib/auth/scope.ts";
+import { AUDIENCES, PERMISSIONS, type Permission, ROOT_SCOPE, type ScopeInput } from "../../../src/lib/auth/scope.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { createAdminApi } from "../../../src/node/admin/api.ts";
 import { toApiRequest } from "../../../src/node/admin/http/api-request.ts";
@@ -15,7 +15,7 @@ import { Accounts } from "../../../src/services/auth/accounts.ts";
 import { Grant } from "../../../src/services/auth/grant.ts";
 import { testAdminContext } from "../../support/admin-listener.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
-import { AUTH, type Call, issue, ok, ROOT, send, statusOf } from "./secure-cluster.ts";
+import { ALL, AUTH, type Call, issue, ok, ROOT, send, statusOf } from "./secure-cluster.ts";
 
 let node: MemoryNode;
 beforeAll(async () => {
@@ -144,6 +144,24 @@ test("a token is valid only at its audiences, and the admin listener's mount is 
     const token = await issue(node, { streams: [{ prefix: "/" }], ops: ["read"], audiences: [audience] });
     for (const [listener, url] of Object.entries(urls)) {
       if (url !== null) expect(await statusOf(token, `${url}/audience`)).toBe(listener === audience ? 200 : 401);
+    }
+  }
+});
+
+test("subscriptions need the audience durable_streams on every listener", async () => {
+  const scope: ScopeInput = { streams: [{ prefix: "/" }], groups: { stream: ALL }, audiences: ["pico", "admin"] };
+  const without = await issue(node, scope);
+  const allowed = await issue(node, { ...scope, audiences: ["pico", "admin", "durable_streams"] });
+  for (const base of [`${node.pico}/_sys/subscriptions`, `${node.admin}/pico/_sys/subscriptions`]) {
+    const calls: [string, Call][] = [
+      [base, {}],
+      [`${base}/audience`, { method: "PUT", body: PULL }],
+      [`${base}/audience`, {}],
+      [`${base}/audience`, { method: "DELETE" }],
+    ];
+    for (const [url, call] of calls) {
+      await expect(ok(without, url, call)).rejects.toThrow(/403 .*lacks the audience durable_streams/);
+      await ok(allowed, url, call);
     }
   }
 });

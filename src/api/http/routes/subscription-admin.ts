@@ -2,6 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import type { Permission } from "../../../lib/auth/scope.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
 import { requireConsume } from "../../../services/groups/group-access.ts";
 import {
   type SubscriptionDescription,
@@ -48,8 +49,17 @@ function rootOf(exchange: Exchange): string {
   return root;
 }
 
+/** Subscriptions belong to Durable Streams, so a token that is kept from that listener is kept from them on every listener. */
+function requireAudience(grant: Grant): void {
+  if (grant.kind === "database" || grant.scope.audiences.includes("durable_streams")) return;
+  throw grant.refusal("lacks the audience durable_streams, which subscriptions need on every listener");
+}
+
 function underRoot(permission: Permission): Check {
-  return (grant, exchange) => requireRoot(grant, permission, rootOf(exchange));
+  return (grant, exchange) => {
+    requireAudience(grant);
+    requireRoot(grant, permission, rootOf(exchange));
+  };
 }
 
 const nameOf = ({ exchange, params }: SubscriptionCall): SubscriptionName => ({ root: rootOf(exchange), id: params.id });
@@ -67,7 +77,10 @@ function documentOf({ context: { subscriptions } }: SubscriptionCall, descriptio
 const list = route({
   method: "GET",
   path: "/_sys/subscriptions",
-  permission: requireConsume,
+  permission(grant) {
+    requireAudience(grant);
+    requireConsume(grant);
+  },
   summary: "List the subscriptions of all roots",
   description: "Returns one page of those whose root the token covers. Any node can respond.",
   query: listQuery("Subscriptions", t.String()),
