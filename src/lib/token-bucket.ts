@@ -16,6 +16,7 @@ export class TokenBucket {
     return Math.max(0, ((balance - this.#balance) * 1000) / this.perSecond);
   }
 
+  /** A negative count gives back. */
   take(count: number, nowMs: number): void {
     this.#refill(nowMs);
     this.#balance -= count;

@@ -90,6 +90,13 @@ export class Account implements Holder {
     return excess === null ? 0 : this.#note(excess);
   }
 
+  /** Takes back a request that was enqueued and will not run, and the bytes that were charged for its append. */
+  withdraw(appendBytes: number): void {
+    for (const { usage } of this.#chain) usage.requests -= 1;
+    this.#take("request", -1);
+    this.charge("append", -appendBytes);
+  }
+
   /** Returns the time for which the client should pause after a request, which then counts as limited. */
   throttleMs(traffic: Traffic): number {
     const excess = this.#longestWait(traffic);

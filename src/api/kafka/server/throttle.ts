@@ -13,6 +13,8 @@ export class Throttle {
   #timer: Timer | null = null;
   /** True from the first `holds` for a request until it starts. */
   #isCharged = false;
+  /** What that request was charged as an append. */
+  #appendBytes = 0;
 
   constructor(
     private readonly account: Account,
@@ -29,6 +31,7 @@ export class Throttle {
   holds(api: ApiName, frameBytes: number): boolean {
     if (!this.#isCharged) {
       const waitMs = this.account.enqueue(trafficOf(api));
+      this.#appendBytes = api === "Produce" ? frameBytes : 0;
       if (api === "Produce") this.account.charge("append", frameBytes);
       if (waitMs > 0) this.#timer = this.clock.schedule(waitMs, () => this.#release());
     }
@@ -44,7 +47,10 @@ export class Throttle {
     return throttleTimeMs === 0 ? chunks : encodeResponse(head, { ...body, throttleTimeMs });
   }
 
+  /** Drops the held request. If it stayed charged, clients that time out and send it again would add to the wait without end. */
   cancel(): void {
+    if (this.#isCharged) this.account.withdraw(this.#appendBytes);
+    this.#isCharged = false;
     this.#timer?.cancel();
     this.#timer = null;
   }

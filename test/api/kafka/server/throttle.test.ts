@@ -94,6 +94,18 @@ test("a held batch is dropped if its client gives up and will send it again, but
   expect([produced, stats.connectionCount, bodies.bytesInFlight]).toEqual([[1, 3, 4], 0, 0]);
 });
 
+test("a dropped batch is not charged, so clients that time out and send it again do not block their token for good", async () => {
+  const { connect, clock, produced } = start({ appendBytesPerSec: 10_000 });
+  connect().receive(produce(1, 30_000));
+  for (let attempt = 0; attempt < 3; attempt++) {
+    const socket = connect();
+    socket.receive(produce(2, 30_000));
+    await clock.advance(1100);
+    socket.terminate();
+  }
+  expect(produced).toEqual([1, 2]);
+});
+
 test("a connection beyond the limit is closed without a response, until another has closed", async () => {
   const { connect, stats } = start({ connections: 1 });
   const open = async () => {
