@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { dropBody, openExchange } from "../../../src/api/http/server/exchange.ts";
+import { dropBody, type Exchange, openExchange } from "../../../src/api/http/server/exchange.ts";
 import { RequestBodies } from "../../../src/api/http/server/request-body.ts";
 import { ROOT_SCOPE, type Scope } from "../../../src/lib/auth/scope.ts";
 import { FairShares } from "../../../src/lib/fair-shares.ts";
@@ -100,23 +100,28 @@ test("holders that take all they can leave room for another", () => {
   ]);
 });
 
-test("a token without limits cannot fill the budget for request bodies", async () => {
+// The signature of an SQS request covers its body, so the token is known only afterwards.
+test.each(["before", "after"])("a token without limits, known %s the body, cannot fill the budget for request bodies", async (when) => {
   const { accounts } = start();
   const bodies = new RequestBodies(MIB, 8 * MIB);
   const source = { nowMs: () => 0, token: () => null, watch: () => () => {} };
+  const held: Exchange[] = [];
   const read = async (id: string) => {
     const exchange = openExchange(new Request("http://localhost/a", { method: "POST", body: new Uint8Array(MIB) }), null);
-    exchange.grant = new Grant(source, "stored", null, ROOT_SCOPE, accounts.ofStored(tokenOf(id)));
+    const grant = new Grant(source, "stored", null, ROOT_SCOPE, accounts.ofStored(tokenOf(id)));
+    held.push(exchange);
+    exchange.grant = when === "before" ? grant : null;
     await bodies.read(exchange);
-    return exchange;
+    exchange.grant = grant;
+    if (when === "after") bodies.assignToGrant(exchange);
   };
-  const held = [];
-  for (let count = 0; count < 6; count++) held.push(await read("a"));
-  await expect(read("a")).rejects.toThrow("used up its share");
-  held.push(await read("b"));
-  for (const exchange of held) dropBody(exchange);
-  await read("a");
-  expect(bodies.bytesInFlight).toBe(MIB);
+  for (let round = 0; round < 2; round++) {
+    for (let count = 0; count < 6; count++) await read("a");
+    await expect(read("a")).rejects.toThrow("used up its share");
+    await read("b");
+    for (const exchange of held.splice(0)) dropBody(exchange);
+    expect(bodies.bytesInFlight).toBe(0);
+  }
 });
 
 test("a token without limits cannot fill the budget for large responses", () => {

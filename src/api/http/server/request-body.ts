@@ -93,6 +93,20 @@ export class RequestBodies {
     return body === null ? use(EMPTY_BYTES) : this.#readCounted(exchange, body, length, bytesMax).then(use);
   }
 
+  /** Adds a body that was read before the exchange had its grant to the token's share. Throws `unavailable` if that has no room. */
+  assignToGrant(exchange: Exchange): void {
+    const { body, releaseBody } = exchange;
+    const holder = holderOf(exchange);
+    if (holder === null || body === null) return;
+    const { length } = body;
+    if (!this.#shares.allows(holder, length, this.#bytesInFlightMax - this.#bytesInFlight + length)) throw shareUsedUp();
+    this.#shares.add(holder, length);
+    exchange.releaseBody = () => {
+      this.#shares.add(holder, -length);
+      releaseBody?.();
+    };
+  }
+
   /**
    * Returns the body for forwarding: a small one whole, a large one chunk by chunk. Each chunk counts against the budget until
    * the next is requested. Throws the same errors as `read`, either immediately or during iteration.
@@ -149,7 +163,8 @@ export class RequestBodies {
   #readWhole<T>(exchange: Exchange, length: number, use: (body: Uint8Array) => MaybePromise<T>): Promise<T> {
     this.#reserve(exchange, length);
     this.#bytesDeclared += length;
-    exchange.releaseBody = () => this.charge(-length, holderOf(exchange));
+    const holder = holderOf(exchange);
+    exchange.releaseBody = () => this.charge(-length, holder);
     // Avoids `finally`, which creates three more promises.
     return exchange.request.bytes().then(
       (bytes) => {
@@ -203,7 +218,8 @@ export class RequestBodies {
     let size = 0;
     // Not `buffer.length`, which becomes 0 if the handler frees the body.
     let reservedBytes = 0;
-    exchange.releaseBody = () => this.charge(-reservedBytes, holderOf(exchange));
+    const holder = holderOf(exchange);
+    exchange.releaseBody = () => this.charge(-reservedBytes, holder);
     for await (const chunk of this.#receive(exchange, body)) {
       const end = size + chunk.length;
       if (end > bytesMax) throw tooLarge(bytesMax, end);
@@ -229,9 +245,7 @@ export class RequestBodies {
       throw unavailable(`${this.#bytesInFlight} bytes of request bodies are in flight, the limit is ${this.#bytesInFlightMax}`);
     }
     const holder = holderOf(exchange);
-    if (!this.#shares.allows(holder, count, this.#bytesInFlightMax - this.#bytesInFlight)) {
-      throw unavailable("the token's request bodies in flight have used up its share of this node's memory");
-    }
+    if (!this.#shares.allows(holder, count, this.#bytesInFlightMax - this.#bytesInFlight)) throw shareUsedUp();
     this.charge(count, holder);
   }
 }
@@ -243,6 +257,10 @@ function chargeAppend({ traffic, grant }: Exchange, bytes: number): void {
 
 async function* once(body: Uint8Array): AsyncGenerator<Uint8Array> {
   yield body;
+}
+
+function shareUsedUp(): PicoError {
+  return unavailable("the token's request bodies in flight have used up its share of this node's memory");
 }
 
 function tooLarge(limit: number, size: number): PicoError {

@@ -65,8 +65,11 @@ class SqsProtocol implements PipelineProtocol {
     let name = UNKNOWN_ACTION;
     try {
       if (exchange.method !== "POST" && exchange.method !== "GET") throw new SqsError("InvalidAction", "SQS accepts only POST and GET.");
-      exchange.grant = (await this.#signatures?.authenticate(exchange, () => this.#readBody(exchange))) ?? null;
+      const grant = (await this.#signatures?.authenticate(exchange, () => this.#readBody(exchange))) ?? null;
       const body = await this.#readBody(exchange);
+      grant?.checkValid();
+      exchange.grant = grant;
+      this.deps.bodies.assignToGrant(exchange);
       const request = protocol.decode(exchange, body);
       const action = ACTIONS.get(request.action);
       if (action === undefined) throw new SqsError("InvalidAction", `The action ${shown(request.action)} is not valid for this endpoint.`);
