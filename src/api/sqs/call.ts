@@ -119,6 +119,11 @@ export class Call {
     return this.queues.send(storedName, stampSubject(records, this.grant?.subject ?? null));
   }
 
+  /** Like `send`, for records that the server has read from a queue. */
+  sendCopies(storedName: string, records: readonly NewRecord[]): Promise<Sent> {
+    return this.grant?.mayCopySubjects === false ? this.send(storedName, records) : this.queues.send(storedName, records);
+  }
+
   /** Call it after changing or deleting a queue. */
   forget({ storedName }: Queue): void {
     this.context.recentSettings.delete(storedName);

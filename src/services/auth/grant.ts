@@ -78,6 +78,11 @@ export class Grant {
     return this.coversAllStreams || matchesPrefix(this.scope.streams, prefix);
   }
 
+  /** Whether it may have records copied to any stream with their subjects. A stored token can sign any subject anyway. */
+  get mayCopySubjects(): boolean {
+    return this.kind === "stored" || this.kind === "database";
+  }
+
   /** Whether admin operations are limited to the streams that `covers` accepts. */
   get isConfined(): boolean {
     return isConfined(this.scope);

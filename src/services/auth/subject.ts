@@ -33,7 +33,7 @@ function claimsSubject({ headers }: NewRecord): boolean {
   return headers.some(({ name }) => isSubjectHeader(name));
 }
 
-export function renameSubject(header: RecordHeader): RecordHeader {
+function renameSubject(header: RecordHeader): RecordHeader {
   return isSubjectHeader(header.name) ? { name: CLAIMED_SUBJECT_HEADER, value: header.value } : header;
 }
 

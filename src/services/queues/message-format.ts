@@ -1,11 +1,11 @@
 /** The record headers that a queue reads and writes: those that steer a message, and those of a dead letter. Pure. */
 
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
+import { SUBJECT_HEADER } from "../../lib/auth/subject-header.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX } from "../../wire/queue-settings.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
-import { renameSubject } from "../auth/subject.ts";
 import type { DeadLetter, SentMessage } from "./queue-service.ts";
 
 /** Allows a sender's clock to be ahead, so that the longest delay is not rejected. */
@@ -50,7 +50,9 @@ export interface Origin {
 export function toDeadLetter(origin: Origin, { record, segmentId }: SentMessage, attempts: number, error: string): NewRecord {
   const names = DEAD_LETTER_HEADERS;
   const messageId = messageIdOf(record);
+  const subject = headerValue(record, SUBJECT_HEADER);
   const added = [
+    ...(subject === null ? [] : [{ name: SUBJECT_HEADER, value: subject }]),
     textHeader(names.queue, origin.queue),
     textHeader(names.queueId, origin.queueId),
     textHeader(names.source, origin.source),
@@ -61,8 +63,8 @@ export function toDeadLetter(origin: Origin, { record, segmentId }: SentMessage,
     textHeader(names.error, error),
     ...(messageId === null ? [] : [{ name: names.messageId, value: messageId }]),
   ];
-  // The subject did not write to the stream of dead letters, which anyone with a queue can choose.
-  const own = record.headers.filter(({ name }) => !DEAD_NAMES.has(name) && !STEERING_NAMES.has(name)).map(renameSubject);
+  // The subject is among the added headers, so that it stays if there is no room for all.
+  const own = record.headers.filter(({ name }) => !DEAD_NAMES.has(name) && !STEERING_NAMES.has(name) && name !== SUBJECT_HEADER);
   return { key: record.key, headers: [...own.slice(0, RECORD_HEADERS_MAX - added.length), ...added], body: record.body };
 }
 

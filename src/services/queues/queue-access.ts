@@ -4,7 +4,7 @@
  * queue will do on its behalf.
  */
 import type { Permission } from "../../lib/auth/scope.ts";
-import type { QueueSettings } from "../../wire/queue-settings.ts";
+import { defaultDeadLetters, type QueueSettings } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
 import { requireConsume } from "../groups/group-access.ts";
 
@@ -48,6 +48,9 @@ export class QueueAccess {
     if (before === null && !exists(source)) this.require("create", source);
     if (trim && before?.trim !== true) this.require("trim", source);
     if (deadLetters === before?.deadLetters) return;
+    if (this.grant?.mayCopySubjects === false && deadLetters !== defaultDeadLetters(source)) {
+      throw this.grant.refusal("cannot choose deadLetters, because dead letters keep their subjects; leave it out, or use a stored token");
+    }
     this.require("append", deadLetters);
     if (!exists(deadLetters)) this.require("create", deadLetters);
   }

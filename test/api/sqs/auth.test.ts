@@ -32,6 +32,14 @@ const rootKeys = await keysOf(ROOT);
 const root = new RawSqsClient(url, rootKeys);
 const codeOf = async (client: RawSqsClient) => (await client.attempt("ListQueues")).code;
 
+test("a moved message keeps its subject", async () => {
+  const [from, to] = [await root.createQueue("stamped-from"), await root.createQueue("stamped-to")];
+  const signed = await request("POST", `${node.pico}/_sys/sign`, ROOT, { streams: ["/stamped-from"], ops: ["append"], subject: "ann" });
+  await request("POST", `${node.pico}/stamped-from`, signed.token, { n: 1 });
+  await root.call("StartMessageMoveTask", { SourceArn: from.arn, DestinationArn: to.arn });
+  expect(await to.receive({ WaitTimeSeconds: 20 })).toMatchObject([{ Attributes: { SenderId: "ann" } }]);
+});
+
 describe("a signature", () => {
   const send = async (headers: Record<string, string>, body: string) =>
     (await replyOf(await fetch(url, { method: "POST", headers, body }))).code;

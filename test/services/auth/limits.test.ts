@@ -141,7 +141,7 @@ describe("limits", () => {
     const middle = await issue(node, ISSUER, "middle", tenant);
     const first = await issue(node, { ...SCOPE, limits: { connections: 9 } }, "first", middle);
     const second = await issue(node, SCOPE, "second", tenant);
-    expect((await ok(first, `${node.admin}/admin/identity`)).scope.limits).toEqual({ appendBytesPerSec: 10, connections: 9 });
+    expect((await ok(first, `${node.admin}/admin/identity`)).limits).toEqual({ appendBytesPerSec: 10, connections: 9 });
     await revoke(node, "middle");
     await revoke(node, "tenant");
     await ok(await sign(node, first, { streams: ["/log"], ops: ["append"] }), `${node.pico}/log`, post(LARGE));
@@ -200,16 +200,28 @@ describe("subjects", () => {
     ]);
   });
 
-  test("a dead letter is a copy, so it only claims its subject", async () => {
+  test("a dead letter keeps its subject, also when it is redriven", async () => {
     const queue = `${node.pico}/_sys/queues/jobs`;
     await ok(ROOT, queue, { method: "PUT", body: {} });
-    await ok(await signFor("usér 1"), `${node.pico}/jobs`, post("a"));
-    const [message] = (await ok(ROOT, `${queue}/receive`, post({ waitMs: 10_000 }))).messages;
-    expect(message.headers).toEqual([{ name: "pico-subject", value: "usér 1" }]);
+    // A dead letter has no room for all of these.
+    const many = Object.fromEntries(Array.from({ length: 255 }, (_, index) => [`h${index}`, ""]));
+    await ok(await signFor("usér 1"), `${node.pico}/jobs`, batch(many));
+    const receive = async () => (await ok(ROOT, `${queue}/receive`, post({ waitMs: 10_000 }))).messages[0];
+    const message = await receive();
     await ok(ROOT, `${queue}/settle`, post({ reject: [{ receipt: message.receipt }] }));
     while ((await ok(ROOT, `${queue}/dead`)).messages.length === 0) await Bun.sleep(5);
-    const [letter] = await headersOf("/jobs/dead");
-    expect([letter["pico-subject"], letter["pico-claimed-subject"]]).toEqual([undefined, "usér 1"]);
+    expect(await headersOf("/jobs/dead")).toMatchObject([STAMPED]);
+    await ok(ROOT, `${queue}/redrive`, post({}));
+    expect((await receive()).headers).toContainEqual({ name: "pico-subject", value: "usér 1" });
+  });
+
+  test("a signed token cannot have a queue copy the records of others to a stream of its choice", async () => {
+    const token = await sign(node, ROOT, { streams: [{ prefix: "/" }], ops: ["read", "append", "create", "trim"], subject: "b" });
+    const queue = `${node.pico}/_sys/queues/copier`;
+    const body = { deadLetters: "/log" };
+    await expect(ok(token, queue, { method: "PUT", body })).rejects.toThrow(/403 .*cannot choose deadLetters/);
+    await ok(token, queue, { method: "PUT", body: {} });
+    expect(await statusOf(token, queue, { method: "PATCH", body })).toBe(403);
   });
 
   test("an invalid subject, and records that leave no room for it, are rejected", async () => {

@@ -160,7 +160,7 @@ async function moveSome(call: Call, source: Queue, destination: string | null, m
   const { messages } = await rideOutOutage(context, () => queues.receive(source.storedName, request, context.stopping));
   try {
     for (const [name, group] of Map.groupBy(messages, (message) => destination ?? originOf(call, message))) {
-      await rideOutOutage(context, () => call.send(call.storedName(name), group.map(toNewRecord)));
+      await rideOutOutage(context, () => call.sendCopies(call.storedName(name), group.map(toNewRecord)));
       const ack = group.map(({ receipt }) => receipt);
       await rideOutOutage(context, () => queues.settle(source.storedName, { ack, acceptsOldReceipts: true }));
     }
