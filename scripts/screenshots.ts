@@ -3,7 +3,7 @@
  * cluster that has lost a node, and the pages of topics. Screenshots that already exist in docs/images are replaced; the rest go to
  * .cache/images.
  *
- *   ./compile.sh && node scripts/bootstrap.mjs scripts/screenshots.ts [--only NAME] [--warm-up SECONDS]
+ *   ./compile.sh && node scripts/bootstrap.mjs scripts/screenshots.ts [--only NAME,...] [--warm-up SECONDS]
  *
  * Names, records and rates are generated from a seed. Times and latencies are real.
  */
@@ -78,11 +78,11 @@ const TOPIC_SHOTS: readonly Shot[] = [
 await main();
 
 async function main(): Promise<void> {
-  const only = optionOf("--only");
+  const only = optionOf("--only")?.split(",") ?? null;
   mkdirSync(otherFolder, { recursive: true });
-  if (only === null || only === "cluster") await takeCluster();
-  if (only === null || only === "topic") await takeTopics();
-  if (only === "cluster" || only === "topic") return;
+  if (only === null || only.includes("cluster")) await takeCluster();
+  if (only === null || only.includes("topic")) await takeTopics();
+  if (only?.every((name) => name === "cluster" || name === "topic")) return;
   await using empty = await Dashboard.start();
   await takeAll(empty, { name: "empty", hash: "#/streams", prepare: (page) => page.getByText("No streams yet").waitFor() }, only);
   await using dashboard = await Dashboard.start();
@@ -168,8 +168,8 @@ function optionOf(word: string): string | null {
 }
 
 /** Opens all four variants of the page before capturing any, so that each one sees the effect of `beforeCapture`. */
-async function takeAll(dashboard: Dashboard, shot: Shot, only: string | null): Promise<void> {
-  if (only !== null && only !== shot.name) return;
+async function takeAll(dashboard: Dashboard, shot: Shot, only: readonly string[] | null): Promise<void> {
+  if (only !== null && !only.includes(shot.name)) return;
   const opened: { context: BrowserContext; page: Page; variant: string; width: number; height: number }[] = [];
   for (const colorScheme of ["light", "dark"] as const) {
     for (const [size, viewport] of [["wide", WIDE] as const, ["narrow", NARROW] as const]) {
