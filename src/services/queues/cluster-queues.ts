@@ -10,7 +10,18 @@ import { StreamWriter, type StreamWriterDeps } from "./stream-writer.ts";
 export type ClusterQueuesDeps = Omit<CoordinatorTableDeps, "reader" | "writer" | "floorsOf"> &
   StreamWriterDeps & { readonly topics: { readonly dispatcher: Pick<Dispatcher, "send"> } };
 
-export type Method = "info" | "update" | "describe" | "settle" | "receive" | "purge" | "redrive" | "deadLetters" | "floors";
+export type Method =
+  | "info"
+  | "adoptSource"
+  | "ownedStreams"
+  | "update"
+  | "describe"
+  | "settle"
+  | "receive"
+  | "purge"
+  | "redrive"
+  | "deadLetters"
+  | "floors";
 /** The signal of a receive is not among the arguments. */
 export type ArgumentsOf<Name extends Method> = Name extends "receive" ? [Parameters<Coordinator[Name]>[0]] : Parameters<Coordinator[Name]>;
 export type ResultOf<Name extends Method> = Awaited<ReturnType<Coordinator[Name]>>;

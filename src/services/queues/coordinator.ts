@@ -20,6 +20,7 @@ import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
 import { DeadLetters } from "./dead-letters.ts";
 import type { Entry } from "./entries.ts";
 import { Intake } from "./intake.ts";
+import { hasCreatedSource, ownedStreams } from "./owned-streams.ts";
 import {
   type DeadLetterPage,
   type Message,
@@ -151,6 +152,20 @@ export class Coordinator {
     return this.#stored(this.#info());
   }
 
+  /** Notes that a create of the queue has made this stream as its source. */
+  async adoptSource(sourceId: number): Promise<QueueInfo> {
+    this.#begin();
+    this.state.configure({ ...this.state.config, hasCreatedSource: true, sourceId });
+    return this.#stored(this.#info());
+  }
+
+  async ownedStreams(): Promise<string[]> {
+    this.#begin();
+    await refreshView(this.deps.metadata);
+    await this.#deadLetters.catchUp();
+    return this.#stored(await ownedStreams(this.#context));
+  }
+
   async update(input: QueueSettingsInput): Promise<QueueInfo> {
     const { state } = this;
     this.#begin();
@@ -201,7 +216,7 @@ export class Coordinator {
     while (leased.size === 0 && !isSearchOver()) {
       // If others wait, the source is being watched for them, and they come first.
       const mayWait = untilMs - clock.monotonicMs() >= 1;
-      if (counts.ready < request.max && !(mayWait && this.#receivers.size > 0)) {
+      if (state.entries.isShort(request.max) && !(mayWait && this.#receivers.size > 0)) {
         await this.#intake.fill(() => counts.ready > 0 || isSearchOver());
       }
       if (isOver()) break;
@@ -372,7 +387,8 @@ export class Coordinator {
   }
 
   #info(): QueueInfo {
-    return { queueId: this.log.streamId, ...this.state.config };
+    const { settings, createdAtMs, updatedAtMs } = this.state.config;
+    return { queueId: this.log.streamId, settings, hasCreatedSource: hasCreatedSource(this.#context), createdAtMs, updatedAtMs };
   }
 
   #receiptOf({ streamId, offset, leaseId }: Entry): string {
@@ -396,7 +412,7 @@ export class Coordinator {
     const change = this.#ended.signal.aborted ? null : state.takeChange();
     if (change === null) return;
     log.write(change);
-    if (log.isSnapshotDue) log.writeSnapshot(state.snapshot());
+    if (log.isSnapshotDue) log.writeSnapshotInParts(state.snapshot(), () => this.#write(), this.#ended.signal);
     log.whenDurable().catch(() => this.end());
   }
 

@@ -16,6 +16,7 @@ import { sizeOf } from "../topics/segments/merge-runs.ts";
 import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
 import type { Entry } from "./entries.ts";
 import { fromDeadLetter, isDeadLetterOf, toDeadLetter } from "./message-format.ts";
+import { noteDeadLetters } from "./owned-streams.ts";
 import type { DeadLetter, DeadLetterPage } from "./queue-service.ts";
 import type { Found } from "./records.ts";
 import { streamsOf } from "./source-reader.ts";
@@ -105,21 +106,22 @@ export class DeadLetters {
       state.entries.remove(entry);
     }
     if (name === this.#name) state.setTotals({ dead: state.totals.dead + letters.length });
+    noteDeadLetters(this.context, name, letters.length);
     await store();
   }
 
   /** Returns the batch that was begun earlier, or else begins one. */
   async #nextBatch(): Promise<Map<Entry, Found>> {
-    const { state, records, nowMs } = this.context;
+    const { state, nowMs } = this.context;
     const { dead } = state.entries;
     const begun = (this.#batch ?? [...dead]).filter((entry) => entry.state === "dead" && entry.dueAtMs !== 0);
-    if (begun.length > 0) return records.load(begun, Number.POSITIVE_INFINITY);
+    if (begun.length > 0) return this.#load(begun, Number.POSITIVE_INFINITY);
     const batch = new Map<Entry, Found>();
     // The time is part of it, so that a number is not used again after a restore.
     const number = Math.max(state.totals.lastBatch + 1, nowMs());
     let sizeBytes = 0;
     let failure: PicoError | null = null;
-    for (const [entry, record] of await records.load(Array.from(dead.values().take(BATCH_PAYLOADS_MAX)), BATCH_BYTES)) {
+    for (const [entry, record] of await this.#load(Array.from(dead.values().take(BATCH_PAYLOADS_MAX)), BATCH_BYTES)) {
       if (record instanceof PicoError) failure = record;
       else if (sizeBytes < BATCH_BYTES && entry.state === "dead") {
         sizeBytes += record === "missing" ? 0 : sizeOf(record);
@@ -131,6 +133,18 @@ export class DeadLetters {
     state.setTotals({ lastBatch: number });
     this.#batch = [...batch.keys()];
     return batch;
+  }
+
+  /** Keeps the order of the entries, because a redrive delivers the dead letters of a key in the order in which they are stored. */
+  async #load(entries: readonly Entry[], bytesMax: number): Promise<Map<Entry, Found>> {
+    const found = await this.context.records.load(entries, bytesMax);
+    const inOrder = new Map<Entry, Found>();
+    for (const entry of entries) {
+      const record = found.get(entry);
+      if (record === undefined) break;
+      inOrder.set(entry, record);
+    }
+    return inOrder;
   }
 
   /** The stream may have been trimmed, or consumed by another queue, so its size limits the count. */

@@ -46,7 +46,11 @@ export class EntryTable {
   readonly dead = new Set<Entry>();
   readonly counts: Record<EntryState, number> = { ready: 0, blocked: 0, delayed: 0, reserved: 0, leased: 0, dead: 0, settled: 0 };
   readonly #byStream = new Map<number, Map<number, Entry>>();
-  readonly #ready = new IndexedHeap<Entry>((entry) => entry.rank);
+  /** The ready entries that have had no attempt, and those that have. */
+  readonly #fresh = new IndexedHeap<Entry>((entry) => entry.rank);
+  readonly #retries = new IndexedHeap<Entry>((entry) => entry.rank);
+  /** Retries normally come first. After they have filled a whole receive they come last in the next, so that they cannot starve the others. */
+  #isFreshTurn = false;
   /** The delayed and the leased entries. */
   readonly #timers = new IndexedHeap<Entry>((entry) => entry.dueAtMs);
   readonly #chainTails = new Map<number, Entry>();
@@ -64,6 +68,11 @@ export class EntryTable {
 
   get nextDueAtMs(): number {
     return this.#timers.peek()?.dueAtMs ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Whether a receive of `max` messages should first look for more in the source. */
+  isShort(max: number): boolean {
+    return (this.#isFreshTurn ? this.#fresh.size : this.counts.ready) < max;
   }
 
   find(streamId: number, offset: number): Entry | undefined {
@@ -110,7 +119,9 @@ export class EntryTable {
   /** Reserves up to `max` ready entries. With `keyRuns`, each is followed by the due entries of its key. */
   reserve(max: number, keyRuns: boolean): Entry[] {
     const reserved: Entry[] = [];
-    for (let head = this.#ready.peek(); head !== undefined && reserved.length < max; head = this.#ready.peek()) {
+    const [first, second] = this.#isFreshTurn ? [this.#fresh, this.#retries] : [this.#retries, this.#fresh];
+    const nextHead = () => first.peek() ?? second.peek();
+    for (let head = nextHead(); head !== undefined && reserved.length < max; head = nextHead()) {
       let entry: Entry | null = head;
       do {
         this.#move(entry, "reserved");
@@ -118,6 +129,7 @@ export class EntryTable {
         entry = entry.next;
       } while (keyRuns && entry?.state === "blocked" && reserved.length < max);
     }
+    if (reserved.length > 0) this.#isFreshTurn = reserved.length === max && reserved.every(isRetry);
     return reserved;
   }
 
@@ -203,20 +215,28 @@ export class EntryTable {
 
   #move(entry: Entry, state: EntryState, dueAtMs: number = entry.dueAtMs): void {
     if (entry.state === "dead") this.dead.delete(entry);
-    else (entry.state === "ready" ? this.#ready : this.#timers).remove(entry);
+    else (entry.state === "ready" ? this.#readyHeapOf(entry) : this.#timers).remove(entry);
     this.counts[entry.state] -= 1;
     this.counts[state] += 1;
     entry.state = state;
     entry.dueAtMs = dueAtMs;
-    if (state === "ready") this.#ready.push(entry);
+    if (state === "ready") this.#readyHeapOf(entry).push(entry);
     else if (state === "delayed" || state === "leased") this.#timers.push(entry);
     else if (state === "dead") this.dead.add(entry);
+  }
+
+  #readyHeapOf(entry: Entry): IndexedHeap<Entry> {
+    return isRetry(entry) ? this.#retries : this.#fresh;
   }
 
   #noteChange(entry: Entry): void {
     if (!entry.isChanged) this.#changed.push(entry);
     entry.isChanged = true;
   }
+}
+
+function isRetry({ attempts }: Entry): boolean {
+  return attempts > 0;
 }
 
 function isOut({ state }: Entry): boolean {

@@ -142,7 +142,7 @@ export interface QueueService {
   purge(queue: string, what: "messages" | "dead"): Promise<number>;
   /**
    * Also deletes the source and its default stream of dead letters, if the queue created and trims the source, no other queue reads them,
-   * and `keepsSource` is false.
+   * and `keepsSource` is false. The stream of dead letters stays if anyone else has appended to it.
    */
   delete(queue: string, keepsSource?: boolean): Promise<void>;
   /** Lists the cluster's queues in byte order. */

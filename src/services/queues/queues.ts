@@ -4,12 +4,12 @@ import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { requireFeature, supports } from "../../metadata/commands/features.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import { defaultDeadLetters, defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
 import { settle } from "../streams/sessions/session-table.ts";
 import { encodeStateRecord, STATE_STREAM } from "../streams/state-log.ts";
 import { type ArgumentsOf, ClusterQueues, type ClusterQueuesDeps, type Method, type ResultOf } from "./cluster-queues.ts";
-import { queueStreamType, queuesOf, sourceOfQueue } from "./directory.ts";
+import { queueStreamType, sourceOfQueue } from "./directory.ts";
 import { textHeader } from "./message-format.ts";
 import { QueueAccess, type QueueAction } from "./queue-access.ts";
 import {
@@ -49,8 +49,8 @@ export class Queues implements QueueService {
     // The source comes second, so that a create that is repeated after a crash still knows that the source is the queue's own.
     const { source } = info.settings;
     if (!writer.exists(source)) this.access.require("create", source);
-    await writer.ensure(source);
-    return { ...info, isNew };
+    const sourceId = await writer.ensure(source);
+    return { ...(sourceId === null ? info : await this.#call(queue, "consume", "adoptSource", [sourceId])), isNew };
   }
 
   /** Returns false if another request has created the queue first. */
@@ -149,7 +149,7 @@ export class Queues implements QueueService {
     await refreshView(metadata);
     const { streamId } = await this.#find(queue, "consume");
     // The streams come first, so that a delete that is repeated after a crash still finds them.
-    const owned = keepsSource ? [] : this.#ownedStreams(await this.#call(queue, "consume", "info", []));
+    const owned = keepsSource ? [] : await this.#call(queue, "consume", "ownedStreams", []);
     for (const name of owned) this.access.require("delete", name);
     for (const name of owned) await writer.delete(name);
     try {
@@ -157,13 +157,6 @@ export class Queues implements QueueService {
     } catch (error) {
       if (!isPicoError(error) || this.#entryOf(queue)?.streamId === streamId) throw error;
     }
-  }
-
-  #ownedStreams({ settings: { source, deadLetters, trim }, hasCreatedSource }: QueueInfo): string[] {
-    const { view } = this.deps.metadata;
-    if (!hasCreatedSource || !trim || queuesOf(view, source).length > 1) return [];
-    const ownsDeadLetters = deadLetters === defaultDeadLetters(source) && queuesOf(view, deadLetters).length === 0;
-    return (ownsDeadLetters ? [deadLetters, source] : [source]).filter((name) => this.cluster.writer.exists(name));
   }
 
   async list(

@@ -1,6 +1,7 @@
 /**
  * The records of a queue's hidden stream, as JSON. Each holds the new state of whatever changed, so applying one twice is harmless. A
- * snapshot is a series of such records that lists everything, and one that a crash has cut short is harmless too.
+ * snapshot is a series of such records that lists everything. Other records may come between them, and one that a crash has cut short
+ * is harmless too.
  */
 import type { QueueSettings } from "../../wire/queue-settings.ts";
 
@@ -9,6 +10,8 @@ export const QUEUE_RECORD_VERSION = 1;
 export interface QueueConfig {
   readonly settings: QueueSettings;
   readonly hasCreatedSource: boolean;
+  /** The stream that the queue created. Absent until just after that. */
+  readonly sourceId?: number;
   readonly createdAtMs: number;
   readonly updatedAtMs: number;
 }
@@ -19,6 +22,8 @@ export interface Totals {
   readonly lost: number;
   /** The number of the latest batch of dead letters. */
   readonly lastBatch: number;
+  /** All dead letters that the queue has ever appended to the stream, or to the topic with this first segment, that it last used. */
+  readonly appended?: readonly [streamId: number, count: number];
 }
 
 /** `end` is null for the source. For a stream of dead letters it is the tail at the last redrive or purge. */

@@ -142,10 +142,10 @@ export class QueueState {
     return Object.keys(record).length === 0 ? null : record;
   }
 
-  /** Call it directly after `takeChange`. */
+  /** Take each record directly after `takeChange`. The state may change between two of them. */
   *snapshot(): Generator<QueueRecord> {
     yield { config: this.config, totals: this.#totals, cursors: this.#storedCursors([...this.#cursors.keys()]) };
-    for (const entries of chunksOf(entryRows(this.entries.all()))) yield { entries };
+    for (const entries of chunksOf(this.entries.all())) yield { entries: [...entryRows(entries)] };
     for (const blocks of chunksOf(this.blocks.all().map(storedBlock))) yield { blocks };
     for (const ids of chunksOf(this.ids.all())) yield { ids };
   }

@@ -51,12 +51,15 @@ export class StreamWriter {
     return streamsOf(this.deps.metadata.view, name).length > 0;
   }
 
-  /** Creates a plain stream, unless there is a stream or topic of this name. */
-  async ensure(name: string, contentType: string = OCTET_STREAM): Promise<void> {
+  /** Creates a plain stream, unless there is a stream or topic of this name. Returns its id if it is new. */
+  async ensure(name: string, contentType: string = OCTET_STREAM): Promise<number | null> {
+    if (this.exists(name)) return null;
     try {
-      if (!this.exists(name)) await this.deps.streams.create({ ...STATE_STREAM, name, contentType, records: [] });
+      const { isNew, info } = await this.deps.streams.create({ ...STATE_STREAM, name, contentType, records: [] });
+      return isNew ? info.streamId : null;
     } catch (error) {
       if (!isPicoError(error) || !this.exists(name)) throw error;
+      return null;
     }
   }
 

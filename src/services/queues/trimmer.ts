@@ -1,7 +1,9 @@
-/** Trims the settled messages from a queue's source, and the redriven or purged ones from its default stream of dead letters. */
-import { defaultDeadLetters } from "../../wire/queue-settings.ts";
+/** Trims the settled messages from a queue's source, and the redriven or purged ones from its own stream of dead letters. */
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { QueueContext } from "./context.ts";
 import { queuesOf } from "./directory.ts";
+import { ownsDeadLetters } from "./owned-streams.ts";
 import { streamsOf } from "./source-reader.ts";
 import type { StreamWriter } from "./stream-writer.ts";
 
@@ -9,6 +11,7 @@ import type { StreamWriter } from "./stream-writer.ts";
 export type Floors = readonly (readonly [streamId: number, offset: number])[];
 
 export interface TrimmerDeps {
+  readonly metadata: Metadata;
   readonly writer: Pick<StreamWriter, "trim">;
   /** Asks the coordinator of another queue. Resolves with null if that queue is gone. */
   readonly floorsOf: (queueId: number) => Promise<Floors | null>;
@@ -20,16 +23,17 @@ export async function durableFloors({ state, store }: QueueContext): Promise<Flo
   return floors;
 }
 
-/** Keeps what other queues of the same source still need. While the database is down, this waits, and nothing else does. */
-export async function trimSettled(context: QueueContext, { writer, floorsOf }: TrimmerDeps): Promise<void> {
+/** Keeps what other queues of the same source still need. While the database is down, this fails or waits, and nothing else does. */
+export async function trimSettled(context: QueueContext, { metadata, writer, floorsOf }: TrimmerDeps): Promise<void> {
   const { state, view, queueId } = context;
   const { source, deadLetters, trim } = state.config.settings;
   if (!trim) return;
   const own = new Map(await durableFloors(context));
-  for (const name of deadLetters === defaultDeadLetters(source) ? [source, deadLetters] : [source]) {
+  for (const name of [source, deadLetters]) {
     const behind = streamsOf(view, name).filter(({ streamId, startOffset }) => (own.get(streamId) ?? 0) > startOffset);
-    // The other queues of the source have the same default stream of dead letters.
-    if (behind.length === 0 || (name === deadLetters && queuesOf(view, source).length > 1)) continue;
+    if (behind.length === 0 || (name === deadLetters && !(await ownsDeadLetters(context)))) continue;
+    // Another node may have created a queue before these messages were sent.
+    await requireCurrentView(metadata);
     const others = queuesOf(view, name).filter(({ streamId }) => streamId !== queueId);
     const floors = (await Promise.all(others.map(({ streamId }) => floorsOf(streamId)))).flatMap((each) => (each ? [new Map(each)] : []));
     const trims = behind.map(({ streamId, startOffset }) => {

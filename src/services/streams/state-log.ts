@@ -33,6 +33,7 @@ export class StateLog<Change extends object> {
   /** The start of the latest durable snapshot. */
   #trimOffset = 0;
   #isTrimming = false;
+  #isWritingParts = false;
 
   private constructor(
     private readonly deps: StateLogDeps,
@@ -85,7 +86,7 @@ export class StateLog<Change extends object> {
   }
 
   get isSnapshotDue(): boolean {
-    return this.bytesSinceSnapshot > Math.max(this.snapshotAfterBytes, 2 * this.#snapshotBytes);
+    return !this.#isWritingParts && this.bytesSinceSnapshot > Math.max(this.snapshotAfterBytes, 2 * this.#snapshotBytes);
   }
 
   /** Resolves when everything written so far is durable. After a failure it always rejects. */
@@ -135,9 +136,38 @@ export class StateLog<Change extends object> {
     this.#snapshotBytes = 0;
     for (const record of records) this.#snapshotBytes += this.write(record);
     this.bytesSinceSnapshot = 0;
-    this.#written
-      .then(() => this.#trimTo(offset))
-      .catch((error: unknown) => this.deps.log.debug("failed to trim a hidden stream", { stream: this.name, error }));
+    this.#written.then(() => this.#trimTo(offset)).catch((error: unknown) => this.#noteSnapshotFailure(error));
+  }
+
+  /**
+   * Like `writeSnapshot`, for a state that is too large to encode at once. Each part is produced once the previous one is durable, so
+   * other records come between them, and it must hold the state of that moment. `writeChanges` must write what has changed until then.
+   */
+  writeSnapshotInParts(parts: Iterator<Change>, writeChanges: () => void, ended: AbortSignal): void {
+    this.#isWritingParts = true;
+    this.#writeParts(parts, writeChanges, ended).catch((error: unknown) => this.#noteSnapshotFailure(error));
+  }
+
+  async #writeParts(parts: Iterator<Change>, writeChanges: () => void, ended: AbortSignal): Promise<void> {
+    const offset = this.#tail;
+    this.#snapshotBytes = 0;
+    this.bytesSinceSnapshot = 0;
+    for (let part = parts.next(); part.done !== true; part = parts.next()) {
+      const sizeBytes = this.write(part.value);
+      this.#snapshotBytes += sizeBytes;
+      this.bytesSinceSnapshot -= sizeBytes;
+      await this.#written;
+      if (ended.aborted) return;
+      writeChanges();
+    }
+    this.#isWritingParts = false;
+    // The changes that were just written may be what the last part has left out.
+    await this.#written;
+    await this.#trimTo(offset);
+  }
+
+  #noteSnapshotFailure(error: unknown): void {
+    this.deps.log.debug("failed to trim a hidden stream", { stream: this.name, error });
   }
 
   /** Writes go on meanwhile. Only one trim is in flight, so that they do not pile up while the database is down. */

@@ -103,6 +103,21 @@ describe("leases", () => {
     }
   });
 
+  test("messages that fail again and again take at most every other turn", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster, { attemptsMax: null, backoffMs: 0 });
+    await queue.send("poison");
+    let message = await queue.receiveOne();
+    await queue.sendAll(["a", "b"]);
+    const bodies: string[] = [];
+    while (bodies.length < 6) {
+      const { body, receipt } = message;
+      message = await queue.receiveOne(body === "poison" ? { retry: [{ receipt }] } : { ack: [receipt] });
+      bodies.push(message.body);
+    }
+    expect(bodies).toEqual(["poison", "a", "poison", "b", "poison", "poison"]);
+  });
+
   test("waiting workers share a batch evenly, and an interrupt or an abort ends a wait", async () => {
     await using cluster = new PayloadCluster();
     const queue = await QueueRequests.create(cluster);
@@ -190,6 +205,17 @@ describe("dead letters", () => {
     await queue.node.delete("/jobs");
     await queue.call("POST", "/redrive");
     expect(await (await fetch(queue.node.url + (await queue.receiveOne()).payload?.url)).text()).toBe("large");
+  });
+
+  test("a source with a long name that is not ASCII, and a record without a body, make no difference", async () => {
+    await using cluster = new PayloadCluster();
+    const source = `/Ü;${"x".repeat(1014)}`;
+    let queue = new QueueRequests(cluster, await cluster.start(), "jobs", source);
+    await queue.call("PUT", "", { source });
+    await queue.sendAll([{ key: "k", body: null }]);
+    queue = await queue.restart();
+    await queue.settle({ reject: [{ receipt: (await queue.receiveOne()).receipt }] });
+    expect(await queue.dead()).toMatchObject([{ key: "k", body: null }]);
   });
 
   test("a closed stream of dead letters is reported, and loses nothing", async () => {

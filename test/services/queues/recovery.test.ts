@@ -49,6 +49,55 @@ test("a receive without a wait waits for a read of the source that is slow", asy
   expect(await settled(received)).toEqual([0]);
 });
 
+test("a large snapshot is written in parts, and the changes between them survive a restart", async () => {
+  using nodes = new NodeGroup();
+  let node = await nodes.start(1);
+  const { queueId } = await settled(node.queues.create("jobs", { ordered: true }));
+  const appendRecords = node.streams.append.bind(node.streams);
+  const bytes = { inFlight: 0, peak: 0 };
+  node.streams.append = async (request) => {
+    const size = request.name === "queue jobs" ? ([...request.records][0]?.body?.length ?? 0) : 0;
+    bytes.inFlight += size;
+    bytes.peak = Math.max(bytes.peak, bytes.inFlight);
+    return appendRecords(request).finally(() => {
+      bytes.inFlight -= size;
+    });
+  };
+  const count = 40_000;
+  const records = Array.from({ length: count }, (_, at) => ({ key: Buffer.from(`${at}`), headers: [], body: null }));
+  await settled(node.queues.send("jobs", records));
+  const acked = new Set<number>();
+  let leasedCount = 0;
+  while (leasedCount < count) {
+    const { messages } = await settled(node.queues.receive("jobs", { max: 1000, waitMs: 0, leaseMs: 3_600_000 }, NEVER));
+    const finished = messages.filter(({ record }) => record.offset % 10 === 0);
+    await settled(node.queues.settle("jobs", { ack: finished.map(({ receipt }) => receipt) }));
+    for (const { record } of finished) acked.add(record.offset);
+    leasedCount += messages.length;
+  }
+  await nodes.until("the snapshot is complete", () => (node.metadata.view.streamById(queueId)?.startOffset ?? 0) > 0);
+  expect(bytes.peak).toBeLessThan(1_500_000);
+  node.abandon();
+  node = await nodes.start(1);
+  expect(await settled(node.queues.describe("jobs"))).toMatchObject({ ready: 0, leased: count - acked.size });
+});
+
+test("dead letters are stored in the order in which they died, whichever is read first", async () => {
+  using nodes = new NodeGroup();
+  const node = await nodes.start(1);
+  await settled(node.queues.create("jobs", {}));
+  await settled(node.queues.send("jobs", Array(100).fill({ key: null, headers: [], body: null })));
+  const { messages } = await settled(node.queues.receive("jobs", { max: 100, waitMs: 0, leaseMs: null }, NEVER));
+  const read = node.streams.read.bind(node.streams);
+  const slow = Promise.withResolvers<void>();
+  node.streams.read = (request) => (request.from === 0 ? slow.promise.then(() => read(request)) : read(request));
+  await settled(node.queues.settle("jobs", { reject: messages.filter(({ record }) => record.offset % 99 === 0) }));
+  await nodes.clock.advance(100);
+  slow.resolve();
+  const letters = await settled(node.queues.deadLetters("jobs", null, 10));
+  expect(letters.messages.map(({ record }) => record.offset)).toEqual([0, 99]);
+});
+
 test("the stored form of version 1 is read, and written again the same", () => {
   const entries = [
     [7, 0, 2, 1, 1, 5, 9000, 1000, 900, 0, null],

@@ -1,0 +1,41 @@
+/**
+ * Tells which streams are a queue's own. A name is not enough: someone else may have created a stream of that name, and another queue
+ * may send its dead letters to it.
+ */
+import { defaultDeadLetters } from "../../wire/queue-settings.ts";
+import type { QueueContext } from "./context.ts";
+import { queuesOf } from "./directory.ts";
+import { streamsOf } from "./source-reader.ts";
+
+export function hasCreatedSource({ state: { config }, view }: QueueContext): boolean {
+  const [first] = streamsOf(view, config.settings.source);
+  return config.hasCreatedSource && (first === undefined || first.streamId === (config.sourceId ?? first.streamId));
+}
+
+/** Call it once for each batch that has been appended. */
+export function noteDeadLetters(context: QueueContext, name: string, count: number): void {
+  const [first] = streamsOf(context.view, name);
+  if (first !== undefined) context.state.setTotals({ appended: [first.streamId, appendedTo(context, first.streamId) + count] });
+}
+
+/** Whether the stream of dead letters has the default name, and has never had a record that this queue did not append. */
+export async function ownsDeadLetters(context: QueueContext): Promise<boolean> {
+  const { source, deadLetters } = context.state.config.settings;
+  const [first] = streamsOf(context.view, deadLetters);
+  if (first === undefined || deadLetters !== defaultDeadLetters(source)) return false;
+  const tails = await context.reader.requireTails(deadLetters);
+  return tails.values().reduce((sum, tail) => sum + tail, 0) <= appendedTo(context, first.streamId);
+}
+
+/** Returns the streams that are deleted with the queue, with the source last. */
+export async function ownedStreams(context: QueueContext): Promise<string[]> {
+  const { view, state } = context;
+  const { source, deadLetters, trim } = state.config.settings;
+  if (!trim || !hasCreatedSource(context) || queuesOf(view, source).length > 1) return [];
+  const isOwn = queuesOf(view, deadLetters).length === 0 && (await ownsDeadLetters(context));
+  return (isOwn ? [deadLetters, source] : [source]).filter((name) => streamsOf(view, name).length > 0);
+}
+
+function appendedTo({ state: { totals } }: QueueContext, streamId: number): number {
+  return totals.appended?.[0] === streamId ? totals.appended[1] : 0;
+}
