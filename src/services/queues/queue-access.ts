@@ -9,11 +9,15 @@ import type { Grant } from "../auth/grant.ts";
 import { requireConsume } from "../groups/group-access.ts";
 
 /** A sender may `inspect` the queue, because it needs the name of the source. */
-export type QueueAction = "consume" | "inspect" | "send";
+export type QueueAction = "consume" | "inspect" | "send" | keyof typeof ALSO_NEEDED;
+
+/** A worker's token may only read. These actions affect all messages or all workers, so each needs another operation on the source. */
+const ALSO_NEEDED = { configure: "create", redrive: "append", purge: "trim", delete: "delete" } as const;
 
 export function requireAction(grant: Grant, action: QueueAction): void {
   if (action === "send" || (action === "inspect" && grant.allows("append"))) grant.require("append");
   else requireConsume(grant);
+  if (action !== "consume" && action !== "inspect" && action !== "send") grant.require(ALSO_NEEDED[action]);
 }
 
 export class QueueAccess {
@@ -45,7 +49,7 @@ export class QueueAccess {
   /** `before` is null for a new queue. `exists` tells whether there is a stream or topic of a name. */
   checkSettings(before: QueueSettings | null, { source, deadLetters, trim }: QueueSettings, exists: (name: string) => boolean): void {
     this.require("read", source);
-    if (before === null && !exists(source)) this.require("create", source);
+    this.require("create", source);
     if (trim && before?.trim !== true) this.require("trim", source);
     if (deadLetters === before?.deadLetters) return;
     if (this.grant?.mayCopySubjects === false && deadLetters !== defaultDeadLetters(source)) {

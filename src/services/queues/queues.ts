@@ -89,7 +89,7 @@ export class Queues implements QueueService {
   }
 
   async update(queue: string, input: QueueSettingsInput): Promise<QueueInfo> {
-    const { queueId, settings } = await this.#call(queue, "consume", "info", []);
+    const { queueId, settings } = await this.#call(queue, "configure", "info", []);
     this.access.checkSettings(settings, changedSettings(queue, settings, input), (name) => this.cluster.writer.exists(name));
     const done = await this.cluster.call(queueId, "update", [input]);
     if (done === null) throw noSuchQueue(queue);
@@ -136,18 +136,18 @@ export class Queues implements QueueService {
   }
 
   redrive(queue: string): Promise<number> {
-    return this.#call(queue, "consume", "redrive", []);
+    return this.#call(queue, "redrive", "redrive", []);
   }
 
   purge(queue: string, what: "messages" | "dead"): Promise<number> {
-    return this.#call(queue, "consume", "purge", [what]);
+    return this.#call(queue, "purge", "purge", [what]);
   }
 
   async delete(queue: string, keepsSource = false): Promise<void> {
     const { metadata, topics } = this.deps;
     const { writer } = this.cluster;
     await refreshView(metadata);
-    const { streamId } = await this.#find(queue, "consume");
+    const { streamId } = await this.#find(queue, "delete");
     // The streams come first, so that a delete that is repeated after a crash still finds them.
     const owned = keepsSource ? [] : await this.#call(queue, "consume", "ownedStreams", []);
     for (const name of owned) this.access.require("delete", name);

@@ -105,6 +105,26 @@ describe("the keys of a token", () => {
     expect(await worker.counts()).toEqual([0, 0, 0]);
   });
 
+  test("of a worker cannot purge or change a queue, but may repeat its creation", async () => {
+    await (await root.createQueue("guarded")).send("a");
+    const queue = await (await issue("reader", { ops: ["read"] })).createQueue("guarded");
+    const input = { Tags: { a: "b" }, TagKeys: ["a"], Attributes: { DelaySeconds: "900" } };
+    for (const action of ["PurgeQueue", "SetQueueAttributes", "TagQueue", "UntagQueue", "DeleteQueue"]) {
+      expect([action, (await queue.attempt(action, input)).code]).toEqual([action, "AccessDenied"]);
+    }
+    expect(await queue.receiveBodies()).toEqual(["a"]);
+  });
+
+  test("cannot shorten the retention without trim, not even through the queue's labels", async () => {
+    await root.createQueue("retained");
+    const labels = { "sqs:MessageRetentionPeriod": "60" };
+    await request("PATCH", `${node.pico}/_sys/queues/retained`, ROOT, { labels });
+    const queue = await (await issue("manager", { ops: ["read", "create"] })).createQueue("retained");
+    expect((await queue.attempt("SetQueueAttributes", { Attributes: { MessageRetentionPeriod: "60" } })).code).toBe("AccessDenied");
+    const { headers } = await fetch(`${node.pico}/retained`, { method: "HEAD", headers: { authorization: `Bearer ${ROOT}` } });
+    expect(headers.get("pico-retention-ms")).toBe("345600000");
+  });
+
   test("reach only its streams, and do not reveal which other queues exist", async () => {
     const secret = await root.createQueue("secret");
     const mail = await issue("mail", { streams: [{ prefix: "/mail-" }], groups: ALL_OPERATIONS });

@@ -46,8 +46,22 @@ test("a token cannot have a queue create, append to or trim what it may not itse
   expect(await put(["read", "create", "append"], { source, deadLetters: "/secret" })).toBe(403);
   expect(await put(["read", "create", "append"], { source })).toBe(201);
   expect(await put(["read", "create", "append"], { deadLetters: "/secret" }, "PATCH")).toBe(403);
-  expect(await put(["read"], { trim: true }, "PATCH")).toBe(403);
-  expect(await put(["read"], { leaseMs: 5000 }, "PATCH")).toBe(200);
+  expect(await put(["read", "create"], { trim: true }, "PATCH")).toBe(403);
+});
+
+test.each([
+  ["PUT", "-new", "create", { source: "/own/jobs", deadLetters: "/own/managed" }],
+  ["PATCH", "", "create", { attemptsMax: 1 }],
+  ["POST", "/redrive", "append", {}],
+  ["POST", "/purge", "trim", {}],
+  ["POST", "/purge", "trim", { dead: true }],
+  ["DELETE", "?keepSource=true", "delete", undefined],
+] as const)("%s of a queue%s needs read and %s", async (method, path, needed, body) => {
+  await ok(ROOT, `${queues}/managed`, { method: "PUT", body: { source: "/own/managed" } });
+  const others = (["read", "create", "append", "trim", "delete"] as const).filter((each) => each !== needed);
+  const statusWith = async (ops: readonly Permission[]) => statusOf(await tokenWith(ops), `${queues}/managed${path}`, { method, body });
+  expect([await statusWith(others), await statusWith([needed])]).toEqual([403, 403]);
+  expect(await statusWith(method === "PUT" ? ["read", "append", needed] : ["read", needed])).toBeLessThan(300);
 });
 
 test("a token with an automatic prefix has queues of its own", async () => {

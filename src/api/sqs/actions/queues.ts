@@ -41,7 +41,7 @@ export const createQueue: Action = async (call) => {
     throw new SqsError("QueueNameExists", `A queue already exists with the same name and a different value for attribute ${different}`);
   }
   const isRecent = call.context.clock.nowMs() - queue.createdAtMs < CREATE_RETRY_MS;
-  if (existing === null || isRecent) await applyRetention(call, queue);
+  if (existing === null || (isRecent && call.grant?.allows("trim") !== false)) await applyRetention(call, queue);
   return { QueueUrl: call.urlOf(name) };
 };
 
