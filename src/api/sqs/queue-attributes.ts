@@ -18,6 +18,8 @@ export const RETENTION_SECONDS_DEFAULT = 4 * 24 * 3600;
 const RETENTION_SECONDS_MAX = 14 * 24 * 3600;
 const RECEIVE_COUNT_MAX = 1000;
 const RECEIVE_COUNT_DEFAULT = 10;
+/** Policies are JSON, and parsing megabytes of it would hold up the node. */
+const POLICY_LENGTH_MAX = 8192;
 
 const LABEL_PREFIX = "sqs:";
 /** The stored name of the queue that the redrive policy names. */
@@ -134,6 +136,9 @@ export async function readQueueAttributes(call: Call, queue: Target, given: Read
   let settings: QueueSettingsInput = {};
   for (const [name, text] of given) {
     const rule = RULES_BY_NAME.get(name);
+    if ((name === "RedrivePolicy" || name === "RedriveAllowPolicy") && text.length > POLICY_LENGTH_MAX) {
+      throw invalidValue(name, `It must have at most ${POLICY_LENGTH_MAX} characters.`);
+    }
     if (name === "RedrivePolicy") {
       const policy = text === "" ? null : await readRedrivePolicy(call, queue, text);
       settings = { ...settings, attemptsMax: policy?.count ?? null, deadLetters: policy?.target.settings.source ?? null };

@@ -54,7 +54,10 @@ export interface Settlement {
   readonly release?: readonly string[];
   /** The lease ends `leaseMs` after the call, which may shorten it. */
   readonly extend?: readonly { readonly receipt: string; readonly leaseMs: number }[];
-  /** An earlier receipt acknowledges a message too, even if another worker now has it. @default false */
+  /**
+   * An earlier receipt acknowledges a message too, even if another worker now has it. `extend` also renews a lease that has ended, and
+   * lengthens that of another worker, as far as the order of keys allows. @default false
+   */
   readonly acceptsOldReceipts?: boolean;
   /** A `receiverId`. Its receives, including later ones, return at once without messages. */
   readonly interrupt?: string;

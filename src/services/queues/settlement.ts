@@ -21,11 +21,15 @@ export function applySettlement(
   const { entries } = state;
   const stale: string[] = [];
   const steps: (() => void)[] = [];
-  const plan = (text: string, isValid: (entry: Entry, leaseId: number) => boolean, apply: (entry: Entry) => void): void => {
+  const plan = (
+    text: string,
+    isValid: (entry: Entry, leaseId: number) => boolean,
+    apply: (entry: Entry, leaseId: number) => void,
+  ): void => {
     const receipt = parseReceipt(text);
     if (receipt?.queueId !== queueId) throw unknownReceipt(text, receipt !== null);
     const entry = entries.find(receipt.streamId, receipt.offset);
-    steps.push(() => (entry !== undefined && isValid(entry, receipt.leaseId) ? apply(entry) : stale.push(text)));
+    steps.push(() => (entry !== undefined && isValid(entry, receipt.leaseId) ? apply(entry, receipt.leaseId) : stale.push(text)));
   };
   const isLeased = (entry: Entry, leaseId: number) => entry.state === "leased" && entry.leaseId === leaseId;
   const isAckable = ({ state, leaseId: latest }: Entry, leaseId: number) =>
@@ -44,9 +48,22 @@ export function applySettlement(
   }
   for (const { receipt, error } of reject) plan(receipt, isLeased, (entry) => entries.kill(entry, cut(error || "the worker rejected it")));
   for (const receipt of release) plan(receipt, isLeased, (entry) => releaseLease(state, entry, nowMs));
-  for (const { receipt, leaseMs } of extend) plan(receipt, isLeased, (entry) => entries.extend(entry, nowMs + leaseMs));
+  const isExtendable = (entry: Entry, leaseId: number) =>
+    isLeased(entry, leaseId) || (acceptsOldReceipts && isAckable(entry, leaseId) && keepsKeyOrder(entry, leaseId));
+  for (const { receipt, leaseMs } of extend) {
+    plan(receipt, isExtendable, (entry, leaseId) => {
+      const isAnothers = entry.state === "leased" && entry.leaseId !== leaseId;
+      entries.extend(entry, Math.max(nowMs + leaseMs, isAnothers ? entry.dueAtMs : 0));
+    });
+  }
   for (const step of steps) step();
   return stale;
+}
+
+/** Whether a worker whose lease has ended can have it back. It must be next in its key, or follow a message of the same receive. */
+function keepsKeyOrder({ keyHash, leaseId: latest, state, previous }: Entry, leaseId: number): boolean {
+  if (keyHash === 0) return true;
+  return leaseId === latest && (state === "ready" || (previous?.state === "leased" && previous.leaseId === leaseId));
 }
 
 /** Ends the delays and leases that are over. A message whose lease expired has waited already, so it gets no backoff. */

@@ -1,12 +1,15 @@
 import { describe, expect, test } from "bun:test";
 import { eventually } from "../../e2e/cluster/eventually.ts";
-import { type Json, RawSqsClient } from "./support/raw-client.ts";
+import { type Json, type Message, type RawQueue, RawSqsClient } from "./support/raw-client.ts";
 import { startSqsNode, useSqsNode } from "./support/sqs-node.ts";
 
 const { node, client } = await useSqsNode();
 
 const text = (StringValue: string, DataType = "String") => ({ DataType, StringValue });
 const inGroup = (MessageGroupId: string, MessageDeduplicationId: string) => ({ MessageGroupId, MessageDeduplicationId });
+const change = async (queue: RawQueue, message: Message | undefined, VisibilityTimeout: number) =>
+  (await queue.attempt("ChangeMessageVisibility", { ReceiptHandle: message?.ReceiptHandle, VisibilityTimeout })).code;
+const NOT_IN_FLIGHT = "AWS.SimpleQueueService.MessageNotInflight";
 
 describe("a standard queue", () => {
   test("hides a received message until it is released, and forgets a deleted one", async () => {
@@ -20,6 +23,17 @@ describe("a standard queue", () => {
     expect(await queue.receive()).toMatchObject([{ MessageId, Attributes: { ApproximateReceiveCount: "2" } }]);
     await queue.call("DeleteMessage", { ReceiptHandle: first?.ReceiptHandle });
     expect(await queue.counts()).toEqual([0, 0, 0]);
+  });
+
+  test("hides a message again whose visibility timeout has expired, unless it was deleted", async () => {
+    const queue = await client.createQueue("late");
+    await queue.send("a");
+    const [message] = await queue.receive({ VisibilityTimeout: 0 });
+    expect([await change(queue, message, 600), await queue.receive(), await queue.counts()]).toEqual([null, [], [0, 1, 0]]);
+    await change(queue, message, 0);
+    expect(await queue.receive()).toMatchObject([{ Attributes: { ApproximateReceiveCount: "2" } }]);
+    await queue.call("DeleteMessage", { ReceiptHandle: message?.ReceiptHandle });
+    expect(await change(queue, message, 600)).toBe(NOT_IN_FLIGHT);
   });
 
   test("has no limit on attempts and no backoff", async () => {
@@ -100,6 +114,17 @@ describe("a FIFO queue", () => {
     expect(await queue.receiveBodies()).toEqual(["a2", "a3"]);
   });
 
+  test("hides expired messages again from the first of a group on, and only if nobody else has received them", async () => {
+    const queue = await client.createQueue("late.fifo");
+    for (const body of ["a", "b", "c"]) await queue.send(body, inGroup("g", body));
+    const [first, second] = await queue.receive({ MaxNumberOfMessages: 2, VisibilityTimeout: 0 });
+    expect(await change(queue, second, 600)).toBe(NOT_IN_FLIGHT);
+    expect([await change(queue, first, 600), await change(queue, second, 600), await queue.receive()]).toEqual([null, null, []]);
+    for (const message of [first, second]) await change(queue, message, 0);
+    expect(await queue.receiveBodies({ MaxNumberOfMessages: 1 })).toEqual(["a"]);
+    expect([await change(queue, first, 600), await change(queue, second, 600)]).toEqual([NOT_IN_FLIGHT, NOT_IN_FLIGHT]);
+  });
+
   test("responds to a duplicate as it did to the original", async () => {
     const queue = await client.createQueue("retried.fifo");
     const original = await queue.send("a", inGroup("g", "1"));
@@ -134,6 +159,18 @@ describe("the stream of a queue", () => {
     const messages = await queue.receive();
     expect(messages).toMatchObject([{ Body: "text" }, { Body: "AP8=", MessageAttributes: { "pico.encoding": text("base64") } }]);
     expect((await queue.receive()).map(({ MessageId }) => MessageId)).toEqual(messages.map(({ MessageId }) => MessageId));
+  });
+
+  test("gives the messages of a response ids that can name the entries of a batch", async () => {
+    const queue = await client.createQueue("copies");
+    // A send that is repeated during a failover stores the same id twice.
+    const ids = ["same", "same", "", "not an id"];
+    const records = ids.map((id) => ({ headers: [{ name: "sqs:id", value: id }], body: "a" }));
+    const headers = { "content-type": "application/vnd.picomq.batch+json" };
+    await fetch(`${node.pico}/copies`, { method: "POST", headers, body: JSON.stringify({ records }) });
+    const Entries = (await queue.receive()).map(({ MessageId, ReceiptHandle }) => ({ Id: MessageId, ReceiptHandle }));
+    await queue.call("DeleteMessageBatch", { Entries });
+    expect([Entries[0]?.Id, await queue.counts()]).toEqual(["same", [0, 0, 0]]);
   });
 
   test("returns attributes unchanged, even if they are named like headers that steer a message", async () => {

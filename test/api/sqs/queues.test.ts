@@ -70,6 +70,14 @@ describe("a queue", () => {
     expect(await client.call("ListQueues", { QueueNamePrefix: "rejected" })).toEqual({});
   });
 
+  test("rejects a huge policy before it parses it", async () => {
+    const RedriveAllowPolicy = `{"redrivePermission":"allowAll","a":[${"{},".repeat(1_000_000)}{}]}`;
+    for (const Attributes of [{ RedriveAllowPolicy }, { RedrivePolicy: RedriveAllowPolicy }]) {
+      const { code, body } = await client.attempt("CreateQueue", { QueueName: "rejected", Attributes });
+      expect([code, body.message]).toEqual(["InvalidAttributeValue", expect.stringContaining("at most 8192 characters")]);
+    }
+  });
+
   test("is listed in pages, which leave out names that SQS does not allow", async () => {
     for (const name of ["page-a", "page-c", "page-d"]) await client.createQueue(name);
     await fetch(`${node.pico}/_sys/queues/page-b.x`, { method: "PUT" });

@@ -22,10 +22,6 @@ const KNOWN_FAILURES: Readonly<Record<string, readonly string[]>> = {
     "test_set_queue_attribute_empty_policy_removes_attr",
   ],
   "a purge may be repeated at once": ["test_purge_queue_twice_raises_purge_in_progress"],
-  "an expired visibility timeout cannot be changed": [
-    "test_batch_change_message_visibility_on_old_message",
-    "test_change_message_visibility_on_old_message",
-  ],
   "uses a retention period below the minimum of SQS": ["test_message_retention_period"],
   "sends a deduplication id to a standard queue": ["test_message_delay_is_more_than_15_minutes"],
   "expects moto's own address": ["test_create_queues_in_multiple_region", "test_get_queue_with_prefix"],

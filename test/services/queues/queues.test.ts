@@ -145,6 +145,23 @@ describe("leases", () => {
     expect(await receive()).toEqual([]);
   });
 
+  test("an old receipt may lengthen the lease of another worker, but not shorten it, if the caller asks for that", async () => {
+    await using cluster = new PayloadCluster();
+    const { queues } = (await QueueRequests.create(cluster)).node.core;
+    await queues.send("jobs", [{ key: null, headers: [], body: new Uint8Array(1) }]);
+    const receive = async (leaseMs: number) => (await queues.receive("jobs", { max: 1, waitMs: 0, leaseMs }, NEVER)).messages;
+    const receipt = (await receive(0))[0]?.receipt ?? "";
+    await receive(2000);
+    expect(await queues.settle("jobs", { extend: [{ receipt, leaseMs: 4000 }] })).toEqual([receipt]);
+    for (const leaseMs of [4000, 1]) {
+      expect(await queues.settle("jobs", { extend: [{ receipt, leaseMs }], acceptsOldReceipts: true })).toEqual([]);
+    }
+    await cluster.clock.advance(3000);
+    expect(await receive(0)).toEqual([]);
+    await cluster.clock.advance(1500);
+    expect(await receive(0)).toMatchObject([{ attempt: 3 }]);
+  });
+
   test("a response is limited in size, and the remaining messages stay ready", async () => {
     await using cluster = new PayloadCluster();
     const queue = await QueueRequests.create(cluster);

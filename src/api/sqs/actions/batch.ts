@@ -8,6 +8,10 @@ export const BATCH_ENTRIES_MAX = 10;
 /** The result of one entry. */
 export type Outcome<Value = Output> = Value | SqsError;
 
+export function isEntryId(id: string): boolean {
+  return /^[\w-]{1,80}$/.test(id);
+}
+
 export function readEntries(input: Input, action: string): Input[] {
   const entries = input.structures("Entries");
   if (entries.length === 0) throw new SqsError("EmptyBatchRequest", `There should be at least one ${action}RequestEntry in the request.`);
@@ -16,7 +20,7 @@ export function readEntries(input: Input, action: string): Input[] {
     throw new SqsError("TooManyEntriesInBatchRequest", message);
   }
   const ids = entries.map((entry) => entry.text("Id") ?? "");
-  if (!ids.every((id) => /^[\w-]{1,80}$/.test(id))) {
+  if (!ids.every(isEntryId)) {
     const message =
       "A batch entry id can only contain alphanumeric characters, hyphens and underscores. It can be at most 80 letters long.";
     throw new SqsError("InvalidBatchEntryId", message);

@@ -158,6 +158,8 @@ async function moveSome(call: Call, source: Queue, destination: string | null, m
   grant?.checkValid();
   const request = { max, waitMs: 0, leaseMs: LEASE_MS, keyRuns: true };
   const { messages } = await rideOutOutage(context, () => queues.receive(source.storedName, request, context.stopping));
+  // A receive that the stop has ended returns nothing, which does not mean that the queue is empty.
+  if (messages.length === 0) context.stopping.throwIfAborted();
   try {
     for (const [name, group] of Map.groupBy(messages, (message) => destination ?? originOf(call, message))) {
       await rideOutOutage(context, () => call.sendCopies(call.storedName(name), group.map(toNewRecord)));

@@ -13,7 +13,7 @@ import { attributeOf, VISIBILITY_SECONDS_MAX, WAIT_SECONDS_MAX } from "../queue-
 import { uuidOf } from "../uuid.ts";
 import { parseInteger } from "../wire/input.ts";
 import type { Output } from "../wire/protocol.ts";
-import { BATCH_ENTRIES_MAX } from "./batch.ts";
+import { BATCH_ENTRIES_MAX, isEntryId } from "./batch.ts";
 import { sequenceNumberOf } from "./send.ts";
 
 export const receiveMessage: Action = async (call) => {
@@ -37,8 +37,22 @@ export const receiveMessage: Action = async (call) => {
     "read",
     messages.reduce((sum, { record }) => sum + sizeOf(record), 0),
   );
-  return { Messages: messages.map((message) => showMessage(call, queue, message, systemNames, patterns)) };
+  const ids = idsOf(messages);
+  return { Messages: messages.map((message, at) => ({ MessageId: ids[at], ...showMessage(call, queue, message, systemNames, patterns) })) };
 };
+
+/**
+ * Clients such as `sqs-consumer` name the entries of a batch by these ids, and one that is repeated or invalid would fail the whole batch
+ * at every delivery. A send that was repeated during a failover stores its id twice, and other protocols can store any.
+ */
+function idsOf(messages: readonly Message[]): string[] {
+  const ids: string[] = [];
+  for (const message of messages) {
+    const stored = headerText(message.record, SQS_HEADERS.id) ?? "";
+    ids.push(isEntryId(stored) && !ids.includes(stored) ? stored : placeIdOf(message));
+  }
+  return ids;
+}
 
 /** The signal aborts if the client leaves, its token ends or the node stops. */
 async function whileWanted<Result>({ exchange, context, grant }: Call, run: (signal: AbortSignal) => Promise<Result>): Promise<Result> {
@@ -66,7 +80,6 @@ function showMessage(call: Call, queue: Queue, message: Message, systemNames: re
   const system = systemNames.length === 0 ? [] : Object.entries(systemAttributesOf(call, queue, message));
   const selected = system.filter(([name, value]) => value !== null && (systemNames.includes("All") || systemNames.includes(name)));
   return {
-    MessageId: headerText(message.record, SQS_HEADERS.id) ?? placeIdOf(message),
     ReceiptHandle: message.receipt,
     MD5OfBody: hash("md5", body),
     Body: body,

@@ -16,19 +16,23 @@ const deleteAll: Settle = async (call, queue, entries) => {
   return receipts.map((receipt) => (isSuccess(receipt) ? {} : receipt));
 };
 
-/** A timeout of 0 gives the message up, so it also succeeds if the lease has already ended. */
+/** A late heartbeat hides the message again. A timeout of 0 gives it up, so that always succeeds, and never affects another worker. */
 const changeAll: Settle = async (call, queue, entries) => {
   const changes = entries.map((entry) => outcomeOf(() => ({ leaseMs: readTimeoutMs(entry), receipt: readReceipt(queue, entry) })));
   const valid = changes.filter(isSuccess);
   const settlement = {
     retry: valid.filter(({ leaseMs }) => leaseMs === 0).map(({ receipt }) => ({ receipt, delayMs: 0 })),
     extend: valid.filter(({ leaseMs }) => leaseMs > 0),
+    acceptsOldReceipts: true,
   };
   const stale = valid.length === 0 ? [] : await call.queues.settle(queue.storedName, settlement);
   return changes.map((change) => {
     if (!isSuccess(change)) return change;
     if (change.leaseMs === 0 || !stale.includes(change.receipt)) return {};
-    return new SqsError("MessageNotInflight", "The message is not in flight: it was deleted, or its visibility timeout has expired.");
+    return new SqsError(
+      "MessageNotInflight",
+      "The message is not in flight: it was deleted, it is a dead letter, or its FIFO group has moved on.",
+    );
   });
 };
 

@@ -1,0 +1,30 @@
+import { expect, test } from "bun:test";
+import { listMessageMoveTasks, startMessageMoveTask } from "../../../src/api/sqs/actions/move-tasks.ts";
+import { Call } from "../../../src/api/sqs/call.ts";
+import { Input } from "../../../src/api/sqs/wire/input.ts";
+import { eventually } from "../../e2e/cluster/eventually.ts";
+import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
+import { QueueRequests } from "../../services/queues/queue-requests.ts";
+import { silentLog } from "../../support/silent-log.ts";
+import type { Json } from "./support/raw-client.ts";
+
+test("a move task whose node stops during a receive is not reported as completed", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster);
+  await queue.send("a");
+  const { queues } = queue.node.core;
+  const stop = new AbortController();
+  const receive = queues.receive.bind(queues);
+  queues.receive = (...values) => {
+    stop.abort();
+    return receive(...values);
+  };
+  const context: Json = { clock: cluster.clock, log: silentLog, queues, recentSettings: new Map(), stopping: stop.signal };
+  const exchange: Json = { grant: null, headers: {} };
+  const call = new Call(context, exchange, new Input({ SourceArn: "arn:aws:sqs:us-east-1:000000000000:jobs" }), "task");
+  await startMessageMoveTask(call);
+  const latest = async () => ((await listMessageMoveTasks(call)) as Json).Results[0];
+  await eventually("the task has ended", async () => (await latest()).Status !== "RUNNING");
+  expect(await latest()).toMatchObject({ Status: "FAILED", FailureReason: expect.stringContaining("has stopped") });
+  expect(await queue.describe()).toMatchObject({ ready: 1 });
+});
