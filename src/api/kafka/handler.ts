@@ -68,6 +68,8 @@ export interface Call {
    * Produce calls it once its appends are submitted. Responses are still sent in order.
    */
   startNext(): void;
+  /** The requests that the connection has started and not yet responded to, including this one. */
+  countUnanswered(): number;
   /**
    * Reserves memory for a response of this size, in place of the call's earlier reservation, until the outbox takes over. Throws
    * `unavailable` if there is no room.

@@ -41,7 +41,7 @@ export function connectKafka(core: NodeCore, clock: Clock, world: World): Produc
       if (afterMs > 0) await sleep(clock, afterMs);
       const { promise: mayStartNext, resolve: startNext } = Promise.withResolvers<void>();
       const body = { transactionalId: null, acks: -1, timeoutMs: 0, topicData: [{ name: topic, partitionData: [{ index: 0, records }] }] };
-      responses.push(producing.produce({ version: 12, body }, { grant: null, startNext }));
+      responses.push(producing.produce({ version: 12, body }, { grant: null, startNext, countUnanswered: () => 1 }));
       await mayStartNext;
     }
     return (await Promise.all(responses)).map((response) => response?.responses[0]?.partitionResponses[0]);

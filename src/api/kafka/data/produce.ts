@@ -37,9 +37,12 @@ import { checkPartitionCount } from "./request-size.ts";
 const INLINE_BYTES_MAX = 128 * KIB;
 /** The converted records that all requests together hold until their submission. Beyond it, a request submits what it has so far. */
 const HELD_BYTES_MAX = 32 * MIB;
+/** The requests that a producer keeps in flight by default. */
+const PRODUCER_REQUESTS_MAX = 5;
 /**
- * While the WAL waits for its budget, producers are asked to pause until this long before its next write. A producer has only five
- * requests in flight. It would otherwise use them up at once, and its later records would miss that write and wait for another.
+ * While the WAL waits for its budget, a producer that has used up its requests is asked to pause until this long before the next write.
+ * It would otherwise use them up again at once, and its later records would miss that write and wait for another. Other producers are
+ * not paused, because a slow network could make them miss the write.
  */
 const SEND_WINDOW_MS = 60;
 
@@ -50,7 +53,7 @@ type ProduceContext = FailureReporter &
     readonly settings: Pick<KafkaSettings, "requestBytesMax">;
   };
 type ProduceRequest = Pick<KafkaRequest<"Produce">, "version" | "body">;
-type ProduceCall = Pick<Call, "grant" | "startNext">;
+type ProduceCall = Pick<Call, "grant" | "startNext" | "countUnanswered">;
 
 /** One request in progress. */
 interface Progress {
@@ -123,7 +126,8 @@ export class Producing {
         return results.slice(end - count, end);
       };
       const responses = topicData.map(({ name, partitionData }) => ({ name, partitionResponses: take(partitionData.length) }));
-      return { responses, throttleTimeMs: Math.max(0, Math.floor(this.context.engine.walBudgetWaitMs) - SEND_WINDOW_MS) };
+      const waitMs = call.countUnanswered() < PRODUCER_REQUESTS_MAX ? 0 : Math.floor(this.context.engine.walBudgetWaitMs);
+      return { responses, throttleTimeMs: Math.max(0, waitMs - SEND_WINDOW_MS) };
     }
     // As in Kafka, a closed connection is all that tells such a producer to refresh its metadata.
     const failed = results.find(({ errorCode }) => errorCode !== undefined);

@@ -380,7 +380,8 @@ export class Connection implements SocketEvents {
     const signal = WAITING_APIS.has(request.api) && !this.#inbox.beginWait() ? AbortSignal.abort() : this.#waitsEnded.signal;
     if (request.api === "ApiVersions") this.#clientSoftware = request.body.clientSoftwareName;
     const { grant } = this.#authentication;
-    const call: Call = { grant, clientHost: this.#clientHost, clientSoftware: this.#clientSoftware, signal, startNext, reserveResponse };
+    const client = { grant, clientHost: this.#clientHost, clientSoftware: this.#clientSoftware };
+    const call: Call = { ...client, signal, startNext, reserveResponse, countUnanswered: () => this.#slots.length };
     let body: MaybePromise<ResponseBody<ApiName> | null>;
     try {
       body = handler(request, call);

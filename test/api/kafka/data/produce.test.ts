@@ -322,12 +322,22 @@ describe("an idempotent producer", () => {
   });
 });
 
-test("a producer is asked to pause only while the WAL waits for its budget", async () => {
-  const pauseAfterProducing = async (connection: RawKafkaClient) =>
-    (await connection.request("Produce", 12, produceBody("paced", buildBatch([textRecord("a")])))).throttleTimeMs;
+test("a producer is asked to pause only if it has five requests in flight while the WAL waits for its budget", async () => {
+  const longestPause = async (connection: RawKafkaClient, requestCount: number) => {
+    const body = produceBody("paced", buildBatch([textRecord("a")]));
+    const ids = Array.from({ length: requestCount }, () => connection.send("Produce", 12, body));
+    const pauses: number[] = [];
+    for (const id of ids) pauses.push((await connection.receive("Produce", 12, id)).throttleTimeMs);
+    return Math.max(...pauses);
+  };
   await createStream(node, "/paced");
-  expect(await pauseAfterProducing(client)).toBe(0);
-  await using paced = await startKafkaNode({ walWritesPerSecond: 0.001 });
+  expect(await longestPause(client, 5)).toBe(0);
+  await using paced = await startKafkaNode({ walWritesPerSecond: 1 });
   await createStream(paced, "/paced");
-  expect(await pauseAfterProducing(await paced.connect())).toBeGreaterThan(900_000);
+  const connection = await paced.connect();
+  expect(await longestPause(connection, 1)).toBe(0);
+  // On a slow machine, the five may not wait for the same write.
+  let pauseMs = 0;
+  for (let tries = 0; tries < 30 && pauseMs === 0; tries++) pauseMs = await longestPause(connection, 5);
+  expect(pauseMs).toBeGreaterThan(0);
 });

@@ -47,7 +47,11 @@ export class RawKafkaClient implements Disposable {
 
   /** Rejects if the connection closes before the response. Fields that are left out get their defaults. */
   async request<Api extends ApiName>(api: Api, version: number, body: Sparse<RequestBody<Api>>): Promise<Decoded<ResponseBody<Api>>> {
-    const correlationId = this.send(api, version, body);
+    return this.receive(api, version, this.send(api, version, body));
+  }
+
+  /** Reads the response to the oldest request that `send` has sent. */
+  async receive<Api extends ApiName>(api: Api, version: number, correlationId: number): Promise<Decoded<ResponseBody<Api>>> {
     return decodeResponse({ api, version, correlationId }, await this.nextFrame());
   }
 
