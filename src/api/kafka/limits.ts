@@ -2,8 +2,8 @@
 import { KIB, MIB } from "../../lib/limits.ts";
 
 export const CONNECTIONS_MAX = 10_000;
-/** Requests of one connection that are in progress at once. */
-export const PIPELINE_DEPTH_MAX = 32;
+/** Requests of one connection that are in progress at once. librdkafka sends one per partition every 5 ms, and all wait for the next WAL write. */
+export const PIPELINE_DEPTH_MAX = 1024;
 /** Kafka's default. Its clients close idle connections a minute earlier. */
 export const IDLE_MS_MAX = 10 * 60_000;
 /** The time in which a frame must arrive once it has begun, and for which a client may leave a response unread. */

@@ -9,6 +9,8 @@ import type { ClientSocket } from "./socket.ts";
 const READ_AHEAD_BYTES_MAX = MIB;
 /** What a chunk costs in memory, however short it is. */
 const CHUNK_BYTES_MIN = 256;
+/** What a request in progress costs in memory, however short its frame is. */
+const REQUEST_BYTES_MIN = KIB;
 /** A connection that holds less reads even if the budget is full, so that heartbeats and fetches go on while writes are stalled. */
 const UNRESTRICTED_BYTES_MAX = 16 * KIB;
 
@@ -50,13 +52,13 @@ export class Inbox implements Reader {
       this.#aheadBytes = 0;
       return null;
     }
-    this.#takenBytes += frame.length;
+    this.#takenBytes += costOf(frame.length);
     this.budget.endOverdraft(this);
     return frame;
   }
 
   release(frameBytes: number): void {
-    this.#takenBytes -= frameBytes;
+    this.#takenBytes -= costOf(frameBytes);
   }
 
   /** Until `endWait`, charges all that is held to the budget of waiting requests. Returns false if that has no room. */
@@ -119,4 +121,8 @@ export class Inbox implements Reader {
     this.#isDiscarded = true;
     this.budget.endOverdraft(this);
   }
+}
+
+function costOf(frameBytes: number): number {
+  return frameBytes === 0 ? 0 : Math.max(frameBytes, REQUEST_BYTES_MIN);
 }
