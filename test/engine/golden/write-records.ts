@@ -165,7 +165,7 @@ export function goldenFiles(): Record<string, Uint8Array> {
     "record-batch-with-keys-headers-and-nulls": batchOf(300, GOLDEN_TIMESTAMP_MS, GOLDEN_FULL).bytes,
     "record-batch-cut-in-header": plain.slice(0, 28),
     "record-batch-cut-in-body": plain.slice(0, plain.length - 1),
-    "record-batch-unknown-flag": plain.with(4, 0x11),
+    "record-batch-unknown-flag": plain.with(4, 0x41),
     "tail-state-whole": tail,
     "tail-state-each-part-alone": tailParts,
     "tail-state-cut": tail.slice(0, tail.length - 1),
