@@ -76,8 +76,8 @@ export class PicoGroup {
    * import { PicoClient } from "picomq/client";
    *
    * const client = new PicoClient({ url: "http://127.0.0.1:4437" });
-   * await client.stream("/emails").create({ body: "welcome" });
-   * for await (const batch of client.group("mailers").consume(["/emails"], { live: "off" })) {
+   * await client.stream("/signups").create({ body: "welcome" });
+   * for await (const batch of client.group("mailers").consume(["/signups"], { live: "off" })) {
    *   for await (const record of batch) console.log(batch.unit, record.seq, record.text());
    * }
    * ```
