@@ -77,7 +77,8 @@ export class Model {
   /** Passes through the result of a write, and records when the node acknowledged it. */
   async noteAcknowledgement<T>(span: Span, response: Promise<T>): Promise<T> {
     const result = await response;
-    span.renewedAt = this.history.databaseNow();
+    // A pause can fall between a write and its acknowledgement, and another node may have taken over the stream meanwhile.
+    if (this.world.scheduler.lastResumeMs < span.startMs) span.renewedAt = this.history.databaseNow();
     return result;
   }
 

@@ -41,6 +41,7 @@ export class SimProcess {
   resume(): void {
     if (this.#state !== "paused") return;
     this.#state = "running";
+    this.scheduler.lastResumeMs = this.scheduler.nowMs;
     const parked = this.#parked;
     this.#parked = [];
     for (const run of parked) this.scheduler.schedule(0, `${this.name} wakes`, () => this.deliver(run));

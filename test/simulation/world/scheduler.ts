@@ -23,6 +23,8 @@ interface QueuedEvent extends SimEvent {
 }
 
 export class Scheduler {
+  /** When a paused process last resumed. */
+  lastResumeMs = Number.NEGATIVE_INFINITY;
   /** While true, the timers of all processes fire up to seconds late, as on a machine in power-saving mode. See `SimClock`. */
   isDozing = false;
   readonly #heap: QueuedEvent[] = [];
