@@ -86,12 +86,20 @@ const NODE_DIRECTORIES = ["test/node", "test/io/sql", "test/metadata/mirror"];
 const ENGINE_DIRECTORIES = ["test/engine", "test/services/streams", "test/simulation"];
 const PROTOCOL_DIRECTORIES = ["test/api/http", "test/wire"];
 const COMMAND_DIRECTORY = "test/cli";
+const LISTENER_DIRECTORIES = ["test/api/kafka", "test/api/sqs"];
 
 const units: Step = {
   kind: "bun-test",
   name: "other unit and contract tests",
   paths: ["test"],
-  ignore: [...SEPARATE_DIRECTORIES, ...NODE_DIRECTORIES, ...ENGINE_DIRECTORIES, ...PROTOCOL_DIRECTORIES, COMMAND_DIRECTORY],
+  ignore: [
+    ...SEPARATE_DIRECTORIES,
+    ...NODE_DIRECTORIES,
+    ...ENGINE_DIRECTORIES,
+    ...PROTOCOL_DIRECTORIES,
+    ...LISTENER_DIRECTORIES,
+    COMMAND_DIRECTORY,
+  ],
   passedMin: 1000,
   minutesMax: 8,
 };
@@ -158,10 +166,12 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
   first: [
     [
       units,
-      bunTests("command line", [COMMAND_DIRECTORY], 300, 8),
+      // Bun takes a path as a prefix, so without the slash it would run `test/client` too.
+      bunTests("command line", [`${COMMAND_DIRECTORY}/`], 300, 8),
       bunTests("nodes and databases", NODE_DIRECTORIES, 300, 8),
       bunTests("engine, streams and simulator", ENGINE_DIRECTORIES, 900, 8),
       bunTests("HTTP protocols", PROTOCOL_DIRECTORIES, 300, 8),
+      bunTests("Kafka and SQS", LISTENER_DIRECTORIES, 300, 8),
       program("Durable Streams conformance", "test/e2e/conformance/run.ts", [], 337, 4),
       bunTests("client under Bun", ["test/client"], 89, 4),
       program("Pico protocol", "test/e2e/pico/run.ts", [], 135, 4),
