@@ -32,6 +32,7 @@ test("wire codes and statuses match the protocol", () => {
     method_not_allowed: "405 method_not_allowed",
     unauthenticated: "401 unauthenticated",
     permission_denied: "403 permission_denied",
+    rate_limited: "429 rate_limited",
     forbidden_origin: "403 permission_denied",
     unavailable: "503 unavailable",
     durability: "500 durability",

@@ -80,7 +80,10 @@ async function outside() {
     streams: streams.map(({ name, closed }: { name: string; closed: boolean }) => [name, closed]),
     version: (await send(ROOT, pico + HIDDEN_TOPIC, { method: "HEAD" })).headers.get("pico-topic-version"),
     owners: await Promise.all(HIDDEN_STREAMS.map(async (name) => (await ok(ROOT, `${admin}/admin/streams${name}`)).ownerNodeId)),
-    tokens: (await ok(ROOT, `${admin}/admin/tokens`)).tokens.filter(({ id }: { id: string }) => !id.startsWith("own/")),
+    tokens: (await ok(ROOT, `${admin}/admin/tokens`)).tokens
+      .filter(({ id }: { id: string }) => !id.startsWith("own/"))
+      // Every request counts in it.
+      .map((token: object) => ({ ...token, usage: null })),
   };
 }
 
@@ -316,7 +319,7 @@ test("/_sys/subscriptions shows a token only the roots that it covers", async ()
   const token = await issue(cluster.forwarding, {
     streams: [{ prefix: "/tenant/" }],
     ops: ["read", "create", "append", "delete"],
-    audiences: ["pico"],
+    audiences: ["pico", "durable_streams"],
   });
   const url = (id: string, root: string) => `${pico}/_sys/subscriptions/${id}?root=${root}`;
   await ok(token, url("mine", "/tenant"), { method: "PUT", body: { type: "pull-wake", pattern: "*", wake_stream: "wake" } });

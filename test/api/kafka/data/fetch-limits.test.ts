@@ -16,7 +16,7 @@ function startListener(batch?: RecordBatchView) {
     batch === undefined
       ? { slices: [], sizeBytes: 200 * MIB }
       : { slices: [{ batch, from: 0, to: 1 }], sizeBytes: batch.wrapped?.sizeBytes };
-  const info = { name: "/t", streamId: 1, startOffset: 0, nextOffset: 1, isClosed: false };
+  const info = { name: "/t", streamId: 1, startOffset: 0, nextOffset: 1, isClosed: false, settings: {} };
   const turns: PromiseWithResolvers<void>[] = [];
   const { connect, clock } = fakeListener({ Fetch: (request, call) => dataHandlers(context).Fetch?.(request, call) ?? null });
   const context = {
@@ -26,7 +26,7 @@ function startListener(batch?: RecordBatchView) {
     partitions: { resolve: () => info, confirmOwnership: () => null },
     streams: {
       head: () => info,
-      read: () => ({ info, from: 0, next: 1, ...page }),
+      read: () => ({ info, from: 0, next: 1, recordCount: 1, ...page }),
       park: () => true,
       unpark: () => {},
     },
