@@ -6,7 +6,7 @@ import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 export const QUEUE_PURGE_COMMAND: CommandDefinition = {
   name: "purge",
   summary: "discard all messages, or all dead letters",
-  description: ['Discards the ready, leased and delayed messages for good. Prints their number on stderr, as in "purged=40".'],
+  description: ['Permanently discards the ready, leased and delayed messages. Prints their number on stderr, as in "purged=40".'],
   operands: [QUEUE_OPERAND],
   flags: [defineCallFlag("--dead", null, "discard the dead letters instead", null)],
   isClient: true,

@@ -50,17 +50,17 @@ function describeRoute(protocol: ProtocolDescription, family: RouteFamily, route
       summary,
       description,
       ...(parameters.length === 0 && query === undefined ? {} : { parameters }),
-      ...(body === undefined ? {} : { body: describeBody(body) }),
+      ...(body === undefined ? {} : { body: describeBody(family, body) }),
       responses,
     },
   };
   return route.permission === "open" ? operation : withRateLimit(operation, describeFailure(protocol, family, RATE_LIMITED));
 }
 
-function describeBody(body: NonNullable<Route["body"]>): BodySpec {
+function describeBody({ isBodyOptional }: RouteFamily, body: NonNullable<Route["body"]>): BodySpec {
   if ("contents" in body) return body;
   const { description, ...content } = body;
-  return { description, isRequired: true, contents: { "application/json": content } };
+  return { description, isRequired: isBodyOptional !== true, contents: { "application/json": content } };
 }
 
 function describeFailure(protocol: ProtocolDescription, { errors }: RouteFamily, failure: Failure): ResponseSpec {
