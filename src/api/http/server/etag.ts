@@ -55,7 +55,7 @@ export function durableStreamsTailEtag(info: StreamInfo, from = info.startOffset
   return durableStreamsEtag(info, from, info.nextOffset, info.isClosed);
 }
 
-/** True if a read up to the tail would return `tag` now, in either protocol. Compaction is no change that a writer has missed. */
+/** True if a read up to the tail would return `tag` now, in either protocol. Compaction does not count as a change. */
 export function isCurrentEtag(given: string, current: StreamInfo): boolean {
   const tag = given.replace(/g\d+(?=(:c)?"$)/, "");
   const info = { ...current, generation: undefined };
