@@ -36,6 +36,7 @@ const FEATURES = {
   gaps: { version: 9, label: "gaps in offsets" },
   queues: { version: 9, label: "queues" },
   tokenLimits: { version: 9, label: "limits and subjects of tokens" },
+  transactions: { version: 9, label: "Kafka transactions" },
 } as const satisfies Record<string, { version: number; label: string }>;
 
 export type Feature = keyof typeof FEATURES;
