@@ -85,7 +85,8 @@ export class Appender {
       throw error;
     }
     log.lastNumber = segment.number;
-    this.#pending.add(segment.number, { log, nextOffset: tail.nextOffset, changeNumber: tail.changeNumber, completion });
+    const { nextOffset, changeNumber, transactions } = tail;
+    this.#pending.add(segment.number, { log, nextOffset, changeNumber, transactions, completion });
     uploads.noteEntry(append.closes);
     if (backlog.isUploadDue) uploads.request();
   }

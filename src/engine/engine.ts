@@ -356,9 +356,14 @@ export class Engine {
     this.#appender.append(log, tail, append, completion);
   }
 
-  /** Reads a page of a stream. Usually returns synchronously if the log cache holds the page. */
+  /** Reads a page of a stream's committed records. Usually returns synchronously if the log cache holds the page. */
   read(entry: StreamEntry, bounds: PageBounds): PageBuilder | Promise<PageBuilder> {
     return this.#reader.read(entry, bounds);
+  }
+
+  /** Whether a transaction may have aborted below `end`, which must be stable, in the stream or its sources. */
+  mayHaveAborted(entry: StreamEntry, end: number): Promise<boolean> {
+    return this.#reader.mayHaveAborted(entry, end);
   }
 
   /** Returns a reader with caches of its own, so that a long scan evicts nothing that clients read. */

@@ -37,6 +37,10 @@ export const PRODUCER_IDLE_MS = 7 * 24 * 3600 * 1000;
 /** Kafka's idempotent producers per stream. A new one evicts those that have been idle this long, and at the limit the longest idle. */
 export const KAFKA_PRODUCERS_MAX = 10_000;
 export const KAFKA_PRODUCER_IDLE_MS = 24 * 3600 * 1000;
+/** Per stream. Below `KAFKA_PRODUCERS_MAX`, because the producer of an open transaction is never forgotten. */
+export const OPEN_TRANSACTIONS_MAX = 5000;
+/** The runs of offsets that a stream's tail state holds for open and aborted transactions. A run ends where another writer comes between. */
+export const TRANSACTION_RANGES_MAX = 500_000;
 /** Partitions in one Kafka request for records or offsets. */
 export const KAFKA_REQUEST_PARTITIONS_MAX = 20_000;
 /** Offsets, ids and indexes are integers that a double represents exactly. */

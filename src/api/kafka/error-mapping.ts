@@ -4,6 +4,7 @@ import { InvariantError } from "../../lib/assert.ts";
 import { type ErrorCode, isPicoError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { MISSING_KEY } from "../../services/streams/sessions/key-rule.ts";
+import { TRANSACTION_STATE } from "../../services/streams/sessions/transaction-rule.ts";
 import { KafkaError, type KafkaErrorName } from "./wire/errors.ts";
 
 /** Replaces the default for the given codes, for example with the errors of a group's coordinator. */
@@ -70,6 +71,8 @@ export function toKafkaError(reporter: FailureReporter, error: unknown, override
   if (error instanceof InvariantError) reporter.onInvariantBroken(error);
   if (isPicoError(error, "bad_request") && error.details.what === MISSING_KEY)
     return new KafkaError("INVALID_RECORD", error.message, error);
+  if (isPicoError(error, "conflict") && error.details.what === TRANSACTION_STATE)
+    return new KafkaError("INVALID_TXN_STATE", error.message, error);
   const name = (isPicoError(error) ? (overrides?.[error.code] ?? ERROR_NAMES[error.code]) : undefined) ?? "UNKNOWN_SERVER_ERROR";
   const serverCode = serverCodeOf(error) ?? (name === "UNKNOWN_SERVER_ERROR" ? "internal" : undefined);
   if (serverCode !== undefined) reporter.onServerError?.(serverCode);

@@ -10,6 +10,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import type { GroupService } from "../../services/groups/group-service.ts";
+import type { EnlistRequest } from "../../services/streams/partition-transactions.ts";
 import type { Streams } from "../../services/streams/service/streams.ts";
 import type { StreamService } from "../../services/streams/stream-service.ts";
 import type { TopicService } from "../../services/topics/topic-service.ts";
@@ -37,6 +38,8 @@ export interface KafkaContext extends FailureReporter {
   readonly settings: KafkaSettings;
   readonly metadata: Metadata;
   readonly streams: StreamService & Pick<Streams, "sizeOf">;
+  /** Asks a transaction's coordinator to admit the partition, and returns the transaction's number. A `KafkaError` reaches the client. */
+  readonly enlist?: (request: EnlistRequest, grant: Grant | null) => Promise<number>;
   readonly topics: TopicService;
   readonly groups: GroupService;
   readonly partitions: Partitions;

@@ -5,6 +5,7 @@
 import type { Clock } from "../../lib/clock.ts";
 import type { PicoError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import type { TransactionState } from "../records/transactions.ts";
 import type { StreamLog } from "./stream-log.ts";
 
 /** Called with null once the append is durable, or with an error if it never will be. */
@@ -15,6 +16,7 @@ export interface PendingAppend {
   /** The stream's tail after the append. */
   readonly nextOffset: number;
   readonly changeNumber: number;
+  readonly transactions?: TransactionState | undefined;
   readonly completion: EntryCompletion;
 }
 
@@ -46,9 +48,10 @@ export class PendingAppends {
     const oldest = this.#segments[0];
     if (oldest?.number !== number) return;
     this.#segments.shift();
-    for (const { log, nextOffset, changeNumber, completion } of oldest.appends) {
+    for (const { log, nextOffset, changeNumber, transactions, completion } of oldest.appends) {
       log.durableOffset = nextOffset;
       log.durableChangeNumber = changeNumber;
+      log.durableTransactions = transactions;
       this.#notify(completion, null);
     }
   }

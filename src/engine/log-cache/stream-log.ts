@@ -5,6 +5,7 @@
 import { assert } from "../../lib/assert.ts";
 import type { TailChange, TailFold } from "../records/tail-fold.ts";
 import type { TailState } from "../records/tail-state.ts";
+import { stableOffsetOf, type TransactionState } from "../records/transactions.ts";
 import type { CachedSegment } from "./cached-segment.ts";
 
 /** Shared by all logs without batches, and never written. */
@@ -24,6 +25,8 @@ export class StreamLog {
   durableOffset: number;
   /** Change number of the last durable entry. */
   durableChangeNumber: number;
+  /** As of the last durable entry. */
+  durableTransactions: TransactionState | undefined;
   /** Segment number, in this registration's WAL, of the stream's last entry; 0 before the first. */
   lastNumber = 0;
   /** True while a session serves the stream, which keeps the log even if it is empty. */
@@ -44,7 +47,13 @@ export class StreamLog {
   ) {
     this.durableOffset = tail.nextOffset;
     this.durableChangeNumber = tail.changeNumber;
+    this.durableTransactions = tail.transactions;
     this.#nextOffset = tail.nextOffset;
+  }
+
+  /** The first offset that is not durable, or belongs to a transaction whose end is not. */
+  get stableOffset(): number {
+    return stableOffsetOf(this.durableTransactions, this.durableOffset);
   }
 
   get isEmpty(): boolean {

@@ -6,6 +6,7 @@ import { assert } from "../../lib/assert.ts";
 import { PAGE_FRAMING_BYTES_MAX } from "../../lib/limits.ts";
 import type { Compression } from "../kafka-batch/compression.ts";
 import { compressionOf } from "../kafka-batch/wrapping.ts";
+import { firstRangeAbove, type OffsetRanges } from "../records/offset-ranges.ts";
 import type { RecordBatchView } from "../records/record-batch-view.ts";
 
 /**
@@ -58,6 +59,17 @@ export class PageBuilder {
   /** The stored bytes other than names, values and bodies: at least two per record and per header. */
   get framingBytes(): number {
     return PAGE_FRAMING_BYTES_MAX - this.#framingLeft;
+  }
+
+  /** Moves past the range that contains `next`, if any, but not past `limit`. Returns where the next range starts, or else `limit`. */
+  skip(ranges: OffsetRanges, limit: number): number {
+    assert(!this.isFull, "no record was left out before the skipped ones");
+    const at = firstRangeAbove(ranges, this.next);
+    const from = ranges[at] ?? limit;
+    if (from > this.next) return Math.min(from, limit);
+    this.next = Math.min(ranges[at + 1] ?? limit, limit, this.end);
+    this.isFull = this.next >= this.end;
+    return Math.min(ranges[at + 2] ?? limit, limit);
   }
 
   /**

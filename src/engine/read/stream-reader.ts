@@ -6,7 +6,7 @@
  * been merged since the view was read, so the reader catches up with the command log and searches again before it reports
  * corruption.
  *
- * Wrapped batches become native ones here, unless the caller accepts them.
+ * Wrapped batches become native ones here, unless the caller accepts them. The records of aborted transactions become gaps.
  *
  * For a sequential reader, `read-ahead.ts` prefetches blocks and suggests the objects to try first.
  */
@@ -22,6 +22,8 @@ import type { Compression } from "../kafka-batch/compression.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
 import type { RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
+import { AbortedOffsets } from "./aborted-offsets.ts";
+import type { AbortedSpan } from "./aborted-pages.ts";
 import { OBJECT_READS_MAX } from "./limits.ts";
 import { ObjectRangeCache } from "./object-range-cache.ts";
 import type { ObjectReader } from "./object-reader.ts";
@@ -43,7 +45,7 @@ const UNWRAP_OVERHEAD_BYTES = 4 * KIB;
 export interface PageBounds {
   /** First offset wanted; at or above the trim point. */
   readonly from: number;
-  /** The page ends at or before this offset, which is at or below the durable tail. */
+  /** The page ends at or before this offset, which is at or below the stable offset. */
   readonly end: number;
   /** 0 means no limit. */
   readonly recordsMax: number;
@@ -53,6 +55,8 @@ export interface PageBounds {
    * towards `recordsMax`. @default none
    */
   readonly wrappedCodecs?: readonly Compression[] | undefined;
+  /** Includes the records of open and aborted transactions, so `end` may be the durable tail. @default false */
+  readonly isUncommitted?: boolean | undefined;
 }
 
 /** The batch that holds a record. */
@@ -72,6 +76,8 @@ interface Origin {
   readonly end: number;
   /** The origin of the offsets from `end` onwards, or null if this is the stream being read. */
   readonly above: Origin | null;
+  /** A base has only committed records. */
+  readonly isBase?: true;
 }
 
 /** The object and origin that records were read from. */
@@ -84,6 +90,7 @@ export class StreamReader {
   readonly #ranges = new ObjectRangeCache(OBJECT_RANGES_MAX);
   readonly #readAhead: ReadAhead;
   readonly #unwrapped = new UnwrapCache();
+  readonly #aborted: AbortedOffsets;
 
   constructor(
     private readonly cache: LogCache,
@@ -93,13 +100,21 @@ export class StreamReader {
     private readonly nextTurn: () => Promise<void> = async () => {},
   ) {
     this.#readAhead = new ReadAhead(metadata, objects);
+    const readFirstBody = async (entry: StreamEntry) => (await this.locate(entry, 0)).batch.record(0).body ?? new Uint8Array(0);
+    this.#aborted = new AbortedOffsets({ cache, metadata, readTailState: (streamId) => this.readTailState(streamId), readFirstBody });
   }
 
   /** Reads one page. Synchronous if the whole page is in the log cache and little has to be unwrapped. */
   read(entry: StreamEntry, bounds: PageBounds): PageBuilder | Promise<PageBuilder> {
     const page = new PageBuilder(bounds.from, bounds.end, bounds.recordsMax, bounds.bytesMax, bounds.wrappedCodecs);
     // The log cache may still have the records that a base has replaced.
-    if (bounds.from >= (entry.base?.endOffset ?? 0)) this.#takeCached({ streamId: entry.streamId, end: bounds.end, above: null }, page);
+    if (bounds.from >= (entry.base?.endOffset ?? 0)) {
+      const origin = { streamId: entry.streamId, end: bounds.end, above: null };
+      const isPlain = bounds.isUncommitted === true || this.cache.log(entry.streamId)?.durableTransactions === undefined;
+      if (isPlain) this.#takeCached(origin, page);
+      // The log knows nothing about the offsets that a fork inherits.
+      else if (bounds.from >= (entry.fork?.offset ?? 0)) this.#takeCachedCommitted(origin, page);
+    }
     if (page.isFull) {
       this.cache.hitCount += 1;
       return page;
@@ -109,11 +124,25 @@ export class StreamReader {
     return this.#readStored(entry, page, bounds);
   }
 
+  /** Whether a transaction may have aborted below `end`, which must be stable, in the stream or its sources. */
+  async mayHaveAborted(entry: StreamEntry, end: number): Promise<boolean> {
+    for (
+      let origin: Origin | null = this.#originOf(entry, entry.startOffset), from = 0;
+      origin !== null && from < end;
+      origin = origin.above
+    ) {
+      const span = await this.#aborted.latest(origin.streamId, Math.min(origin.end, end) - 1);
+      if (span !== null && (span.from > 0 || span.ranges.length > 0)) return true;
+      from = origin.end;
+    }
+    return false;
+  }
+
   /** Finds the stored batch with the record at `offset`, which must be readable. Reads no further block and never causes a prefetch. */
   async locate(entry: StreamEntry, offset: number): Promise<LocatedBatch> {
     const origin = this.#originOf(entry, offset);
     const page = new BatchLocator(offset);
-    const source = await this.#fill(entry, page);
+    const source = await this.#fill(entry, page, false);
     const { streamId, end } = source?.origin ?? origin;
     const batch = page.slices[0]?.batch;
     assert(batch !== undefined, "a page begins with the requested record");
@@ -169,6 +198,15 @@ export class StreamReader {
     }
   }
 
+  /** Like `#takeCached`, for as far as the aborted offsets are in memory too. */
+  #takeCachedCommitted(origin: Origin, page: PageBuilder): void {
+    const span = this.#aborted.find(origin.streamId, page.next);
+    for (let before = -1; span !== null && !page.isFull && page.next > before && page.next < span.end; ) {
+      before = page.next;
+      this.#takeCached({ ...origin, end: page.skip(span.ranges, span.end) }, page);
+    }
+  }
+
   /** Adds the records that fit from a stored batch that contains `page.next`. */
   #take({ streamId, end }: Origin, page: PageBuilder, stored: RecordBatchView): void {
     if (stored.wrapped === null) {
@@ -189,9 +227,9 @@ export class StreamReader {
     page.unwrappedBytes = 0;
   }
 
-  async #readStored(entry: StreamEntry, page: PageBuilder, { from, bytesMax }: PageBounds): Promise<PageBuilder> {
+  async #readStored(entry: StreamEntry, page: PageBuilder, { from, bytesMax, isUncommitted }: PageBounds): Promise<PageBuilder> {
     const reader = this.#readAhead.takeReader(entry.streamId, from);
-    const lastSource = await this.#fill(entry, page, reader?.objects);
+    const lastSource = await this.#fill(entry, page, isUncommitted !== true, reader?.objects);
     if (lastSource === null || page.next >= page.end) return page;
     const { object, origin } = lastSource;
     const [bytes, end] = [bytesMax - page.bytesLeft, Math.min(origin.end, page.end)];
@@ -203,7 +241,7 @@ export class StreamReader {
    * Fills the page. Returns the source of its last records, or null if they came from the log cache or there are none. The `likely`
    * objects are tried in order before any search, and removed once they lack the next record.
    */
-  async #fill(entry: StreamEntry, page: PageBuilder, likely: ObjectEntry[] = []): Promise<Source | null> {
+  async #fill(entry: StreamEntry, page: PageBuilder, skipsAborted: boolean, likely: ObjectEntry[] = []): Promise<Source | null> {
     let failedSearches = 0;
     let searchResult: Candidates | null = null;
     let lastSource: Source | null = null;
@@ -212,20 +250,30 @@ export class StreamReader {
       if (page.unwrappedBytes >= UNWRAPPED_BYTES_PER_TURN) await this.#pause(page);
       const before = page.next;
       while (origin.above !== null && before >= origin.end) origin = origin.above;
-      this.#takeCached(origin, page);
+      let run: Origin | null = origin;
+      if (skipsAborted && origin.isBase === undefined) {
+        const span: AbortedSpan | null = this.#aborted.find(origin.streamId, before) ?? (await this.#aborted.load(origin.streamId, before));
+        run = span === null ? null : { ...origin, end: page.skip(span.ranges, Math.min(origin.end, span.end)) };
+        if (page.next > before) continue;
+      }
+      if (run === null) {
+        origin = await this.#afterFailedSearch(entry, origin, before, ++failedSearches, null);
+        continue;
+      }
+      this.#takeCached(run, page);
       if (page.next > before) lastSource = null;
       if (page.isFull) break;
       if (page.next > before) continue;
       const [object] = likely;
       if (object !== undefined) {
         const isLive = this.metadata.view.object(object.objectId)?.state === "live";
-        if (isLive && (await this.#takeFrom(object, origin, page)) === "taken") lastSource = { object, origin };
+        if (isLive && (await this.#takeFrom(object, run, page)) === "taken") lastSource = { object, origin };
         else likely.shift();
         continue;
       }
       const isKnown: boolean = searchResult?.streamId === origin.streamId;
       if (searchResult === null || !isKnown) searchResult = await this.#search(origin.streamId, before);
-      const { taken, missing } = await this.#takeStored(origin, page, searchResult);
+      const { taken, missing } = await this.#takeStored(run, page, searchResult);
       if (taken !== null) {
         failedSearches = 0;
         lastSource = { object: taken, origin };
@@ -234,21 +282,30 @@ export class StreamReader {
       searchResult = null;
       // The search for an earlier offset may have missed objects that were committed since.
       if (isKnown) continue;
-      const current = this.#assertStillReadable(entry, before);
-      if (before < (current.base?.endOffset ?? 0) && current.base?.streamId !== origin.streamId) {
-        // The stream was cleaned during the read.
-        origin = this.#originOf(current, before);
-        failedSearches = 0;
-        continue;
-      }
-      failedSearches += 1;
-      if (failedSearches >= SEARCHES_MAX) {
-        const reason = missing === null ? "no live data object holds it" : missingFromStore(this.objects.describe(missing));
-        throw this.#corruption(entry.streamId, `offset ${before}`, reason);
-      }
-      await this.metadata.catchUp();
+      const searched = origin;
+      origin = await this.#afterFailedSearch(entry, origin, before, ++failedSearches, missing);
+      if (origin !== searched) failedSearches = 0;
     }
     return lastSource;
+  }
+
+  /** Returns the origin to search next, or throws if the record is gone. */
+  async #afterFailedSearch(
+    entry: StreamEntry,
+    origin: Origin,
+    offset: number,
+    failures: number,
+    missing: ObjectEntry | null,
+  ): Promise<Origin> {
+    const current = this.#assertStillReadable(entry, offset);
+    // The stream was cleaned during the read.
+    if (offset < (current.base?.endOffset ?? 0) && current.base?.streamId !== origin.streamId) return this.#originOf(current, offset);
+    if (failures >= SEARCHES_MAX) {
+      const reason = missing === null ? "no live data object holds it" : missingFromStore(this.objects.describe(missing));
+      throw this.#corruption(entry.streamId, `offset ${offset}`, reason);
+    }
+    await this.metadata.catchUp();
+    return origin;
   }
 
   /** A concurrent delete or trim is not corruption. Throws the error that a new request would get, or returns the current entry. */
@@ -266,7 +323,7 @@ export class StreamReader {
   #originOf(entry: StreamEntry, offset: number): Origin {
     let origin: Origin = { streamId: entry.streamId, end: Number.MAX_SAFE_INTEGER, above: null };
     const { base } = entry;
-    if (base !== undefined && offset < base.endOffset) return { streamId: base.streamId, end: base.endOffset, above: origin };
+    if (base !== undefined && offset < base.endOffset) return { streamId: base.streamId, end: base.endOffset, above: origin, isBase: true };
     for (let { fork } = entry; fork !== null && offset < fork.offset; ) {
       const source = this.metadata.view.streamById(fork.sourceId);
       if (source === null) {

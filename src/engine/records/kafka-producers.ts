@@ -39,21 +39,30 @@ export type KafkaProducers = ReadonlyMap<bigint, KafkaProducer>;
 
 export const NO_KAFKA_PRODUCERS: KafkaProducers = new Map();
 
-/** Notes a batch that ends at `nextOffset`. A new producer is never refused: it evicts those that are idle or over the limit. */
-export function noteKafkaBatch(producers: Map<bigint, KafkaProducer>, stamp: KafkaStamp, nextOffset: number, nowMs: number): void {
+/**
+ * Notes a batch that ends at `nextOffset`. A new producer is never refused: it evicts those that are idle or over the limit, except for
+ * those with an `open` transaction.
+ */
+export function noteKafkaBatch(
+  producers: Map<bigint, KafkaProducer>,
+  stamp: KafkaStamp,
+  nextOffset: number,
+  nowMs: number,
+  open: readonly Pick<KafkaStamp, "producerId">[] = [],
+): void {
   const { producerId, producerEpoch, baseSequence, recordCount } = stamp;
   const known = producers.get(producerId);
-  if (known === undefined) evict(producers, nowMs);
+  if (known === undefined) evict(producers, nowMs, new Set(open.map((transaction) => transaction.producerId)));
   const batches = known?.producerEpoch === producerEpoch ? known.batches.slice(1 - REMEMBERED_BATCHES_MAX) : [];
   batches.push({ baseSequence, recordCount, baseOffset: nextOffset - recordCount });
   producers.delete(producerId);
   producers.set(producerId, { producerEpoch, lastUsedMs: nowMs, batches });
 }
 
-function evict(producers: Map<bigint, KafkaProducer>, nowMs: number): void {
+function evict(producers: Map<bigint, KafkaProducer>, nowMs: number, spared: ReadonlySet<bigint>): void {
   for (const [producerId, { lastUsedMs }] of producers) {
     if (producers.size < KAFKA_PRODUCERS_MAX && nowMs - lastUsedMs < KAFKA_PRODUCER_IDLE_MS) return;
-    producers.delete(producerId);
+    if (!spared.has(producerId)) producers.delete(producerId);
   }
 }
 

@@ -11,7 +11,17 @@ import { PicoError } from "../../lib/errors.ts";
 import { PRODUCER_IDLE_MS, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../lib/limits.ts";
 import { type KafkaProducer, type KafkaProducers, type KafkaStamp, NO_KAFKA_PRODUCERS, noteKafkaBatch } from "./kafka-producers.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
-import { withKafkaState } from "./tail-state-format.ts";
+import { withKafkaState, withTransactions } from "./tail-state-format.ts";
+import {
+  applyTransactionChange,
+  type FinishedTransaction,
+  type FinishedTransactions,
+  NO_TRANSACTIONS,
+  noteFinished,
+  type TransactionChange,
+  type TransactionState,
+  unlessEmpty,
+} from "./transactions.ts";
 
 /** The fields of an entry that change a tail state. A decoded `WalEntry` satisfies it. */
 export interface TailChange {
@@ -26,6 +36,7 @@ export interface TailChange {
   /** The highest create time of the entry's records, if they have their own. */
   readonly maxCreateTimeMs?: number | undefined;
   readonly kafkaStamp?: KafkaStamp | undefined;
+  readonly transaction?: TransactionChange | undefined;
 }
 
 export class TailFold {
@@ -43,6 +54,10 @@ export class TailFold {
   #kafkaProducers: KafkaProducers;
   /** Copy-on-write, like `#ownProducers`. */
   #ownKafkaProducers: Map<bigint, KafkaProducer> | null = null;
+  #transactions: TransactionState | undefined;
+  #finished: FinishedTransactions | undefined;
+  /** Copy-on-write, like `#ownProducers`. */
+  #ownFinished: Map<bigint, FinishedTransaction> | null = null;
 
   constructor(base: TailState) {
     this.#changeNumber = base.changeNumber;
@@ -55,6 +70,8 @@ export class TailFold {
     this.#producerSlots = producerSlots(base.producers.keys());
     this.#maxCreateTimeMs = base.maxCreateTimeMs ?? base.lastTimestampMs;
     this.#kafkaProducers = base.kafkaProducers ?? NO_KAFKA_PRODUCERS;
+    this.#transactions = base.transactions;
+    this.#finished = base.finishedTransactions;
   }
 
   get changeNumber(): number {
@@ -75,6 +92,19 @@ export class TailFold {
 
   get kafkaProducers(): KafkaProducers {
     return this.#kafkaProducers;
+  }
+
+  get transactions(): TransactionState | undefined {
+    return this.#transactions;
+  }
+
+  finishedTransaction(producerId: bigint): FinishedTransaction | undefined {
+    return this.#finished?.get(producerId);
+  }
+
+  /** Whether the state has a part that only transactions need. */
+  get isTransactional(): boolean {
+    return this.#transactions !== undefined || this.#finished !== undefined;
   }
 
   get streamSeq(): string | null {
@@ -130,15 +160,17 @@ export class TailFold {
       this.#closedBy = change.producer;
     }
     if (change.producer !== null) this.#applyProducer(change.producer, change.timestampMs);
+    if (change.transaction !== undefined) this.#applyTransaction(change.transaction, change);
     if (change.kafkaStamp === undefined) return;
     this.#ownKafkaProducers ??= new Map(this.#kafkaProducers);
     this.#kafkaProducers = this.#ownKafkaProducers;
-    noteKafkaBatch(this.#ownKafkaProducers, change.kafkaStamp, change.nextOffset, change.timestampMs);
+    noteKafkaBatch(this.#ownKafkaProducers, change.kafkaStamp, change.nextOffset, change.timestampMs, this.#transactions?.open);
   }
 
   state(): TailState {
     this.#ownProducers = null;
     this.#ownKafkaProducers = null;
+    this.#ownFinished = null;
     const state = {
       changeNumber: this.#changeNumber,
       nextOffset: this.#nextOffset,
@@ -148,7 +180,17 @@ export class TailFold {
       closedBy: this.#closedBy,
       producers: this.#producers,
     };
-    return withKafkaState(state, this.#maxCreateTimeMs, this.#kafkaProducers);
+    return withTransactions(withKafkaState(state, this.#maxCreateTimeMs, this.#kafkaProducers), this.#transactions, this.#finished);
+  }
+
+  #applyTransaction(transaction: TransactionChange, change: TailChange): void {
+    const changed = applyTransactionChange(this.#transactions ?? NO_TRANSACTIONS, transaction, change);
+    if (changed === null) throw notConsecutive(change.streamId, `change ${change.changeNumber} belongs to no open transaction`);
+    this.#transactions = unlessEmpty(changed);
+    if (transaction.kind !== "end") return;
+    this.#ownFinished ??= new Map(this.#finished);
+    this.#finished = this.#ownFinished;
+    noteFinished(this.#ownFinished, transaction.marker, change.timestampMs);
   }
 
   #applyProducer(stamp: ProducerStamp, timestampMs: number): void {

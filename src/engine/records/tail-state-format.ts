@@ -1,7 +1,7 @@
 /**
  * The stored form of a tail state, in WAL entries and in data objects:
  *
- *     u8      version: 3 if Kafka producers need it, else 2 if a producer in a topic needs it, else 1
+ *     u8      version: 4 if transactions need it, else 3 if Kafka producers do, else 2 if a producer in a topic needs it, else 1
  *     varint  change number
  *     varint  next offset
  *     varint  timestamp of the last record, ms since 1970
@@ -12,7 +12,8 @@
  *             text producer id, u64 epoch, u64 last sequence, varint last used, ms since 1970
  *             and from version 2: varint partition count, or 0;
  *             varint count of written ranges + 1, or 0 for the whole range; each: varint lo, varint hi
- *     in version 3: varint highest create time; the Kafka producers (`kafka-producers.ts`)
+ *     from version 3: varint highest create time; the Kafka producers (`kafka-producers.ts`)
+ *     in version 4: the transaction state; the finished transactions (`transaction-format.ts`)
  *
  * An unknown version throws `incompatible`; any other invalid content throws `corrupt`.
  */
@@ -21,8 +22,10 @@ import { PicoError } from "../../lib/errors.ts";
 import type { HashRange } from "../../lib/key-hash.ts";
 import { decodeKafkaProducers, encodeKafkaProducers, NO_KAFKA_PRODUCERS } from "./kafka-producers.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
+import { decodeFinished, decodeTransactionState, encodeFinished, encodeTransactionState } from "./transaction-format.ts";
+import { type FinishedTransactions, NO_TRANSACTIONS, type TransactionState, unlessEmpty } from "./transactions.ts";
 
-const TAIL_STATE_VERSION_MAX = 3;
+const TAIL_STATE_VERSION_MAX = 4;
 
 const FLAG_CLOSED = 1;
 const FLAG_STREAM_SEQ = 2;
@@ -65,9 +68,13 @@ export function encodeTailState(out: ByteWriter, state: TailState): void {
   if (version < 3) return;
   out.varint(state.maxCreateTimeMs ?? state.lastTimestampMs);
   encodeKafkaProducers(out, state.kafkaProducers ?? NO_KAFKA_PRODUCERS);
+  if (version < 4) return;
+  encodeTransactionState(out, state.transactions ?? NO_TRANSACTIONS);
+  encodeFinished(out, state.finishedTransactions ?? new Map());
 }
 
-function lowestVersionOf({ producers, maxCreateTimeMs, kafkaProducers }: TailState): number {
+function lowestVersionOf({ producers, maxCreateTimeMs, kafkaProducers, transactions, finishedTransactions }: TailState): number {
+  if (transactions !== undefined || finishedTransactions !== undefined) return 4;
   if (maxCreateTimeMs !== undefined || kafkaProducers !== undefined) return 3;
   for (const { partitionCount, writtenRanges } of producers.values()) {
     if (partitionCount !== undefined || writtenRanges !== undefined) return 2;
@@ -108,7 +115,19 @@ export function decodeTailState(reader: ByteReader): TailState {
   const closedBy = (flags & FLAG_CLOSED_BY) !== 0 ? decodeProducerStamp(reader) : null;
   const isClosed = (flags & FLAG_CLOSED) !== 0;
   const state = { changeNumber, nextOffset, lastTimestampMs, streamSeq, isClosed, closedBy, producers: decodeProducers(reader, version) };
-  return version < 3 ? state : withKafkaState(state, reader.varint(), decodeKafkaProducers(reader));
+  if (version < 3) return state;
+  const kafkaState = withKafkaState(state, reader.varint(), decodeKafkaProducers(reader));
+  return version < 4 ? kafkaState : withTransactions(kafkaState, unlessEmpty(decodeTransactionState(reader)), decodeFinished(reader));
+}
+
+/** Like `withKafkaState`. */
+export function withTransactions(
+  state: TailState,
+  transactions?: TransactionState,
+  finishedTransactions?: FinishedTransactions,
+): TailState {
+  const extended = transactions === undefined ? state : { ...state, transactions };
+  return finishedTransactions === undefined || finishedTransactions.size === 0 ? extended : { ...extended, finishedTransactions };
 }
 
 /** Adds the members that differ from their defaults, so that a stream without Kafka records keeps an older version. */

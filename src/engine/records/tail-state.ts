@@ -5,6 +5,7 @@
  */
 import type { HashRange } from "../../lib/key-hash.ts";
 import type { KafkaProducers } from "./kafka-producers.ts";
+import type { FinishedTransactions, TransactionState } from "./transactions.ts";
 
 /** The last accepted append of a producer. Numbers are u64 on the wire, hence bigint. */
 export interface ProducerState {
@@ -45,4 +46,8 @@ export interface TailState {
   readonly maxCreateTimeMs?: number;
   /** Absent if there are none. The map is replaced, never mutated. */
   readonly kafkaProducers?: KafkaProducers;
+  /** Absent if nothing is open or aborted. */
+  readonly transactions?: TransactionState;
+  /** Absent if there are none. The map is replaced, never mutated. */
+  readonly finishedTransactions?: FinishedTransactions;
 }

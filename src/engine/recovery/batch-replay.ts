@@ -157,6 +157,7 @@ class BatchReplay {
     this.#cache.addEntry(this.#batch, log, fold, entry, entry.batch?.start ?? null, entry.end);
     log.durableOffset = entry.nextOffset;
     log.durableChangeNumber = entry.changeNumber;
+    log.durableTransactions = fold.transactions;
     if (entry.closes) this.#batchCloses += 1;
   }
 

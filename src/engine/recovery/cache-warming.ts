@@ -40,5 +40,5 @@ async function readTail({ view, engine }: CacheWarmingDeps, streamId: number): P
   const end = (await engine.committedTailState(streamId))?.nextOffset ?? 0;
   const entry = view.streamById(streamId);
   if (entry === null || entry.isDeleted || end <= entry.startOffset) return;
-  await engine.read(entry, { from: end - 1, end, recordsMax: 1, bytesMax: 1 });
+  await engine.read(entry, { from: end - 1, end, recordsMax: 1, bytesMax: 1, isUncommitted: true });
 }

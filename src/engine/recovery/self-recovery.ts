@@ -271,6 +271,7 @@ export class SelfRecovery {
     cache.addEntry(this.#interval, log, tail, entry, entry.batch?.start ?? null, entry.end);
     log.durableOffset = entry.nextOffset;
     log.durableChangeNumber = entry.changeNumber;
+    log.durableTransactions = tail.transactions;
   }
 
   async #end(lastNumber: number, successor: RegistrationName): Promise<void> {

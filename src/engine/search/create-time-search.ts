@@ -2,7 +2,7 @@
  * Finds records by create time, which need not be in order. Its running maximum never decreases, and first reaches a time at the
  * first record with that time, so a binary search finds the record.
  *
- * Known limit: the maximum also covers records that were trimmed or compacted away. If one of those has reached the time, the search
+ * Known limit: the maximum also covers records that were trimmed, aborted or compacted away. If one of those has reached the time, the search
  * reads on from there until it finds a match.
  */
 import { isPicoError } from "../../lib/errors.ts";
@@ -21,6 +21,8 @@ export interface CreateTimeQuery {
   readonly time: number | "highest";
   /** Awaited between the pages of a scan. A rejection ends the search. */
   readonly pause: () => Promise<void>;
+  /** See `PageBounds`. */
+  readonly isUncommitted?: boolean | undefined;
 }
 
 type Reader = Pick<StreamReader, "locate" | "locateUnwrapped" | "firstCachedOffset" | "read">;
@@ -34,14 +36,14 @@ export async function searchByCreateTime(
 ): Promise<CreateTimePosition | null> {
   if (entry.startOffset >= end) return null;
   try {
-    const { time, pause } = query;
+    const { time } = query;
     const timeMs = time === "highest" ? (await reader.locateUnwrapped(entry, end - 1)).batch.timesAt(end - 1).maxCreateTimeMs : time;
     const { offset: from } = await searchByTime(reader, entry, end, timeMs, "maxCreateTimeMs");
-    const found = await scan(reader, entry, { from, end, timeMs, pause });
+    const found = await scan(reader, entry, { ...query, from, end, timeMs });
     if (found !== null && found.createTimeMs >= timeMs) return found;
     if (time !== "highest") return null;
     // The record with the highest time was removed, so the runner-up may lie before it.
-    const earlier = await scan(reader, entry, { from: entry.startOffset, end: from, timeMs, pause });
+    const earlier = await scan(reader, entry, { ...query, from: entry.startOffset, end: from, timeMs });
     return earlier !== null && (found === null || earlier.createTimeMs >= found.createTimeMs) ? earlier : found;
   } catch (error) {
     const startOffset = isPicoError(error, "offset_gone") ? error.details.start : undefined;
@@ -50,18 +52,22 @@ export async function searchByCreateTime(
   }
 }
 
-interface Scan extends Pick<CreateTimeQuery, "pause"> {
+interface Scan extends Omit<CreateTimeQuery, "time"> {
   readonly from: number;
   readonly end: number;
   readonly timeMs: number;
 }
 
 /** Returns the first record at or after the time, or else the first with the highest time. Returns null if the range has no record. */
-async function scan(reader: Reader, entry: StreamEntry, { from, end, timeMs, pause }: Scan): Promise<CreateTimePosition | null> {
+async function scan(
+  reader: Reader,
+  entry: StreamEntry,
+  { from, end, timeMs, pause, isUncommitted }: Scan,
+): Promise<CreateTimePosition | null> {
   let highest: CreateTimePosition | null = null;
   // The first record nearly always matches, so the first page has no other.
   for (let next = from, bytesMax = 1; next < end; bytesMax = WORK_SLICE_BYTES) {
-    const page = await reader.read(entry, { from: next, end, recordsMax: 0, bytesMax });
+    const page = await reader.read(entry, { from: next, end, recordsMax: 0, bytesMax, isUncommitted });
     for (const slice of page.slices) {
       const cursor = slice.batch.cursorAt(slice.from);
       do {

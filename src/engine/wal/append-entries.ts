@@ -18,6 +18,7 @@ import type { NewRecord } from "../records/record.ts";
 import { isPlainRecord } from "../records/record-batch.ts";
 import type { TailFold } from "../records/tail-fold.ts";
 import type { ProducerStamp } from "../records/tail-state.ts";
+import type { TransactionChange } from "../records/transactions.ts";
 import { type EntryRecords, encodeWalEntry, type WalEntryHead } from "./entry.ts";
 
 /** The headers of an entry and its batch, without base, producer and `Stream-Seq`, rounded up. */
@@ -34,11 +35,13 @@ export interface StreamAppend {
   /** Must be true if any record is a payload reference. @default false */
   readonly hasReferences?: boolean;
   readonly kafkaStamp?: KafkaStamp | undefined;
+  readonly transaction?: TransactionChange | undefined;
 }
 
 /** The lowest version of a WAL segment that can hold the append. */
 export function segmentVersionOf(append: StreamAppend, tail: TailFold): number {
   const { records } = append;
+  if (append.transaction !== undefined || tail.isTransactional) return 5;
   if (records instanceof PackedRecords && records.batches.some((batch) => batch instanceof WrappedBatch)) return 5;
   const hasCreateTimes = records instanceof PackedRecords && records.batches.some((batch) => batch.createTimes !== null);
   if (hasCreateTimes || append.kafkaStamp !== undefined || tail.maxCreateTimeMs > append.timestampMs) return 4;
@@ -80,6 +83,7 @@ export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, 
       closes: isLast && append.closes,
       maxCreateTimeMs: createTimes === null ? undefined : Math.max(0, createTimes.maxMs),
       kafkaStamp: isLast ? append.kafkaStamp : undefined,
+      transaction: isLast ? append.transaction : undefined,
     };
     const start = out.length - origin;
     const batchAt = encodeWalEntry(out, head, storedForm(batch, earlierMaxMs > timestampMs), earlierMaxMs);

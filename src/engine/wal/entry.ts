@@ -5,7 +5,7 @@
  *
  *     u32     byte length of the whole entry, this field included
  *     u8      flags: 1 = base, 2 = producer, 4 = Stream-Seq, 8 = closes the stream, 16 = records,
- *             32 = partition count (only in a WAL segment of version 2 or later),
+ *             32 = with flag 2, a partition count (only in a WAL segment of version 2 or later); without it, a transaction (from version 5),
  *             64 = create times, 128 = Kafka producer (both only from version 4)
  *     varint  stream id
  *     varint  change number: the stream's entries count up by one
@@ -16,6 +16,7 @@
  *             text Stream-Seq, if flag 4
  *             varint highest create time of the entry's records, or 0 if that is negative, if flag 64
  *             Kafka producer's stamp, if flag 128 (`kafka-producers.ts`)
+ *             the change of a transaction, if flag 32 without flag 2 (`transaction-format.ts`)
  *             a record batch to the end of the entry, if flag 16 (`record-batch-view.ts`)
  *
  * A stream's first entry after each upload cut has a base, so that a replay needs no lookup.
@@ -32,6 +33,8 @@ import { encodePackedBatch, encodeRecordBatch, encodeSingleBody } from "../recor
 import { RecordBatchView, readU32 } from "../records/record-batch-view.ts";
 import type { ProducerStamp, TailState } from "../records/tail-state.ts";
 import { decodeProducerStamp, decodeTailState, encodeProducerStamp, encodeTailState } from "../records/tail-state-format.ts";
+import { decodeTransactionChange, encodeTransactionChange } from "../records/transaction-format.ts";
+import type { TransactionChange } from "../records/transactions.ts";
 
 const FLAG_BASE = 1;
 const FLAG_PRODUCER = 2;
@@ -39,6 +42,8 @@ const FLAG_STREAM_SEQ = 4;
 const FLAG_CLOSES = 8;
 const FLAG_RECORDS = 16;
 const FLAG_PARTITION_COUNT = 32;
+/** The same bit, in an entry without a producer. */
+const FLAG_TRANSACTION = 32;
 const FLAG_CREATE_TIMES = 64;
 const FLAG_KAFKA_STAMP = 128;
 
@@ -63,6 +68,8 @@ export interface WalEntryHead {
   /** The highest create time of the entry's records and at least 0, if they have their own. */
   readonly maxCreateTimeMs?: number | undefined;
   readonly kafkaStamp?: KafkaStamp | undefined;
+  /** Never together with `producer`. */
+  readonly transaction?: TransactionChange | undefined;
 }
 
 /** A decoded entry. Its batch shares memory with the segment's body. */
@@ -84,7 +91,8 @@ export type EntryRecords = readonly NewRecord[] | PackedBatch | Uint8Array | nul
  * begins in `out`, or -1 without records.
  */
 export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: EntryRecords, earlierMaxMs = 0): number {
-  const { base, producer, streamSeq, maxCreateTimeMs, kafkaStamp, nextOffset, timestampMs } = head;
+  const { base, producer, streamSeq, maxCreateTimeMs, kafkaStamp, transaction, nextOffset, timestampMs } = head;
+  assert(transaction === undefined || producer === null, "only Kafka's producers have transactions");
   const start = out.length;
   out.u32(0);
   out.u8(
@@ -95,7 +103,8 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
       (records !== null ? FLAG_RECORDS : 0) |
       (producer?.partitionCount !== undefined ? FLAG_PARTITION_COUNT : 0) |
       (maxCreateTimeMs !== undefined ? FLAG_CREATE_TIMES : 0) |
-      (kafkaStamp !== undefined ? FLAG_KAFKA_STAMP : 0),
+      (kafkaStamp !== undefined ? FLAG_KAFKA_STAMP : 0) |
+      (transaction !== undefined ? FLAG_TRANSACTION : 0),
   );
   out.varint(head.streamId);
   out.varint(head.changeNumber);
@@ -110,6 +119,7 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
   if (streamSeq !== null) out.text(streamSeq);
   if (maxCreateTimeMs !== undefined) out.varint(maxCreateTimeMs);
   if (kafkaStamp !== undefined) encodeKafkaStamp(out, kafkaStamp);
+  if (transaction !== undefined) encodeTransactionChange(out, transaction);
   const batchStart = records === null ? -1 : out.length;
   if (records instanceof Uint8Array) encodeSingleBody(out, nextOffset - 1, timestampMs, records);
   else if (records instanceof WrappedBatch) wrapBatch(out, nextOffset - records.length, timestampMs, records, earlierMaxMs);
@@ -164,11 +174,11 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
   const base = (flags & FLAG_BASE) !== 0 ? decodeTailState(reader) : null;
   const stamp = (flags & FLAG_PRODUCER) !== 0 ? decodeProducerStamp(reader) : null;
   const isRouted = (flags & FLAG_PARTITION_COUNT) !== 0;
-  if (isRouted && stamp === null) throw corrupt(what, start, `its flags are ${flags}`);
   const producer = isRouted && stamp !== null ? { ...stamp, partitionCount: reader.varint() } : stamp;
   const streamSeq = (flags & FLAG_STREAM_SEQ) !== 0 ? reader.text() : null;
   const maxCreateTimeMs = (flags & FLAG_CREATE_TIMES) !== 0 ? reader.varint() : undefined;
   const kafkaStamp = (flags & FLAG_KAFKA_STAMP) !== 0 ? decodeKafkaStamp(reader) : undefined;
+  const transaction = (flags & FLAG_TRANSACTION) !== 0 && stamp === null ? decodeTransactionChange(reader) : undefined;
   const batch = (flags & FLAG_RECORDS) !== 0 ? new RecordBatchView(body, reader.at) : null;
   if ((batch?.end ?? reader.at) !== end) throw corrupt(what, start, "its fields do not add up to its length");
   if (batch !== null && batch.endOffset !== nextOffset) throw corrupt(what, start, "its records do not end at its next offset");
@@ -183,6 +193,7 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
     closes: (flags & FLAG_CLOSES) !== 0,
     maxCreateTimeMs,
     kafkaStamp,
+    transaction,
     start,
     end,
     baseOffset: batch?.baseOffset ?? nextOffset,

@@ -6,7 +6,7 @@
  *     0     8  checksum64 of the rest: bytes [8, end)
  *     8     4  magic "PICW"
  *    12     2  version: 1; 2 allows partition counts (`entry.ts`), 3 payload references, 4 create times and Kafka producers,
- *                5 wrapped batches
+ *                5 wrapped batches and transactions
  *    14     1  kind: 1 segment, 2 tombstone
  *    15     1  reserved, 0
  *    16     4  node id, signed

@@ -184,6 +184,7 @@ export class NodeCore {
       isRetentionPaused: settings.isRetentionPaused,
       onCompactedAppend: (entry) => this.cleaner.noteAppend(entry),
       sessionsMax: settings.sessionsMax,
+      abortedPageRangesMin: settings.abortedPageRangesMin,
       gate: this.gate,
       takesStreams: this.liveness.takesStreams,
       whenMirrored: awaitMirror,

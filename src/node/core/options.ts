@@ -57,6 +57,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly fileBytes?: number;
   /** Open sessions above which briefly idle ones are dropped. @default SESSIONS_MAX */
   readonly sessionsMax?: number;
+  /** @default PAGE_RANGES_MIN */
+  readonly abortedPageRangesMin?: number | undefined;
 }
 
 export interface NodeDeps extends Backends {

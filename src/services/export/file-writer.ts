@@ -154,7 +154,7 @@ export class FileWriter {
         const bytesMax = Math.min(PAGE_BYTES, limits.bytesMax - recordBytes);
         const page = await engine.read(entry, { from: to, end, recordsMax: PAGE_RECORDS, bytesMax });
         recordBytes += bytesMax - page.bytesLeft;
-        const added = await builder.add(packPage(page.slices, to, page.next));
+        const added = await builder.add(packPage(page.slices, page.next));
         chunks.push(...added.chunks);
         to = added.next;
         if (added.isFull) break;
@@ -175,14 +175,14 @@ function hasPlannedSize({ sizeBytes }: FilePlan, foundBytes: number): boolean {
 }
 
 /** Copies the batches, which share their buffers with the caches. */
-function packPage(slices: readonly PageSlice[], from: number, to: number): BatchPage {
+function packPage(slices: readonly PageSlice[], to: number): BatchPage {
   const bytes = new Uint8Array(slices.reduce((sum, { batch }) => sum + batch.byteLength, 0));
   let at = 0;
   for (const { batch } of slices) {
     bytes.set(batch.bytes.subarray(batch.start, batch.end), at);
     at += batch.byteLength;
   }
-  return { bytes, ends: slices.map((slice) => slice.to), from, to };
+  return { bytes, parts: slices.map((slice) => ({ from: slice.from, to: slice.to })), to };
 }
 
 function sizeOf(chunks: readonly Uint8Array[]): number {

@@ -4,7 +4,7 @@
  *
  * Every method guarantees:
  * - A successful change is durable before it is returned, and so is any state that a rejection depends on.
- * - Readers see durable records only.
+ * - Readers see durable records only, and none of an open or aborted transaction unless they ask for them.
  * - Errors are `PicoError` with one of the request codes of `lib/errors.ts`. Any method that takes a name may throw
  *   `not_found`, `gone` or `unavailable`.
  * - A `MaybePromise` is a plain value if it is available without waiting.
@@ -31,8 +31,11 @@ export interface StreamInfo {
   readonly settings: StreamSettings;
   /** Trim point: first offset still readable. */
   readonly startOffset: number;
-  /** Durable tail: first offset not yet durable. */
+  /** Where the stream ends for readers: the durable tail or, if that is lower, the first offset of an open transaction. */
   readonly nextOffset: number;
+  /** The durable tail. Set only while it is above `nextOffset`. */
+  readonly highWatermark?: number | undefined;
+  /** False until every transaction has ended. */
   readonly isClosed: boolean;
   readonly fork: ForkOrigin | null;
   /** Set if the content type has changed. */
@@ -106,6 +109,16 @@ export interface KafkaTerms {
   readonly stamp: KafkaStamp;
   /** What to do if the stream does not know the producer and the sequence is not 0. `retry` throws `unavailable`. */
   readonly ifUnknown: "accept" | "retry";
+  /** Set if the batch is part of a transaction. It then needs `submit`. */
+  readonly transaction?: TransactionTerms | undefined;
+}
+
+export interface TransactionTerms {
+  readonly transactionalId: string;
+  /** Called for a transaction's first batch in the stream. Asks the coordinator for the transaction's number. */
+  readonly enlist: (streamId: number) => Promise<number>;
+  /** The result of `enlist`, once it has been called. */
+  readonly transactionNumber?: number;
 }
 
 /** An append that has its place in the stream's order. */
@@ -169,6 +182,8 @@ export interface ReadRequest {
   readonly bytesMax: number;
   /** For readers that pass Kafka's batches on without decoding them. Readers share a page only if they give the same array. */
   readonly wrappedCodecs?: PageBounds["wrappedCodecs"];
+  /** Reads up to the durable tail, and includes the records of open and aborted transactions. @default false */
+  readonly isUncommitted?: boolean | undefined;
 }
 
 /**
@@ -186,7 +201,7 @@ export interface ReadPage {
   readonly recordCount: number;
   /** Key, body and header bytes of its records. */
   readonly sizeBytes: number;
-  /** The page reaches the durable tail. */
+  /** The page reaches the end of what the reader may see. */
   readonly isUpToDate: boolean;
   /** Up to date, and the stream is closed: nothing will ever follow. */
   readonly isEnd: boolean;
@@ -197,8 +212,10 @@ export type WaitOutcome = "data" | "closed" | "deleted" | "moved" | "timeout";
 
 /** A waiting read that is woken by a callback, so that many waiters do not each need a promise and a timer. */
 export interface Waiter {
-  /** The waiter is woken when the durable tail passes this offset. Must not change while it is parked. */
+  /** The waiter is woken when `StreamInfo.nextOffset` passes this offset. Must not change while it is parked. */
   readonly offset: number;
+  /** It waits for the durable tail instead. @default false */
+  readonly isUncommitted?: boolean;
   /** Called once each time the waiter is parked and its wait ends. Must be quick and must not throw. */
   wake(outcome: WaitOutcome): void;
 }
@@ -244,7 +261,7 @@ export interface StreamService {
    * throws if a later append could be accepted in this one's place. A rejection that depends on the stream's state is in `result`.
    */
   submit(request: AppendRequest): MaybePromise<SubmittedAppend>;
-  /** Moves the trim point to `offset`, clamped to [trim point, durable tail], and returns the new trim point. */
+  /** Moves the trim point to `offset`, clamped to [trim point, `StreamInfo.nextOffset`], and returns the new trim point. */
   trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }>;
   /**
    * Trims records that are durable and that nobody needs any more. Unlike `trim`, it does not hold up the stream's requests, so they

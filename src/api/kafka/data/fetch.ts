@@ -11,11 +11,11 @@ import { FETCH_WAIT_MS_MAX } from "../limits.ts";
 import { acceptsEmptyBatch, readableCodecs } from "../records/fetch-page.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
+import { isUncommittedLevel } from "./isolation.ts";
 import { PartitionFetch, type PreparedPage } from "./partition-fetch.ts";
 import type { PreparedBatches } from "./prepared-batches.ts";
 import { checkPartitionCount } from "./request-size.ts";
 
-const READ_COMMITTED = 1;
 /** Partitions that are opened at once, and that are read in one turn of the event loop. */
 const PARTITIONS_PER_TURN = 128;
 /**
@@ -33,11 +33,14 @@ export async function fetch(
   // Epoch 0 asks for a new session and -1 for none. Any other continues one.
   if (request.sessionEpoch > 0) return { errorCode: ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND, responses: [] };
   checkPartitionCount(request.topics, (topic) => topic.partitions);
-  const codecs = readableCodecs(version, call.clientSoftware);
-  const reportsGaps = acceptsEmptyBatch(version, call.clientSoftware);
+  const consumer = {
+    codecs: readableCodecs(version, call.clientSoftware),
+    acceptsEmptyBatch: acceptsEmptyBatch(version, call.clientSoftware),
+    isUncommitted: isUncommittedLevel(request.isolationLevel),
+  };
   const topics = request.topics.map(({ topic, partitions }) => ({
     topic,
-    partitions: partitions.map((partition) => new PartitionFetch(context, prepared, codecs, topic, partition, reportsGaps)),
+    partitions: partitions.map((partition) => new PartitionFetch(context, prepared, consumer, topic, partition)),
   }));
   const all = topics.flatMap(({ partitions }) => partitions);
   await gather(context, request, call, all);
@@ -45,9 +48,8 @@ export async function fetch(
     for (const partition of all) partition.fail(error);
   });
   for (const partition of all) partition.prepareNext(call);
-  const isReadCommitted = request.isolationLevel === READ_COMMITTED;
   return {
-    responses: topics.map(({ topic, partitions }) => ({ topic, partitions: partitions.map((each) => each.response(isReadCommitted)) })),
+    responses: topics.map(({ topic, partitions }) => ({ topic, partitions: partitions.map((each) => each.response()) })),
   };
 }
 
@@ -108,7 +110,7 @@ async function waitForChanges(
       changed.add(partition);
       end();
     };
-    const waiter = { streamId: info.streamId, offset, wake };
+    const waiter = { streamId: info.streamId, offset, isUncommitted: partition.consumer.isUncommitted, wake };
     try {
       if (streams.park(info.streamId, waiter)) parked.push(waiter);
       else wake();

@@ -9,6 +9,7 @@ import type { Call, KafkaContext } from "../handler.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
 import type { Int64 } from "../wire/schema.ts";
+import { isUncommittedLevel } from "./isolation.ts";
 import { checkPartitionCount } from "./request-size.ts";
 
 const LATEST = -1;
@@ -21,7 +22,7 @@ const CONCURRENCY = 16;
 
 export async function listOffsets(
   context: KafkaContext,
-  { body: { topics }, version }: KafkaRequest<"ListOffsets">,
+  { body: { topics, isolationLevel }, version }: KafkaRequest<"ListOffsets">,
   call: Call,
 ): Promise<ResponseBody<"ListOffsets">> {
   const results = await forEachPartition(context, topics, async ({ name }, { partitionIndex, timestamp }) => {
@@ -29,7 +30,7 @@ export async function listOffsets(
       throw new KafkaError("UNSUPPORTED_VERSION", `version ${version} has no special timestamp ${timestamp}`);
     }
     const entry = await context.partitions.resolve(name, partitionIndex, call.grant, ["head", "read"]);
-    return findOffset(context, entry.name, timestamp, call.signal);
+    return findOffset(context, entry.name, timestamp, isUncommittedLevel(isolationLevel), call.signal);
   });
   return {
     topics: results.map(({ topic, partitions }) => ({
@@ -44,12 +45,20 @@ async function findOffset(
   { streams, work }: KafkaContext,
   name: string,
   timestamp: Int64,
+  isUncommitted: boolean,
   signal: AbortSignal,
 ): Promise<{ offset?: number; timestamp?: number }> {
-  if (timestamp === LATEST) return { offset: (await streams.head(name)).nextOffset };
+  if (timestamp === LATEST) {
+    const { nextOffset, highWatermark = nextOffset } = await streams.head(name);
+    return { offset: isUncommitted ? highWatermark : nextOffset };
+  }
   if (timestamp === EARLIEST) return { offset: (await streams.head(name)).startOffset };
   const pause = () => (signal.aborted ? Promise.reject(unavailable("the connection is closing")) : takeTurn(work));
-  const found = await streams.findByCreateTime(name, { time: timestamp === HIGHEST_TIMESTAMP ? "highest" : Number(timestamp), pause });
+  const found = await streams.findByCreateTime(name, {
+    time: timestamp === HIGHEST_TIMESTAMP ? "highest" : Number(timestamp),
+    pause,
+    isUncommitted,
+  });
   return found === null ? {} : { offset: found.offset, timestamp: found.createTimeMs };
 }
 
@@ -61,8 +70,8 @@ export async function offsetForLeaderEpoch(
 ): Promise<ResponseBody<"OffsetForLeaderEpoch">> {
   const results = await forEachPartition(context, topics, async ({ topic }, { partition, leaderEpoch }) => {
     const entry = await context.partitions.resolve(topic, partition, grant, ["head", "read"]);
-    const { nextOffset } = await context.streams.head(entry.name);
-    return leaderEpoch === NO_LEADER_EPOCH ? {} : { leaderEpoch, endOffset: nextOffset };
+    const { nextOffset, highWatermark = nextOffset } = await context.streams.head(entry.name);
+    return leaderEpoch === NO_LEADER_EPOCH ? {} : { leaderEpoch, endOffset: highWatermark };
   });
   return {
     topics: results.map(({ topic, partitions }) => ({
@@ -91,9 +100,10 @@ export async function deleteRecords(
   };
 }
 
-function trimPointOf(offset: Int64, { nextOffset }: StreamInfo): bigint {
-  if (offset === HIGH_WATERMARK) return BigInt(nextOffset);
-  if (offset < 0 || offset > nextOffset) throw new KafkaError("OFFSET_OUT_OF_RANGE", `offset ${offset} is not within 0 to ${nextOffset}`);
+function trimPointOf(offset: Int64, { nextOffset, highWatermark = nextOffset }: StreamInfo): bigint {
+  if (offset === HIGH_WATERMARK) return BigInt(highWatermark);
+  if (offset < 0 || offset > highWatermark)
+    throw new KafkaError("OFFSET_OUT_OF_RANGE", `offset ${offset} is not within 0 to ${highWatermark}`);
   return BigInt(offset);
 }
 

@@ -28,9 +28,18 @@ const PREPARED_BYTES_MIN = 64 * KIB;
 /** Consumers at the same position get the same page from the stream's session, so it is encoded once. */
 const encodedPages = new WeakMap<ReadPage, FetchPage>();
 
-export interface PreparedPage extends FetchPage {
-  /** Those of the consumer that it was prepared for. */
+/** What a consumer can and may read. */
+export interface Consumer {
   readonly codecs: readonly Compression[];
+  /** Whether it can be moved past a gap with an empty batch. */
+  readonly acceptsEmptyBatch: boolean;
+  /** Whether it gets the records of open and aborted transactions. */
+  readonly isUncommitted: boolean;
+}
+
+export interface PreparedPage extends FetchPage {
+  /** The one that it was prepared for. */
+  readonly consumer: Consumer;
 }
 
 type FetchPartition = RequestBody<"Fetch">["topics"][number]["partitions"][number];
@@ -52,18 +61,16 @@ export class PartitionFetch {
   constructor(
     private readonly context: KafkaContext,
     private readonly prepared: PreparedBatches<PreparedPage>,
-    private readonly codecs: readonly Compression[],
+    readonly consumer: Consumer,
     private readonly topic: string,
     readonly request: FetchPartition,
-    /** Whether the consumer can be moved past a gap with an empty batch. */
-    private readonly reportsGaps = false,
   ) {
     this.offset = Number(request.fetchOffset);
   }
 
   /** True if the fetch has moved past offsets, and has no records that would show it. */
   get needsEmptyBatch(): boolean {
-    return this.reportsGaps && this.#batches.length === 0 && this.offset > this.request.fetchOffset;
+    return this.consumer.acceptsEmptyBatch && this.#batches.length === 0 && this.offset > this.request.fetchOffset;
   }
 
   /** Checks that this node leads the partition, and gets its watermarks. */
@@ -82,7 +89,7 @@ export class PartitionFetch {
     const { info, offset } = this;
     if (info === null || this.errorCode !== null) return;
     const limit = Math.min(this.request.partitionMaxBytes - this.sizeBytes, bytesMax);
-    if (limit <= RECORDS_AT && !takesFirst && info.startOffset <= offset && offset < info.nextOffset) {
+    if (limit <= RECORDS_AT && !takesFirst && info.startOffset <= offset && offset < this.#endOf(info)) {
       this.isFull = true;
       return;
     }
@@ -95,16 +102,24 @@ export class PartitionFetch {
     }
     if (preparing !== undefined) this.prepared.remove(info.generation ?? info.streamId, offset);
     // The page may be newer than the watermarks.
-    if (page?.codecs === this.codecs && page.sizeBytes <= limit && page.next <= info.nextOffset) this.#add(page, info);
+    if (page !== null && this.#mayRead(page) && page.sizeBytes <= limit && page.next <= this.#endOf(info)) this.#add(page, info);
     else await this.#readPage(call, info, limit, takesFirst);
+  }
+
+  #mayRead({ consumer }: PreparedPage): boolean {
+    return consumer.codecs === this.consumer.codecs && consumer.isUncommitted === this.consumer.isUncommitted;
+  }
+
+  #endOf({ nextOffset, highWatermark = nextOffset }: StreamInfo): number {
+    return this.consumer.isUncommitted ? highWatermark : nextOffset;
   }
 
   /** If the consumer is catching up, starts to encode the batch that it will ask for next. */
   prepareNext(call: Call): void {
-    const { context, prepared, codecs, info, offset, request } = this;
+    const { context, prepared, consumer, info, offset, request } = this;
     if (info === null || this.errorCode !== null || !this.isFull || this.sizeBytes < PREPARED_BYTES_MIN) return;
     const limit = Math.min(request.partitionMaxBytes, context.responses.shareBytes);
-    const next = new PartitionFetch(context, prepared, codecs, this.topic, { ...request, fetchOffset: offset });
+    const next = new PartitionFetch(context, prepared, consumer, this.topic, { ...request, fetchOffset: offset });
     next.info = info;
     prepared.prepare(info.generation ?? info.streamId, offset, limit, async () => {
       // The response goes first.
@@ -112,7 +127,7 @@ export class PartitionFetch {
       await next.open(call);
       if (next.errorCode === null) await next.#readPage(call, info, limit, false);
       const { sizeBytes } = next;
-      return next.#batches.length === 0 ? null : { batches: next.#batches, sizeBytes, next: next.offset, codecs };
+      return next.#batches.length === 0 ? null : { batches: next.#batches, sizeBytes, next: next.offset, consumer };
     });
   }
 
@@ -139,8 +154,9 @@ export class PartitionFetch {
   /** Moves past gaps, however long: KafkaJS ignores an empty batch, and would never get further. Returns null if no record follows. */
   async #findRecords({ signal }: Call, { name }: StreamInfo, limit: number): Promise<ReadPage | null> {
     const { streams, work } = this.context;
+    const { codecs: wrappedCodecs, isUncommitted } = this.consumer;
     for (;;) {
-      const page = await streams.read({ name, from: this.offset, ...pageLimitsOf(limit), wrappedCodecs: this.codecs });
+      const page = await streams.read({ name, from: this.offset, ...pageLimitsOf(limit), wrappedCodecs, isUncommitted });
       this.#update(page.info);
       if (page.next === this.offset) return null;
       if (page.recordCount !== 0) return page;
@@ -150,11 +166,11 @@ export class PartitionFetch {
     }
   }
 
-  #add({ batches, sizeBytes, next }: FetchPage, { nextOffset }: StreamInfo): void {
+  #add({ batches, sizeBytes, next }: FetchPage, info: StreamInfo): void {
     for (const batch of batches) this.#batches.push(batch);
     this.sizeBytes += sizeBytes;
     this.offset = next;
-    this.isFull = this.offset < nextOffset;
+    this.isFull = this.offset < this.#endOf(info);
   }
 
   /** Call before a wait. Each wrapped batch would otherwise keep a whole WAL segment in memory after the log cache has evicted it. */
@@ -169,8 +185,8 @@ export class PartitionFetch {
     this.#batches = [];
   }
 
-  /** There are no transactions, so every record is stable and none is aborted. */
-  response(isReadCommitted: boolean): PartitionResponse {
+  /** The server has left out the aborted records, so the consumer has none to filter. */
+  response(): PartitionResponse {
     const { info, errorCode } = this;
     const partitionIndex = this.request.partition;
     if (info === null || errorCode !== null) {
@@ -178,10 +194,10 @@ export class PartitionFetch {
     }
     return {
       partitionIndex,
-      highWatermark: info.nextOffset,
+      highWatermark: info.highWatermark ?? info.nextOffset,
       lastStableOffset: info.nextOffset,
       logStartOffset: info.startOffset,
-      abortedTransactions: isReadCommitted ? [] : null,
+      abortedTransactions: this.consumer.isUncommitted ? null : [],
       records: this.needsEmptyBatch ? [encodeEmptyBatch(this.offset)] : this.#batches,
     };
   }

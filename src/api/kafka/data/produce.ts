@@ -13,15 +13,17 @@ import { KIB, MIB, REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { CompressionGate } from "../../../metadata/log/compression-gate.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import type { SubmittedAppend } from "../../../services/streams/stream-service.ts";
+import type { SubmittedAppend, TransactionTerms } from "../../../services/streams/stream-service.ts";
 import { optionOf } from "../../../wire/stream-settings.ts";
 import { type FailureReporter, toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext, KafkaSettings } from "../handler.ts";
 import { usesAppendTime } from "../records/append-time.ts";
 import {
+  type BatchProducer,
   batchLimitsOf,
   decodeProduceBatch,
   isCompressed,
+  isTransactional,
   mayBeWrapped,
   type ProduceBatch,
   peekProducer,
@@ -45,11 +47,13 @@ const PRODUCER_REQUESTS_MAX = 5;
  * not paused, because a slow network could make them miss the write.
  */
 const SEND_WINDOW_MS = 60;
+/** From this version on, a producer leaves it to the partition to join its transaction (KIP-890). */
+const ADDS_PARTITION_VERSION_MIN = 12;
 
 type PartitionResponse = ResponseBody<"Produce">["responses"][number]["partitionResponses"][number];
 
 type ProduceContext = FailureReporter &
-  Pick<KafkaContext, "clock" | "engine" | "metadata" | "streams" | "partitions" | "work"> & {
+  Pick<KafkaContext, "clock" | "engine" | "metadata" | "streams" | "partitions" | "work" | "enlist"> & {
     readonly settings: Pick<KafkaSettings, "requestBytesMax">;
   };
 type ProduceRequest = Pick<KafkaRequest<"Produce">, "version" | "body">;
@@ -212,7 +216,8 @@ export class Producing {
       const { entry, batch } = part;
       const earlier = progress.waiting.get(entry.streamId);
       if (earlier !== undefined) await earlier;
-      const appended = this.#append(entry, batch, sent, progress.request.version);
+      const transaction = producer !== null && isTransactional(part.bytes) ? this.#transactionOf(progress, producer) : undefined;
+      const appended = this.#append(entry, batch, sent, progress.request.version, transaction);
       const accept = this.#acceptor(entry, topic, partition, sent, batch.storage);
       if (!(appended instanceof Promise)) return accept(appended);
       const later = appended.then(accept, refuse);
@@ -221,6 +226,25 @@ export class Producing {
     } catch (error) {
       return refuse(error);
     }
+  }
+
+  /** The connection's next request waits for the submission, so pipelined batches stay in order while the coordinator is asked. */
+  #transactionOf({ request, call }: Progress, { producerId, producerEpoch }: BatchProducer): TransactionTerms {
+    const { enlist } = this.context;
+    const { transactionalId } = request.body;
+    if (enlist === undefined) throw transactionsNotSupported();
+    if (transactionalId === null)
+      throw new KafkaError("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "a transactional batch needs a transactional id");
+    const addsPartition = request.version >= ADDS_PARTITION_VERSION_MIN;
+    const fail = (error: unknown): never => {
+      const known = toKafkaError(this.context, error);
+      // As in Kafka, this is the error that makes every client send the batch again.
+      throw error === known ? known : new KafkaError("NOT_ENOUGH_REPLICAS", known.message, error);
+    };
+    return {
+      transactionalId,
+      enlist: (streamId) => enlist({ transactionalId, producerId, producerEpoch, streamId, addsPartition }, call.grant).catch(fail),
+    };
   }
 
   #noteRejected(sent: SentBatch, { grant }: ProduceCall, isFinal: boolean): void {
@@ -265,13 +289,14 @@ export class Producing {
     { records }: ProduceBatch,
     sent: SentBatch | null,
     version: number,
+    transaction: TransactionTerms | undefined,
   ): MaybePromise<SubmittedAppend> {
     const { metadata, streams } = this.context;
     checkTimestamps(records, metadata.databaseNowMs(), optionOf(settings, "kafkaTimestampAheadMs"));
     const request = { name, records, close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
     if (sent === null) return streams.submit(request);
     const ifUnknown = this.#rejected.mayBeFirst(sent, streamId, version) ? "accept" : "retry";
-    return streams.submit({ ...request, kafka: { stamp: { ...sent.producer, recordCount: records.length }, ifUnknown } });
+    return streams.submit({ ...request, kafka: { stamp: { ...sent.producer, recordCount: records.length }, ifUnknown, transaction } });
   }
 }
 
@@ -287,8 +312,7 @@ function isAbandoned(error: unknown, recordCount: number): boolean {
   return error.errorName === "INVALID_RECORD" || error.errorName === "INVALID_TIMESTAMP";
 }
 
-function checkOptions({ acks, transactionalId }: RequestBody<"Produce">): void {
-  if (transactionalId !== null) throw transactionsNotSupported();
+function checkOptions({ acks }: RequestBody<"Produce">): void {
   if (acks < -1 || acks > 1) throw new KafkaError("INVALID_REQUIRED_ACKS", `invalid acks ${acks}: expected 0, 1 or all`);
 }
 

@@ -52,6 +52,8 @@ export const PRODUCE_RECORDS_MAX = 150_000;
 /** A batch that decompresses to more is converted, because a reader unwraps a whole batch in one step. */
 export const WRAPPED_DECOMPRESSED_BYTES_MAX = 2 * MIB;
 
+/** A consumer needs no marker for a transactional batch, because it is never told of an abort. */
+const KEPT_ATTRIBUTES = COMPRESSION_MASK | TRANSACTIONAL_FLAG;
 const RECORD_BYTES_MIN = 7;
 const ZSTD_PRODUCE_VERSION_MIN = 7;
 
@@ -109,6 +111,7 @@ function* decode(
   const count = checkOffsets(header);
   const producer = readProducer(header);
   if (producer !== null) checkProducer(producer);
+  else if (isTransactional(batch)) throw invalid("a transactional batch needs a producer id");
 
   const sent = batch.subarray(RECORDS_AT);
   const plain = compression === "none" ? sent : yield* decompress(compression, sent, limits.decompressedBytesMax, background);
@@ -150,10 +153,10 @@ export function mayBeWrapped(batch: Uint8Array | null): boolean {
 function corrected(batch: Uint8Array, header: DataView, { createTimes }: RecordsSurvey): Uint8Array {
   const attributes = header.getInt16(ATTRIBUTES_AT);
   const maxMs = BigInt(createTimes.maxMs);
-  if ((attributes & ~COMPRESSION_MASK) === 0 && header.getBigInt64(MAX_TIMESTAMP_AT) === maxMs) return batch;
+  if ((attributes & ~KEPT_ATTRIBUTES) === 0 && header.getBigInt64(MAX_TIMESTAMP_AT) === maxMs) return batch;
   const copy = new Uint8Array(batch);
   const view = new DataView(copy.buffer);
-  view.setInt16(ATTRIBUTES_AT, attributes & COMPRESSION_MASK);
+  view.setInt16(ATTRIBUTES_AT, attributes & KEPT_ATTRIBUTES);
   view.setBigInt64(MAX_TIMESTAMP_AT, maxMs);
   view.setUint32(CRC_AT, crc32c(copy.subarray(ATTRIBUTES_AT)));
   return copy;
@@ -172,6 +175,11 @@ export function peekRecordCount(batch: Uint8Array | null): number {
 /** What the header of a batch that is not checked yet says. */
 export function isCompressed(batch: Uint8Array | null): boolean {
   return ((batch?.[ATTRIBUTES_AT + 1] ?? 0) & COMPRESSION_MASK) !== 0;
+}
+
+/** What the header of a batch that is not checked yet says. */
+export function isTransactional(batch: Uint8Array | null): boolean {
+  return ((batch?.[ATTRIBUTES_AT + 1] ?? 0) & TRANSACTIONAL_FLAG) !== 0;
 }
 
 /** Every client treats this error as fatal. */
@@ -205,7 +213,6 @@ function checkAttributes(attributes: number, produceVersion: number): Compressio
   if (compression === "zstd" && produceVersion < ZSTD_PRODUCE_VERSION_MIN) {
     throw new KafkaError("UNSUPPORTED_COMPRESSION_TYPE", `zstd needs Produce version ${ZSTD_PRODUCE_VERSION_MIN} or later`);
   }
-  if (attributes & TRANSACTIONAL_FLAG) throw transactionsNotSupported();
   if (attributes & CONTROL_FLAG) throw invalid("clients may not write control batches");
   return compression;
 }

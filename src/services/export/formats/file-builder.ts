@@ -17,12 +17,11 @@ export interface FileOptions extends EncoderOptions {
   readonly payloadPrefix: string;
 }
 
-/** Batches, one after another, that hold the records `[from, to)`. */
+/** Batches, one after another, that hold the records of a page, which ends at `to`. */
 export interface BatchPage {
   readonly bytes: Uint8Array<ArrayBuffer>;
-  /** For each batch, the offset at which its records stop belonging to the stream. */
-  readonly ends: readonly number[];
-  readonly from: number;
+  /** For each batch, the offsets of its records that are in the page. The others may be aborted, or belong to another stream. */
+  readonly parts: readonly { readonly from: number; readonly to: number }[];
   readonly to: number;
 }
 
@@ -61,23 +60,21 @@ class LocalBuilder implements FileBuilder {
     private readonly options: FileOptions,
   ) {}
 
-  async add({ bytes, ends, from, to }: BatchPage): Promise<AddedPage> {
+  async add({ bytes, parts, to }: BatchPage): Promise<AddedPage> {
     const { endMs, bytesMax, payloadPrefix } = this.options;
     const chunks: Uint8Array[] = [];
-    let next = from;
     let start = 0;
-    for (const end of ends) {
+    for (const part of parts) {
       const batch = new RecordBatchView(bytes, start);
       start = batch.end;
-      const cursor = batch.seek(next);
+      const cursor = batch.seek(part.from);
       assert(cursor !== null, "each batch has a record of the page");
       do {
         const record = cursor.record();
         if (record.timestampMs >= endMs || this.#sizeBytes >= bytesMax) return { chunks, next: cursor.offset, isFull: true };
         const payload = cursor.isReference && record.body !== null ? payloadOf(record.body, payloadPrefix) : null;
         this.#collect(this.encoder.add(payload === null ? record : { ...record, payload }), chunks);
-        next = cursor.offset + 1;
-      } while (next < end && cursor.next());
+      } while (cursor.offset + 1 < part.to && cursor.next());
     }
     return { chunks, next: to, isFull: false };
   }

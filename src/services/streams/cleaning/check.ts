@@ -5,6 +5,7 @@
  */
 import type { CleaningPlan } from "../../../engine/cleaning/pass.ts";
 import type { Engine } from "../../../engine/engine.ts";
+import { stableOffsetOf } from "../../../engine/records/transactions.ts";
 import { MIB } from "../../../lib/limits.ts";
 import { cleanableEndOf } from "../../../metadata/apply/cleaning.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
@@ -44,7 +45,9 @@ export async function checkStream(deps: CheckDeps, entry: StreamEntry): Promise<
   };
 
   const from = Math.max(startOffset, base?.endOffset ?? 0);
-  const uploaded = (await engine.committedTailState(streamId))?.nextOffset ?? 0;
+  const stored = await engine.committedTailState(streamId);
+  // An open transaction may still abort, so its records must not supersede others.
+  const uploaded = stableOffsetOf(stored?.transactions, stored?.nextOffset ?? 0);
   // The base must not be ahead of the tail state in the store, which a restore starts from.
   let end = Math.max(from, Math.min(uploaded, cleanableEndOf(entry)));
   const minLagMs = optionOf(settings, "compactMinLagMs");
@@ -56,7 +59,7 @@ export async function checkStream(deps: CheckDeps, entry: StreamEntry): Promise<
   }
 
   const maxLagMs = optionOf(settings, "compactMaxLagMs");
-  const tail = Math.max(uploaded, engine.cache.log(streamId)?.durableOffset ?? 0);
+  const tail = Math.max(uploaded, engine.cache.log(streamId)?.stableOffset ?? 0);
   const isLate = maxLagMs !== null && tail > from && hasAged(await engine.timestampAt(entry, from), Math.max(maxLagMs, minLagMs));
 
   const hasBase = base !== undefined && startOffset < base.endOffset;

@@ -59,7 +59,7 @@ export class StreamLister {
       settings: entry.settings,
       isClosed: session?.isDurablyClosed ?? entry.isClosed,
       startOffset: session === undefined ? null : session.entry.startOffset,
-      nextOffset: session === undefined ? null : session.log.durableOffset,
+      nextOffset: session === undefined ? null : session.stableOffset,
     };
   }
 }

@@ -9,6 +9,7 @@
  */
 
 import type { Engine } from "../../../engine/engine.ts";
+import { stableOffsetOf } from "../../../engine/records/transactions.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
@@ -237,7 +238,8 @@ export class RetentionTrimmer {
     this.#totals.checkCount += 1;
     const session = table.byId(streamId);
     // An append that a stalled WAL has failed may still become durable, and nothing would report that.
-    const mayGrow = session !== undefined && !session.isSettled && engine.isStalled;
+    // Nor does anything report the end of a transaction.
+    const mayGrow = session !== undefined && ((!session.isSettled && engine.isStalled) || session.hasOpenTransaction);
     const cutoffMs = retention.ms === null ? null : metadata.databaseTimeAgoMs(retention.ms + CLOCK_MARGIN_MS);
     const isSealed = isSegment(entry) && entry.segment.seal !== null;
     const bytes = isSealed && retention.bytes !== null ? await this.#sealed.limitOf(entry, retention.bytes) : retention.bytes;
@@ -250,9 +252,13 @@ export class RetentionTrimmer {
     return isDue ? { watch, point } : null;
   }
 
+  /** Retention stops at an open transaction, which nobody could read yet. */
   async #tailOf({ streamId, fork }: StreamEntry): Promise<number> {
     const { table, engine } = this.#deps;
-    return table.byId(streamId)?.log.durableOffset ?? (await engine.tailState(streamId))?.nextOffset ?? fork?.offset ?? 0;
+    const session = table.byId(streamId);
+    if (session !== undefined) return session.stableOffset;
+    const state = await engine.tailState(streamId);
+    return stableOffsetOf(state?.transactions, state?.nextOffset ?? fork?.offset ?? 0);
   }
 
   /** Waits for the outcome however long that takes, so trims do not pile up while the database is unavailable. */

@@ -6,6 +6,7 @@
  * These reads need no ownership, propose no commands and do not renew a TTL.
  */
 import type { Engine } from "../../../engine/engine.ts";
+import { mayHaveAborted, stableOffsetOf } from "../../../engine/records/transactions.ts";
 import { unavailable } from "../../../lib/errors.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
@@ -14,10 +15,11 @@ import { resolvePosition } from "../sessions/read-position.ts";
 import { gone, notFound } from "../sessions/session-table.ts";
 import type { CommittedService, ReadPage, ReadRequest, StreamInfo } from "../stream-service.ts";
 
-/** The end of the part of a stream that is in data objects. */
+/** The end of the part of a stream that is in data objects, and not in or behind an open transaction. */
 interface CommittedTail {
   readonly nextOffset: number;
   readonly isClosed: boolean;
+  readonly hasAborted: boolean;
 }
 
 export class CommittedReads implements CommittedService {
@@ -76,24 +78,28 @@ export class CommittedReads implements CommittedService {
 
   /** Returns the committed tail, or the trim point if that is higher. */
   async #tailOf(entry: StreamEntry): Promise<CommittedTail> {
-    const { nextOffset, isClosed } = await this.#uploadedOf(entry);
+    const { nextOffset, isClosed, hasAborted } = await this.#uploadedOf(entry);
     const end = Math.max(nextOffset, entry.startOffset);
-    return { nextOffset: end, isClosed: isClosed || end === entry.segment?.seal?.finalOffset };
+    return { nextOffset: end, isClosed: isClosed || end === entry.segment?.seal?.finalOffset, hasAborted };
   }
 
   /** If a fork has uploaded nothing, the records it inherits may not be uploaded either. The source's trim point is ignored. */
   async #uploadedOf({ streamId, fork }: StreamEntry): Promise<CommittedTail> {
     const stored = await this.engine.committedTailState(streamId);
-    const ownTail = stored?.nextOffset ?? fork?.offset ?? 0;
+    const ownTail = stableOffsetOf(stored?.transactions, stored?.nextOffset ?? fork?.offset ?? 0);
     const source = stored === null && fork !== null ? this.metadata.view.streamById(fork.sourceId) : null;
-    const nextOffset = source === null ? ownTail : Math.min(ownTail, (await this.#uploadedOf(source)).nextOffset);
+    if (source !== null) {
+      const inherited = await this.#uploadedOf(source);
+      return { ...inherited, nextOffset: Math.min(ownTail, inherited.nextOffset), isClosed: false };
+    }
     // A stream created as closed is marked closed in the metadata before its records are uploaded, so use the stored state.
-    return { nextOffset, isClosed: stored?.isClosed ?? false };
+    const isClosed = stored?.isClosed === true && ownTail === stored.nextOffset;
+    return { nextOffset: ownTail, isClosed, hasAborted: mayHaveAborted(stored?.transactions) };
   }
 }
 
-function infoOf(entry: StreamEntry, { nextOffset, isClosed }: CommittedTail): StreamInfo {
+function infoOf(entry: StreamEntry, { nextOffset, isClosed, hasAborted }: CommittedTail): StreamInfo {
   const { streamId, name, settings, startOffset, fork, isRetyped, base } = entry;
-  const compacted = base === undefined ? {} : ({ generation: base.streamId, mayHaveGaps: true } as const);
-  return { streamId, name, settings, startOffset, nextOffset, isClosed, fork, isRetyped, ...compacted };
+  const mayHaveGaps = base !== undefined || hasAborted ? true : undefined;
+  return { streamId, name, settings, startOffset, nextOffset, isClosed, fork, isRetyped, generation: base?.streamId, mayHaveGaps };
 }

@@ -197,7 +197,7 @@ export class StreamCreator {
         name,
       });
     }
-    const tail = source.log.durableOffset;
+    const tail = source.stableOffset;
     const anchor = fork.offset ?? tail;
     const { startOffset } = source.entry;
     if (anchor < startOffset || anchor > tail) {

@@ -39,7 +39,7 @@ export class LiveWaits {
 
   park(streamId: number, waiter: Waiter): boolean {
     const session = this.deps.access.isAbandoned ? undefined : this.deps.table.byId(streamId);
-    if (session === undefined || session.outcomeAt(waiter.offset) !== null) return false;
+    if (session === undefined || session.outcomeAt(waiter.offset, waiter.isUncommitted) !== null) return false;
     this.#countWaiter();
     session.waiters.add(waiter);
     return true;

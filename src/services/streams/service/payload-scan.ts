@@ -47,7 +47,8 @@ export async function scanPayloads(deps: PayloadScanDeps, { streamId, period, fr
   const start = from === null && window !== null ? await firstAtOrAfter(engine, entry, range, window.startMs) : range.start;
   const claims: ClaimCheck[] = [];
   if (start >= end) return { claims, next: null };
-  const page = await engine.read(entry, { from: start, end, recordsMax: 0, bytesMax: SCAN_PAGE_BYTES });
+  // A reference may lie behind an open transaction.
+  const page = await engine.read(entry, { from: start, end, recordsMax: 0, bytesMax: SCAN_PAGE_BYTES, isUncommitted: true });
   for (const { batch, from: first, to } of page.slices) {
     if (window !== null && batch.baseTimestampMs >= window.endMs) return { claims, next: null };
     if (!batch.mayHaveReferences) continue;

@@ -1,9 +1,11 @@
 /** Reads a stream's durable tail for operators, without opening the stream, acquiring it or renewing its TTL. */
 import type { Engine } from "../../../engine/engine.ts";
+import { stableOffsetOf } from "../../../engine/records/transactions.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { StreamSession } from "../sessions/session.ts";
 
 export interface TailSummary {
+  /** As in `StreamInfo`, an open transaction holds back this offset and the close. */
   readonly nextOffset: number;
   /** Null if the stream has never had a record of its own. */
   readonly lastTimestampMs: number | null;
@@ -17,15 +19,15 @@ export async function peekTail(engine: Engine, entry: StreamEntry, session: Stre
   const firstOffset = entry.fork?.offset ?? 0;
   if (session === undefined) {
     const stored = await engine.tailState(entry.streamId);
-    const nextOffset = stored?.nextOffset ?? firstOffset;
+    const tail = stored?.nextOffset ?? firstOffset;
+    const nextOffset = stableOffsetOf(stored?.transactions, tail);
     const lastTimestampMs = stored !== null && nextOffset > firstOffset ? stored.lastTimestampMs : null;
-    return { nextOffset, lastTimestampMs, isClosed: stored?.isClosed === true || entry.isClosed };
+    return { nextOffset, lastTimestampMs, isClosed: nextOffset === tail && (stored?.isClosed === true || entry.isClosed) };
   }
-  const { tail, log, isDurablyClosed: isClosed } = session;
-  const nextOffset = log.durableOffset;
+  const { tail, stableOffset: nextOffset, isDurablyClosed: isClosed } = session;
   if (nextOffset <= firstOffset) return { nextOffset, lastTimestampMs: null, isClosed };
   if (tail.nextOffset === nextOffset) return { nextOffset, lastTimestampMs: tail.lastTimestampMs, isClosed };
-  // The session's timestamp is that of an append which is not durable yet.
+  // The session's timestamp is that of an append which is not durable or not committed yet.
   const lastTimestampMs = nextOffset > session.entry.startOffset ? await engine.timestampAt(session.entry, nextOffset - 1) : null;
   return { nextOffset, lastTimestampMs, isClosed };
 }

@@ -19,9 +19,10 @@ import { scopeIdOf } from "../../../metadata/state/payload-scope.ts";
 import { StreamLister } from "../listing/list.ts";
 import { OPEN_GATE, type OwnershipGate } from "../ownership-gate.ts";
 import { type RetentionStats, RetentionTrimmer } from "../retention/trimmer.ts";
-import { checkPrecondition } from "../sessions/append-decision.ts";
+import { checkPrecondition, decideAppend } from "../sessions/append-decision.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import { notFound, SESSION_BYTES, SessionTable, type SessionTableEvents, settle } from "../sessions/session-table.ts";
+import { needsEnlisting } from "../sessions/transaction-rule.ts";
 import { measureRecords, type RecordsSize, StreamStats } from "../stats/stream-stats.ts";
 import type {
   AppendRequest,
@@ -41,6 +42,7 @@ import type {
   Waiter,
   WaitOutcome,
 } from "../stream-service.ts";
+import { AbortedPager, PAGE_RANGES_MIN } from "./aborted-pager.ts";
 import { StreamCreator } from "./create.ts";
 import { StreamDeadlines } from "./deadlines.ts";
 import { StreamExpirer } from "./expirer.ts";
@@ -52,6 +54,7 @@ import { StreamReleaser } from "./release.ts";
 import { SegmentChanges } from "./segment-changes.ts";
 import { SessionAccess } from "./session-access.ts";
 import { SessionChanges } from "./session-changes.ts";
+import { StreamTransactions } from "./stream-transactions.ts";
 import { TailFeed } from "./tail-feed.ts";
 
 /** The interval between sweeps for idle sessions and unused records in the log cache. */
@@ -73,6 +76,8 @@ export interface StreamsDeps {
   readonly onCompactedAppend?: (entry: StreamEntry) => void;
   /** @default SESSIONS_MAX */
   readonly sessionsMax?: number | undefined;
+  /** @default PAGE_RANGES_MIN */
+  readonly abortedPageRangesMin?: number | undefined;
   /** Holds back responses until ownership is verified. @default OPEN_GATE */
   readonly gate?: OwnershipGate;
   /** Whether a live node, this one or a peer, can take on an unowned stream. @default always true */
@@ -98,6 +103,7 @@ export class Streams implements StreamService {
   readonly stats: StreamStats;
   readonly segments: SegmentChanges;
   readonly tailFeed: TailFeed;
+  readonly transactions: StreamTransactions;
   readonly #isRetentionPaused: boolean;
   readonly #clock: Clock;
   readonly #log: Logger;
@@ -114,6 +120,7 @@ export class Streams implements StreamService {
   readonly #isOwn: (registration: RegistrationName, streamId: number) => boolean;
   readonly #access: SessionAccess;
   readonly #waits: LiveWaits;
+  readonly #pager: AbortedPager;
   #sweepTimer: Timer | null = null;
   #unsubscribe: () => void;
   #isStopped = false;
@@ -137,8 +144,8 @@ export class Streams implements StreamService {
         this.#waits.noteEnded(session);
         this.#deadlines.touch(session);
       },
-      appended: ({ entry, log: { durableOffset } }) => {
-        this.tailFeed.note(entry.streamId, durableOffset);
+      appended: ({ entry, stableOffset }) => {
+        this.tailFeed.note(entry.streamId, stableOffset);
         if (isCompacted(entry.settings)) deps.onCompactedAppend?.(entry);
       },
       dropped: (session) => this.#deadlines.dropped(session),
@@ -147,6 +154,9 @@ export class Streams implements StreamService {
     const table = new SessionTable(clock, metadata, engine, isOwn, takesStreams, gate, events, deps.sessionsMax);
     this.#table = table;
     this.#access = new SessionAccess(table, gate);
+    this.transactions = new StreamTransactions({ metadata, engine, table, access: this.#access });
+    const pageRangesMin = deps.abortedPageRangesMin ?? PAGE_RANGES_MIN;
+    this.#pager = new AbortedPager({ log, metadata, engine, table, streams: this, isOurs, whenMirrored, pageRangesMin });
     this.#waits = new LiveWaits({ clock, metadata, table, access: this.#access });
     const changes = new SessionChanges({ clock, metadata, engine, table, isOurs, forget: (streamId) => this.#deadlines.forget(streamId) });
     this.#changes = changes;
@@ -311,7 +321,22 @@ export class Streams implements StreamService {
 
   submit(request: AppendRequest): MaybePromise<SubmittedAppend> {
     const startedMs = this.#clock.monotonicMs();
-    return this.#useForAppend(request, (session) => ({ result: this.#append(session, request, startedMs) }));
+    const { kafka } = request;
+    const submit = (session: StreamSession, ready = request): SubmittedAppend => ({ result: this.#append(session, ready, startedMs) });
+    if (kafka?.transaction === undefined) return this.#useForAppend(request, submit);
+    const { transaction } = kafka;
+    this.transactions.requireFormats();
+    return this.#access.use(request.name, (session): MaybePromise<SubmittedAppend> => {
+      // A duplicate is acknowledged even after its transaction has ended.
+      if (!needsEnlisting(session.tail, kafka) || decideAppend(session, request).kind !== "write") return submit(session);
+      const { streamId } = session;
+      return transaction.enlist(streamId).then((transactionNumber) =>
+        this.#access.use(request.name, (current) => {
+          if (current.streamId !== streamId) throw notFound(request.name);
+          return submit(current, { ...request, kafka: { ...kafka, transaction: { ...transaction, transactionNumber } } });
+        }),
+      );
+    });
   }
 
   /** Catches up first if the topic may have got the type of the append on another node. */
@@ -346,8 +371,8 @@ export class Streams implements StreamService {
       this.#deadlines.touch(session);
       const rejection = checkPrecondition(session, precondition);
       if (rejection !== null) return session.reject(rejection);
-      const durableTail = session.log.durableOffset;
-      const startOffset = offset < BigInt(durableTail) ? Number(offset) : durableTail;
+      const { stableOffset } = session;
+      const startOffset = offset < BigInt(stableOffset) ? Number(offset) : stableOffset;
       if (startOffset <= session.entry.startOffset) return { session, change: null };
       return { session, change: this.#changes.change(session, { type: "trim_stream", streamId: session.streamId, startOffset }) };
     });
@@ -410,7 +435,9 @@ export class Streams implements StreamService {
 
   async findByCreateTime(name: string, query: CreateTimeQuery): Promise<CreateTimePosition | null> {
     return this.#access.gated(() =>
-      this.#access.use(name, ({ entry, log }) => this.#engine.findByCreateTime(entry, log.durableOffset, query)),
+      this.#access.use(name, ({ entry, log, stableOffset }) =>
+        this.#engine.findByCreateTime(entry, query.isUncommitted === true ? log.durableOffset : stableOffset, query),
+      ),
     );
   }
 
@@ -479,6 +506,7 @@ export class Streams implements StreamService {
       this.#table.sweep();
       this.#engine.sweepCache();
       this.tailFeed.dropIdleReaders();
+      this.#pager.round().catch((error: unknown) => this.#log.error("failed to page aborted offsets", { error }));
       this.#sweeps.succeeded();
       this.#scheduleSweep();
     });

@@ -15,6 +15,7 @@ import type { Engine } from "../../../engine/engine.ts";
 import { TailFold } from "../../../engine/records/tail-fold.ts";
 import type { TailState } from "../../../engine/records/tail-state.ts";
 import { emptyTailState, withKafkaState } from "../../../engine/records/tail-state-format.ts";
+import { NO_TRANSACTIONS } from "../../../engine/records/transactions.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
@@ -358,6 +359,8 @@ export class SessionTable {
   }
 
   #isIdle(session: StreamSession, idleMs: number): boolean {
+    // Only the sessions are searched for overdue transactions.
+    if (session.hasOpenTransaction) return false;
     return session.lastUsedMs <= this.clock.monotonicMs() - idleMs && !this.isRenewed(session) && session.frozen === null;
   }
 
@@ -401,9 +404,11 @@ export async function initialTailState(engine: Engine, entry: StreamEntry): Prom
  * if its last inherited record is corrupt, or is trimmed while it is being read.
  */
 export async function forkTailState(engine: Engine, entry: StreamEntry, offset: number): Promise<TailState> {
-  const tail = emptyTailState(offset);
+  let tail = emptyTailState(offset);
   if (offset <= entry.startOffset) return tail;
   try {
+    // This tells the fork's readers to expect gaps.
+    if (await engine.mayHaveAborted(entry, offset)) tail = { ...tail, transactions: { ...NO_TRANSACTIONS, pagedOffset: offset } };
     const { timestampMs, maxCreateTimeMs } = await engine.timesAt(entry, offset - 1);
     return withKafkaState({ ...tail, lastTimestampMs: timestampMs }, maxCreateTimeMs);
   } catch (error) {

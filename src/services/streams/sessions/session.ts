@@ -5,6 +5,7 @@
  *
  * Invariants:
  * - The durable tail never passes the assigned tail, and readers never pass the durable tail.
+ * - Unless they ask to, readers never pass the stable offset, which a transaction holds back until its end is durable.
  * - A response that depends on assigned state waits until that state is durable.
  */
 
@@ -16,6 +17,7 @@ import type { PageBuilder } from "../../../engine/read/page-builder.ts";
 import type { KafkaProducer } from "../../../engine/records/kafka-producers.ts";
 import type { TailFold } from "../../../engine/records/tail-fold.ts";
 import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
+import { mayHaveAborted, type TransactionChange } from "../../../engine/records/transactions.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../../lib/limits.ts";
@@ -30,6 +32,7 @@ import { deadlineAfter } from "./expiry.ts";
 import { checkPayloads } from "./payload-rule.ts";
 import type { AppendState } from "./producer-rule.ts";
 import { resolvePosition } from "./read-position.ts";
+import { decideTransaction } from "./transaction-rule.ts";
 import { WaiterList } from "./waiter-list.ts";
 
 /** A request that waits until the change with this number is durable. */
@@ -120,8 +123,18 @@ export class StreamSession implements AppendState {
     if (ttlSeconds !== null) this.deadlineMs = Math.max(this.deadlineMs ?? 0, deadlineAfter(atMs, ttlSeconds));
   }
 
+  /** Readers learn of a close only once no transaction is open, because its records would still follow. */
   get isDurablyClosed(): boolean {
-    return this.#isDurablyClosed;
+    return this.#isDurablyClosed && !this.hasOpenTransaction;
+  }
+
+  get hasOpenTransaction(): boolean {
+    return this.log.stableOffset < this.log.durableOffset;
+  }
+
+  /** Where the stream ends for readers. A trim point lies inside a transaction only if a restore has lost its marker. */
+  get stableOffset(): number {
+    return this.hasOpenTransaction ? Math.max(this.log.stableOffset, this.entry.startOffset) : this.log.durableOffset;
   }
 
   // The assigned state, for `decideAppend`.
@@ -165,9 +178,9 @@ export class StreamSession implements AppendState {
   }
 
   /** Returns the immediate outcome of a wait at `offset`. If that is null, the caller must park in the same event loop turn. */
-  outcomeAt(offset: number): "data" | "closed" | null {
-    if (offset < this.log.durableOffset) return "data";
-    return this.#isDurablyClosed ? "closed" : null;
+  outcomeAt(offset: number, isUncommitted = false): "data" | "closed" | null {
+    if (offset < (isUncommitted ? this.log.durableOffset : this.stableOffset)) return "data";
+    return this.isDurablyClosed ? "closed" : null;
   }
 
   /** The reads that wait until the durable tail passes their offset, or the stream is closed. */
@@ -184,8 +197,8 @@ export class StreamSession implements AppendState {
   #wakeReaders(): void {
     const waiters = this.#waiters;
     if (waiters === null || waiters.size === 0) return;
-    waiters.wakeBelow(this.log.durableOffset);
-    if (this.#isDurablyClosed) waiters.wakeAll("closed");
+    waiters.wakeBelow(this.stableOffset, this.log.durableOffset);
+    if (this.isDurablyClosed) waiters.wakeAll("closed");
   }
 
   /** Everything assigned is durable. */
@@ -194,18 +207,19 @@ export class StreamSession implements AppendState {
   }
 
   info(): StreamInfo {
-    const { entry, log } = this;
+    const { entry, log, stableOffset } = this;
     return {
       streamId: entry.streamId,
       name: entry.name,
       settings: entry.settings,
       startOffset: entry.startOffset,
-      nextOffset: log.durableOffset,
-      isClosed: this.#isDurablyClosed,
+      nextOffset: stableOffset,
+      highWatermark: stableOffset < log.durableOffset ? log.durableOffset : undefined,
+      isClosed: this.isDurablyClosed,
       fork: entry.fork,
       isRetyped: entry.isRetyped,
       generation: entry.base?.streamId,
-      mayHaveGaps: entry.base === undefined ? undefined : true,
+      mayHaveGaps: entry.base !== undefined || mayHaveAborted(log.durableTransactions) ? true : undefined,
     };
   }
 
@@ -225,7 +239,10 @@ export class StreamSession implements AppendState {
         const rejection = payloads === undefined ? null : checkPayloads(payloads, this.entry, timestampMs, closedBelow);
         if (rejection !== null) return this.reject(rejection);
         if (!this.#hasProducerCapacity(request.producer, timestampMs)) return this.reject(tooManyProducers());
-        return this.#write(decision.records === undefined ? request : { ...request, records: decision.records }, timestampMs, onWritten);
+        const transaction = request.kafka === undefined ? undefined : decideTransaction(this.tail, request.kafka);
+        if (transaction instanceof PicoError) return this.reject(transaction);
+        const accepted = decision.records === undefined ? request : { ...request, records: decision.records };
+        return this.#write(accepted, timestampMs, transaction, onWritten);
       }
       case "duplicate":
         return this.#respondWithoutWrite("duplicate", decision.lastSeq, decision.startOffset);
@@ -234,6 +251,12 @@ export class StreamSession implements AppendState {
       case "reject":
         return this.reject(decision.error);
     }
+  }
+
+  /** Writes an entry without records, even if the stream is closed. Throws at once if the WAL refuses it. */
+  changeTransactions(transaction: TransactionChange): Promise<unknown> {
+    const request = { records: [], close: false, producer: null, streamSeq: null };
+    return this.#write(request, this.engine.nextTimestampMs(this.tail), transaction, undefined);
   }
 
   /** Rejects with an error that depends on the assigned state, once that state is durable. */
@@ -258,7 +281,12 @@ export class StreamSession implements AppendState {
     };
   }
 
-  #write(request: AppendRequest, timestampMs: number, onWritten: (() => void) | undefined): Promise<AppendResult> {
+  #write(
+    request: Omit<AppendRequest, "name" | "matchTail" | "mimeType">,
+    timestampMs: number,
+    transaction: TransactionChange | undefined,
+    onWritten: (() => void) | undefined,
+  ): Promise<AppendResult> {
     const { producer, records, streamSeq, close: closes } = request;
     const startOffset = this.tail.nextOffset;
     const hasRecords = records.length > 0;
@@ -272,7 +300,7 @@ export class StreamSession implements AppendState {
       producerSeq: producer?.seq ?? null,
     };
     const ack = Promise.withResolvers<AppendResult>();
-    const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp: request.kafka?.stamp };
+    const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp: request.kafka?.stamp, transaction };
     this.engine.append(this.log, this.tail, append, this.#completionOf(result, ack, onWritten));
     return ack.promise;
   }
@@ -343,30 +371,35 @@ export class StreamSession implements AppendState {
     // Another node may already have served this offset: entries that do not fit in a full WAL are committed to data objects first.
     if (typeof request.from === "number" && request.from > durableTail && request.from <= this.tail.nextOffset)
       throw unavailable(`records below offset ${request.from} are still being written`);
-    const from = resolvePosition(request.from, this.entry, durableTail);
-    const { recordsMax, bytesMax, wrappedCodecs } = request;
+    const { recordsMax, bytesMax, wrappedCodecs, isUncommitted } = request;
+    const tail = this.#endFor(request);
+    // An offset behind an open transaction is valid, and its page is empty.
+    const from = resolvePosition(request.from, this.entry, typeof request.from === "number" ? durableTail : tail);
     const last = this.#lastPage;
     if (
       last !== null &&
-      last.tail === durableTail &&
+      last.tail === tail &&
+      last.request.isUncommitted === isUncommitted &&
+      last.page.info.nextOffset === this.stableOffset &&
+      (last.page.info.highWatermark ?? last.page.info.nextOffset) === durableTail &&
       last.page.from === from &&
       last.request.end === request.end &&
       last.request.recordsMax === recordsMax &&
       last.request.bytesMax === bytesMax &&
       last.request.wrappedCodecs === wrappedCodecs &&
       last.page.info.startOffset === this.entry.startOffset &&
-      last.page.info.isClosed === this.#isDurablyClosed
+      last.page.info.isClosed === this.isDurablyClosed
     ) {
       return last.page;
     }
-    const end = Math.min(request.end ?? durableTail, durableTail);
+    const end = Math.min(request.end ?? tail, tail);
     const generation = this.entry.base?.streamId;
-    const built = this.engine.read(this.entry, { from, end, recordsMax, bytesMax, wrappedCodecs });
+    const built = this.engine.read(this.entry, { from, end, recordsMax, bytesMax, wrappedCodecs, isUncommitted });
     const finish = (ready: PageBuilder) => {
-      const page = this.#page(from, durableTail, ready);
+      const page = this.#page(request, from, tail, ready);
       // The session has ended, so nothing would release a cached page.
       if (!this.log.isHeld) return page;
-      this.#lastPage = { page, request, tail: durableTail };
+      this.#lastPage = { page, request, tail };
       this.engine.pageCache.add(this, page.slices, bytesMax - ready.bytesLeft + ready.framingBytes * JSON_BYTES_PER_FRAMING_BYTE);
       return page;
     };
@@ -376,15 +409,19 @@ export class StreamSession implements AppendState {
   }
 
   async #readSince(request: ReadRequest, sinceMs: number): Promise<ReadPage> {
-    const { offset } = await this.engine.findByTime(this.entry, this.log.durableOffset, sinceMs);
+    const { offset } = await this.engine.findByTime(this.entry, this.#endFor(request), sinceMs);
     // The stream may have been trimmed during the search.
     return this.read({ ...request, from: Math.max(offset, this.entry.startOffset) });
   }
 
-  /** `durableTail` is the tail when the read began. The page is not marked as the end if the stream has grown since. */
-  #page(from: number, durableTail: number, built: PageBuilder): ReadPage {
+  #endFor({ isUncommitted }: ReadRequest): number {
+    return isUncommitted === true ? this.log.durableOffset : this.stableOffset;
+  }
+
+  /** `tail` is the end when the read began. The page is not marked as the end if the stream has grown since. */
+  #page(request: ReadRequest, from: number, tail: number, built: PageBuilder): ReadPage {
     const info = this.info();
-    const isUpToDate = built.next >= info.nextOffset && built.next >= durableTail;
+    const isUpToDate = built.next >= this.#endFor(request) && built.next >= tail;
     return {
       info,
       from,

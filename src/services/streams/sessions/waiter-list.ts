@@ -28,10 +28,10 @@ export class WaiterList {
     return true;
   }
 
-  /** Wakes the waiters whose offset is below the durable tail. */
-  wakeBelow(durableOffset: number): void {
+  /** Wakes the waiters whose offset is below the end that they may read to. */
+  wakeBelow(stableOffset: number, durableOffset: number = stableOffset): void {
     for (const waiter of this.#waiters) {
-      if (waiter.offset < durableOffset && this.remove(waiter)) waiter.wake("data");
+      if (waiter.offset < (waiter.isUncommitted === true ? durableOffset : stableOffset) && this.remove(waiter)) waiter.wake("data");
     }
   }
 
