@@ -13,15 +13,17 @@
 
 import { assert } from "../../lib/assert.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
-import { PicoError } from "../../lib/errors.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { KIB } from "../../lib/limits.ts";
 import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
+import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import type { Compression } from "../kafka-batch/compression.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
 import type { RecordBatchView } from "../records/record-batch-view.ts";
 import type { TailState } from "../records/tail-state.ts";
+import { mayHaveAborted } from "../records/transactions.ts";
 import { AbortedOffsets } from "./aborted-offsets.ts";
 import type { AbortedSpan } from "./aborted-pages.ts";
 import { OBJECT_READS_MAX } from "./limits.ts";
@@ -107,13 +109,15 @@ export class StreamReader {
   /** Reads one page. Synchronous if the whole page is in the log cache and little has to be unwrapped. */
   read(entry: StreamEntry, bounds: PageBounds): PageBuilder | Promise<PageBuilder> {
     const page = new PageBuilder(bounds.from, bounds.end, bounds.recordsMax, bounds.bytesMax, bounds.wrappedCodecs);
+    const log = this.cache.log(entry.streamId);
+    // A fork's state also tells whether its sources have aborted offsets.
+    const isAllCommitted = log !== undefined && bounds.end <= log.stableOffset && !mayHaveAborted(log.durableTransactions);
+    const skipsAborted = bounds.isUncommitted !== true && !isAllCommitted;
     // The log cache may still have the records that a base has replaced.
     if (bounds.from >= (entry.base?.endOffset ?? 0)) {
       const origin = { streamId: entry.streamId, end: bounds.end, above: null };
-      const isPlain = bounds.isUncommitted === true || this.cache.log(entry.streamId)?.durableTransactions === undefined;
-      if (isPlain) this.#takeCached(origin, page);
-      // The log knows nothing about the offsets that a fork inherits.
-      else if (bounds.from >= (entry.fork?.offset ?? 0)) this.#takeCachedCommitted(origin, page);
+      if (skipsAborted) this.#takeCachedCommitted(origin, page);
+      else this.#takeCached(origin, page);
     }
     if (page.isFull) {
       this.cache.hitCount += 1;
@@ -121,21 +125,19 @@ export class StreamReader {
     }
     if (page.unwrappedBytes >= UNWRAPPED_BYTES_PER_TURN) this.cache.hitCount += 1;
     else this.cache.missCount += 1;
-    return this.#readStored(entry, page, bounds);
+    return this.#readStored(entry, page, bounds, skipsAborted);
   }
 
   /** Whether a transaction may have aborted below `end`, which must be stable, in the stream or its sources. */
   async mayHaveAborted(entry: StreamEntry, end: number): Promise<boolean> {
-    for (
-      let origin: Origin | null = this.#originOf(entry, entry.startOffset), from = 0;
-      origin !== null && from < end;
-      origin = origin.above
-    ) {
-      const span = await this.#aborted.latest(origin.streamId, Math.min(origin.end, end) - 1);
-      if (span !== null && (span.from > 0 || span.ranges.length > 0)) return true;
-      from = origin.end;
+    try {
+      // The state of the stream that wrote the last offset covers its own sources.
+      const span = await this.#aborted.latest(this.#originOf(entry, end - 1).streamId, end - 1);
+      if (span !== null) return span.from > 0 || span.ranges.length > 0;
+    } catch (error) {
+      if (!isPicoError(error, "corrupt")) throw error;
     }
-    return false;
+    return supports(this.metadata.view, "transactions");
   }
 
   /** Finds the stored batch with the record at `offset`, which must be readable. Reads no further block and never causes a prefetch. */
@@ -227,9 +229,9 @@ export class StreamReader {
     page.unwrappedBytes = 0;
   }
 
-  async #readStored(entry: StreamEntry, page: PageBuilder, { from, bytesMax, isUncommitted }: PageBounds): Promise<PageBuilder> {
+  async #readStored(entry: StreamEntry, page: PageBuilder, { from, bytesMax }: PageBounds, skipsAborted: boolean): Promise<PageBuilder> {
     const reader = this.#readAhead.takeReader(entry.streamId, from);
-    const lastSource = await this.#fill(entry, page, isUncommitted !== true, reader?.objects);
+    const lastSource = await this.#fill(entry, page, skipsAborted, reader?.objects);
     if (lastSource === null || page.next >= page.end) return page;
     const { object, origin } = lastSource;
     const [bytes, end] = [bytesMax - page.bytesLeft, Math.min(origin.end, page.end)];

@@ -16,7 +16,8 @@ import { CachedWal } from "../log-cache/cached-wal.ts";
 import { bodyName, buildObjects, namedStream, ReadOnlyStore, readersOf, type StreamInput } from "../objects/data-object-fixtures.ts";
 
 const SELF = { nodeId: 1, nodeEpoch: 1 };
-const ALL = { recordsMax: 0, bytesMax: 1 << 20 };
+/** No tail state is read for these bounds, as for the reads of a session whose stream has had no abort. */
+const ALL = { recordsMax: 0, bytesMax: 1 << 20, isUncommitted: true };
 
 /** A `StreamReader` with dependencies that the test controls. */
 class ReaderFixture {

@@ -62,6 +62,7 @@ export class SearchFixture {
           closes: false,
         };
         logCache.addEntry(interval, log, new TailFold(emptyTailState(baseOffset)), change, SEGMENT_HEADER_BYTES, stored.length);
+        log.durableOffset = endOffset;
       }
     }
     const { readers, cache } = readersOf(this.store, blockCacheBytes);

@@ -20,6 +20,7 @@ import { stableOffsetOf } from "../../../engine/records/transactions.ts";
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
 import { OCTET_STREAM } from "../../../lib/mime.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
+import { supports } from "../../../metadata/commands/features.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { StreamSession } from "../sessions/session.ts";
@@ -118,6 +119,7 @@ export class AbortedPager {
 
   #unneededPages(): StreamEntry[] {
     const { metadata, isOurs } = this.deps;
+    if (!supports(metadata.view, "transactions")) return [];
     const pages = metadata.view.listStreams(ABORTED_PAGES_PREFIX, this.#lastChecked, PAGES_CHECKED_PER_ROUND);
     this.#lastChecked = pages[PAGES_CHECKED_PER_ROUND - 1]?.name ?? null;
     return pages.filter((page) => {

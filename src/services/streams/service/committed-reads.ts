@@ -43,7 +43,9 @@ export class CommittedReads implements CommittedService {
     const from = isSincePosition(position)
       ? (await this.engine.findByTime(entry, tail.nextOffset, position.sinceMs)).offset
       : resolvePosition(position, entry, tail.nextOffset);
-    const built = await this.engine.read(entry, { from, end: Math.min(end, tail.nextOffset), recordsMax, bytesMax });
+    // Without aborts, everything below the tail is committed, so the engine need not read the tail state again.
+    const isUncommitted = !tail.hasAborted;
+    const built = await this.engine.read(entry, { from, end: Math.min(end, tail.nextOffset), recordsMax, bytesMax, isUncommitted });
     // A page belongs to one generation.
     if (this.metadata.view.streamById(entry.streamId)?.base?.streamId !== entry.base?.streamId) return this.read(request);
     const isUpToDate = built.next >= tail.nextOffset;

@@ -407,7 +407,7 @@ export async function forkTailState(engine: Engine, entry: StreamEntry, offset: 
   let tail = emptyTailState(offset);
   if (offset <= entry.startOffset) return tail;
   try {
-    // This tells the fork's readers to expect gaps.
+    // Without this, the fork's readers would not look for aborted offsets in its sources.
     if (await engine.mayHaveAborted(entry, offset)) tail = { ...tail, transactions: { ...NO_TRANSACTIONS, pagedOffset: offset } };
     const { timestampMs, maxCreateTimeMs } = await engine.timesAt(entry, offset - 1);
     return withKafkaState({ ...tail, lastTimestampMs: timestampMs }, maxCreateTimeMs);

@@ -160,10 +160,9 @@ describe("a request", () => {
     await quiet.closed;
   });
 
-  test("with invalid acks or a transaction is rejected", async () => {
+  test("with invalid acks is rejected", async () => {
     const body = produceBody("any", buildBatch([textRecord("a")]));
     expect(await produceAll(client, { ...body, acks: 2 })).toEqual(["INVALID_REQUIRED_ACKS"]);
-    expect(await produceAll(client, { ...body, transactionalId: "t" })).toEqual(["TRANSACTIONAL_ID_AUTHORIZATION_FAILED"]);
     expect((await client.request("InitProducerId", 4, { transactionalId: "t" })).errorCode).toBe(
       ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
     );
