@@ -9,6 +9,7 @@ import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
 import { hideRecords } from "../../support/hidden-records.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
+import { TransactionWriter } from "../../support/transaction-writer.ts";
 
 const INTERVAL_MS = 300_000;
 const STREAM = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null, isClosed: false, records: [], fork: null };
@@ -353,4 +354,20 @@ test("a planned file whose records are all removed before it is written is left 
   stage.store.fault = null;
   await stage.flush();
   expect([stage.store.files(), (await stage.status())?.lagRecords]).toEqual([[], 0]);
+});
+
+test("files have no open or aborted record, even where an upload has merged it with committed ones", async () => {
+  const stage = await setUp();
+  await settled(stage.core.metadata.propose({ type: "enable_compression" }).outcome);
+  const writer = new TransactionWriter(stage.core.streams, "/s");
+  for (const value of "ab") {
+    await settled(writer.send("x"));
+    await stage.append(value);
+  }
+  await stage.flush();
+  expect(stage.store.files()).toEqual([]);
+  await settled(writer.abort());
+  await stage.restart();
+  await stage.flush();
+  expect(stage.store.files()).toEqual(["ab"]);
 });
