@@ -29,8 +29,15 @@ export const APIS = {
   CreateTopics: { key: 19, minVersion: 2, maxVersion: 7 },
   DeleteTopics: { key: 20, minVersion: 1, maxVersion: 6 },
   DeleteRecords: { key: 21, minVersion: 0, maxVersion: 2 },
-  InitProducerId: { key: 22, minVersion: 0, maxVersion: 4 },
+  InitProducerId: { key: 22, minVersion: 0, maxVersion: 5 },
   OffsetForLeaderEpoch: { key: 23, minVersion: 2, maxVersion: 4 },
+  // Later versions are for brokers.
+  AddPartitionsToTxn: { key: 24, minVersion: 0, maxVersion: 3 },
+  AddOffsetsToTxn: { key: 25, minVersion: 0, maxVersion: 4 },
+  EndTxn: { key: 26, minVersion: 0, maxVersion: 5 },
+  // Only for an operator's abort.
+  WriteTxnMarkers: { key: 27, minVersion: 1, maxVersion: 1 },
+  TxnOffsetCommit: { key: 28, minVersion: 0, maxVersion: 5 },
   DescribeAcls: { key: 29, minVersion: 1, maxVersion: 3 },
   CreateAcls: { key: 30, minVersion: 1, maxVersion: 3 },
   DeleteAcls: { key: 31, minVersion: 1, maxVersion: 3 },
@@ -43,6 +50,9 @@ export const APIS = {
   IncrementalAlterConfigs: { key: 44, minVersion: 0, maxVersion: 1 },
   OffsetDelete: { key: 47, minVersion: 0, maxVersion: 0 },
   DescribeCluster: { key: 60, minVersion: 0, maxVersion: 2 },
+  DescribeProducers: { key: 61, minVersion: 0, maxVersion: 0 },
+  DescribeTransactions: { key: 65, minVersion: 0, maxVersion: 0 },
+  ListTransactions: { key: 66, minVersion: 0, maxVersion: 1 },
   // Always refused. Unless it is announced, librdkafka waits silently for a broker that has it.
   ConsumerGroupHeartbeat: { key: 68, minVersion: 0, maxVersion: 1 },
   DescribeTopicPartitions: { key: 75, minVersion: 0, maxVersion: 0 },

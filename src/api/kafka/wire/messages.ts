@@ -59,6 +59,16 @@ export interface Messages {
   InitProducerIdResponse: InitProducerIdResponse;
   OffsetForLeaderEpochRequest: OffsetForLeaderEpochRequest;
   OffsetForLeaderEpochResponse: OffsetForLeaderEpochResponse;
+  AddPartitionsToTxnRequest: AddPartitionsToTxnRequest;
+  AddPartitionsToTxnResponse: AddPartitionsToTxnResponse;
+  AddOffsetsToTxnRequest: AddOffsetsToTxnRequest;
+  AddOffsetsToTxnResponse: AddOffsetsToTxnResponse;
+  EndTxnRequest: EndTxnRequest;
+  EndTxnResponse: EndTxnResponse;
+  WriteTxnMarkersRequest: WriteTxnMarkersRequest;
+  WriteTxnMarkersResponse: WriteTxnMarkersResponse;
+  TxnOffsetCommitRequest: TxnOffsetCommitRequest;
+  TxnOffsetCommitResponse: TxnOffsetCommitResponse;
   DescribeAclsRequest: DescribeAclsRequest;
   DescribeAclsResponse: DescribeAclsResponse;
   CreateAclsRequest: CreateAclsRequest;
@@ -83,6 +93,12 @@ export interface Messages {
   OffsetDeleteResponse: OffsetDeleteResponse;
   DescribeClusterRequest: DescribeClusterRequest;
   DescribeClusterResponse: DescribeClusterResponse;
+  DescribeProducersRequest: DescribeProducersRequest;
+  DescribeProducersResponse: DescribeProducersResponse;
+  DescribeTransactionsRequest: DescribeTransactionsRequest;
+  DescribeTransactionsResponse: DescribeTransactionsResponse;
+  ListTransactionsRequest: ListTransactionsRequest;
+  ListTransactionsResponse: ListTransactionsResponse;
   ConsumerGroupHeartbeatRequest: ConsumerGroupHeartbeatRequest;
   ConsumerGroupHeartbeatResponse: ConsumerGroupHeartbeatResponse;
   DescribeTopicPartitionsRequest: DescribeTopicPartitionsRequest;
@@ -763,6 +779,133 @@ export interface OffsetForLeaderEpochResponseEpochEndOffset {
   readonly endOffset?: Int64; // default -1
 }
 
+export interface AddPartitionsToTxnRequest {
+  readonly v3AndBelowTransactionalId: string;
+  readonly v3AndBelowProducerId: Int64;
+  readonly v3AndBelowProducerEpoch: number;
+  readonly v3AndBelowTopics: readonly AddPartitionsToTxnTopic[];
+}
+
+export interface AddPartitionsToTxnTopic {
+  readonly name: string;
+  readonly partitions: readonly number[];
+}
+
+export interface AddPartitionsToTxnResponse {
+  readonly throttleTimeMs?: number;
+  readonly resultsByTopicV3AndBelow: readonly AddPartitionsToTxnTopicResult[];
+}
+
+export interface AddPartitionsToTxnTopicResult {
+  readonly name: string;
+  readonly resultsByPartition: readonly AddPartitionsToTxnPartitionResult[];
+}
+
+export interface AddPartitionsToTxnPartitionResult {
+  readonly partitionIndex: number;
+  readonly partitionErrorCode: number;
+}
+
+export interface AddOffsetsToTxnRequest {
+  readonly transactionalId: string;
+  readonly producerId: Int64;
+  readonly producerEpoch: number;
+  readonly groupId: string;
+}
+
+export interface AddOffsetsToTxnResponse {
+  readonly throttleTimeMs?: number;
+  readonly errorCode?: number;
+}
+
+export interface EndTxnRequest {
+  readonly transactionalId: string;
+  readonly producerId: Int64;
+  readonly producerEpoch: number;
+  readonly committed: boolean;
+}
+
+export interface EndTxnResponse {
+  readonly throttleTimeMs?: number;
+  readonly errorCode?: number;
+  readonly producerId?: Int64; // v5+, default -1
+  readonly producerEpoch?: number; // v5+, default -1
+}
+
+export interface WriteTxnMarkersRequest {
+  readonly markers: readonly WriteTxnMarkersRequestWritableTxnMarker[];
+}
+
+export interface WriteTxnMarkersRequestWritableTxnMarker {
+  readonly producerId: Int64;
+  readonly producerEpoch: number;
+  readonly transactionResult: boolean;
+  readonly topics: readonly WriteTxnMarkersRequestWritableTxnMarkerTopic[];
+  readonly coordinatorEpoch: number;
+}
+
+export interface WriteTxnMarkersRequestWritableTxnMarkerTopic {
+  readonly name: string;
+  readonly partitionIndexes: readonly number[];
+}
+
+export interface WriteTxnMarkersResponse {
+  readonly markers: readonly WriteTxnMarkersResponseWritableTxnMarkerResult[];
+}
+
+export interface WriteTxnMarkersResponseWritableTxnMarkerResult {
+  readonly producerId: Int64;
+  readonly topics: readonly WriteTxnMarkersResponseWritableTxnMarkerTopicResult[];
+}
+
+export interface WriteTxnMarkersResponseWritableTxnMarkerTopicResult {
+  readonly name: string;
+  readonly partitions: readonly WriteTxnMarkersResponseWritableTxnMarkerPartitionResult[];
+}
+
+export interface WriteTxnMarkersResponseWritableTxnMarkerPartitionResult {
+  readonly partitionIndex: number;
+  readonly errorCode?: number;
+}
+
+export interface TxnOffsetCommitRequest {
+  readonly transactionalId: string;
+  readonly groupId: string;
+  readonly producerId: Int64;
+  readonly producerEpoch: number;
+  readonly generationIdOrMemberEpoch: number; // v3+, default -1
+  readonly memberId: string; // v3+
+  readonly groupInstanceId: string | null; // v3+, default null
+  readonly topics: readonly TxnOffsetCommitRequestTopic[];
+}
+
+export interface TxnOffsetCommitRequestTopic {
+  readonly name: string;
+  readonly partitions: readonly TxnOffsetCommitRequestPartition[];
+}
+
+export interface TxnOffsetCommitRequestPartition {
+  readonly partitionIndex: number;
+  readonly committedOffset: Int64;
+  readonly committedLeaderEpoch: number; // v2+, default -1
+  readonly committedMetadata: string | null;
+}
+
+export interface TxnOffsetCommitResponse {
+  readonly throttleTimeMs?: number;
+  readonly topics: readonly TxnOffsetCommitResponseTopic[];
+}
+
+export interface TxnOffsetCommitResponseTopic {
+  readonly name: string;
+  readonly partitions: readonly TxnOffsetCommitResponsePartition[];
+}
+
+export interface TxnOffsetCommitResponsePartition {
+  readonly partitionIndex: number;
+  readonly errorCode?: number;
+}
+
 export interface DescribeAclsRequest {
   readonly resourceTypeFilter: number;
   readonly resourceNameFilter: string | null;
@@ -1094,6 +1237,85 @@ export interface DescribeClusterBroker {
   readonly port: number;
   readonly rack?: string | null; // default null
   readonly isFenced?: boolean; // v2+
+}
+
+export interface DescribeProducersRequest {
+  readonly topics: readonly DescribeProducersRequestTopicRequest[];
+}
+
+export interface DescribeProducersRequestTopicRequest {
+  readonly name: string;
+  readonly partitionIndexes: readonly number[];
+}
+
+export interface DescribeProducersResponse {
+  readonly throttleTimeMs?: number;
+  readonly topics: readonly DescribeProducersResponseTopicResponse[];
+}
+
+export interface DescribeProducersResponseTopicResponse {
+  readonly name: string;
+  readonly partitions: readonly DescribeProducersResponsePartitionResponse[];
+}
+
+export interface DescribeProducersResponsePartitionResponse {
+  readonly partitionIndex: number;
+  readonly errorCode?: number;
+  readonly errorMessage?: string | null; // default null
+  readonly activeProducers: readonly DescribeProducersResponseProducerState[];
+}
+
+export interface DescribeProducersResponseProducerState {
+  readonly producerId: Int64;
+  readonly producerEpoch: number;
+  readonly lastSequence?: number; // default -1
+  readonly lastTimestamp?: Int64; // default -1
+  readonly coordinatorEpoch: number;
+  readonly currentTxnStartOffset?: Int64; // default -1
+}
+
+export interface DescribeTransactionsRequest {
+  readonly transactionalIds: readonly string[];
+}
+
+export interface DescribeTransactionsResponse {
+  readonly throttleTimeMs?: number;
+  readonly transactionStates: readonly DescribeTransactionsResponseTransactionState[];
+}
+
+export interface DescribeTransactionsResponseTransactionState {
+  readonly errorCode?: number;
+  readonly transactionalId: string;
+  readonly transactionState: string;
+  readonly transactionTimeoutMs: number;
+  readonly transactionStartTimeMs: Int64;
+  readonly producerId: Int64;
+  readonly producerEpoch: number;
+  readonly topics: readonly DescribeTransactionsResponseTopicData[];
+}
+
+export interface DescribeTransactionsResponseTopicData {
+  readonly topic: string;
+  readonly partitions: readonly number[];
+}
+
+export interface ListTransactionsRequest {
+  readonly stateFilters: readonly string[];
+  readonly producerIdFilters: readonly Int64[];
+  readonly durationFilter: Int64; // v1+, default -1
+}
+
+export interface ListTransactionsResponse {
+  readonly throttleTimeMs?: number;
+  readonly errorCode?: number;
+  readonly unknownStateFilters: readonly string[];
+  readonly transactionStates: readonly ListTransactionsResponseTransactionState[];
+}
+
+export interface ListTransactionsResponseTransactionState {
+  readonly transactionalId: string;
+  readonly producerId: Int64;
+  readonly transactionState: string;
 }
 
 export interface ConsumerGroupHeartbeatRequest {
