@@ -76,6 +76,17 @@ export const KAFKA_SESSION_MS_MAX = 1_800_000;
 /** Groups per node that have members, or had a request in the last minute. */
 export const GROUPS_IN_MEMORY_MAX = 100_000;
 
+/** Permanent, because it decides which hidden stream holds a transactional id. */
+export const TRANSACTION_COORDINATORS = 16;
+/** Each coordinator keeps an equal share. Beyond it, a new id takes the place of the longest idle one. */
+export const TRANSACTIONAL_IDS_MAX = 160_000;
+export const TRANSACTIONAL_ID_BYTES_MAX = 512;
+export const TRANSACTIONAL_ID_IDLE_MS = 7 * 24 * 3600 * 1000;
+/** Flink asks for this much by default. */
+export const TRANSACTION_TIMEOUT_MS_MAX = 3600 * 1000;
+/** The partitions and groups of one transaction. */
+export const TRANSACTION_PARTICIPANTS_MAX = 10_000;
+
 /** Part of the command version, because `apply` uses it. */
 export const FILES_INTERVAL_MS_DEFAULT = 300_000;
 export const FILES_INTERVAL_MS_MIN = 1000;

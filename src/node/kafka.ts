@@ -9,6 +9,7 @@ import { Partitions } from "../api/kafka/partitions.ts";
 import { createHandlers } from "../api/kafka/server/dispatch-table.ts";
 import { KafkaListener, type KafkaListenerDeps } from "../api/kafka/server/listener.ts";
 import { bindSystemPort } from "../api/kafka/server/socket.ts";
+import { partitionEnlister } from "../api/kafka/transactions/producers.ts";
 import type { ListenerTls } from "../io/tls/sources.ts";
 import { systemClock } from "../lib/clock.ts";
 import { systemRandom } from "../lib/random.ts";
@@ -78,6 +79,8 @@ function createContext({ createsTopics }: KafkaListenerSettings, deps: KafkaDeps
     streams: core.streams,
     topics: core.topics,
     groups: core.groups,
+    transactions: core.transactions,
+    enlist: partitionEnlister(core.transactions),
     partitions: new Partitions({ clock: systemClock, metadata, router, gate }),
     brokers: new Brokers({ clock: systemClock, metadata, router, liveness, notices, addressOf: (node) => core.kafkaAddressOf(node) }),
     work,

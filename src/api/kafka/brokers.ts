@@ -88,6 +88,12 @@ export class Brokers {
     return leader;
   }
 
+  /** The broker for a hidden stream, which need not exist yet. */
+  coordinatorOf(name: string, brokers: readonly Broker[] = this.list()): Broker | null {
+    const entry = this.deps.metadata.view.streamByName(name);
+    return entry === null || entry.isDeleted ? this.placeOf(name, brokers) : this.leaderOf(entry, brokers);
+  }
+
   /** False for a node that is only failing over. Its last heartbeat still says that it serves, even after it has been fenced. */
   #lacksOwnAddress(node: RegistrationName): boolean {
     const { clock, router, liveness, addressOf } = this.deps;

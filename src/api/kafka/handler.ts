@@ -14,6 +14,7 @@ import type { EnlistRequest } from "../../services/streams/partition-transaction
 import type { Streams } from "../../services/streams/service/streams.ts";
 import type { StreamService } from "../../services/streams/stream-service.ts";
 import type { TopicService } from "../../services/topics/topic-service.ts";
+import type { Transactions } from "../../services/transactions/transactions.ts";
 import type { Brokers } from "./brokers.ts";
 import type { FailureReporter } from "./error-mapping.ts";
 import type { Notices } from "./notices.ts";
@@ -37,11 +38,12 @@ export interface KafkaContext extends FailureReporter {
   readonly notices: Notices;
   readonly settings: KafkaSettings;
   readonly metadata: Metadata;
-  readonly streams: StreamService & Pick<Streams, "sizeOf">;
+  readonly streams: StreamService & Pick<Streams, "sizeOf" | "transactions">;
   /** Asks a transaction's coordinator to admit the partition, and returns the transaction's number. A `KafkaError` reaches the client. */
   readonly enlist?: (request: EnlistRequest, grant: Grant | null) => Promise<number>;
   readonly topics: TopicService;
   readonly groups: GroupService;
+  readonly transactions: Transactions;
   readonly partitions: Partitions;
   readonly brokers: Brokers;
   readonly engine: Pick<Engine, "walBudgetWaitMs">;
@@ -59,6 +61,8 @@ export interface Call {
   readonly grant: Grant | null;
   /** The client's IP address. */
   readonly clientHost: string;
+  /** Higher for each later connection to this listener. */
+  readonly connectionNumber: number;
   /** The name that the client's library has given on this connection, or empty. */
   readonly clientSoftware: string;
   /**

@@ -54,6 +54,7 @@ import { Streams } from "../../services/streams/service/streams.ts";
 import { Subscriptions } from "../../services/subscriptions/subscriptions.ts";
 import { Autoscaler } from "../../services/topics/policy/autoscaler.ts";
 import { Topics } from "../../services/topics/service/topics.ts";
+import { Transactions } from "../../services/transactions/transactions.ts";
 import { createComponents, type NodeContext } from "./components.ts";
 import { endRegistration } from "./end-registration.ts";
 import { createFenceNoticeWatch } from "./fence-notice.ts";
@@ -90,6 +91,7 @@ export class NodeCore {
   readonly cleaner: Cleaner;
   readonly exporter: Exporter;
   readonly groups: Groups;
+  readonly transactions: Transactions;
   readonly queues: Queues;
   readonly subscriptions: Subscriptions;
   readonly peers: PeerChannel;
@@ -240,6 +242,8 @@ export class NodeCore {
     const shared = { clock, random: context.random, log, metadata, streams, topics, stopping: stopping.signal };
     const groups = new Groups(shared);
     this.groups = groups;
+    const participants = { partitions: streams.transactions, offsets: groups.transactional };
+    this.transactions = new Transactions({ ...shared, ...participants, router, peers, isOwn, onFatal });
     const groupExpiry = new GroupExpiry({
       ...shared,
       groups,
@@ -279,6 +283,7 @@ export class NodeCore {
       this.cleaner,
       this.tokens.loop,
       groupExpiry.loop,
+      ...this.transactions.loops,
       new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,
     ];
     this.#start = new NodeStartup(context, (name) => {

@@ -74,12 +74,16 @@ export class ClassicGroups implements ClassicGroupService {
   async offsets(group: string, streamIds: readonly number[] | null): Promise<ReadonlyMap<number, CommittedOffset>> {
     const coordinator = await this.lookup.find(group);
     if (coordinator === null) return new Map();
+    return coordinator.respond(() => committedOffsets(coordinator, streamIds));
+  }
+
+  async stableOffsets(group: string, streamIds: readonly number[] | null): Promise<ReadonlyMap<number, CommittedOffset | null>> {
+    const coordinator = await this.lookup.find(group);
+    if (coordinator === null) return new Map();
+    const wanted = streamIds === null ? null : new Set(streamIds);
     return coordinator.respond(() => {
-      const found = new Map<number, CommittedOffset>();
-      for (const streamId of streamIds ?? coordinator.offsets.byStreamId.keys()) {
-        const offset = coordinator.offsets.byStreamId.get(streamId);
-        if (offset !== undefined) found.set(streamId, offset);
-      }
+      const found: Map<number, CommittedOffset | null> = committedOffsets(coordinator, streamIds);
+      for (const [streamId] of coordinator.pending.offsets()) if (wanted?.has(streamId) !== false) found.set(streamId, null);
       return found;
     });
   }
@@ -105,6 +109,15 @@ export class ClassicGroups implements ClassicGroupService {
     const coordinator = await this.lookup.find(group);
     return coordinator?.respond(() => summarize(coordinator)) ?? null;
   }
+}
+
+function committedOffsets({ offsets }: Coordinator, streamIds: readonly number[] | null): Map<number, CommittedOffset> {
+  const found = new Map<number, CommittedOffset>();
+  for (const streamId of streamIds ?? offsets.byStreamId.keys()) {
+    const offset = offsets.byStreamId.get(streamId);
+    if (offset !== undefined) found.set(streamId, offset);
+  }
+  return found;
 }
 
 /**

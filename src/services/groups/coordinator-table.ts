@@ -29,6 +29,10 @@ export class CoordinatorTable {
     stopping.addEventListener("abort", () => this.#endAll(), { once: true });
   }
 
+  loaded(): Coordinator[] {
+    return [...this.#byStreamId.values()];
+  }
+
   /** Throws as a request for the stream does. */
   get(streamName: string): Promise<Coordinator> {
     const known = this.#loads.get(streamName);

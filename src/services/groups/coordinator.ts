@@ -27,7 +27,15 @@ import type {
 } from "./group-service.ts";
 import { heldBy, type Member, Membership } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
-import { GROUP_RECORD_VERSION, type GroupRecord, groupRecordVersion, type StoredMembership, type StoredTotal } from "./record-format.ts";
+import { PendingOffsets } from "./pending-offsets.ts";
+import {
+  GROUP_RECORD_VERSION,
+  type GroupRecord,
+  groupRecordVersion,
+  type PendingCommit,
+  type StoredMembership,
+  type StoredTotal,
+} from "./record-format.ts";
 import { findRewinds, type RestoreCheckDeps } from "./restore-check.ts";
 import { TrimmedSegments } from "./trimmed-segments.ts";
 import { unitName, unitsOf } from "./units.ts";
@@ -58,6 +66,7 @@ export class Coordinator {
     readonly membership: Membership,
     public classic: ClassicMembership,
     readonly offsets: GroupOffsets,
+    readonly pending: PendingOffsets,
     private readonly trimmed: TrimmedSegments,
   ) {
     this.#lastUsedMs = deps.clock.monotonicMs();
@@ -67,6 +76,7 @@ export class Coordinator {
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
     const offsets = new GroupOffsets(deps.view);
     const trimmed = new TrimmedSegments(deps.view, offsets);
+    const pending = new PendingOffsets();
     let stored = NO_MEMBERS;
     let classic = emptyClassicGroup(0);
     const apply = (record: GroupRecord) => {
@@ -76,6 +86,7 @@ export class Coordinator {
       offsets.apply(record.offsets ?? []);
       offsets.delete(record.deletedOffsets ?? []);
       trimmed.apply(record.topicTotals ?? []);
+      pending.apply(record);
     };
     const log = await StateLog.open(deps, streamName, GROUP_RECORD_VERSION, apply, groupRecordVersion);
     const positions = Array.from(offsets.byStreamId, ([streamId, { position }]) => [streamId, position] as const);
@@ -97,7 +108,7 @@ export class Coordinator {
       await log.whenDurable();
     }
     const nowMs = deps.clock.monotonicMs();
-    return new Coordinator(deps, log, new Membership(stored, nowMs), new ClassicMembership(classic, nowMs), offsets, trimmed);
+    return new Coordinator(deps, log, new Membership(stored, nowMs), new ClassicMembership(classic, nowMs), offsets, pending, trimmed);
   }
 
   /** Requests that are waiting get `unavailable`. */
@@ -148,7 +159,8 @@ export class Coordinator {
   streamNames(): string[] {
     const { membership, offsets } = this;
     const { view } = this.deps;
-    const committed = [...offsets.byStreamId.keys()].flatMap((streamId) => liveEntry(view, streamId) ?? []);
+    const pendingIds = this.pending.offsets().map(([streamId]) => streamId);
+    const committed = [...offsets.byStreamId.keys(), ...pendingIds].flatMap((streamId) => liveEntry(view, streamId) ?? []);
     // A consumer that fails before its first commit leaves no offsets, but its group still lags.
     const subscribed =
       this.kind === "kafka" ? this.classic.subscribedNames() : (membership.stored.lastSubscription ?? membership.subscribedNames());
@@ -234,12 +246,37 @@ export class Coordinator {
     const deleted = deletedOffsets.filter((streamId) => this.offsets.byStreamId.has(streamId));
     if (deleted.length > 0) requireFeature(view, "offsetDeletion");
     this.offsets.checkCapacity(offsets);
+    this.#storeOffsets({ offsets, ...(deleted.length === 0 ? {} : { deletedOffsets: deleted }) }, isByMember);
+  }
+
+  /** Call it within `respond`. The limits are checked now, because the commit must not fail. */
+  stageOffsets(commit: PendingCommit): void {
+    const restaged = new Set(commit.offsets.map(([streamId]) => streamId));
+    const others = this.pending
+      .all()
+      .flatMap(({ producerId, offsets }) => offsets.filter(([streamId]) => producerId !== commit.producerId || !restaged.has(streamId)));
+    this.offsets.checkCapacity([...others, ...commit.offsets]);
+    const record = { pending: [commit] };
+    this.pending.apply(record);
+    this.log.write(record);
+    this.#snapshotIfDue();
+  }
+
+  /** Call it within `respond`. */
+  endPending({ producerId, offsets }: PendingCommit, isCommit: boolean): void {
+    this.#storeOffsets({ offsets: isCommit ? offsets : [], endedProducerId: producerId }, true);
+  }
+
+  #storeOffsets(record: Pick<GroupRecord, "offsets" | "deletedOffsets" | "endedProducerId">, isByMember: boolean): void {
+    const { view } = this.deps;
+    const { offsets = [], deletedOffsets = [] } = record;
     const canStoreTotals = this.trimmed.isInUse || hasFeature(view, "groupTopicTotals");
     const totals = canStoreTotals ? this.trimmed.settle(offsets, isByMember) : [];
     this.offsets.apply(offsets);
-    this.offsets.delete(deleted);
+    this.offsets.delete(deletedOffsets);
+    this.pending.apply(record);
     this.trimmed.apply(totals);
-    this.log.write({ offsets, ...(deleted.length === 0 ? {} : { deletedOffsets: deleted }), ...withTotals(totals) });
+    this.log.write({ ...record, ...withTotals(totals) });
     // Only the offset of a sealed segment decides which units there are.
     if (offsets.some(([streamId]) => view.streamById(streamId)?.segment?.seal)) this.refreshUnits();
     else this.#snapshotIfDue();
@@ -307,7 +344,8 @@ export class Coordinator {
   #snapshotIfDue(): void {
     if (!this.log.isSnapshotDue) return;
     const members = this.kind === "kafka" ? { classic: this.classic.stored } : { membership: this.membership.stored };
-    this.log.writeSnapshot([{ ...members, offsets: this.offsets.prune(), ...withTotals(this.trimmed.prune()) }]);
+    const pending = this.pending.size === 0 ? {} : { pending: this.pending.all() };
+    this.log.writeSnapshot([{ ...members, offsets: this.offsets.prune(), ...pending, ...withTotals(this.trimmed.prune()) }]);
   }
 
   /** Also resolves after `timeoutMs`, when `signal` aborts, and when the coordinator ends. */

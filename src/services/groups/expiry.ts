@@ -88,7 +88,8 @@ export class GroupExpiry {
       const { nextOffset, lastTimestampMs } = await streams.peek(entry);
       const writtenAtMs = lastTimestampMs ?? entry.createdAtMs;
       if (nowMs < writtenAtMs + shortestMs) return writtenAtMs + shortestMs;
-      const isAbandoned = ({ kind, memberCount, offsets, log: stream }: Coordinator) => {
+      const isAbandoned = ({ kind, memberCount, offsets, pending, log: stream }: Coordinator) => {
+        if (pending.size > 0) return false;
         if (kind !== "kafka" || memberCount > 0 || stream.streamId !== entry.streamId || stream.tail !== nextOffset) return false;
         return nowMs >= writtenAtMs + withOffsetsMs || offsets.byStreamId.keys().every((id) => liveEntry(metadata.view, id) === null);
       };

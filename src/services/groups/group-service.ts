@@ -17,6 +17,7 @@ import type {
   SyncResult,
 } from "./classic/protocol.ts";
 import type { StoredOffset } from "./record-format.ts";
+import type { TransactionalOffsets } from "./transactional-offsets.ts";
 
 const STREAM_PREFIX = "group ";
 
@@ -160,6 +161,8 @@ export interface ClassicGroupService {
   commit(group: string, changes: OffsetChanges, claim: ClassicClaim): Promise<void>;
   /** Null means all, which may include deleted streams. An unknown group has no offsets. */
   offsets(group: string, streamIds: readonly number[] | null): Promise<ReadonlyMap<number, CommittedOffset>>;
+  /** Like `offsets`, with null for each one that an unfinished transaction may yet change. */
+  stableOffsets(group: string, streamIds: readonly number[] | null): Promise<ReadonlyMap<number, CommittedOffset | null>>;
   /** Keeps and returns those that a member subscribes to. Throws `conflict` if the group has members that are not consumers. */
   deleteOffsets(group: string, streamIds: readonly number[]): Promise<ReadonlySet<number>>;
   /** Null if the group does not exist. */
@@ -171,6 +174,7 @@ export type GroupGuard = (streams: readonly string[]) => void;
 
 export interface GroupService {
   readonly classic: ClassicGroupService;
+  readonly transactional: Pick<TransactionalOffsets, "stage">;
   /** Returns the same service, except that each request for an existing group must pass `guard` first, and again after a wait. */
   guardedBy(guard: GroupGuard): GroupService;
   /** Creates the group if needed. Resolves when the rebalance is complete. Rejects with `unavailable` if `signal` aborts first. */

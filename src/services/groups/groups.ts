@@ -28,6 +28,7 @@ import {
 } from "./group-service.ts";
 import { GroupLookup, newMemberId } from "./lookup.ts";
 import { resolveCommits } from "./offsets.ts";
+import { TransactionalOffsets } from "./transactional-offsets.ts";
 import { findUnit, unitName } from "./units.ts";
 
 export interface GroupsDeps extends CoordinatorTableDeps {
@@ -39,12 +40,14 @@ export interface GroupsDeps extends CoordinatorTableDeps {
 
 export class Groups implements GroupService {
   readonly classic: ClassicGroupService;
+  readonly transactional: TransactionalOffsets;
 
   constructor(
     private readonly deps: GroupsDeps,
     private readonly lookup = new GroupLookup(deps, new CoordinatorTable(deps)),
   ) {
     this.classic = new ClassicGroups(deps, lookup);
+    this.transactional = new TransactionalOffsets(lookup);
   }
 
   guardedBy(guard: GroupGuard): GroupService {
@@ -116,7 +119,9 @@ export class Groups implements GroupService {
   }
 
   async delete(group: string): Promise<void> {
-    await this.deleteIf(group, ({ memberCount }) => {
+    await this.deleteIf(group, ({ memberCount, pending }) => {
+      if (pending.size > 0)
+        throw new PicoError("conflict", `group ${JSON.stringify(group)} has offsets in an open transaction; wait until that has ended`);
       if (memberCount === 0) return true;
       throw new PicoError("conflict", `group ${JSON.stringify(group)} still has members (${memberCount}); stop them first`);
     });

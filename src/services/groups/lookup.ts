@@ -34,6 +34,11 @@ export class GroupLookup {
     this.guard?.(coordinator.streamNames());
   }
 
+  /** The coordinators in this node's memory. */
+  loaded(): Coordinator[] {
+    return this.table.loaded();
+  }
+
   async find(group: string): Promise<Coordinator | null> {
     try {
       const coordinator = await this.table.get(groupStreamName(group));

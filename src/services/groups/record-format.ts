@@ -14,12 +14,17 @@
  *
  * - `topicTotals`: a list of `[topic id, total]` for elastic topics, which replace those of the same topics (`trimmed-segments.ts`).
  *
- * A record with the members and all offsets is a snapshot. The records before it are trimmed.
+ * Version 4 adds these, for Kafka's transactions:
+ *
+ * - `pending`: a list of `PendingCommit`. Each adds to the same transaction's offsets, or replaces those of the producer's earlier one.
+ * - `endedProducerId`: this producer's pending offsets are gone. If it committed, they are the record's `offsets`.
+ *
+ * A record with the members and all offsets, including the pending ones, is a snapshot. The records before it are trimmed.
  */
 import type { ClassicGroup } from "./classic/protocol.ts";
 
-/** The highest version. Version 3 needs the feature `groupTopicTotals`. */
-export const GROUP_RECORD_VERSION = 3;
+/** The highest version. Version 3 needs the feature `groupTopicTotals`, and version 4 `transactions`. */
+export const GROUP_RECORD_VERSION = 4;
 
 export interface StoredMember {
   readonly memberId: string;
@@ -49,6 +54,15 @@ export type StoredOffset = readonly [streamId: number, position: number, metadat
 
 export type StoredTotal = readonly [topicId: number, total: number];
 
+export interface PendingCommit {
+  /** The transactional id. */
+  readonly id: string;
+  readonly producerId: string;
+  /** The transaction's number. */
+  readonly number: number;
+  readonly offsets: readonly StoredOffset[];
+}
+
 export interface GroupRecord {
   readonly membership?: StoredMembership;
   readonly offsets?: readonly StoredOffset[];
@@ -56,10 +70,13 @@ export interface GroupRecord {
   readonly classicLeft?: readonly string[];
   readonly deletedOffsets?: readonly number[];
   readonly topicTotals?: readonly StoredTotal[];
+  readonly pending?: readonly PendingCommit[];
+  readonly endedProducerId?: string;
 }
 
 /** The lowest version that has the record's fields, so that older nodes can still coordinate HTTP groups. */
-export function groupRecordVersion({ classic, classicLeft, deletedOffsets, topicTotals }: GroupRecord): number {
+export function groupRecordVersion({ classic, classicLeft, deletedOffsets, topicTotals, pending, endedProducerId }: GroupRecord): number {
+  if ((pending ?? endedProducerId) !== undefined) return 4;
   if (topicTotals !== undefined) return 3;
   return (classic ?? classicLeft ?? deletedOffsets) === undefined ? 1 : 2;
 }

@@ -5,14 +5,13 @@ import { describeLogDirs } from "./log-dirs.ts";
 import { deleteRecords, listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
 import type { PreparedPage } from "./partition-fetch.ts";
 import { PreparedBatches } from "./prepared-batches.ts";
-import { initProducerId, Producing } from "./produce.ts";
+import { Producing } from "./produce.ts";
 
 export function dataHandlers(context: KafkaContext): Handlers {
   const producing = new Producing(context);
   const prepared = new PreparedBatches<PreparedPage>(context.clock);
   return {
     Produce: (request, call) => producing.produce(request, call),
-    InitProducerId: ({ body }, call) => initProducerId(context, body, call),
     Fetch: (request, call) => fetch(context, prepared, request, call),
     ListOffsets: (request, call) => listOffsets(context, request, call),
     OffsetForLeaderEpoch: ({ body }, call) => offsetForLeaderEpoch(context, body, call),

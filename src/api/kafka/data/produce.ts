@@ -1,5 +1,5 @@
 /**
- * Produce and InitProducerId. The batches of a request are checked first, and then submitted in order in one turn of the event loop,
+ * Produce. The batches of a request are checked first, and then submitted in order in one turn of the event loop,
  * without waiting for the WAL. The connection's next request starts once all have their offsets. So a request takes at most one WAL
  * write, and each partition gets its batches in the order sent.
  */
@@ -30,7 +30,7 @@ import {
   peekRecordCount,
   transactionsNotSupported,
 } from "../records/produce-batch.ts";
-import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
+import { KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
 import { RejectedBatches, type SentBatch } from "./rejected-batches.ts";
 import { checkPartitionCount } from "./request-size.ts";
@@ -326,18 +326,4 @@ function checkTimestamps({ batches }: PackedRecords, nowMs: number, aheadMsMax: 
       `${problem}; use milliseconds since 1970, check the producer's clock, or raise message.timestamp.after.max.ms`,
     );
   }
-}
-
-/**
- * An id is 63 random bits, so it needs no coordination and stays unique after a restore. A stream remembers too few ids for two to
- * collide. Like Kafka, gives a new id to a producer that asks for its next epoch.
- */
-export function initProducerId(
-  { random }: KafkaContext,
-  { transactionalId }: RequestBody<"InitProducerId">,
-  { grant }: Call,
-): ResponseBody<"InitProducerId"> {
-  if (transactionalId !== null) return { errorCode: transactionsNotSupported().errorCode, producerEpoch: -1 };
-  if (grant !== null && !grant.allows("append")) return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, producerEpoch: -1 };
-  return { producerId: Buffer.from(random.bytes(8)).readBigUInt64BE() >> 1n, producerEpoch: 0 };
 }

@@ -1,7 +1,10 @@
 /** FindCoordinator. Any node answers it. */
+import { olderNodeError, olderNodeId } from "../../../metadata/commands/features.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
-import { NO_BROKER } from "../brokers.ts";
-import { ERROR_CODES } from "../wire/errors.ts";
+import { coordinatorStreamOf } from "../../../services/transactions/coordinator-table.ts";
+import { type Broker, NO_BROKER } from "../brokers.ts";
+import { TransactionCall } from "../transactions/transaction-call.ts";
+import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
 import type { GroupCall } from "./group-call.ts";
 
@@ -23,19 +26,27 @@ export async function findCoordinator(
       errorCode,
       errorMessage,
     });
-    // librdkafka retries every error but a failed authorization.
-    if (body.keyType === TRANSACTION_KEY) {
-      return reject(ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED, "PicoMQ does not support transactions; remove transactional.id");
-    }
-    if (body.keyType !== GROUP_KEY) return reject(ERROR_CODES.INVALID_REQUEST, "PicoMQ has coordinators only for consumer groups");
+    if (body.keyType !== GROUP_KEY && body.keyType !== TRANSACTION_KEY)
+      return reject(ERROR_CODES.INVALID_REQUEST, "PicoMQ has coordinators only for consumer groups and transactions");
     try {
-      call.authorize();
-      const broker = call.coordinatorOf(call.storedNameOf(key), brokers);
-      if (broker === null) return reject(ERROR_CODES.COORDINATOR_NOT_AVAILABLE, "the group's node is down, or has no Kafka listener");
+      const broker = body.keyType === GROUP_KEY ? groupCoordinator(key, call, brokers) : transactionCoordinator(key, call, brokers);
+      if (broker === null) return reject(ERROR_CODES.COORDINATOR_NOT_AVAILABLE, "the coordinator's node is down, or has no Kafka listener");
       return { key, nodeId: broker.nodeId, host: broker.host, port: broker.port, errorMessage: null };
     } catch (error) {
-      return reject(call.errorCodeOf(error), null);
+      return reject(call.errorCodeOf(error), error instanceof KafkaError ? error.message : null);
     }
   };
   return version >= 4 ? { coordinators: body.coordinatorKeys.map(find) } : find(body.key);
+}
+
+function groupCoordinator(groupId: string, call: GroupCall, brokers: readonly Broker[]): Broker | null {
+  call.authorize();
+  return call.coordinatorOf(call.storedNameOf(groupId), brokers);
+}
+
+function transactionCoordinator(transactionalId: string, { context, client }: GroupCall, brokers: readonly Broker[]): Broker | null {
+  const id = new TransactionCall(context, client).authorize(transactionalId, "describe");
+  const olderId = olderNodeId(context.metadata.view, "transactions");
+  if (olderId !== null) throw new KafkaError("COORDINATOR_NOT_AVAILABLE", olderNodeError("transactions", olderId).message);
+  return context.brokers.coordinatorOf(coordinatorStreamOf(id), brokers);
 }

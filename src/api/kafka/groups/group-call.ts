@@ -88,10 +88,7 @@ export class GroupCall {
 
   /** By this node's view. Null while the group's owner is being recovered. */
   coordinatorOf(group: string, known: readonly Broker[] = this.context.brokers.list()): Broker | null {
-    const { metadata, brokers } = this.context;
-    const name = groupStreamName(group);
-    const entry = metadata.view.streamByName(name);
-    return entry === null || entry.isDeleted ? brokers.placeOf(name, known) : brokers.leaderOf(entry, known);
+    return this.context.brokers.coordinatorOf(groupStreamName(group), known);
   }
 
   isCoordinator(group: string, known?: readonly Broker[]): boolean {

@@ -1,5 +1,6 @@
 /** OffsetCommit, OffsetFetch and OffsetDelete. A partition that cannot be used gets its own error, and the others go ahead. */
 
+import type { Permission } from "../../../lib/auth/scope.ts";
 import { OFFSET_METADATA_BYTES_MAX } from "../../../lib/limits.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { CommittedOffset } from "../../../services/groups/group-service.ts";
@@ -18,7 +19,7 @@ const NO_OFFSET = -1;
 const EARLIEST_OFFSET = -2;
 const { NONE, UNKNOWN_TOPIC_OR_PARTITION, TOPIC_AUTHORIZATION_FAILED } = ERROR_CODES;
 
-interface Topic<Partition> {
+export interface Topic<Partition> {
   readonly name: string;
   readonly partitions: readonly Partition[];
 }
@@ -27,13 +28,20 @@ interface Indexed {
   readonly partitionIndex: number;
 }
 
+type ReadOffsets = (streamIds: readonly number[] | null) => Promise<ReadonlyMap<number, CommittedOffset | null>>;
+
+type ClientCall = Pick<GroupCall, "context" | "client">;
+
 /** `streamId` is 0 unless `errorCode` is. */
 type Resolved<Partition> = Partition & { readonly streamId: number; readonly errorCode: number };
 
 export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call: GroupCall): Promise<ResponseBody<"OffsetCommit">> {
   try {
     const group = await call.open(body.groupId);
-    const topics = mapPartitions(await resolve(body.topics, call), (each) => ({ ...each, errorCode: each.errorCode || checkOffset(each) }));
+    const topics = mapPartitions(await resolvePartitions(body.topics, call, "read"), (each) => ({
+      ...each,
+      errorCode: each.errorCode || checkOffset(each),
+    }));
     const latest = new Map(usable(topics).map((each) => [each.streamId, each]));
     const offsets: StoredOffset[] = [];
     const deletedOffsets: number[] = [];
@@ -54,7 +62,10 @@ export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call:
   }
 }
 
-function checkOffset({ committedOffset, committedMetadata }: OffsetCommitRequestPartition): number {
+export function checkOffset({
+  committedOffset,
+  committedMetadata,
+}: Pick<OffsetCommitRequestPartition, "committedOffset" | "committedMetadata">): number {
   if (Buffer.byteLength(committedMetadata ?? "") > OFFSET_METADATA_BYTES_MAX) return ERROR_CODES.OFFSET_METADATA_TOO_LARGE;
   return committedOffset > Number.MAX_SAFE_INTEGER ? ERROR_CODES.OFFSET_OUT_OF_RANGE : NONE;
 }
@@ -63,10 +74,10 @@ export async function offsetFetch({ body, version }: KafkaRequest<"OffsetFetch">
   const budget = new ResponseSize(call);
   if (version >= 8) {
     const groups: OffsetFetchResponseGroup[] = [];
-    for (const wanted of body.groups) groups.push(await fetchGroup(wanted, call, budget));
+    for (const wanted of body.groups) groups.push(await fetchGroup(wanted, body.requireStable, call, budget));
     return { groups };
   }
-  const { topics, errorCode = NONE } = await fetchGroup(body, call, budget);
+  const { topics, errorCode = NONE } = await fetchGroup(body, body.requireStable, call, budget);
   if (version >= 2 || errorCode === NONE) return { topics, errorCode };
   // Version 1 has no error for the whole group.
   return {
@@ -74,12 +85,19 @@ export async function offsetFetch({ body, version }: KafkaRequest<"OffsetFetch">
   };
 }
 
-async function fetchGroup(wanted: OffsetFetchRequestGroup, call: GroupCall, budget: ResponseSize): Promise<OffsetFetchResponseGroup> {
+async function fetchGroup(
+  wanted: OffsetFetchRequestGroup,
+  isStable: boolean,
+  call: GroupCall,
+  budget: ResponseSize,
+): Promise<OffsetFetchResponseGroup> {
   const { groupId } = wanted;
   let topics: OffsetFetchResponseGroup["topics"];
   try {
     const group = await call.open(groupId);
-    topics = await (wanted.topics === null ? fetchAll(group, call) : fetchSome(group, askedPartitions(wanted.topics), call));
+    const { classic } = call.groups;
+    const read: ReadOffsets = (streamIds) => (isStable ? classic.stableOffsets(group, streamIds) : classic.offsets(group, streamIds));
+    topics = await (wanted.topics === null ? fetchAll(read, call) : fetchSome(read, askedPartitions(wanted.topics), call));
   } catch (error) {
     return { groupId, topics: [], errorCode: call.errorCodeOf(error) };
   }
@@ -88,8 +106,8 @@ async function fetchGroup(wanted: OffsetFetchRequestGroup, call: GroupCall, budg
   return { groupId, topics };
 }
 
-async function fetchAll(group: string, { groups, context, client }: GroupCall) {
-  const offsets = await groups.classic.offsets(group, null);
+async function fetchAll(read: ReadOffsets, { context, client }: GroupCall) {
+  const offsets = await read(null);
   return partitionsOf(context.metadata.view, offsets.keys(), client.grant).map(({ topic, partitions }) => ({
     name: topic,
     partitions: partitions.map(({ partition, streamId }) => fetched(partition, offsets.get(streamId), NONE)),
@@ -97,12 +115,9 @@ async function fetchAll(group: string, { groups, context, client }: GroupCall) {
 }
 
 /** As in Kafka, a partition that does not exist has no offset, and no error. */
-async function fetchSome(group: string, asked: readonly Topic<Indexed>[], call: GroupCall) {
-  const topics = await resolve(asked, call);
-  const offsets = await call.groups.classic.offsets(
-    group,
-    usable(topics).map(({ streamId }) => streamId),
-  );
+async function fetchSome(read: ReadOffsets, asked: readonly Topic<Indexed>[], call: GroupCall) {
+  const topics = await resolvePartitions(asked, call, "read");
+  const offsets = await read(usable(topics).map(({ streamId }) => streamId));
   return mapPartitions(topics, ({ partitionIndex, streamId, errorCode }) =>
     fetched(partitionIndex, offsets.get(streamId), errorCode === TOPIC_AUTHORIZATION_FAILED ? errorCode : NONE),
   );
@@ -112,14 +127,15 @@ function askedPartitions(topics: NonNullable<OffsetFetchRequestGroup["topics"]>)
   return topics.map(({ name, partitionIndexes }) => ({ name, partitions: partitionIndexes.map((partitionIndex) => ({ partitionIndex })) }));
 }
 
-function fetched(partitionIndex: number, offset: CommittedOffset | undefined, errorCode: number) {
+function fetched(partitionIndex: number, offset: CommittedOffset | null | undefined, otherwise: number) {
+  const errorCode = offset === null ? ERROR_CODES.UNSTABLE_OFFSET_COMMIT : otherwise;
   return { partitionIndex, committedOffset: offset?.position ?? NO_OFFSET, metadata: offset?.metadata ?? "", errorCode };
 }
 
 export async function offsetDelete({ body }: KafkaRequest<"OffsetDelete">, call: GroupCall): Promise<ResponseBody<"OffsetDelete">> {
   try {
     const group = await call.open(body.groupId);
-    const topics = await resolve(body.topics, call);
+    const topics = await resolvePartitions(body.topics, call, "read");
     await call.enableKafkaFormats(group);
     const kept = await call.groups.classic.deleteOffsets(
       group,
@@ -136,22 +152,27 @@ export async function offsetDelete({ body }: KafkaRequest<"OffsetDelete">, call:
 }
 
 /** Catches up with the command log, once, before it denies that a partition exists. */
-async function resolve<Partition extends Indexed>(
+export async function resolvePartitions<Partition extends Indexed>(
   topics: readonly Topic<Partition>[],
-  call: GroupCall,
+  call: ClientCall,
+  permission: Permission,
 ): Promise<Topic<Resolved<Partition>>[]> {
-  const resolveAll = () => topics.map((topic) => resolveTopic(topic, call));
+  const resolveAll = () => topics.map((topic) => resolveTopic(topic, call, permission));
   const resolved = resolveAll();
   if (!resolved.some(({ partitions }) => partitions.some(({ errorCode }) => errorCode === UNKNOWN_TOPIC_OR_PARTITION))) return resolved;
   await requireCurrentView(call.context.metadata);
   return resolveAll();
 }
 
-function resolveTopic<Partition extends Indexed>({ name, partitions }: Topic<Partition>, call: GroupCall): Topic<Resolved<Partition>> {
+function resolveTopic<Partition extends Indexed>(
+  { name, partitions }: Topic<Partition>,
+  call: ClientCall,
+  permission: Permission,
+): Topic<Resolved<Partition>> {
   let streamIds: readonly number[] = [];
   let errorCode: number = UNKNOWN_TOPIC_OR_PARTITION;
   try {
-    streamIds = call.context.partitions.find(authorizeTopic(name, call.client.grant, "read"))?.streamIds ?? [];
+    streamIds = call.context.partitions.find(authorizeTopic(name, call.client.grant, permission))?.streamIds ?? [];
   } catch (error) {
     if (!(error instanceof KafkaError)) throw error;
     if (error.errorCode === TOPIC_AUTHORIZATION_FAILED) errorCode = error.errorCode;
@@ -163,10 +184,10 @@ function resolveTopic<Partition extends Indexed>({ name, partitions }: Topic<Par
   return { name, partitions: partitions.map(resolveOne) };
 }
 
-function usable<Partition>(topics: readonly Topic<Resolved<Partition>>[]): Resolved<Partition>[] {
+export function usable<Partition>(topics: readonly Topic<Resolved<Partition>>[]): Resolved<Partition>[] {
   return topics.flatMap(({ partitions }) => partitions.filter(({ errorCode }) => errorCode === NONE));
 }
 
-function mapPartitions<From, To>(topics: readonly Topic<From>[], map: (partition: From) => To): Topic<To>[] {
+export function mapPartitions<From, To>(topics: readonly Topic<From>[], map: (partition: From) => To): Topic<To>[] {
   return topics.map(({ name, partitions }) => ({ name, partitions: partitions.map(map) }));
 }

@@ -8,7 +8,7 @@ const RESPONSE_BYTES_MAX = 64 * MIB;
 export class ResponseSize {
   #bytes = 0;
 
-  constructor(private readonly call: GroupCall) {}
+  constructor(private readonly call: Pick<GroupCall, "context" | "client">) {}
 
   /** Throws, which closes the connection, if the response is too large or the node has no memory for it. */
   add(bytes: number): void {

@@ -96,7 +96,11 @@ export class Connection implements SocketEvents {
   #progressedMs: number;
   #stalledMs: number | null = null;
 
-  constructor(socket: ClientSocket, deps: ConnectionDeps) {
+  constructor(
+    socket: ClientSocket,
+    deps: ConnectionDeps,
+    private readonly connectionNumber: number,
+  ) {
     this.#socket = socket;
     this.#deps = deps;
     this.#clientHost = socket.remoteAddress;
@@ -380,7 +384,7 @@ export class Connection implements SocketEvents {
     const signal = WAITING_APIS.has(request.api) && !this.#inbox.beginWait() ? AbortSignal.abort() : this.#waitsEnded.signal;
     if (request.api === "ApiVersions") this.#clientSoftware = request.body.clientSoftwareName;
     const { grant } = this.#authentication;
-    const client = { grant, clientHost: this.#clientHost, clientSoftware: this.#clientSoftware };
+    const client = { grant, connectionNumber: this.connectionNumber, clientHost: this.#clientHost, clientSoftware: this.#clientSoftware };
     const call: Call = { ...client, signal, startNext, reserveResponse, countUnanswered: () => this.#slots.length };
     let body: MaybePromise<ResponseBody<ApiName> | null>;
     try {

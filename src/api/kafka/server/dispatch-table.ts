@@ -3,6 +3,7 @@ import { clusterHandlers } from "../cluster/handlers.ts";
 import { dataHandlers } from "../data/handlers.ts";
 import { groupHandlers } from "../groups/handlers.ts";
 import type { Handlers, KafkaContext } from "../handler.ts";
+import { transactionHandlers } from "../transactions/handlers.ts";
 
 const TABLES: readonly ((context: KafkaContext) => Handlers)[] = [
   // Metadata, and the administration of topics.
@@ -11,6 +12,8 @@ const TABLES: readonly ((context: KafkaContext) => Handlers)[] = [
   dataHandlers,
   // Consumer groups and their offsets.
   groupHandlers,
+  // Producer ids and transactions.
+  transactionHandlers,
 ];
 
 export function createHandlers(context: KafkaContext): Handlers {

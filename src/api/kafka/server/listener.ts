@@ -5,7 +5,7 @@ import { settlesWithin, type Timer } from "../../../lib/clock.ts";
 import { ResponseBudget } from "../../../lib/response-budget.ts";
 import type { Handlers, KafkaContext } from "../handler.ts";
 import { CONNECTIONS_MAX } from "../limits.ts";
-import { API_NAMES, announcedVersions } from "../wire/apis.ts";
+import { ANNOUNCED_FEATURES, API_NAMES, announcedVersions } from "../wire/apis.ts";
 import type { Credentials } from "./authentication.ts";
 import { Connection, type ConnectionDeps } from "./connection.ts";
 import type { BodyBudget } from "./read-budget.ts";
@@ -36,6 +36,7 @@ export class KafkaListener {
   #stopRenewing: (() => void) | null = null;
   #timer: Timer | null = null;
   #drained: PromiseWithResolvers<void> | null = null;
+  #acceptedCount = 0;
 
   constructor(deps: KafkaListenerDeps) {
     const { context, credentials, stats } = deps;
@@ -46,7 +47,7 @@ export class KafkaListener {
         return connections.size;
       },
     });
-    const handlers: Handlers = { ...deps.createHandlers(responses), ApiVersions: () => ({ apiKeys }) };
+    const handlers: Handlers = { ...deps.createHandlers(responses), ApiVersions: () => ({ apiKeys, ...ANNOUNCED_FEATURES }) };
     const apiKeys = announcedVersions(API_NAMES.filter((api) => api in handlers || api === "SaslHandshake" || api === "SaslAuthenticate"));
     const reads = new ReadBudget(deps.bodies, context.clock);
     this.#deps = deps;
@@ -99,7 +100,7 @@ export class KafkaListener {
       context.notices.warn("refused a Kafka connection, because too many are open", { limit: CONNECTIONS_MAX });
       return null;
     }
-    const connection = new Connection(socket, this.#shared);
+    const connection = new Connection(socket, this.#shared, ++this.#acceptedCount);
     if (starting !== null) connection.holdUntil(starting.then(hasStarted));
     this.#connections.add(connection);
     stats.connectionCount += 1;

@@ -70,6 +70,13 @@ export function servedApi(key: number, version: number): ApiName | null {
   return name !== undefined && version >= APIS[name].minVersion && version <= APIS[name].maxVersion ? name : null;
 }
 
+/** For an ApiVersions response. It tells clients that they may use version 2 of the transaction protocol (KIP-890). */
+export const ANNOUNCED_FEATURES = {
+  supportedFeatures: [{ name: "transaction.version", minVersion: 1, maxVersion: 2 }],
+  finalizedFeaturesEpoch: 1,
+  finalizedFeatures: [{ name: "transaction.version", minVersionLevel: 2, maxVersionLevel: 2 }],
+};
+
 /** The `apiKeys` of an ApiVersions response. */
 export function announcedVersions(names: readonly ApiName[] = API_NAMES): { apiKey: number; minVersion: number; maxVersion: number }[] {
   return names.map((name) => {

@@ -255,6 +255,12 @@ export class ClassicMembership {
     if (this.state === "CompletingRebalance") throw rebalancing();
   }
 
+  /** As in Kafka, a producer that names no member is not fenced by the group, and a rebalance that is completing is no obstacle. */
+  checkTransactionalCommit(claim: ClassicClaim, nowMs: number): void {
+    const isAnonymous = claim.memberId === "" && claim.instanceId === null;
+    if (claim.generation >= 0 || !(isAnonymous || this.size === 0)) this.#renew(claim, nowMs);
+  }
+
   leave({ memberId, instanceId }: Leaver, nowMs: number): void {
     if (this.#offeredIds.delete(memberId)) return;
     const named = memberId === "" && instanceId !== null ? this.#byInstanceId.get(instanceId) : undefined;

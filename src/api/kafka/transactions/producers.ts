@@ -1,0 +1,120 @@
+/** The requests with which a producer begins and ends its transactions, in both versions of the protocol (KIP-890). */
+import { isPicoError } from "../../../lib/errors.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
+import { isGroupName } from "../../../services/groups/group-access.ts";
+import type { EnlistRequest } from "../../../services/streams/partition-transactions.ts";
+import type { Producer } from "../../../services/transactions/record-format.ts";
+import { type Enlistment, newProducerId, type Transactions } from "../../../services/transactions/transactions.ts";
+import { GroupCall } from "../groups/group-call.ts";
+import { resolvePartitions, type Topic } from "../groups/offsets.ts";
+import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
+import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
+import { rejectionOf, storedIdOf, type TransactionCall } from "./transaction-call.ts";
+
+const { NONE, OPERATION_NOT_ATTEMPTED } = ERROR_CODES;
+const END_RAISES_EPOCH_VERSION_MIN = 5;
+
+/** Like Kafka, gives a new id to a producer without a transactional id that asks for its next epoch. */
+export async function initProducerId(
+  { body, version }: KafkaRequest<"InitProducerId">,
+  call: TransactionCall,
+): Promise<ResponseBody<"InitProducerId">> {
+  const { context, client } = call;
+  if (body.transactionalId === null) {
+    if (client.grant?.allows("append") === false) return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, producerEpoch: -1 };
+    return { producerId: newProducerId(context.random), producerEpoch: 0 };
+  }
+  try {
+    const id = call.authorize(body.transactionalId, "write");
+    if ((body.producerId === -1) !== (body.producerEpoch === -1))
+      throw new KafkaError("INVALID_REQUEST", "a producer id and an epoch must be given together");
+    const producer = body.producerId === -1 ? null : { producerId: String(body.producerId), epoch: body.producerEpoch };
+    const coordinator = await context.transactions.create(await call.requireCoordinator(id));
+    return toResponse(await coordinator.init({ id, timeoutMs: body.transactionTimeoutMs, producer }, call.caller));
+  } catch (error) {
+    return { errorCode: call.errorCodeOf(error, version >= 4), producerEpoch: -1 };
+  }
+}
+
+/** Adds all of the partitions or none. */
+export async function addPartitionsToTxn(
+  { body, version }: KafkaRequest<"AddPartitionsToTxn">,
+  call: TransactionCall,
+): Promise<ResponseBody<"AddPartitionsToTxn">> {
+  const asked = body.v3AndBelowTopics.map(({ name, partitions }) => ({
+    name,
+    partitions: partitions.map((partitionIndex) => ({ partitionIndex, errorCode: NONE })),
+  }));
+  const respond = (topics: readonly Topic<{ partitionIndex: number; errorCode: number }>[], others: number) => ({
+    resultsByTopicV3AndBelow: topics.map(({ name, partitions }) => ({
+      name,
+      resultsByPartition: partitions.map(({ partitionIndex, errorCode }) => ({ partitionIndex, partitionErrorCode: errorCode || others })),
+    })),
+  });
+  try {
+    const [coordinator, request] = await call.open(body.v3AndBelowTransactionalId, body.v3AndBelowProducerId, body.v3AndBelowProducerEpoch);
+    const topics = await resolvePartitions(asked, call, "append");
+    const partitions = topics.flatMap((topic) => topic.partitions);
+    if (partitions.some(({ errorCode }) => errorCode !== NONE)) return respond(topics, OPERATION_NOT_ATTEMPTED);
+    await coordinator.add({ ...request, streamIds: partitions.map(({ streamId }) => streamId), groups: [] }, call.caller);
+    return respond(asked, NONE);
+  } catch (error) {
+    return respond(asked, call.errorCodeOf(error, version >= 2));
+  }
+}
+
+export async function addOffsetsToTxn(
+  { body, version }: KafkaRequest<"AddOffsetsToTxn">,
+  call: TransactionCall,
+): Promise<ResponseBody<"AddOffsetsToTxn">> {
+  try {
+    const [coordinator, request] = await call.open(body.transactionalId, body.producerId, body.producerEpoch);
+    await coordinator.add({ ...request, streamIds: [], groups: [storedGroupOf(body.groupId, call)] }, call.caller);
+    return {};
+  } catch (error) {
+    return { errorCode: call.errorCodeOf(error, version >= 2) };
+  }
+}
+
+function storedGroupOf(groupId: string, { context, client }: TransactionCall): string {
+  if (!isGroupName(groupId)) throw new KafkaError("INVALID_GROUP_ID", "the group id is empty or too long");
+  const call = new GroupCall(context, client);
+  try {
+    call.authorize();
+    return call.storedNameOf(groupId);
+  } catch (error) {
+    throw isPicoError(error) ? new KafkaError("GROUP_AUTHORIZATION_FAILED", error.message, error) : error;
+  }
+}
+
+export async function endTxn({ body, version }: KafkaRequest<"EndTxn">, call: TransactionCall): Promise<ResponseBody<"EndTxn">> {
+  try {
+    const [coordinator, request] = await call.open(body.transactionalId, body.producerId, body.producerEpoch);
+    const raisesEpoch = version >= END_RAISES_EPOCH_VERSION_MIN;
+    const next = await coordinator.endTransaction({ ...request, isCommit: body.committed, raisesEpoch }, call.caller);
+    if (next !== null) return toResponse(next);
+  } catch (error) {
+    return { errorCode: call.errorCodeOf(error, version >= 2) };
+  }
+  // This closes the connection. A client that still waits for the response sends the request again on a new one.
+  throw new KafkaError("NETWORK_EXCEPTION", "EndTxn arrived on an older connection than its producer's latest");
+}
+
+function toResponse({ producerId, epoch }: Producer): { readonly producerId: bigint; readonly producerEpoch: number } {
+  return { producerId: BigInt(producerId), producerEpoch: epoch };
+}
+
+/** Implements `KafkaContext.enlist`. */
+export function partitionEnlister(transactions: Transactions): (request: EnlistRequest, grant: Grant | null) => Promise<number> {
+  return async ({ transactionalId, producerId, producerEpoch: epoch, streamId, addsPartition: adds }, grant) => {
+    const id = storedIdOf(transactionalId, grant);
+    return enlist(transactions, { id, producerId: String(producerId), epoch, streamIds: [streamId], groups: [], adds });
+  };
+}
+
+/** Rejects with a `KafkaError` only if a retry cannot succeed. */
+export function enlist(transactions: Transactions, request: Enlistment): Promise<number> {
+  return transactions.enlist(request).catch((error: unknown) => {
+    throw isPicoError(error, "unavailable") ? error : (rejectionOf(error) ?? error);
+  });
+}

@@ -1,0 +1,129 @@
+/** What every request about a transactional id goes through: its name, the client's token, the check for the coordinator, and its errors. */
+import { isPicoError } from "../../../lib/errors.ts";
+import { sameRegistration } from "../../../lib/identity/registration.ts";
+import { TRANSACTIONAL_ID_BYTES_MAX } from "../../../lib/limits.ts";
+import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
+import { TRANSACTION_STATE } from "../../../services/streams/sessions/transaction-rule.ts";
+import type { Caller, Coordinator } from "../../../services/transactions/coordinator.ts";
+import { coordinatorStreamOf } from "../../../services/transactions/coordinator-table.ts";
+import {
+  INVALID_TIMEOUT,
+  type ProducerRequest,
+  STILL_ENDING,
+  UNKNOWN_PRODUCER,
+  unknownProducer,
+} from "../../../services/transactions/rules.ts";
+import { kafkaRootOf } from "../../../wire/kafka-name.ts";
+import { toKafkaError } from "../error-mapping.ts";
+import type { Call, KafkaContext } from "../handler.ts";
+import { ERROR_CODES, KafkaError, type KafkaErrorName } from "../wire/errors.ts";
+
+/** By the `what` of an error. */
+const REJECTIONS: Readonly<Record<string, KafkaErrorName>> = {
+  [TRANSACTION_STATE]: "INVALID_TXN_STATE",
+  [UNKNOWN_PRODUCER]: "INVALID_PRODUCER_ID_MAPPING",
+  [INVALID_TIMEOUT]: "INVALID_TRANSACTION_TIMEOUT",
+  [STILL_ENDING]: "CONCURRENT_TRANSACTIONS",
+};
+
+/** Returns null unless the coordinator has refused the request, which then did nothing. */
+export function rejectionOf(error: unknown): KafkaError | null {
+  if (error instanceof KafkaError) return error;
+  if (!isPicoError(error)) return null;
+  if (error.code === "fenced") return new KafkaError("INVALID_PRODUCER_EPOCH", error.message, error);
+  if (error.code === "capacity_exceeded") return new KafkaError("POLICY_VIOLATION", error.message, error);
+  const name = REJECTIONS[String(error.details.what)];
+  return name === undefined ? null : new KafkaError(name, error.message, error);
+}
+
+/** As for groups, a token with automatic prefixes has ids of its own, and an id that begins with a slash is covered like a stream. */
+export function storedIdOf(transactionalId: string, grant: Grant | null): string {
+  const bytes = Buffer.byteLength(transactionalId);
+  if (bytes === 0 || bytes > TRANSACTIONAL_ID_BYTES_MAX)
+    throw new KafkaError("INVALID_REQUEST", `a transactional id has 1 to ${TRANSACTIONAL_ID_BYTES_MAX} bytes, but this one has ${bytes}`);
+  if (grant === null) return transactionalId;
+  const id = rootOf(grant) + transactionalId;
+  if (id.startsWith("/") && !grant.covers(id)) throw notAuthorized(grant.notCovered(`the transactional id ${transactionalId}`));
+  return id;
+}
+
+export function rootOf(grant: Grant | null): string {
+  return grant === null || grant.namePrefix === null ? "" : kafkaRootOf(grant.namePrefix);
+}
+
+function notAuthorized({ message }: Error): KafkaError {
+  return new KafkaError("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", message);
+}
+
+export class TransactionCall {
+  readonly caller: Caller;
+
+  constructor(
+    readonly context: KafkaContext,
+    readonly client: Call,
+  ) {
+    const { grant, connectionNumber } = client;
+    const guard = (sources: readonly string[]) => {
+      if (!this.covers(sources)) throw grant?.refusal("does not cover all streams of this transactional id; use another id");
+    };
+    this.caller = { connectionNumber, guard: grant === null || grant.coversAllStreams ? undefined : guard };
+  }
+
+  covers(sources: readonly string[]): boolean {
+    const { grant } = this.client;
+    return grant === null || sources.every((name) => grant.covers(name));
+  }
+
+  /** A token that may write transactions may also look at them. */
+  get mayDescribe(): boolean {
+    const { grant } = this.client;
+    return grant === null || grant.allows("append") || grant.allows("read") || grant.allows("head");
+  }
+
+  /** Returns the stored id. Throws unless the token may use it in this way. */
+  authorize(transactionalId: string, use: "write" | "describe"): string {
+    const { grant } = this.client;
+    if (grant !== null && !(use === "write" ? grant.allows("append") : this.mayDescribe))
+      throw notAuthorized(grant.refusal("does not allow the operation append"));
+    return storedIdOf(transactionalId, grant);
+  }
+
+  isCoordinator(streamName: string): boolean {
+    const { brokers, metadata } = this.context;
+    return sameRegistration(brokers.coordinatorOf(streamName)?.registration ?? null, metadata.registration);
+  }
+
+  /** Returns the id's hidden stream. Throws unless this node is its coordinator: a request that was forwarded could arrive late. */
+  async requireCoordinator(id: string): Promise<string> {
+    const { metadata, partitions } = this.context;
+    const name = coordinatorStreamOf(id);
+    if (metadata.view.streamByName(name) === null || !this.isCoordinator(name)) await refreshView(metadata);
+    if (this.isCoordinator(name) && (await partitions.isLeader(name))) return name;
+    throw new KafkaError("NOT_COORDINATOR", "this node is not the coordinator of the transactional id");
+  }
+
+  /** For a request of a producer that has been initialized. */
+  async open(transactionalId: string, producerId: number | bigint, epoch: number): Promise<[Coordinator, ProducerRequest]> {
+    const request = { id: this.authorize(transactionalId, "write"), producerId: String(producerId), epoch };
+    const coordinator = await this.context.transactions.find(await this.requireCoordinator(request.id));
+    if (coordinator === null) throw unknownProducer(request);
+    return [coordinator, request];
+  }
+
+  /** Whatever is not a rejection may have taken effect. It gets an error that clients retry, never one that implies an abort. */
+  errorCodeOf(error: unknown, knowsProducerFenced = false): number {
+    if (isPicoError(error, "permission_denied") || isPicoError(error, "unauthenticated"))
+      return ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+    const rejection = rejectionOf(error);
+    if (rejection === null) {
+      // This counts and logs it.
+      toKafkaError(this.context, error);
+      return ERROR_CODES.COORDINATOR_NOT_AVAILABLE;
+    }
+    // These responses have no field for a message.
+    if (rejection.errorName === "POLICY_VIOLATION" || rejection.errorName === "INVALID_TRANSACTION_TIMEOUT")
+      this.context.notices.warn("a Kafka transaction has reached a limit", { reason: rejection.message });
+    return rejection.errorName === "INVALID_PRODUCER_EPOCH" && knowsProducerFenced ? ERROR_CODES.PRODUCER_FENCED : rejection.errorCode;
+  }
+}

@@ -1,0 +1,92 @@
+/** Carries a transaction's decision to its participants, on whichever nodes they are. */
+
+import { assert } from "../../lib/assert.ts";
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { sleep } from "../../lib/clock.ts";
+import { isPicoError, unavailable } from "../../lib/errors.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import { groupOfStream, groupStreamName } from "../groups/group-service.ts";
+import type { TransactionalOffsets } from "../groups/transactional-offsets.ts";
+import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../queues/owner-calls.ts";
+import type { PartitionTransactions } from "../streams/partition-transactions.ts";
+import type { Decision, TransactionEntry } from "./record-format.ts";
+
+const CONCURRENT_MARKERS_MAX = 256;
+const RETRY_MS_MIN = 20;
+const RETRY_MS_MAX = 1000;
+/** About ten seconds of retries, which is longer than a failover. */
+const ATTEMPTS_BEFORE_WARNING = 15;
+
+export interface Marker extends Decision {
+  readonly number: number;
+}
+
+export interface MarkersDeps extends OwnerCallsDeps {
+  readonly log: Logger;
+  readonly metadata: Metadata;
+  readonly partitions: PartitionTransactions;
+  readonly offsets: Pick<TransactionalOffsets, "end">;
+}
+
+export class Markers {
+  readonly #toPartition: OwnerCall<Marker, void>;
+  readonly #toGroup: OwnerCall<Marker, void>;
+
+  constructor(private readonly deps: MarkersDeps) {
+    this.#toPartition = defineOwnerCall(deps, "transaction marker", ({ streamId }, { producerId, epoch, number, isCommit }: Marker) =>
+      deps.partitions.writeMarker(streamId, { producerId: BigInt(producerId), producerEpoch: epoch, transactionNumber: number, isCommit }),
+    );
+    this.#toGroup = defineOwnerCall(deps, "transaction offsets", ({ name }, marker: Marker) =>
+      deps.offsets.end(groupOfStream(name), marker),
+    );
+  }
+
+  /** Resolves once every participant has durably applied the decision, or `signal` has aborted. It never gives up. */
+  async deliver({ id, decision, number, streamIds, groups }: TransactionEntry, signal: AbortSignal): Promise<void> {
+    assert(decision !== null, "only a decided transaction has markers");
+    const { clock, log } = this.deps;
+    const marker = { ...decision, number };
+    let remaining: readonly (number | string)[] = [...streamIds, ...groups];
+    for (let attempt = 1; !signal.aborted; attempt++) {
+      const errors = await mapConcurrently(remaining, CONCURRENT_MARKERS_MAX, (participant) =>
+        this.send(participant, marker).then(
+          () => null,
+          (error: unknown) => {
+            if (isPicoError(error)) return error;
+            throw error;
+          },
+        ),
+      );
+      remaining = remaining.filter((_, at) => errors[at] !== null);
+      if (remaining.length === 0) return;
+      if (attempt === ATTEMPTS_BEFORE_WARNING) {
+        const fields = { transactionalId: id, participants: remaining.length, error: errors.find((error) => error !== null) };
+        log.warn("a decided transaction has not reached all its partitions and groups; retrying", fields);
+      }
+      await sleep(clock, Math.min(RETRY_MS_MIN * 2 ** (attempt - 1), RETRY_MS_MAX), signal);
+    }
+  }
+
+  /** `participant` is a stream id or a group. One that is gone needs no marker, but only a current view shows that it is. */
+  async send(participant: number | string, marker: Marker): Promise<void> {
+    const { metadata } = this.deps;
+    if (await this.#sendIfKnown(participant, marker)) return;
+    await requireCurrentView(metadata);
+    if (await this.#sendIfKnown(participant, marker)) return;
+    if (typeof participant === "string" && this.#groupStreamId(participant) !== null)
+      throw unavailable(`group ${JSON.stringify(participant)} has just been created again`);
+  }
+
+  async #sendIfKnown(participant: number | string, marker: Marker): Promise<boolean> {
+    if (typeof participant === "number") return (await this.#toPartition(participant, marker)) !== null;
+    const streamId = this.#groupStreamId(participant);
+    return streamId !== null && (await this.#toGroup(streamId, marker)) !== null;
+  }
+
+  #groupStreamId(group: string): number | null {
+    const entry = this.deps.metadata.view.streamByName(groupStreamName(group));
+    return entry === null || entry.isDeleted ? null : entry.streamId;
+  }
+}

@@ -1,0 +1,220 @@
+/**
+ * Kafka's transactions on one node. A transactional id belongs to one of a fixed number of hidden streams, whose owner is its
+ * coordinator. A producer's own requests must arrive there. Those of participants and operators work on any node.
+ */
+import { BackgroundLoop } from "../../lib/async/background-loop.ts";
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { settlesWithin } from "../../lib/clock.ts";
+import { isPicoError, unavailable } from "../../lib/errors.ts";
+import { TRANSACTION_COORDINATORS, TRANSACTIONAL_IDS_MAX } from "../../lib/limits.ts";
+import type { Random } from "../../lib/random.ts";
+import { requireFeature } from "../../metadata/commands/features.ts";
+import { CompressionGate } from "../../metadata/log/compression-gate.ts";
+import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import type { TransactionalOffsets } from "../groups/transactional-offsets.ts";
+import { defineOwnerCall, type OwnerCall } from "../queues/owner-calls.ts";
+import type { OpenTransactionInfo } from "../streams/partition-transactions.ts";
+import { STATE_STREAM } from "../streams/state-log.ts";
+import type { StreamService } from "../streams/stream-service.ts";
+import { type Coordinator, type Outcome, sourcesOf, type TransactionCounts, type TransactionName } from "./coordinator.ts";
+import { COORDINATOR_STREAMS, CoordinatorTable, type CoordinatorTableDeps, coordinatorStreamOf } from "./coordinator-table.ts";
+import { Markers, type MarkersDeps } from "./markers.ts";
+import type { Participants, TransactionEntry } from "./record-format.ts";
+import { type ProducerRequest, unknownProducer } from "./rules.ts";
+
+/** A participant asks the coordinator about each transaction that it has open in two consecutive rounds. */
+const OVERDUE_INTERVAL_MS = 5000;
+const CONCURRENT_QUESTIONS_MAX = 16;
+const GATE_WAIT_MS = 5000;
+
+export interface TransactionsDeps extends MarkersDeps, Pick<CoordinatorTableDeps, "isOwn" | "onFatal"> {
+  readonly random: Random;
+  readonly streams: StreamService;
+  readonly offsets: Pick<TransactionalOffsets, "end" | "listPending">;
+}
+
+export interface Enlistment extends ProducerRequest, Participants {
+  /** False if the producer must have added the participants itself, as in version 1 of the protocol. */
+  readonly adds: boolean;
+}
+
+/** A transaction that is open, or whose decision has not reached all participants. */
+export interface UnfinishedTransaction {
+  readonly transactionalId: string;
+  readonly state: "open" | "committing" | "aborting";
+  readonly ageMs: number;
+  readonly timeoutMs: number;
+  readonly streams: readonly string[];
+  readonly groups: readonly string[];
+}
+
+interface Question extends TransactionName {
+  readonly abortsOpen: boolean;
+}
+
+/** A transaction in a stream or a group of this node. */
+interface Held extends TransactionName {
+  readonly participant: number | string;
+  readonly epoch: number;
+}
+
+/** An id is 63 random bits, so it needs no coordination and stays unique after a restore. A stream remembers too few for two to collide. */
+export function newProducerId(random: Random): bigint {
+  return Buffer.from(random.bytes(8)).readBigUInt64BE() >> 1n;
+}
+
+export class Transactions {
+  readonly loops: readonly BackgroundLoop[];
+  /** The transactions that this node's coordinators have finished. */
+  readonly counts: TransactionCounts = { committed: 0, aborted: 0, timedOut: 0 };
+  readonly #table: CoordinatorTable;
+  readonly #markers: Markers;
+  /** Transactions came with the same command version as compression, so the same command keeps older nodes out. */
+  readonly #gate: CompressionGate;
+  readonly #enlist: OwnerCall<Enlistment, number>;
+  readonly #ask: OwnerCall<Question, Outcome>;
+  readonly #listUnfinished: OwnerCall<null, UnfinishedTransaction[]>;
+  #heldBefore = new Set<string>();
+
+  constructor(private readonly deps: TransactionsDeps) {
+    const { clock, log: logger, random, metadata, onFatal } = deps;
+    this.#gate = new CompressionGate(metadata);
+    this.#markers = new Markers(deps);
+    const table = new CoordinatorTable({
+      ...deps,
+      idsMax: TRANSACTIONAL_IDS_MAX / TRANSACTION_COORDINATORS,
+      counts: this.counts,
+      newProducerId: () => String(newProducerId(random)),
+      deliver: (entry, signal) => this.#markers.deliver(entry, signal),
+    });
+    this.#table = table;
+    this.#enlist = defineOwnerCall(deps, "transaction enlist", async ({ name }, request: Enlistment) => {
+      const coordinator = await table.get(name);
+      return request.adds ? coordinator.add(request, {}) : coordinator.verify(request);
+    });
+    this.#ask = defineOwnerCall(deps, "transaction outcome", async ({ name }, question: Question) =>
+      (await table.get(name)).outcomeOf(question, question.abortsOpen),
+    );
+    this.#listUnfinished = defineOwnerCall(deps, "transaction list", async ({ name }) =>
+      (await table.get(name)).unfinished().map((entry) => this.#summarize(entry)),
+    );
+    const options = { name: "overdue_transactions", task: "checking for overdue transactions", intervalMs: OVERDUE_INTERVAL_MS };
+    this.loops = [table.loop, new BackgroundLoop({ ...options, clock, logger, round: () => this.#settleOverdue(), onFatal })];
+  }
+
+  /** The coordinator in one of `COORDINATOR_STREAMS`, or null if no id has used it yet. Fails like a request for that stream. */
+  async find(streamName: string): Promise<Coordinator | null> {
+    return (await this.#streamIdOf(streamName)) === null ? null : this.#table.get(streamName);
+  }
+
+  /** Like `find`, but creates the stream if needed. */
+  async create(streamName: string): Promise<Coordinator> {
+    const { clock, metadata, streams } = this.deps;
+    const known = await this.find(streamName);
+    if (known !== null) return known;
+    requireFeature(metadata.view, "transactions");
+    const opening = this.#gate.open();
+    if (opening !== null) await settlesWithin(clock, opening, GATE_WAIT_MS);
+    if (!this.#gate.isOpen) throw unavailable("transactions are being enabled");
+    await streams.create({ ...STATE_STREAM, records: [], name: streamName });
+    return this.#table.get(streamName);
+  }
+
+  /** Returns the transaction's number, once the participants are durably part of it. */
+  async enlist(request: Enlistment): Promise<number> {
+    const reply = await this.#call(this.#enlist, request.id, request);
+    if (reply === null) throw unknownProducer(request);
+    return reply;
+  }
+
+  /**
+   * Ends a transaction that a stream of this node has open. It goes through the coordinator, so that all participants get the same
+   * outcome. That is a commit if one has been decided already.
+   */
+  forceAbort(open: OpenTransactionInfo): Promise<Outcome> {
+    return this.#settle(heldIn(open), true);
+  }
+
+  /** Those of this node's coordinators. */
+  sample(): { readonly idCount: number; readonly openCount: number; readonly oldestAgeMs: number } {
+    const coordinators = this.#table.running();
+    const unfinished = coordinators.flatMap((coordinator) => coordinator.unfinished());
+    const nowMs = unfinished.length === 0 ? 0 : this.deps.metadata.databaseNowMs();
+    return {
+      idCount: coordinators.reduce((sum, { idCount }) => sum + idCount, 0),
+      openCount: unfinished.length,
+      oldestAgeMs: unfinished.reduce((ageMs, { startedMs }) => Math.max(ageMs, nowMs - startedMs), 0),
+    };
+  }
+
+  /** Those of the whole cluster, oldest first. `isComplete` is false if a coordinator did not respond. */
+  async listUnfinished(): Promise<{ readonly transactions: UnfinishedTransaction[]; readonly isComplete: boolean }> {
+    const { metadata } = this.deps;
+    await refreshView(metadata);
+    let isComplete = true;
+    const list = async (name: string) => {
+      const entry = metadata.view.streamByName(name);
+      try {
+        return entry === null ? [] : ((await this.#listUnfinished(entry.streamId, null))?.result ?? []);
+      } catch (error) {
+        if (!isPicoError(error)) throw error;
+        isComplete = false;
+        return [];
+      }
+    };
+    const transactions = (await Promise.all(COORDINATOR_STREAMS.map(list))).flat();
+    return { transactions: transactions.sort((left, right) => right.ageMs - left.ageMs), isComplete };
+  }
+
+  #summarize(entry: TransactionEntry): UnfinishedTransaction {
+    const { metadata } = this.deps;
+    const { id: transactionalId, decision, startedMs, timeoutMs, streamIds, groups } = entry;
+    const state = decision === null ? "open" : decision.isCommit ? "committing" : "aborting";
+    const ageMs = Math.max(0, Math.round(metadata.databaseNowMs() - startedMs));
+    return { transactionalId, state, ageMs, timeoutMs, streams: streamIds.length === 0 ? [] : sourcesOf(metadata, entry), groups };
+  }
+
+  async #streamIdOf(streamName: string): Promise<number | null> {
+    const { metadata } = this.deps;
+    if (metadata.view.streamByName(streamName) === null) await requireCurrentView(metadata);
+    return metadata.view.streamByName(streamName)?.streamId ?? null;
+  }
+
+  /** Returns null if the id's coordinator has never been used. */
+  async #call<Request, Result>(call: OwnerCall<Request, Result>, id: string, request: Request): Promise<Result | null> {
+    const streamId = await this.#streamIdOf(coordinatorStreamOf(id));
+    return streamId === null ? null : ((await call(streamId, request))?.result ?? null);
+  }
+
+  async #settle({ participant, epoch, ...name }: Held, abortsOpen: boolean): Promise<Outcome> {
+    const outcome = (await this.#call(this.#ask, name.id, { ...name, abortsOpen })) ?? "abort";
+    if (outcome === "pending") return outcome;
+    // The coordinator's own marker is ignored if this one comes first. Later batches are refused all the same, by their number.
+    await this.#markers.send(participant, { producerId: name.producerId, epoch, number: name.number, isCommit: outcome === "commit" });
+    return outcome;
+  }
+
+  /** A restore is not one cut across nodes. It can leave a participant with a transaction for which no marker will ever be sent. */
+  async #settleOverdue(): Promise<void> {
+    const { partitions, offsets } = this.deps;
+    const held: Held[] = [
+      ...partitions.listOpen().map(heldIn),
+      ...offsets.listPending().map(({ group, id, producerId, number }) => ({ participant: group, id, producerId, number, epoch: 0 })),
+    ];
+    const keyOf = ({ participant, producerId, number }: Held) => `${producerId} ${number} ${participant}`;
+    const overdue = held.filter((each) => this.#heldBefore.has(keyOf(each)));
+    this.#heldBefore = new Set(held.map(keyOf));
+    const failures: unknown[] = [];
+    await mapConcurrently(overdue, CONCURRENT_QUESTIONS_MAX, (each) =>
+      this.#settle(each, false).catch((error: unknown) => {
+        if (!isPicoError(error)) throw error;
+        failures.push(error);
+      }),
+    );
+    if (failures.length > 0) throw unavailable(`failed to check ${failures.length} open transactions`, { cause: failures[0] });
+  }
+}
+
+function heldIn({ streamId, transactionalId, producerId, producerEpoch, transactionNumber }: OpenTransactionInfo): Held {
+  return { participant: streamId, id: transactionalId, producerId: String(producerId), epoch: producerEpoch, number: transactionNumber };
+}
