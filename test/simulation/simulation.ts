@@ -32,6 +32,7 @@ import { QueueScenario } from "./scenario/queue-scenario.ts";
 import { StoreLoss } from "./scenario/store-loss.ts";
 import { SubscriptionScenario } from "./scenario/subscription-scenario.ts";
 import { TopicScenario } from "./scenario/topic-scenario.ts";
+import { TransactionScenario } from "./scenario/transaction-scenario.ts";
 import { forbidRealWorld } from "./world/forbidden.ts";
 import { World } from "./world/world.ts";
 
@@ -132,6 +133,8 @@ class Run {
   readonly #files: FileScenario | null;
   /** Null in a run without Kafka producers. */
   readonly #kafka: KafkaScenario | null;
+  /** Null in a run without transactions. */
+  readonly #transactions: TransactionScenario | null;
   /** Null in a run without compacted streams. */
   readonly #compaction: CompactionScenario | null;
   #laggingPeer: LaggingPeer | null = null;
@@ -172,6 +175,7 @@ class Run {
     this.#payloads = options.payloads === null ? null : new PayloadScenario(topicDeps, options.payloads);
     this.#files = options.files === null ? null : new FileScenario(topicDeps, options.files, topicNames, this.#payloads?.streams ?? []);
     this.#kafka = options.hasKafka ? new KafkaScenario(topicDeps, options) : null;
+    this.#transactions = options.hasTransactions === true ? new TransactionScenario(topicDeps, options) : null;
     this.#compaction = options.cleaning === undefined ? null : new CompactionScenario(topicDeps, options);
     if (options.topics !== null) cluster.segmentObservers = { model: topicModel, ownership };
   }
@@ -201,6 +205,7 @@ class Run {
       this.#files,
       this.#compaction,
       this.#kafka,
+      this.#transactions,
     ];
     const actors = [...streamActors, ...parts.flatMap((part) => part?.createActors() ?? [])];
     this.#groups?.startConsumers();
@@ -307,6 +312,7 @@ class Run {
       await this.#queues?.readBack();
       await this.#subscriptions?.readBack();
       await this.#kafka?.readBack();
+      await this.#transactions?.readBack();
       await this.#compaction?.readBack();
       this.#checker.checkLiveObjects();
       checkInvariants(this.#checker.state);

@@ -15,11 +15,12 @@ import type { PeerChannel } from "../../../src/services/ownership/peer-channel.t
 import type { Route, Router } from "../../../src/services/ownership/router.ts";
 import type { PayloadService } from "../../../src/services/payloads/payload-service.ts";
 import type { QueueService } from "../../../src/services/queues/queue-service.ts";
-import type { StreamService } from "../../../src/services/streams/stream-service.ts";
+import type { CommittedService, StreamService } from "../../../src/services/streams/stream-service.ts";
 import type { SubscriptionService } from "../../../src/services/subscriptions/subscription-service.ts";
 import type { TopicService } from "../../../src/services/topics/topic-service.ts";
 import type { ServedResponse } from "../checkers/ownership-checker.ts";
 import type { ProducePipelined } from "../cluster/kafka-connection.ts";
+import type { TransactionCalls } from "../cluster/kafka-transactions.ts";
 import type { Prng } from "../world/prng.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { World } from "../world/world.ts";
@@ -39,6 +40,8 @@ export interface Serving {
     readonly router: Router | null;
     readonly registration: RegistrationName | null;
     readonly produce: ProducePipelined | null;
+    readonly transactions: TransactionCalls | null;
+    readonly committed: CommittedService | null;
   };
 }
 

@@ -11,7 +11,7 @@ import type { PeerChannel } from "../../../src/services/ownership/peer-channel.t
 import type { Router } from "../../../src/services/ownership/router.ts";
 import type { PayloadService } from "../../../src/services/payloads/payload-service.ts";
 import type { QueueService } from "../../../src/services/queues/queue-service.ts";
-import type { StreamService } from "../../../src/services/streams/stream-service.ts";
+import type { CommittedService, StreamService } from "../../../src/services/streams/stream-service.ts";
 import type { SubscriptionService } from "../../../src/services/subscriptions/subscription-service.ts";
 import type { TopicService } from "../../../src/services/topics/topic-service.ts";
 import type { SimDisk } from "../backends/sim-disk.ts";
@@ -19,6 +19,7 @@ import type { SimProcess } from "../world/process.ts";
 import type { HostTime } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";
 import type { ProducePipelined } from "./kafka-connection.ts";
+import type { TransactionCalls } from "./kafka-transactions.ts";
 
 /** The host and process that a node runs in. */
 export interface NodeEnvironment {
@@ -48,6 +49,8 @@ export interface BuiltNode {
   readonly files: FileService | null;
   readonly peers: PeerChannel | null;
   readonly produce: ProducePipelined | null;
+  readonly transactions: TransactionCalls | null;
+  readonly committed: CommittedService | null;
   /** Finds the node that serves a stream. Null in single-node runs. */
   readonly router: Router | null;
   /** Null until the node has registered. */

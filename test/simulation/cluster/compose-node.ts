@@ -22,6 +22,7 @@ import type { BuiltNode, NodeAdmin, NodeEnvironment } from "./build-node.ts";
 import { addressOf, CLUSTER_ID, type NodeFactory } from "./cluster.ts";
 import { hastenSnapshots } from "./hasten-snapshots.ts";
 import { connectKafka, type ProducePipelined } from "./kafka-connection.ts";
+import { connectTransactions } from "./kafka-transactions.ts";
 import { traceLogger } from "./trace-logger.ts";
 import { watchSegments } from "./watch-segments.ts";
 
@@ -133,6 +134,12 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       get produce() {
         if (core !== null) produce ??= connectKafka(core, clock, world);
         return produce;
+      },
+      get transactions() {
+        return core === null ? null : connectTransactions(core, clock, world);
+      },
+      get committed() {
+        return core?.committed ?? null;
       },
       // Single-node runs bypass the router.
       get router() {

@@ -2,6 +2,7 @@
 
 import { Producing } from "../../../src/api/kafka/data/produce.ts";
 import { Partitions } from "../../../src/api/kafka/partitions.ts";
+import { partitionEnlister } from "../../../src/api/kafka/transactions/producers.ts";
 import type { ResponseBody } from "../../../src/api/kafka/wire/frames.ts";
 import { WorkQueue } from "../../../src/lib/async/work-queue.ts";
 import { type Clock, sleep } from "../../../src/lib/clock.ts";
@@ -19,29 +20,44 @@ export interface PipelinedBatch {
 
 export type ProduceResult = ResponseBody<"Produce">["responses"][number]["partitionResponses"][number];
 
-/** Returns one result per batch. */
-export type ProducePipelined = (batches: readonly PipelinedBatch[]) => Promise<(ProduceResult | undefined)[]>;
+export interface ProduceOptions {
+  readonly transactionalId: string | null;
+  readonly version: number;
+}
 
-export function connectKafka(core: NodeCore, clock: Clock, world: World): ProducePipelined {
-  const { metadata, streams, router, gate } = core;
-  const producing = new Producing({
+/** Returns one result per batch. */
+export type ProducePipelined = (batches: readonly PipelinedBatch[], options?: ProduceOptions) => Promise<(ProduceResult | undefined)[]>;
+
+/** The part of a listener's context that producers need. */
+export function kafkaContextOf(core: NodeCore, clock: Clock, world: World) {
+  const { metadata, streams, router, gate, transactions } = core;
+  return {
     clock,
     engine: core.engine,
     settings: { requestBytesMax: REQUEST_BYTES_DEFAULT },
     metadata,
     streams,
+    transactions,
+    enlist: partitionEnlister(transactions),
     partitions: new Partitions({ clock, metadata, router, gate }),
     work: new WorkQueue(clock),
-    log: { error: (_message, fields) => (isRejection(fields?.error) ? undefined : world.record(fields?.error)) },
-    onInvariantBroken: (error) => world.record(error),
-  });
-  return async (batches) => {
+    log: {
+      error: (_message: string, fields?: { readonly error?: unknown }) =>
+        isRejection(fields?.error) ? undefined : world.record(fields?.error),
+    },
+    onInvariantBroken: (error: unknown) => world.record(error),
+  };
+}
+
+export function connectKafka(core: NodeCore, clock: Clock, world: World): ProducePipelined {
+  const producing = new Producing(kafkaContextOf(core, clock, world));
+  return async (batches, { transactionalId, version } = { transactionalId: null, version: 12 }) => {
     const responses = [];
     for (const { topic, records, afterMs } of batches) {
       if (afterMs > 0) await sleep(clock, afterMs);
       const { promise: mayStartNext, resolve: startNext } = Promise.withResolvers<void>();
-      const body = { transactionalId: null, acks: -1, timeoutMs: 0, topicData: [{ name: topic, partitionData: [{ index: 0, records }] }] };
-      responses.push(producing.produce({ version: 12, body }, { grant: null, startNext, countUnanswered: () => 1 }));
+      const body = { transactionalId, acks: -1, timeoutMs: 0, topicData: [{ name: topic, partitionData: [{ index: 0, records }] }] };
+      responses.push(producing.produce({ version, body }, { grant: null, startNext, countUnanswered: () => 1 }));
       await mayStartNext;
     }
     return (await Promise.all(responses)).map((response) => response?.responses[0]?.partitionResponses[0]);

@@ -32,6 +32,9 @@ export interface SimulationOptions {
   /** Null for a run without subscriptions. */
   readonly subscriptions: SubscriptionOptions | null;
   readonly hasKafka: boolean;
+  /** Whether transactional producers take part. @default false */
+  readonly hasTransactions?: boolean;
+  readonly abortedPageRangesMin?: number;
   /** Absent for a run without compacted streams. */
   readonly cleaning?: Partial<CleaningLimits>;
   /** Null for a run without payloads. */

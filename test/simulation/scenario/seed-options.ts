@@ -10,9 +10,10 @@ import { withQueues } from "./queue-options.ts";
 import { drawSteadyOptions } from "./steady-load.ts";
 import { withSubscriptions } from "./subscription-options.ts";
 import { withTopics } from "./topic-options.ts";
+import { withTransactions } from "./transaction-scenario.ts";
 
 /** What a run has besides plain streams. `groups` brings topics and subscriptions. In a cluster, `steady` has a load instead of faults. */
-type Feature = "plain" | "topics" | "steady" | "groups" | "queues" | "kafka" | "compaction" | "payloads";
+type Feature = "plain" | "topics" | "steady" | "groups" | "queues" | "kafka" | "transactions" | "compaction" | "payloads";
 
 /** Consecutive seeds take these in turn. A run with topics takes about three times as long as a plain one, and with groups five times. */
 const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
@@ -24,7 +25,7 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
   ["payloads"],
   ["queues"],
   ["groups", "files"],
-  ["kafka"],
+  ["transactions"],
   ["steady"],
   ["plain"],
   ["topics", "files"],
@@ -34,7 +35,7 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
   ["queues"],
   ["kafka", "files"],
   ["topics"],
-  ["plain", "files"],
+  ["transactions", "files"],
   ["compaction"],
 ];
 
@@ -48,6 +49,7 @@ export interface RunKind {
   readonly hasFiles: boolean;
   readonly hasKafka: boolean;
   readonly hasCompaction?: boolean;
+  readonly hasTransactions?: boolean;
 }
 
 export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
@@ -58,12 +60,14 @@ export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<Simu
 }
 
 /** A feature that was asked for replaces the seed's own, unless that includes it. */
-function chooseFeature(share: Feature, { hasTopics, hasGroups, hasQueues, hasPayloads, hasCompaction, hasKafka }: RunKind): Feature {
+function chooseFeature(share: Feature, kind: RunKind): Feature {
+  const { hasTopics, hasGroups, hasQueues, hasPayloads, hasCompaction, hasTransactions, hasKafka } = kind;
   if (hasPayloads) return "payloads";
   if (hasGroups) return "groups";
   if (hasQueues) return "queues";
   if (hasTopics) return share === "groups" || share === "steady" ? share : "topics";
   if (hasCompaction === true) return "compaction";
+  if (hasTransactions === true) return "transactions";
   return hasKafka ? "kafka" : share;
 }
 
@@ -82,6 +86,8 @@ function drawWithFeature(seed: string, feature: Feature, isCluster: boolean, fix
       return withQueues(options);
     case "kafka":
       return { ...options, hasKafka: true };
+    case "transactions":
+      return withTransactions(options);
     case "compaction":
       return withCompaction(options);
     case "payloads":

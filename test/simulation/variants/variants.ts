@@ -16,6 +16,7 @@ import { withPayloads } from "../scenario/payload-options.ts";
 import { type QueueOptions, withQueues } from "../scenario/queue-options.ts";
 import { type SubscriptionOptions, withSubscriptions } from "../scenario/subscription-options.ts";
 import { TOPIC_PREFIX, type TopicOptions, withTopics } from "../scenario/topic-options.ts";
+import { withTransactions } from "../scenario/transaction-scenario.ts";
 import { AcknowledgeBeforeDurable } from "./acknowledge-before-durable.ts";
 import { AcknowledgeOutOfOrder } from "./acknowledge-out-of-order.ts";
 import { acquireBeforeEnd } from "./acquire-before-end.ts";
@@ -41,6 +42,7 @@ import { chooseTailStateByCommitOrder } from "./tail-state-by-commit-order.ts";
 import { TombstoneLeaves } from "./tombstone-leaves.ts";
 import { inheritNoMarks, mergeMarksByMaximum, rerouteOnlyTurnedAway } from "./topic-marks.ts";
 import { readBeforeGrandparent, readBeforeSecondParent } from "./topic-read-order.ts";
+import { loseAborts, showAborted, tearCommits } from "./transaction-faults.ts";
 import { uploadNoPrefix } from "./upload-no-prefix.ts";
 
 export interface Variant {
@@ -63,6 +65,7 @@ export interface Variant {
   readonly queues?: Partial<QueueOptions>;
   readonly hasPayloads?: boolean;
   readonly hasKafka?: boolean;
+  readonly hasTransactions?: boolean;
   readonly hasCompaction?: boolean;
   /** Set if the fault only shows when files are exported. Holds the options of the export that all seeds share. */
   readonly files?: Partial<FileOptions>;
@@ -534,6 +537,27 @@ export const VARIANTS: readonly Variant[] = [
     install: nothing,
   },
   {
+    name: "aborted-records-shown",
+    fault: "a committed read returns the records of aborted transactions",
+    factory: composeNodeFactory(),
+    hasTransactions: true,
+    install: showAborted,
+  },
+  {
+    name: "torn-commit",
+    fault: "some streams of a committed transaction abort it",
+    factory: composeNodeFactory({ core: tearCommits }),
+    hasTransactions: true,
+    install: nothing,
+  },
+  {
+    name: "hanging-transaction",
+    fault: "the marker of an abort is acknowledged but not stored, so readers are stuck",
+    factory: composeNodeFactory({ core: loseAborts }),
+    hasTransactions: true,
+    install: nothing,
+  },
+  {
     name: "cleaner-keeps-old-values",
     fault: "a pass keeps the superseded records of the old base, so a deleted key returns when its tombstone expires",
     factory: composeNodeFactory(),
@@ -564,6 +588,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
   if (variant.queues !== undefined) return withQueues(options, variant.queues);
   if (variant.hasPayloads === true) return withPayloads(options);
   if (variant.hasCompaction === true) return withCompaction(options);
+  if (variant.hasTransactions === true) return withTransactions(options);
   if (variant.hasKafka === true) return { ...options, hasKafka: true };
   if (variant.files !== undefined) return withFiles(options, variant.files);
   if (topics === undefined) return options;
