@@ -60,6 +60,8 @@ export async function describeGroup(
   const tails = await topics.tailsOf(
     units.flatMap(({ entry }) => (entry.segment?.seal ? [] : [entry.streamId])),
     listener,
+    // By default, Kafka's consumers read open transactions.
+    group.kind === "kafka",
   );
   const described = units.map(({ entry, ...unit }): UnitDescription => {
     const nextOffset = entry.segment?.seal?.finalOffset ?? tails.get(entry.streamId) ?? null;

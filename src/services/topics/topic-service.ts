@@ -155,10 +155,16 @@ export interface TopicService {
   read(request: TopicReadRequest): Promise<TopicPage>;
   /** Resolves when there may be something after an up-to-date page, after `timeoutMs`, or when `signal` aborts. */
   wait(page: Pick<TopicPage, "topic" | "tails">, listener: ListenerKind, timeoutMs: number, signal: AbortSignal): Promise<void>;
-  /** Returns the durable tails of any streams, by id, wherever they are. Leaves out those whose owners do not respond. */
-  tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>>;
+  /**
+   * Returns the durable tails of any streams, by id, wherever they are. Leaves out those whose owners do not respond. A stream ends at an
+   * open transaction, unless `isUncommitted`.
+   */
+  tailsOf(streamIds: readonly number[], listener: ListenerKind, isUncommitted?: boolean): Promise<ReadonlyMap<number, number>>;
   /** Returns the timestamps of the first records from `offsets` on, both by stream id. Leaves out those not found. Renews no TTL. */
   timestampsAt(offsets: ReadonlyMap<number, number>, listener: ListenerKind): Promise<ReadonlyMap<number, number>>;
-  /** Returns for each stream its first offset at or after `sinceMs`, its tail if that is null, or the reason why it cannot be found. */
+  /**
+   * Returns for each stream its first offset at or after `sinceMs`, its tail if that is null, or the reason why it cannot be found.
+   * Open transactions count, because a Kafka consumer may have read them.
+   */
   firstOffsetsSince(streamIds: readonly number[], sinceMs: number | null): Promise<ReadonlyMap<number, number | PicoError>>;
 }

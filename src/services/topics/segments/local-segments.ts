@@ -143,13 +143,16 @@ export class LocalSegments implements SegmentHandlers {
     return isClosed && this.deps.view.streamById(streamId)?.segment?.seal !== null;
   }
 
-  locate({ parts, sinceMs, listsImports }: SegmentRequests["locate"]): Promise<PartResults<"locate">> {
+  locate({ parts, sinceMs, listsImports, isUncommitted }: SegmentRequests["locate"]): Promise<PartResults<"locate">> {
     return mapConcurrently(parts, CONCURRENT_READS_MAX, (part) =>
       this.#attempt(part, async (entry) => {
         const page =
-          sinceMs === null ? null : await this.deps.streams.read({ name: entry.name, from: { sinceMs }, recordsMax: 1, bytesMax: 1 });
+          sinceMs === null
+            ? null
+            : await this.deps.streams.read({ name: entry.name, from: { sinceMs }, recordsMax: 1, bytesMax: 1, isUncommitted });
         const info = page === null ? await this.#head(entry) : checkIdentity(page.info, entry.streamId);
-        const position = { offset: page?.from ?? info.nextOffset, isSealed: this.#isSealed(info) };
+        const end = isUncommitted === true ? (info.highWatermark ?? info.nextOffset) : info.nextOffset;
+        const position = { offset: page?.from ?? end, isSealed: this.#isSealed(info) };
         if (part.timeAt !== undefined && part.timeAt < info.nextOffset) {
           const timestampMs = await this.deps.streams.firstTimestamp(entry, Math.max(part.timeAt, entry.startOffset), info.nextOffset);
           if (timestampMs !== undefined) return { ...position, timestampMs };

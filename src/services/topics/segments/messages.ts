@@ -39,8 +39,14 @@ export interface SegmentRequests {
     readonly bytesMax: number;
     readonly isStrict: boolean;
   };
-  /** Finds the first record at or after `sinceMs`, or the durable tail if that is null. An older owner ignores `listsImports`. */
-  readonly locate: { readonly parts: readonly LocatePart[]; readonly sinceMs: number | null; readonly listsImports?: true };
+  /** Finds the first record at or after `sinceMs`, or the end if that is null. An older owner ignores `listsImports`. */
+  readonly locate: {
+    readonly parts: readonly LocatePart[];
+    readonly sinceMs: number | null;
+    readonly listsImports?: true;
+    /** See `ReadRequest`. */
+    readonly isUncommitted?: boolean;
+  };
   /** Returns when any part has something new, or after `timeoutMs`. */
   readonly wait: { readonly parts: readonly ReadPart[]; readonly timeoutMs: number };
   /** Finds the durable tail without opening the stream. An older owner ignores `withSizes`. */

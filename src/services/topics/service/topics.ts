@@ -103,8 +103,12 @@ export class Topics implements TopicService {
     this.importsOf = (name, listener) => findImportProducers({ clock, view, dispatcher }, name, listener);
   }
 
-  async tailsOf(streamIds: readonly number[], listener: ListenerKind): Promise<ReadonlyMap<number, number>> {
-    const results = await this.dispatcher.send("locate", { parts: streamIds.map((streamId) => ({ streamId })), sinceMs: null }, listener);
+  async tailsOf(streamIds: readonly number[], listener: ListenerKind, isUncommitted = false): Promise<ReadonlyMap<number, number>> {
+    const results = await this.dispatcher.send(
+      "locate",
+      { parts: streamIds.map((streamId) => ({ streamId })), sinceMs: null, isUncommitted },
+      listener,
+    );
     return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value.offset]] : [])));
   }
 
@@ -124,7 +128,11 @@ export class Topics implements TopicService {
     for (let from = 0; from < streamIds.length; from += LOOKUP_BATCH_SIZE) {
       const batches = Map.groupBy(streamIds.slice(from, from + LOOKUP_BATCH_SIZE), (streamId) => this.#ownerListener(streamId));
       for (const [listener, batch] of batches) {
-        const results = await this.dispatcher.send("locate", { parts: batch.map((streamId) => ({ streamId })), sinceMs }, listener);
+        const results = await this.dispatcher.send(
+          "locate",
+          { parts: batch.map((streamId) => ({ streamId })), sinceMs, isUncommitted: true },
+          listener,
+        );
         for (const [at, result] of results.entries()) {
           if (result.kind === "done") found.set(batch[at] ?? 0, result.value.offset);
           else found.set(batch[at] ?? 0, result.kind === "failed" ? result.error : unavailable("the stream has just moved"));

@@ -218,6 +218,29 @@ describe.each([
   });
 });
 
+test("a peer serves no read and takes no marker before it has recovered the owner's WAL", async () => {
+  await steps(
+    () => first.send("x"),
+    () => upload(node),
+    () => first.abort(),
+  );
+  const peer = await group.start(2, SETTINGS);
+  const marker = { producerId: 1n, producerEpoch: 0, transactionNumber: 1, isCommit: true };
+  const mark = () => run(() => peer.streams.transactions.writeMarker(entryOf(peer, "/s").streamId, marker));
+  node.abandon();
+  expect([await codeOf(() => read({}, peer.streams)), await codeOf(mark)]).toEqual(["unavailable", "unavailable"]);
+  await group.until("the owner has ended", () => ownerOf(peer, "/s") !== 1);
+  await mark();
+  expect(await read({}, peer.streams)).toBe("");
+});
+
+test("the check for a restore counts open transactions, which a Kafka consumer may have read", async () => {
+  await run(() => first.send("a b"));
+  const { streamId } = await head();
+  for (const sinceMs of [null, node.metadata.databaseNowMs() + 1000])
+    expect(await run(() => node.topics.firstOffsetsSince([streamId], sinceMs))).toEqual(new Map([[streamId, 2]]));
+});
+
 describe("a marker", () => {
   test("that is repeated or late changes nothing", async () => {
     await steps(
