@@ -2,6 +2,7 @@
 import type { TransactionMarker } from "../../engine/records/transactions.ts";
 
 export interface EnlistRequest {
+  /** As it is stored, with the prefix of the producer's token. */
   readonly transactionalId: string;
   readonly producerId: bigint;
   readonly producerEpoch: number;

@@ -28,8 +28,8 @@ import {
   type ProduceBatch,
   peekProducer,
   peekRecordCount,
-  transactionsNotSupported,
 } from "../records/produce-batch.ts";
+import { storedIdOf } from "../transactional-ids.ts";
 import { KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
 import { RejectedBatches, type SentBatch } from "./rejected-batches.ts";
@@ -231,10 +231,9 @@ export class Producing {
   /** The connection's next request waits for the submission, so pipelined batches stay in order while the coordinator is asked. */
   #transactionOf({ request, call }: Progress, { producerId, producerEpoch }: BatchProducer): TransactionTerms {
     const { enlist } = this.context;
-    const { transactionalId } = request.body;
-    if (enlist === undefined) throw transactionsNotSupported();
-    if (transactionalId === null)
+    if (request.body.transactionalId === null)
       throw new KafkaError("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "a transactional batch needs a transactional id");
+    const transactionalId = storedIdOf(request.body.transactionalId, call.grant);
     const addsPartition = request.version >= ADDS_PARTITION_VERSION_MIN;
     const fail = (error: unknown): never => {
       const known = toKafkaError(this.context, error);
@@ -243,7 +242,7 @@ export class Producing {
     };
     return {
       transactionalId,
-      enlist: (streamId) => enlist({ transactionalId, producerId, producerEpoch, streamId, addsPartition }, call.grant).catch(fail),
+      enlist: (streamId) => enlist({ transactionalId, producerId, producerEpoch, streamId, addsPartition }).catch(fail),
     };
   }
 

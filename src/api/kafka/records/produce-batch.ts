@@ -182,11 +182,6 @@ export function isTransactional(batch: Uint8Array | null): boolean {
   return ((batch?.[ATTRIBUTES_AT + 1] ?? 0) & TRANSACTIONAL_FLAG) !== 0;
 }
 
-/** Every client treats this error as fatal. */
-export function transactionsNotSupported(): KafkaError {
-  return new KafkaError("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "transactions are not supported; remove transactional.id");
-}
-
 function checkEnvelope(batch: Uint8Array, header: DataView, { batchBytesMax }: BatchLimits): void {
   const size = LEADER_EPOCH_AT + header.getInt32(LENGTH_AT);
   const magic = header.getInt8(MAGIC_AT);

@@ -10,9 +10,10 @@ import { toKafkaError } from "../error-mapping.ts";
 import { partitionsOf } from "../groups/consumer-bytes.ts";
 import { ResponseSize } from "../groups/response-size.ts";
 import type { Permissions } from "../partitions.ts";
+import { rootOf } from "../transactional-ids.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
-import { rootOf, type TransactionCall } from "./transaction-call.ts";
+import type { TransactionCall } from "./transaction-call.ts";
 
 const STATES = ["Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence"];
 const CONCURRENT_LOOKUPS_MAX = 16;

@@ -1,9 +1,7 @@
 /** What every request about a transactional id goes through: its name, the client's token, the check for the coordinator, and its errors. */
 import { isPicoError } from "../../../lib/errors.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
-import { TRANSACTIONAL_ID_BYTES_MAX } from "../../../lib/limits.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
-import type { Grant } from "../../../services/auth/grant.ts";
 import { TRANSACTION_STATE } from "../../../services/streams/sessions/transaction-rule.ts";
 import type { Caller, Coordinator } from "../../../services/transactions/coordinator.ts";
 import { coordinatorStreamOf } from "../../../services/transactions/coordinator-table.ts";
@@ -14,9 +12,9 @@ import {
   UNKNOWN_PRODUCER,
   unknownProducer,
 } from "../../../services/transactions/rules.ts";
-import { kafkaRootOf } from "../../../wire/kafka-name.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
+import { notAuthorized, storedIdOf } from "../transactional-ids.ts";
 import { ERROR_CODES, KafkaError, type KafkaErrorName } from "../wire/errors.ts";
 
 /** By the `what` of an error. */
@@ -35,25 +33,6 @@ export function rejectionOf(error: unknown): KafkaError | null {
   if (error.code === "capacity_exceeded") return new KafkaError("POLICY_VIOLATION", error.message, error);
   const name = REJECTIONS[String(error.details.what)];
   return name === undefined ? null : new KafkaError(name, error.message, error);
-}
-
-/** As for groups, a token with automatic prefixes has ids of its own, and an id that begins with a slash is covered like a stream. */
-export function storedIdOf(transactionalId: string, grant: Grant | null): string {
-  const bytes = Buffer.byteLength(transactionalId);
-  if (bytes === 0 || bytes > TRANSACTIONAL_ID_BYTES_MAX)
-    throw new KafkaError("INVALID_REQUEST", `a transactional id has 1 to ${TRANSACTIONAL_ID_BYTES_MAX} bytes, but this one has ${bytes}`);
-  if (grant === null) return transactionalId;
-  const id = rootOf(grant) + transactionalId;
-  if (id.startsWith("/") && !grant.covers(id)) throw notAuthorized(grant.notCovered(`the transactional id ${transactionalId}`));
-  return id;
-}
-
-export function rootOf(grant: Grant | null): string {
-  return grant === null || grant.namePrefix === null ? "" : kafkaRootOf(grant.namePrefix);
-}
-
-function notAuthorized({ message }: Error): KafkaError {
-  return new KafkaError("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", message);
 }
 
 export class TransactionCall {

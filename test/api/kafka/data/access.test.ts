@@ -4,10 +4,10 @@ import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import type { ScopeInput } from "../../../../src/lib/auth/scope.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { AUTH, issue, ok, ROOT } from "../../../services/auth/secure-cluster.ts";
-import { textRecord } from "../support/batches.ts";
+import { buildBatch, textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
-import { createStream, deleteRecords, fetchFrom, listOffset, produce } from "./requests.ts";
+import { createStream, deleteRecords, fetchFrom, listOffset, produce, produceAll, produceBody } from "./requests.ts";
 
 setDefaultTimeout(60_000);
 
@@ -21,8 +21,8 @@ beforeAll(async () => {
 });
 afterAll(() => node[Symbol.asyncDispose]());
 
-async function clientWith(id: string, ops: NonNullable<ScopeInput["ops"]>): Promise<RawKafkaClient> {
-  const token = await issue(node.http, { ops, audiences: ["kafka"], streams: [{ prefix: "/acme/" }] }, id);
+async function clientWith(id: string, ops: NonNullable<ScopeInput["ops"]>, autoPrefixStreams = false): Promise<RawKafkaClient> {
+  const token = await issue(node.http, { ops, audiences: ["kafka"], streams: [{ prefix: "/acme/" }], autoPrefixStreams }, id);
   const client = await node.connect();
   await client.request("SaslHandshake", 1, { mechanism: "PLAIN" });
   await client.request("SaslAuthenticate", 2, { authBytes: utf8Encoder.encode(`\0${id}\0${token}`) });
@@ -49,6 +49,20 @@ test.each([
   expect([await allowedOn(client, "acme.orders"), await allowedOn(client, "other.orders")]).toEqual([[...allowed], []]);
   const { errorCode } = await client.request("InitProducerId", 4, { transactionalId: null });
   expect(errorCode).toBe(op === "append" ? 0 : ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED);
+});
+
+test("a partition asks the coordinator about a transaction under its id with the token's prefix", async () => {
+  using client = await clientWith("prefixed", ["append", "trim"], true);
+  await ok(ROOT, `${node.http.pico}/acme/payments`, { method: "PUT" });
+  const transactionalId = "t";
+  const { producerId, producerEpoch } = await client.request("InitProducerId", 4, { transactionalId, transactionTimeoutMs: 600_000 });
+  const producer = { producerId: BigInt(producerId), producerEpoch };
+  const batch = buildBatch([textRecord("a")], { producer: { ...producer, baseSequence: 0 }, isTransactional: true });
+  expect(await produceAll(client, { ...produceBody("payments", batch), transactionalId })).toEqual([0]);
+  const topics = [{ name: "payments", partitionIndexes: [0] }];
+  await client.request("WriteTxnMarkers", 1, { markers: [{ ...producer, transactionResult: false, topics }] });
+  const { errorCode } = await client.request("EndTxn", 5, { transactionalId, ...producer, committed: true });
+  expect(errorCode).toBe(ERROR_CODES.PRODUCER_FENCED);
 });
 
 test("records count in the metrics of streams, and a retry does not", async () => {

@@ -2,10 +2,9 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
-import { ATTRIBUTES_AT, TRANSACTIONAL_FLAG } from "../../../../src/engine/kafka-batch/batch-format.ts";
 import { KIB } from "../../../../src/lib/limits.ts";
 import { EventReader } from "../../../support/event-stream.ts";
-import { buildBatch, editBatch, textRecord } from "../support/batches.ts";
+import { buildBatch, textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
 import { createStream, fetchFrom, produce, produceBody } from "./requests.ts";
@@ -36,12 +35,11 @@ async function begin(topic: string, partition = 0) {
   return {
     identity,
     async send(values: readonly string[], version = 12) {
-      const plain = buildBatch(
+      const batch = buildBatch(
         values.map((value) => textRecord(value)),
-        { producer: { ...identity, baseSequence: sequence } },
+        { producer: { ...identity, baseSequence: sequence }, isTransactional: true },
       );
       sequence += values.length;
-      const batch = editBatch(plain, (view) => view.setInt16(ATTRIBUTES_AT, TRANSACTIONAL_FLAG));
       const { responses } = await client.request("Produce", version, { ...produceBody(topic, batch, partition), transactionalId });
       return responses[0]?.partitionResponses[0];
     },

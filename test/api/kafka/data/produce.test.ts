@@ -163,9 +163,6 @@ describe("a request", () => {
   test("with invalid acks is rejected", async () => {
     const body = produceBody("any", buildBatch([textRecord("a")]));
     expect(await produceAll(client, { ...body, acks: 2 })).toEqual(["INVALID_REQUIRED_ACKS"]);
-    expect((await client.request("InitProducerId", 4, { transactionalId: "t" })).errorCode).toBe(
-      ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-    );
   });
 
   test("with too many partitions closes the connection", async () => {

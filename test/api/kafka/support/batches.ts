@@ -27,6 +27,7 @@ const snappyCompress = snappyCompressor();
 export interface BatchOptions {
   readonly compression?: Compression;
   readonly producer?: BatchProducer;
+  readonly isTransactional?: boolean;
   /** @default `TIMESTAMP_MS` for each record */
   readonly timestampsMs?: readonly number[];
 }
@@ -104,9 +105,13 @@ export function unpackRecords(records: NewRecords): NewRecord[] {
 }
 
 /** A batch as a producer sends it. */
-export function buildBatch(records: readonly NewRecord[], { compression = "none", producer, timestampsMs }: BatchOptions = {}): Uint8Array {
+export function buildBatch(
+  records: readonly NewRecord[],
+  { compression = "none", producer, timestampsMs, isTransactional }: BatchOptions = {},
+): Uint8Array {
   const plain = encodeFetchBatch(timestampsMs === undefined ? storeRecords(records) : storeWithTimes(records, timestampsMs));
   return editBatch(withPayload(plain, compression, compress(compression, plain.subarray(format.RECORDS_AT))), (header) => {
+    if (isTransactional === true) header.setInt16(format.ATTRIBUTES_AT, header.getInt16(format.ATTRIBUTES_AT) | format.TRANSACTIONAL_FLAG);
     if (producer === undefined) return;
     header.setBigInt64(format.PRODUCER_ID_AT, producer.producerId);
     header.setInt16(format.PRODUCER_EPOCH_AT, producer.producerEpoch);

@@ -4,8 +4,8 @@ import { ABORTED_PAGES_PREFIX } from "../../../../src/engine/read/aborted-pages.
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import type { ReadRequest } from "../../../../src/services/streams/stream-service.ts";
 import { codeOf } from "../../../support/code-of.ts";
-import { settled } from "../../../support/manual-clock.ts";
-import { bodiesOf } from "../../../support/test-node.ts";
+import { ManualClock, settled } from "../../../support/manual-clock.ts";
+import { bodiesOf, TestNode } from "../../../support/test-node.ts";
 import { TransactionWriter } from "../../../support/transaction-writer.ts";
 import { append, create, entryOf, NodeGroup, ownerOf, propose, startTransfer } from "../../ownership/node-group.ts";
 import { cleanedTo, contents, createCompacted, upload } from "../cleaning/compacted-stream.ts";
@@ -325,15 +325,28 @@ test("nothing transactional is stored while an older node is live", async () => 
   ]);
 });
 
-test("a trim stops at an open transaction, whose stream stays open however long it is idle", async () => {
+test("a trim stops at an open transaction", async () => {
   await steps(
     () => append(node, "/s", "a"),
     () => first.send("b"),
     () => upload(node),
   );
   expect(await run(() => node.streams.trim("/s", 2n))).toEqual({ startOffset: 1 });
-  await group.clock.advance(90_000);
-  expect(node.streams.transactions.listOpen()).toHaveLength(1);
+});
+
+test("a stream with an open transaction stays open however long it is idle", async () => {
+  const clock = new ManualClock();
+  const alone = await settled(new TestNode({ clock }).start(1));
+  const writer = new TransactionWriter(alone.streams, "/s");
+  await steps(
+    () => alone.metadata.propose({ type: "enable_compression" }).outcome,
+    () => alone.create("/s"),
+    () => writer.send("a"),
+    () => alone.engine.uploadNow(),
+  );
+  await clock.advance(90_000);
+  expect(alone.streams.transactions.listOpen()).toHaveLength(1);
+  alone.kill();
 });
 
 test("a fork ends at the stable offset, and keeps its source's gaps after that is deleted", async () => {

@@ -6,10 +6,9 @@
  * if one may still be on its way.
  */
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
-import { ATTRIBUTES_AT, TRANSACTIONAL_FLAG } from "../../../../src/engine/kafka-batch/batch-format.ts";
 import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
 import { unavailable } from "../../../../src/lib/errors.ts";
-import { buildBatch, editBatch, textRecord } from "../../../api/kafka/support/batches.ts";
+import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
 import type { Transaction } from "../../checkers/transaction-checker.ts";
 import type { Serving } from "../../clients/client.ts";
 import { ClientActor } from "../../clients/stage.ts";
@@ -135,12 +134,11 @@ export class TransactionalProducer extends ClientActor {
     this.#sequences.set(topic, baseSequence + labels.length);
     // A batch that its codec shrinks is wrapped, and the others are merged by uploads.
     const padding = " ".repeat(prng.chance(0.3) ? 500 : 0);
-    const options = { producer: { producerId, producerEpoch, baseSequence }, compression: prng.pick(COMPRESSIONS) };
-    const batch = buildBatch(
+    const options = { producer: { producerId, producerEpoch, baseSequence }, compression: prng.pick(COMPRESSIONS), isTransactional: true };
+    const records = buildBatch(
       labels.map((label) => textRecord(label + padding)),
       options,
     );
-    const records = editBatch(batch, (view) => view.setInt16(ATTRIBUTES_AT, view.getInt16(ATTRIBUTES_AT) | TRANSACTIONAL_FLAG));
     return { topic, labels, records, afterMs: prng.chance(0.5) ? 0 : prng.magnitude(1, 100) };
   }
 
