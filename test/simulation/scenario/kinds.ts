@@ -121,6 +121,7 @@ const COMMON_KINDS: readonly string[] = [
   "repeated end transaction",
   "read held back by a transaction",
   "aborted records skipped",
+  "aborted offsets read from a page",
   "files flushed",
   "file of a fork",
   "file of a sealed segment",

@@ -1,4 +1,5 @@
 /** The part of a run that concerns Kafka's transactions: their actors, the wait until none is open, and reading their streams back. */
+import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import type { ReadPage, ReadRequest } from "../../../src/services/streams/stream-service.ts";
 import { coordinatorStreamOf } from "../../../src/services/transactions/coordinator-table.ts";
 import { seenIn, TRANSACTION_TOPICS, type TransactionStage } from "../actors/transactions/transaction-stage.ts";
@@ -47,7 +48,7 @@ export class TransactionScenario {
     };
     return [
       ...TRANSACTION_TOPICS.map((topic) => new TransactionStreamKeeper(this.#shared, topic, thinkMs, this.options.cluster && move)),
-      ...PRODUCERS.map((name) => new TransactionalProducer(this.#shared, name, thinkMs)),
+      ...PRODUCERS.map((name) => new TransactionalProducer(this.#shared, name, thinkMs / 4)),
     ];
   }
 
@@ -63,6 +64,8 @@ export class TransactionScenario {
     await readAll();
     const { committed } = checker;
     checker.checkWhole(await readAll(), committed);
+    const { checker: log, stage } = this.deps;
+    if (log.state.listStreams(ABORTED_PAGES_PREFIX, null, 1).length > 0) stage.world.trace.count("aborted offsets read from a page");
     for (const { name, topic } of forks) await this.#readToEnd(name, topic);
   }
 

@@ -8,6 +8,7 @@
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
 import { unavailable } from "../../../../src/lib/errors.ts";
+import { coordinatorStreamOf } from "../../../../src/services/transactions/coordinator-table.ts";
 import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
 import type { Transaction } from "../../checkers/transaction-checker.ts";
 import type { Serving } from "../../clients/client.ts";
@@ -38,7 +39,7 @@ interface Result {
 
 interface Request<T extends Result> {
   readonly what: string;
-  /** Requests with the same target tend to go to the node that served the last one. */
+  /** The stream whose owner should get the request. */
   readonly target: string;
   readonly send: (built: Serving["built"]) => Promise<T | undefined> | undefined;
 }
@@ -75,7 +76,7 @@ export class TransactionalProducer extends ClientActor {
       const topics = shared.topics.filter((_topic, at) => prng.chance(0.6) || (at === 0 && added.size === 0));
       isWhole = (await Promise.all(topics.map((topic) => this.#write(identity, transaction, topic, added)))).every(Boolean);
       if (this.#oldRequests.length > 0 && prng.chance(0.4)) this.#repeat(prng.pick(this.#oldRequests));
-      await this.sleep(prng.chance(0.04) ? Math.min(1.5 * this.#timeoutMs, 5000) : prng.magnitude(1, 200));
+      await this.sleep(prng.chance(0.04) ? Math.min(1.5 * this.#timeoutMs, 5000) : prng.magnitude(1, 100));
     }
     if (prng.chance(0.06)) {
       this.stage.world.trace.count("transaction abandoned");
@@ -116,7 +117,7 @@ export class TransactionalProducer extends ClientActor {
       const errorCode = results.find((result) => result?.errorCode !== undefined)?.errorCode ?? 0;
       return results.length === 0 ? undefined : { errorCode, offsets: results.map((result) => Number(result?.baseOffset)) };
     };
-    const request = { what: "transactional produce", target: topic, send };
+    const request = { what: "transactional produce", target: `/${topic}`, send };
     const result = await this.#ask(request);
     this.#remember(request);
     if (result?.errorCode !== 0) return false;
@@ -165,7 +166,11 @@ export class TransactionalProducer extends ClientActor {
   }
 
   #toCoordinator<T extends Result>(what: string, call: (calls: TransactionCalls) => Promise<T>): Request<T> {
-    return { what, target: this.name, send: ({ transactions }) => (transactions === null ? undefined : call(transactions)) };
+    return {
+      what,
+      target: coordinatorStreamOf(this.name),
+      send: ({ transactions }) => (transactions === null ? undefined : call(transactions)),
+    };
   }
 
   #remember(request: Request<Result>): void {
@@ -179,8 +184,9 @@ export class TransactionalProducer extends ClientActor {
 
   /** Retries as a client does. Returns null if the outcome stays unknown. */
   async #ask<T extends Result>({ what, target, send }: Request<T>, attempts = ATTEMPTS_MAX): Promise<T | null> {
-    const subject = { name: `for ${target}`, detail: ` by ${this.name}`, isUnrouted: true };
     for (let left = attempts; left > 0; left--) {
+      // A client with outdated metadata reaches a node that no longer owns the stream.
+      const subject = { name: target, detail: ` by ${this.name}`, isUnrouted: this.prng.chance(0.2) };
       const response = await this.shared.client.ask(what, subject, async (_service, _topics, { built }) => {
         const result = await send(built);
         this.stage.world.check(result?.errorCode !== ERROR_CODES.UNKNOWN_SERVER_ERROR, () => `${what} failed on the server`);
