@@ -11,6 +11,7 @@ import { makeSubscriptions } from "./subscriptions.js";
 import { makeThisNode } from "./this-node.js";
 import { makeTiles, STATS, STORAGE, SUMMARY } from "./tiles.js";
 import { makeCharts } from "./traffic-charts.js";
+import { makeTransactions } from "./transactions.js";
 
 export function showOverview(root, _route, { feed, signal }) {
   const headline = element("p", { class: "headline" });
@@ -29,8 +30,9 @@ export function showOverview(root, _route, { feed, signal }) {
     errors: makeErrors(),
     thisNode: makeThisNode(),
     subscriptions: makeSubscriptions(),
+    transactions: makeTransactions(signal),
   };
-  const { busiest, loops, nodes, transfers, history, errors, thisNode, subscriptions } = tables;
+  const { busiest, loops, nodes, transfers, history, errors, thisNode, subscriptions, transactions } = tables;
   const sections = [
     element("section", { class: "tiles", "aria-label": "Summary" }, summary.nodes),
     element(
@@ -39,6 +41,7 @@ export function showOverview(root, _route, { feed, signal }) {
       charts.map(({ node }) => node),
     ),
     element("div", { class: "panels" }, busiest.node, errors.node),
+    element("div", {}, transactions.node),
     element("h2", { class: "section-title" }, "Cluster"),
     nodes.node,
     element("div", { class: "panels" }, history.node, transfers.node),

@@ -10,6 +10,7 @@ import { ADMIN_SCRUB_COMMAND } from "./scrub.ts";
 import { ADMIN_SET_SLOTS_COMMAND } from "./set-slots.ts";
 import { ADMIN_STREAM_COMMAND } from "./stream.ts";
 import { ADMIN_TOKENS_GROUP } from "./tokens.ts";
+import { ADMIN_TRANSACTIONS_COMMAND } from "./transactions.ts";
 import { ADMIN_TRANSFER_COMMAND } from "./transfer.ts";
 
 export const ADMIN_GROUP: CommandGroup = {
@@ -28,6 +29,7 @@ export const ADMIN_GROUP: CommandGroup = {
     ADMIN_REMOVE_NODE_COMMAND,
     ADMIN_SCRUB_COMMAND,
     ADMIN_GC_COMMAND,
+    ADMIN_TRANSACTIONS_COMMAND,
     ADMIN_TOKENS_GROUP,
   ],
 };

@@ -17,6 +17,7 @@ import { ClusterResponse, NodeResponse, NodesResponse, StreamResponse } from "..
 import { type GcRequest, GcResponse } from "../../node/admin/schemas/gc.ts";
 import { ScrubResponse, type StartScrubRequest } from "../../node/admin/schemas/scrub.ts";
 import { IssuedTokenResponse, TokensResponse } from "../../node/admin/schemas/tokens.ts";
+import { TransactionsResponse } from "../../node/admin/schemas/transactions.ts";
 import { RemovedNodeResponse, type TransferRequest, TransferResponse } from "../../node/admin/schemas/transfer.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import { toClientOptions } from "../connection/client-flags.ts";
@@ -83,6 +84,10 @@ export class AdminClient {
   stream(name: string, segment: number | null): Promise<AdminReply<Static<typeof StreamResponse>>> {
     const query = segment === null ? "" : `?segment=${segment}`;
     return this.#call(StreamResponse, { method: "GET", path: `/admin/streams${streamPath(name)}${query}` });
+  }
+
+  transactions(): Promise<AdminReply<Static<typeof TransactionsResponse>>> {
+    return this.#call(TransactionsResponse, { method: "GET", path: "/admin/transactions" });
   }
 
   scrub(): Promise<AdminReply<Static<typeof ScrubResponse>>> {

@@ -10,7 +10,7 @@ import { TRANSACTION_COORDINATORS, TRANSACTIONAL_IDS_MAX } from "../../lib/limit
 import type { Random } from "../../lib/random.ts";
 import { requireFeature } from "../../metadata/commands/features.ts";
 import { CompressionGate } from "../../metadata/log/compression-gate.ts";
-import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { TransactionalOffsets } from "../groups/transactional-offsets.ts";
 import { defineOwnerCall, type OwnerCall } from "../queues/owner-calls.ts";
 import type { OpenTransactionInfo } from "../streams/partition-transactions.ts";
@@ -26,6 +26,7 @@ import { type ProducerRequest, unknownProducer } from "./rules.ts";
 const OVERDUE_INTERVAL_MS = 5000;
 const CONCURRENT_QUESTIONS_MAX = 16;
 const GATE_WAIT_MS = 5000;
+const LIST_WAIT_MS = 5000;
 
 export interface TransactionsDeps extends MarkersDeps, Pick<CoordinatorTableDeps, "isOwn" | "onFatal"> {
   readonly random: Random;
@@ -48,6 +49,13 @@ export interface UnfinishedTransaction {
   readonly groups: readonly string[];
 }
 
+/** Those of this node's coordinators. A transaction that is still ending counts as open. */
+export interface TransactionStats extends Readonly<TransactionCounts> {
+  readonly idCount: number;
+  readonly openCount: number;
+  readonly oldestAgeMs: number;
+}
+
 interface Question extends TransactionName {
   readonly abortsOpen: boolean;
 }
@@ -65,8 +73,7 @@ export function newProducerId(random: Random): bigint {
 
 export class Transactions {
   readonly loops: readonly BackgroundLoop[];
-  /** The transactions that this node's coordinators have finished. */
-  readonly counts: TransactionCounts = { committed: 0, aborted: 0, timedOut: 0 };
+  readonly #counts: TransactionCounts = { committed: 0, aborted: 0, timedOut: 0 };
   readonly #table: CoordinatorTable;
   readonly #markers: Markers;
   /** Transactions came with the same command version as compression, so the same command keeps older nodes out. */
@@ -83,7 +90,7 @@ export class Transactions {
     const table = new CoordinatorTable({
       ...deps,
       idsMax: TRANSACTIONAL_IDS_MAX / TRANSACTION_COORDINATORS,
-      counts: this.counts,
+      counts: this.#counts,
       newProducerId: () => String(newProducerId(random)),
       deliver: (entry, signal) => this.#markers.deliver(entry, signal),
     });
@@ -135,12 +142,12 @@ export class Transactions {
     return this.#settle(heldIn(open), true);
   }
 
-  /** Those of this node's coordinators. */
-  sample(): { readonly idCount: number; readonly openCount: number; readonly oldestAgeMs: number } {
+  get stats(): TransactionStats {
     const coordinators = this.#table.running();
     const unfinished = coordinators.flatMap((coordinator) => coordinator.unfinished());
     const nowMs = unfinished.length === 0 ? 0 : this.deps.metadata.databaseNowMs();
     return {
+      ...this.#counts,
       idCount: coordinators.reduce((sum, { idCount }) => sum + idCount, 0),
       openCount: unfinished.length,
       oldestAgeMs: unfinished.reduce((ageMs, { startedMs }) => Math.max(ageMs, nowMs - startedMs), 0),
@@ -149,21 +156,22 @@ export class Transactions {
 
   /** Those of the whole cluster, oldest first. `isComplete` is false if a coordinator did not respond. */
   async listUnfinished(): Promise<{ readonly transactions: UnfinishedTransaction[]; readonly isComplete: boolean }> {
-    const { metadata } = this.deps;
-    await refreshView(metadata);
-    let isComplete = true;
+    const { clock, metadata } = this.deps;
+    const transactions: UnfinishedTransaction[] = [];
+    let failureCount = 0;
     const list = async (name: string) => {
       const entry = metadata.view.streamByName(name);
       try {
-        return entry === null ? [] : ((await this.#listUnfinished(entry.streamId, null))?.result ?? []);
+        if (entry !== null) transactions.push(...((await this.#listUnfinished(entry.streamId, null))?.result ?? []));
       } catch (error) {
         if (!isPicoError(error)) throw error;
-        isComplete = false;
-        return [];
+        failureCount += 1;
       }
     };
-    const transactions = (await Promise.all(COORDINATOR_STREAMS.map(list))).flat();
-    return { transactions: transactions.sort((left, right) => right.ageMs - left.ageMs), isComplete };
+    const listing = Promise.all(COORDINATOR_STREAMS.map(list));
+    const hasSettled = await settlesWithin(clock, listing, LIST_WAIT_MS);
+    if (hasSettled) await listing;
+    return { transactions: transactions.toSorted((left, right) => right.ageMs - left.ageMs), isComplete: hasSettled && failureCount === 0 };
   }
 
   #summarize(entry: TransactionEntry): UnfinishedTransaction {

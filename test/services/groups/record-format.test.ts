@@ -7,13 +7,18 @@ test.each<[string, GroupRecord]>([
   ['{"version":2,"offsets":[],"deletedOffsets":[7]}', { offsets: [], deletedOffsets: [7] }],
   ['{"version":2,"classicLeft":["a"]}', { classicLeft: ["a"] }],
   ['{"version":3,"offsets":[[7,5,null]],"topicTotals":[[6,20]]}', { offsets: [[7, 5, null]], topicTotals: [[6, 20]] }],
+  [
+    '{"version":4,"pending":[{"id":"t","producerId":"8","number":9,"offsets":[[7,5,null]]}]}',
+    { pending: [{ id: "t", producerId: "8", number: 9, offsets: [[7, 5, null]] }] },
+  ],
+  ['{"version":4,"offsets":[],"endedProducerId":"8"}', { offsets: [], endedProducerId: "8" }],
 ])("%s is a permanent form", (text, record) => {
   expect(Buffer.from(encodeStateRecord(groupRecordVersion(record), record)).toString()).toBe(text);
   expect(decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toEqual(record);
 });
 
 test.each([
-  ['{"version":4}', "incompatible"],
+  ['{"version":5}', "incompatible"],
   ['{"vers', "corrupt"],
 ])("%s is %s", (text, code) => {
   expect(() => decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toThrow(expect.objectContaining({ code }));

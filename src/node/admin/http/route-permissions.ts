@@ -16,6 +16,7 @@ export const ADMIN_ROUTES: Readonly<Record<string, Permission | "open" | "any">>
   "GET /admin/activity": "cluster_read",
   "GET /admin/gc": "cluster_read",
   "GET /admin/scrub": "cluster_read",
+  "GET /admin/transactions": "cluster_read",
   "GET /admin/nodes": "node_read",
   "GET /admin/catalog": "list",
   "GET /admin/streams/:name": "stream_inspect",

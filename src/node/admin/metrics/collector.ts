@@ -125,6 +125,7 @@ function coreStats(core: NodeCore): CoreStats {
     watchedCount: streams.watchedCount,
     retention: streams.retentionStats,
     cleaner: core.cleaner.stats,
+    transactions: core.transactions.stats,
     topics: topicCounts(metadata.view.topics),
     files: core.exporter.stats,
     subscriptions: core.subscriptions.stats,

@@ -22,6 +22,7 @@ import {
 import type { CoreStats, NodeStats } from "./node-stats.ts";
 import { QUEUE_METRICS } from "./queue-metrics.ts";
 import { SQS_METRICS } from "./sqs-metrics.ts";
+import { TRANSACTION_METRICS } from "./transaction-metrics.ts";
 
 function perProtocol(stats: NodeStats, values: (traffic: RequestStats) => readonly Value[]): Value[] {
   return Object.entries(stats.traffic).flatMap(([protocol, traffic]) =>
@@ -447,6 +448,7 @@ export const METRICS: readonly MetricDefinition[] = [
   ...TOPICS,
   ...GROUPS,
   ...QUEUE_METRICS,
+  ...TRANSACTION_METRICS,
   ...SUBSCRIPTIONS,
   ...FILES,
   ...PAYLOADS,

@@ -22,6 +22,7 @@ import type { RetentionStats } from "../../../services/streams/retention/trimmer
 import type { StreamStats } from "../../../services/streams/stats/stream-stats.ts";
 import type { SubscriptionStats } from "../../../services/subscriptions/subscriptions.ts";
 import type { ReshapeStats } from "../../../services/topics/service/segment-worker.ts";
+import type { TransactionStats } from "../../../services/transactions/transactions.ts";
 import type { Cache } from "../schemas/activity.ts";
 import type { GroupSamples } from "./group-sampler.ts";
 import type { QueueSamples } from "./queue-sampler.ts";
@@ -45,6 +46,7 @@ export interface CoreStats {
   readonly watchedCount: number;
   readonly retention: RetentionStats;
   readonly cleaner: CleanerStats;
+  readonly transactions: TransactionStats;
   readonly topics: TopicCounts;
   readonly subscriptions: SubscriptionStats;
   readonly files: ExportStats;

@@ -14,6 +14,7 @@ import { scrubRoutes } from "./scrub.ts";
 import { settingRoutes } from "./settings.ts";
 import { streamRoutes } from "./streams.ts";
 import { tokenRoutes } from "./tokens.ts";
+import { transactionRoutes } from "./transactions.ts";
 import { transferRoutes } from "./transfers.ts";
 
 /** The `routes` property of the result lists the method and path of every route that is served. */
@@ -30,6 +31,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(tokenRoutes(source))
     .use(scrubRoutes(source))
     .use(gcRoutes(source))
+    .use(transactionRoutes(source))
     .use(activityRoutes(source))
     .use(metricsRoutes(source))
     .use(documentRoutes(source, async (url) => (await import("../openapi/document.ts")).openApiDocument(app, url)));

@@ -4,6 +4,7 @@ import type { Static } from "@sinclair/typebox";
 import type { Accounts } from "../../../services/auth/accounts.ts";
 import type { Tokens } from "../../../services/auth/tokens.ts";
 import type { CatalogRequest } from "../../../services/streams/listing/catalog.ts";
+import type { Transactions } from "../../../services/transactions/transactions.ts";
 import type { Activity } from "../schemas/activity.ts";
 import type { ClusterResponse, NodeResponse, NodesResponse, ReadyResponse, StreamResponse } from "../schemas/cluster.ts";
 import type { GcRequest, GcResponse } from "../schemas/gc.ts";
@@ -29,6 +30,8 @@ export interface AdminService {
   scrub(): Static<typeof ScrubResponse>;
   /** Returns null if a scrub is already running. Throws `unavailable` while the node is not serving. */
   startScrub(request: Static<typeof StartScrubRequest>): Static<typeof ScrubResponse> | null;
+  /** Rejects with `unavailable` while the node is not serving. As an exception, it acquires a coordinator's stream that has no owner. */
+  readonly transactions: Transactions["listUnfinished"];
   gcHold(): Static<typeof GcResponse>;
   /**
    * Resolves once this node has applied the hold or its release. Rejects with `unavailable` while the node is not

@@ -67,6 +67,7 @@ export function createAdminService(deps: AdminServiceDeps): AdminService {
       const running = node.maintenance.scrubber.start(toScrubRequest(request));
       return running === null ? null : describeScrub(node.maintenance.scrubber.run, settings.scrubIntervalSeconds);
     },
+    transactions: async () => requireReady(core()).transactions.listUnfinished(),
     gcHold: () => describeHold(core()),
     setGcHold: async (request) => {
       const node = requireReady(core());

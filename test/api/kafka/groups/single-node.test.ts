@@ -106,12 +106,10 @@ test("a new member whose connection closes is not waited for", async () => {
   expect((await leader.join()).members).toHaveLength(1);
 });
 
-test("a transaction coordinator is refused with an error that clients do not retry", async () => {
-  const found = await (await node.connect()).request("FindCoordinator", 3, { key: "tx", keyType: 1 });
-  expect([errorName(found.errorCode), found.errorMessage]).toEqual([
-    "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
-    expect.stringContaining("transactions"),
-  ]);
+test("there are coordinators for transactions, but not for share groups", async () => {
+  const client = await node.connect();
+  const find = async (keyType: number) => errorName((await client.request("FindCoordinator", 3, { key: "tx", keyType })).errorCode);
+  expect([await find(1), await find(2)]).toEqual(["NONE", "INVALID_REQUEST"]);
 });
 
 test("values beyond the limits are rejected", async () => {
