@@ -4,6 +4,7 @@ import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { KIB } from "../../../../src/lib/limits.ts";
 import { EventReader } from "../../../support/event-stream.ts";
+import { pendingOf, SubscriptionRequests } from "../../../support/subscription-requests.ts";
 import { buildBatch, textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
@@ -185,6 +186,18 @@ describe("no open or aborted record reaches", () => {
     expect(await consume()).toBe("ab");
     await open.end(true);
     expect(await consume()).toBe("cd");
+  });
+
+  test("a subscription, which the end of a transaction wakes", async () => {
+    const subscription = new SubscriptionRequests(node.http.durableStreams);
+    await subscription.createPullWake();
+    await subscription.stream("PUT", "events/a");
+    const open = await fill(`${subscription.root.slice(1)}.events.a`);
+    const wake = await subscription.claim();
+    expect(pendingOf(wake)).toEqual(["events/a 0-3"]);
+    await subscription.ack(wake);
+    await open.end(true);
+    expect(pendingOf(await subscription.claim())).toEqual(["events/a 3-5"]);
   });
 
   test("a queue", async () => {
