@@ -16,8 +16,7 @@ import type {
   Leaver,
   SyncResult,
 } from "./classic/protocol.ts";
-import type { StoredOffset } from "./record-format.ts";
-import type { TransactionalOffsets } from "./transactional-offsets.ts";
+import type { PendingCommit, StoredOffset } from "./record-format.ts";
 
 const STREAM_PREFIX = "group ";
 
@@ -169,12 +168,22 @@ export interface ClassicGroupService {
   summary(group: string): Promise<GroupSummary | null>;
 }
 
+export interface StagedOffsets extends Omit<PendingCommit, "number"> {
+  /** Resolves with the transaction's number, if the group is part of it and it is open. */
+  readonly enlist: () => Promise<number>;
+}
+
+export interface TransactionalOffsetService {
+  /** Keeps the offsets pending until their transaction ends. With a negative generation, creates the group if needed. */
+  stage(group: string, staged: StagedOffsets, claim: ClassicClaim): Promise<void>;
+}
+
 /** Throws to reject a request for a group that has these streams and topics. */
 export type GroupGuard = (streams: readonly string[]) => void;
 
 export interface GroupService {
   readonly classic: ClassicGroupService;
-  readonly transactional: Pick<TransactionalOffsets, "stage">;
+  readonly transactional: TransactionalOffsetService;
   /** Returns the same service, except that each request for an existing group must pass `guard` first, and again after a wait. */
   guardedBy(guard: GroupGuard): GroupService;
   /** Creates the group if needed. Resolves when the rebalance is complete. Rejects with `unavailable` if `signal` aborts first. */

@@ -7,14 +7,9 @@
 import { PicoError } from "../../lib/errors.ts";
 import { TRANSACTION_STATE } from "../streams/sessions/transaction-rule.ts";
 import type { ClassicClaim } from "./classic/protocol.ts";
-import { groupOfStream } from "./group-service.ts";
+import { groupOfStream, type StagedOffsets, type TransactionalOffsetService } from "./group-service.ts";
 import type { GroupLookup } from "./lookup.ts";
 import type { PendingCommit } from "./record-format.ts";
-
-export interface StagedOffsets extends Omit<PendingCommit, "number"> {
-  /** Resolves with the transaction's number, if the group is part of it and it is open. */
-  readonly enlist: () => Promise<number>;
-}
 
 export interface GroupMarker {
   readonly producerId: string;
@@ -22,10 +17,9 @@ export interface GroupMarker {
   readonly isCommit: boolean;
 }
 
-export class TransactionalOffsets {
+export class TransactionalOffsets implements TransactionalOffsetService {
   constructor(private readonly lookup: GroupLookup) {}
 
-  /** With a negative generation, creates the group if needed. */
   async stage(group: string, { enlist, ...commit }: StagedOffsets, claim: ClassicClaim): Promise<void> {
     const coordinator = await (claim.generation < 0 ? this.lookup.create(group) : this.lookup.find(group));
     if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);

@@ -62,12 +62,11 @@ export function initProducer(entry: TransactionEntry | undefined, request: InitR
   }
   if (producer !== null && !isSame(entry, producer)) {
     if (!isSame(entry.previous, producer)) throw fenced(entry, producer);
-    if (entry.previous?.cause === "init") return entry;
+    if (entry.previous?.cause === "init" && entry.status !== "ending") return entry;
   }
   if (entry.status === "ending") throw stillEnding(entry);
   if (entry.status !== "open") return { ...entry, ...nextProducer(entry, context), ...fresh };
-  const aborted = interrupt(entry, context);
-  return producer === null ? { ...aborted, previous: null } : aborted;
+  return { ...interrupt(entry, context), timeoutMs, previous };
 }
 
 /** Begins a transaction unless one is open. Participants that are new come last in their lists. */
@@ -117,6 +116,7 @@ export function endTransaction(known: TransactionEntry | undefined, request: End
     ...nextProducer(entry, context),
     status: "empty",
     previous: { ...identityOf(entry), cause },
+    startedMs: context.nowMs,
     updatedMs: context.nowMs,
   };
 }

@@ -2,7 +2,6 @@
 import type { Call, Handlers, KafkaContext } from "../handler.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import { deleteGroups, describeGroups, listGroups } from "./administration.ts";
-import { findCoordinator } from "./find-coordinator.ts";
 import { GroupCall } from "./group-call.ts";
 import { heartbeat, joinGroup, leaveGroup, syncGroup } from "./members.ts";
 import { offsetCommit, offsetDelete, offsetFetch } from "./offsets.ts";
@@ -10,7 +9,6 @@ import { offsetCommit, offsetDelete, offsetFetch } from "./offsets.ts";
 export function groupHandlers(context: KafkaContext): Handlers {
   const groupCall = (call: Call) => new GroupCall(context, call);
   return {
-    FindCoordinator: (request, call) => findCoordinator(request, groupCall(call)),
     JoinGroup: (request, call) => joinGroup(request, groupCall(call)),
     SyncGroup: (request, call) => syncGroup(request, groupCall(call)),
     Heartbeat: (request, call) => heartbeat(request, groupCall(call)),

@@ -23,8 +23,8 @@ const PRODUCER_STATE_BYTES = 40;
 
 type Marker = RequestBody<"WriteTxnMarkers">["markers"][number];
 
-function stateOf({ status, decision }: TransactionEntry): string {
-  if (status === "empty") return "Empty";
+function stateOf({ status, decision, previous }: TransactionEntry): string {
+  if (status === "empty") return previous?.cause === "abort" ? "CompleteAbort" : "Empty";
   if (decision === null) return "Ongoing";
   return `${status === "ending" ? "Prepare" : "Complete"}${decision.isCommit ? "Commit" : "Abort"}`;
 }
@@ -99,7 +99,7 @@ export async function describeTransactions(
       transactionalId,
       transactionState: stateOf(entry),
       transactionTimeoutMs: entry.timeoutMs,
-      transactionStartTimeMs: entry.status === "empty" ? -1 : entry.startedMs,
+      transactionStartTimeMs: stateOf(entry) === "Empty" ? -1 : entry.startedMs,
       producerId: BigInt(entry.producerId),
       producerEpoch: entry.epoch,
       topics: topics.map(({ topic, partitions }) => ({ topic, partitions: partitions.map(({ partition }) => partition) })),

@@ -16,7 +16,20 @@ export interface Mismatch {
 type Fields = Readonly<Record<string, unknown>>;
 
 /** The first of these that a list entry has identifies it. */
-const IDENTITY_FIELDS = ["name", "topic", "resourceName", "partitionIndex", "partition", "index", "groupId", "memberId", "key", "apiKey"];
+const IDENTITY_FIELDS = [
+  "name",
+  "topic",
+  "resourceName",
+  "partitionIndex",
+  "partition",
+  "index",
+  "groupId",
+  "memberId",
+  "key",
+  "apiKey",
+  "transactionalId",
+  "producerId",
+];
 /** Text for people. */
 const IGNORED_FIELDS = new Set(["errorMessage", "recordErrors", "documentation"]);
 

@@ -106,6 +106,21 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
     matches: ({ api, ours, kafka }) =>
       ERROR_ORDER.some(([apis, first, second]) => apis.test(api) && first.includes(String(ours)) && second.includes(String(kafka))),
   },
+  {
+    name: "no-marker-offsets",
+    matches: ({ path, note, ours, kafka }) =>
+      (path.endsWith("currentTxnStartOffset") || (path.endsWith("baseOffset") && note === "transactional")) &&
+      Number(ours) >= 0 &&
+      Number(ours) < Number(kafka),
+  },
+  { name: "not-in-transaction", matches: ({ ours, kafka }) => ours === "INVALID_TXN_STATE" && kafka === "TRANSACTION_ABORTABLE" },
+  {
+    name: "transaction-details",
+    matches: ({ api, path, entries, ours, kafka }) =>
+      path.endsWith("coordinatorEpoch") ||
+      (api === "DescribeTransactions" &&
+        (entries.at(-1) === "__consumer_offsets" || (Array.isArray(kafka) && Bun.deepEquals(ours, kafka.toSorted())))),
+  },
   { name: "unused-fields", matches: isInUnusedField },
 ];
 

@@ -1,5 +1,6 @@
 /** One of the two servers, as a session sees it. Whatever the server chooses freely, such as ids, is translated to common names. */
 import type { ApiName } from "../../../../src/api/kafka/wire/apis.ts";
+import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import type { RequestBody, ResponseBody } from "../../../../src/api/kafka/wire/frames.ts";
 import { type Decoded, type Sparse, ZERO_UUID } from "../../../../src/api/kafka/wire/schema.ts";
 import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
@@ -9,18 +10,29 @@ export type Request<Api extends ApiName> = Sparse<RequestBody<Api>>;
 export type Response<Api extends ApiName> = Decoded<ResponseBody<Api>>;
 export type Outcome<Api extends ApiName> = Response<Api> | "connection closed" | "no answer";
 
+export const PRODUCER_ID = "a producer id";
+
 const ANSWER_TIMEOUT_MS = 60_000;
+/** The error only says that the previous transaction has not ended yet, which is a matter of timing. */
+const STILL_ENDING = new RegExp(`rrorCode: ${ERROR_CODES.CONCURRENT_TRANSACTIONS}\\b`);
 
 export class Peer implements Disposable {
   readonly #idle: RawKafkaClient[] = [];
   readonly #connections = new DisposableStack();
-  readonly #idsByAlias = new Map<string, string>();
-  readonly #aliasesById = new Map<string, string>();
+  readonly #idsByAlias = new Map<string, unknown>();
+  readonly #aliasesById = new Map<unknown, string>();
 
   constructor(private readonly port: number) {}
 
-  /** Concurrent requests get separate connections, because a join blocks its own. */
   async request<Api extends ApiName>(api: Api, version: number, body: Request<Api>): Promise<Outcome<Api>> {
+    for (const endMs = performance.now() + ANSWER_TIMEOUT_MS; ; await Bun.sleep(20)) {
+      const outcome = await this.#requestOnce(api, version, body);
+      if (!STILL_ENDING.test(Bun.inspect(outcome, { depth: 6 })) || performance.now() > endMs) return outcome;
+    }
+  }
+
+  /** Concurrent requests get separate connections, because a join blocks its own. */
+  async #requestOnce<Api extends ApiName>(api: Api, version: number, body: Request<Api>): Promise<Outcome<Api>> {
     const client = this.#idle.pop() ?? this.#connections.use(await RawKafkaClient.connect(this.port));
     const timeout = Promise.withResolvers<"no answer">();
     const timer = setTimeout(timeout.resolve, ANSWER_TIMEOUT_MS, "no answer");
@@ -38,7 +50,7 @@ export class Peer implements Disposable {
   }
 
   /** From now on, `alias` stands for this server's `id` in requests and responses. */
-  name(id: string, alias: string): void {
+  name(id: unknown, alias: string): void {
     this.#idsByAlias.set(alias, id);
     this.#aliasesById.set(id, alias);
   }
@@ -49,7 +61,8 @@ export class Peer implements Disposable {
       if (field === "topicId") return value === ZERO_UUID ? value : "a topic id";
       if (field === "logDir") return "a directory";
       if (field === "clusterId") return value === null ? value : "a cluster id";
-      if (field === "producerId") return Number(value) < 0 ? value : "a producer id";
+      if (field === "producerId") return Number(value) < 0 ? value : PRODUCER_ID;
+      if (field === "transactionStartTimeMs" || field === "lastTimestamp") return Number(value) < 0 ? value : "a time";
       return this.#aliasesById.get(value as string) ?? value;
     }) as Value;
   }

@@ -2,7 +2,7 @@
  * Sends the same seeded requests to `dist/pico` and to a real Kafka broker. Fails on any difference that `known-differences.ts` does
  * not list, and on any listed one that no longer occurs. Needs Java and Maven.
  *
- *   bun test/e2e/kafka/differential/run.ts [--from SEED] [--seeds N] [--only records|topics|groups] [--verbose] [--kafka-port PORT]
+ *   bun test/e2e/kafka/differential/run.ts [--from SEED] [--seeds N] [--only records|topics|groups|transactions] [--verbose] [--kafka-port PORT]
  *
  * `--verbose` prints the requests of a failed sequence. `--kafka-port` uses a running broker that has `BROKER_PROPERTIES`.
  */
@@ -22,6 +22,7 @@ import { type Difference, KNOWN_DIFFERENCES } from "./known-differences.ts";
 import { playRecords } from "./records.ts";
 import { type Pair, Session, SessionEnded, show } from "./session.ts";
 import { playTopics } from "./topics.ts";
+import { playTransactions } from "./transactions.ts";
 
 const DOCUMENT = "docs/guides/kafka.md";
 /** The default seeds are known to meet every listed difference and every version. */
@@ -29,9 +30,9 @@ const DEFAULT_FROM = 1;
 const DEFAULT_SEEDS = 100;
 const SEQUENCES_AT_ONCE = 16;
 const TEXT_LENGTH_MAX = 600;
-const SCENARIOS = { records: playRecords, topics: playTopics, groups: playGroup };
+const SCENARIOS = { records: playRecords, topics: playTopics, groups: playGroup, transactions: playTransactions };
 /** Like us, the broker keeps records forever by default. The records' timestamps are years old. */
-const BROKER_PROPERTIES = { "log.retention.ms": -1 };
+const BROKER_PROPERTIES = { "log.retention.ms": -1, "transaction.state.log.num.partitions": 1 };
 
 const { values } = parseArgs({
   options: {
@@ -49,7 +50,9 @@ async function main(): Promise<number> {
   const [from, count] = [Number(values.from ?? DEFAULT_FROM), Number(values.seeds ?? DEFAULT_SEEDS)];
   const scenarios = Object.entries(SCENARIOS).filter(([name]) => name === (values.only ?? name));
   if (!Number.isInteger(from) || !Number.isInteger(count) || count < 1 || scenarios.length === 0) {
-    throw new Error("invalid --from, --seeds or --only: expected whole numbers, at least one seed, and records, topics or groups");
+    throw new Error(
+      "invalid --from, --seeds or --only: expected whole numbers, at least one seed, and records, topics, groups or transactions",
+    );
   }
   await using server = await startKafkaServer();
   await using broker = values["kafka-port"] === undefined ? await startKafkaBroker({ properties: BROKER_PROPERTIES }) : null;
@@ -106,6 +109,11 @@ async function awaitCoordinators(port: number): Promise<void> {
   await eventually("Kafka's group coordinator has loaded", isLoaded, 120_000);
   const hasIds = async () => (await client.request("InitProducerId", 4, { transactionalId: null })).errorCode === 0;
   await eventually("Kafka has producer ids", hasIds, 120_000);
+  const hasTransactions = async () => {
+    await client.request("FindCoordinator", 3, { key: "probe", keyType: 1 });
+    return (await client.request("InitProducerId", 4, { transactionalId: "probe", transactionTimeoutMs: 1000 })).errorCode === 0;
+  };
+  await eventually("Kafka's transaction coordinator has loaded", hasTransactions, 120_000);
 }
 
 /** Neither server has SASL turned on, and ConsumerGroupHeartbeat is announced only to be refused. */

@@ -1,12 +1,12 @@
-/** FindCoordinator. Any node answers it. */
+/** FindCoordinator, for groups and transactional ids. Any node answers it. */
 import { olderNodeError, olderNodeId } from "../../../metadata/commands/features.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { coordinatorStreamOf } from "../../../services/transactions/coordinator-table.ts";
 import { type Broker, NO_BROKER } from "../brokers.ts";
-import { TransactionCall } from "../transactions/transaction-call.ts";
+import type { GroupCall } from "../groups/group-call.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
-import type { GroupCall } from "./group-call.ts";
+import { TransactionCall } from "./transaction-call.ts";
 
 const GROUP_KEY = 0;
 const TRANSACTION_KEY = 1;
