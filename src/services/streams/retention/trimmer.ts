@@ -85,7 +85,7 @@ export class RetentionTrimmer {
       view: metadata.view,
       engine,
       schedule: this.#schedule,
-      tailOf: (entry) => this.#tailOf(entry),
+      tailOf: async (entry) => (await this.#tailOf(entry)).end,
     });
     this.loopStats = new LoopStatsRecorder("retention", TICK_MS, clock);
     this.#outage = new OutageLog({
@@ -238,27 +238,29 @@ export class RetentionTrimmer {
     this.#totals.checkCount += 1;
     const session = table.byId(streamId);
     // An append that a stalled WAL has failed may still become durable, and nothing would report that.
-    // Nor does anything report the end of a transaction.
-    const mayGrow = session !== undefined && ((!session.isSettled && engine.isStalled) || session.hasOpenTransaction);
+    const mayGrow = session !== undefined && !session.isSettled && engine.isStalled;
     const cutoffMs = retention.ms === null ? null : metadata.databaseTimeAgoMs(retention.ms + CLOCK_MARGIN_MS);
     const isSealed = isSegment(entry) && entry.segment.seal !== null;
     const bytes = isSealed && retention.bytes !== null ? await this.#sealed.limitOf(entry, retention.bytes) : retention.bytes;
-    const point = await findTrimPoint(engine, { entry, retention: { ...retention, bytes }, end: await this.#tailOf(entry), cutoffMs });
+    const { end, isHeldBack } = await this.#tailOf(entry);
+    const point = await findTrimPoint(engine, { entry, retention: { ...retention, bytes }, end, cutoffMs });
     const isDue = point.startOffset > entry.startOffset;
     this.#schedule.noteChecked(watch, point, isDue, clock.monotonicMs());
     if (isSealed && bytes !== null && bytes > 0) this.#sealed.noteChecked(watch, entry.segment.topicId);
-    if (mayGrow) this.#schedule.checkBy(watch, clock.monotonicMs() + RETRY_MS);
+    if (mayGrow || isHeldBack) this.#schedule.checkBy(watch, clock.monotonicMs() + RETRY_MS);
     this.#outage.succeeded();
     return isDue ? { watch, point } : null;
   }
 
-  /** Retention stops at an open transaction, which nobody could read yet. */
-  async #tailOf({ streamId, fork }: StreamEntry): Promise<number> {
+  /** Retention stops at an open transaction, which nobody could read yet. Nothing reports its end, so the stream is checked again. */
+  async #tailOf({ streamId, fork }: StreamEntry): Promise<{ readonly end: number; readonly isHeldBack: boolean }> {
     const { table, engine } = this.#deps;
     const session = table.byId(streamId);
-    if (session !== undefined) return session.stableOffset;
+    if (session !== undefined) return { end: session.stableOffset, isHeldBack: session.hasOpenTransaction };
     const state = await engine.tailState(streamId);
-    return stableOffsetOf(state?.transactions, state?.nextOffset ?? fork?.offset ?? 0);
+    const tail = state?.nextOffset ?? fork?.offset ?? 0;
+    const end = stableOffsetOf(state?.transactions, tail);
+    return { end, isHeldBack: end < tail };
   }
 
   /** Waits for the outcome however long that takes, so trims do not pile up while the database is unavailable. */

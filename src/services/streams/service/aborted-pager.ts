@@ -20,7 +20,7 @@ import { stableOffsetOf } from "../../../engine/records/transactions.ts";
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
 import { OCTET_STREAM } from "../../../lib/mime.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { supports } from "../../../metadata/commands/features.ts";
+import type { Command } from "../../../metadata/commands/command.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { StreamSession } from "../sessions/session.ts";
@@ -47,10 +47,21 @@ export interface AbortedPagerDeps {
 
 export class AbortedPager {
   #isRunning = false;
+  /** Spares a cluster without pages the search for unneeded ones. */
+  #mayHavePages = false;
   /** The name after which the search for unneeded pages continues. */
   #lastChecked: string | null = null;
 
   constructor(private readonly deps: AbortedPagerDeps) {}
+
+  /** From then on, `noteApplied` must get every command. */
+  start(): void {
+    this.#mayHavePages = this.deps.metadata.view.listStreams(ABORTED_PAGES_PREFIX, null, 1).length > 0;
+  }
+
+  noteApplied(commands: readonly Command[]): void {
+    this.#mayHavePages ||= commands.some((command) => command.type === "create_stream" && command.name.startsWith(ABORTED_PAGES_PREFIX));
+  }
 
   /** Call it periodically. Whatever fails is tried again in a later round. */
   async round(): Promise<void> {
@@ -119,8 +130,9 @@ export class AbortedPager {
 
   #unneededPages(): StreamEntry[] {
     const { metadata, isOurs } = this.deps;
-    if (!supports(metadata.view, "transactions")) return [];
+    if (!this.#mayHavePages) return [];
     const pages = metadata.view.listStreams(ABORTED_PAGES_PREFIX, this.#lastChecked, PAGES_CHECKED_PER_ROUND);
+    if (pages.length === 0 && this.#lastChecked === null) this.#mayHavePages = false;
     this.#lastChecked = pages[PAGES_CHECKED_PER_ROUND - 1]?.name ?? null;
     return pages.filter((page) => {
       const { streamId, end } = parseAbortedPageName(page.name);

@@ -264,12 +264,14 @@ export class Streams implements StreamService {
   start(): void {
     this.#table.dropProvisional();
     this.#deadlines.start();
+    this.#pager.start();
     if (this.#isRetentionPaused) this.#log.warn("retention is paused by --pause-retention; this node trims nothing, and compacts nothing");
     else this.#retention.start();
     this.#unsubscribe();
     this.#unsubscribe = this.#metadata.onApplied((commands, outcomes, proposer) => {
       this.#deadlines.noteApplied(commands, outcomes);
       this.#retention.noteApplied(commands, outcomes);
+      this.#pager.noteApplied(commands);
       if (sameRegistration(proposer, this.#metadata.registration)) this.#changes.noteReleases(commands, outcomes);
     });
     this.#scheduleSweep();

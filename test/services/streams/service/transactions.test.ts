@@ -334,6 +334,19 @@ test("a trim stops at an open transaction", async () => {
   expect(await run(() => node.streams.trim("/s", 2n))).toEqual({ startOffset: 1 });
 });
 
+test("retention waits for a transaction, and trims once it has ended, even if nothing opened the stream before", async () => {
+  await steps(
+    () => first.send("a b c"),
+    () => node.streams.setRetention("/s", { bytes: 1 }),
+    () => upload(node),
+  );
+  await restart();
+  await group.clock.advance(2000);
+  expect(entryOf(node, "/s").startOffset).toBe(0);
+  await run(() => first.commit());
+  await group.until("the stream is trimmed", () => entryOf(node, "/s").startOffset > 0);
+});
+
 test("a stream with an open transaction stays open however long it is idle", async () => {
   const clock = new ManualClock();
   const alone = await settled(new TestNode({ clock }).start(1));
