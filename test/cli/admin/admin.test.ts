@@ -71,6 +71,20 @@ test("cluster, nodes and stream describe a running node", async () => {
   });
 });
 
+test("transactions lists the open ones, and fails if some may be missing", async () => {
+  const open = { transactionalId: "a b", state: "open", ageMs: 84, timeoutMs: 1000, streams: ["/x", "/y"], groups: [] } as const;
+  expect(await runAgainst({ transactions: async () => ({ transactions: [open], isComplete: true }) }, ["transactions"])).toEqual({
+    exitCode: 0,
+    output: 'open=1 oldestAgeMs=84\nid="a b" state=open ageMs=84 timeoutMs=1000 streams=/x,/y groups=-\n',
+    errors: "",
+  });
+  expect(await runAgainst({ transactions: async () => ({ transactions: [], isComplete: false }) }, ["transactions"])).toEqual({
+    exitCode: 1,
+    output: "open=0 oldestAgeMs=-\n",
+    errors: expect.stringContaining("a coordinator did not respond"),
+  });
+});
+
 test("flags are accepted before the group, before the command and after it", async () => {
   await using node = await MemoryNode.start();
   // A node's response changes with its heartbeats and its log, so replay one fixed response.

@@ -1,5 +1,6 @@
 /** The coordinator through crashes, moves, restores and late messages, on the manual clock. */
 import { expect, spyOn, test } from "bun:test";
+import { sleep } from "../../../src/lib/clock.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
 import { TRANSACTIONAL_ID_IDLE_MS } from "../../../src/lib/limits.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
@@ -36,7 +37,7 @@ function enlister(node: NodeCore, producer: ProducerRequest) {
 }
 
 /** Sends the first batch of the producer's epoch. */
-async function send(
+async function submit(
   node: NodeCore,
   producer: ProducerRequest,
   name: string,
@@ -46,7 +47,11 @@ async function send(
   const stamp = { producerId: BigInt(producer.producerId), producerEpoch: producer.epoch, baseSequence: 0, recordCount: 1 };
   const kafka = { stamp, ifUnknown: "accept", transaction: { transactionalId: producer.id, enlist } } as const;
   const request = { name, records: [record(body)], close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null, kafka };
-  await settled((await settled(node.streams.submit(request))).result);
+  await (await node.streams.submit(request)).result;
+}
+
+function send(...call: Parameters<typeof submit>): Promise<void> {
+  return settled(submit(...call));
 }
 
 function stage(node: NodeCore, producer: ProducerRequest, position: number, enlist = enlister(node, producer)): Promise<void> {
@@ -229,6 +234,23 @@ test("a participant whose marker a restore has removed gets the commit, even fro
   expect(await settled(Promise.all(forced.map((open) => node.transactions.forceAbort(open))))).toEqual(["commit"]);
   await nodes.until("nothing is open", () => node.streams.transactions.listOpen().length === 0);
   expect(await outcomeOn(node)).toEqual([["x"], ["x"], 5]);
+});
+
+test("on a slow bucket, a whole transaction is visible within five PUTs", async () => {
+  const putMs = 1000;
+  using nodes = new NodeGroup();
+  const node = await nodes.start(1);
+  const producer = await end(node, await begin(node), false);
+  await quiet();
+  const put = nodes.store.create.bind(nodes.store);
+  spyOn(nodes.store, "create").mockImplementation((...call) => sleep(nodes.clock, putMs).then(() => put(...call)));
+  const coordinator = await coordinatorOn(node);
+  const committing = submit(node, producer, "/a", "y").then(() =>
+    coordinator.endTransaction({ ...producer, isCommit: true, raisesEpoch: true }, {}),
+  );
+  await nodes.until("the commit is complete", () => node.transactions.stats.committed === 1, 5 * putMs);
+  await committing;
+  expect(await bodies(node, "/a")).toEqual(["y"]);
 });
 
 test("transactions wait until every node knows them", async () => {

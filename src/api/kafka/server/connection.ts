@@ -10,7 +10,14 @@ import { messageOf } from "../../../lib/errors.ts";
 import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, Handler, Handlers, KafkaContext } from "../handler.ts";
-import { AUTHENTICATION_MS_MAX, IDLE_MS_MAX, PIPELINE_DEPTH_MAX, STALL_MS_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX } from "../limits.ts";
+import {
+  AUTHENTICATION_MS_MAX,
+  IDLE_MS_MAX,
+  IDLE_WITH_OFFSETS_MS_MAX,
+  PIPELINE_DEPTH_MAX,
+  STALL_MS_MAX,
+  UNAUTHENTICATED_FRAME_BYTES_MAX,
+} from "../limits.ts";
 import { APIS, type ApiName } from "../wire/apis.ts";
 import {
   decodeRequest,
@@ -85,6 +92,7 @@ export class Connection implements SocketEvents {
   #isOpen = true;
   #isFinished = false;
   #clientSoftware = "";
+  #idleMsMax = IDLE_MS_MAX;
   #isHeld = false;
   #isAdvancing = false;
   #isWoken = false;
@@ -193,7 +201,7 @@ export class Connection implements SocketEvents {
     this.#hasProgressed = false;
     const isUnknown = nowMs - this.#openedMs >= AUTHENTICATION_MS_MAX && !this.#authentication.isAdmitted;
     if (isUnknown || nowMs - (this.#stalledMs ?? nowMs) >= STALL_MS_MAX) this.#abort("timeout");
-    else if (nowMs - this.#progressedMs >= IDLE_MS_MAX) {
+    else if (nowMs - this.#progressedMs >= this.#idleMsMax) {
       this.#deps.stats.closes.timeout += 1;
       this.drain();
     }
@@ -383,6 +391,8 @@ export class Connection implements SocketEvents {
     };
     const signal = WAITING_APIS.has(request.api) && !this.#inbox.beginWait() ? AbortSignal.abort() : this.#waitsEnded.signal;
     if (request.api === "ApiVersions") this.#clientSoftware = request.body.clientSoftwareName;
+    else if (request.api === "AddOffsetsToTxn") this.#idleMsMax = IDLE_WITH_OFFSETS_MS_MAX;
+    else if (request.api === "EndTxn") this.#idleMsMax = IDLE_MS_MAX;
     const { grant } = this.#authentication;
     const client = { grant, connectionNumber: this.connectionNumber, clientHost: this.#clientHost, clientSoftware: this.#clientSoftware };
     const call: Call = { ...client, signal, startNext, reserveResponse, countUnanswered: () => this.#slots.length };

@@ -1,6 +1,13 @@
 import { expect, test } from "bun:test";
 import type { Call, Handlers } from "../../../../src/api/kafka/handler.ts";
-import { AUTHENTICATION_MS_MAX, CONNECTIONS_MAX, IDLE_MS_MAX, PIPELINE_DEPTH_MAX, STALL_MS_MAX } from "../../../../src/api/kafka/limits.ts";
+import {
+  AUTHENTICATION_MS_MAX,
+  CONNECTIONS_MAX,
+  IDLE_MS_MAX,
+  IDLE_WITH_OFFSETS_MS_MAX,
+  PIPELINE_DEPTH_MAX,
+  STALL_MS_MAX,
+} from "../../../../src/api/kafka/limits.ts";
 import { NOTICE_INTERVAL_MS } from "../../../../src/api/kafka/notices.ts";
 import { ERROR_CODES, KafkaError } from "../../../../src/api/kafka/wire/errors.ts";
 import type { ResponseBody } from "../../../../src/api/kafka/wire/frames.ts";
@@ -174,6 +181,15 @@ test("only the APIs with a handler are announced, also to a client that is too n
   expect(decodeResponse({ api: "ApiVersions", version: 0, correlationId: 1 }, refusal).errorCode).toBe(ERROR_CODES.UNSUPPORTED_VERSION);
   const { apiKeys } = decodeResponse({ api: "ApiVersions", version: 3, correlationId: 2 }, listing);
   expect(apiKeys.map(({ apiKey }) => apiKey)).toEqual([0, 17, 18, 36]);
+});
+
+test("a producer that goes silent between AddOffsetsToTxn and EndTxn is disconnected early, which wakes librdkafka", async () => {
+  const { connect, clock } = fakeListener({ AddOffsetsToTxn: () => ({}), EndTxn: () => ({}) });
+  const [stuck, done] = [connect(), connect()];
+  for (const socket of [stuck, done]) socket.receive(frameOf("AddOffsetsToTxn", 0, 1, {}));
+  done.receive(frameOf("EndTxn", 0, 2, {}));
+  await clock.advance(IDLE_WITH_OFFSETS_MS_MAX + 3000);
+  expect([stuck.state, done.state]).toEqual(["ended", "open"]);
 });
 
 test("stalled and idle connections are closed, and a waiting request keeps its own open", async () => {

@@ -1,8 +1,7 @@
 /** A transactional producer made of raw requests, so that a test can delay, repeat or leave out any of them. */
 
 import { ERROR_CODES, type KafkaErrorName } from "../../../../src/api/kafka/wire/errors.ts";
-import { ATTRIBUTES_AT, TRANSACTIONAL_FLAG } from "../../../../src/engine/kafka-batch/batch-format.ts";
-import { buildBatch, editBatch, readFetchedRecords, textRecord } from "../support/batches.ts";
+import { buildBatch, readFetchedRecords, textRecord } from "../support/batches.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
 
 export const TOPIC = "orders";
@@ -62,7 +61,7 @@ export class RawProducer {
   async produce(value: string, index = 0, leader = this.coordinator, name = TOPIC): Promise<KafkaErrorName> {
     const baseSequence = this.#sequences.get(index) ?? 0;
     const producer = { producerId: BigInt(this.producerId), producerEpoch: this.producerEpoch, baseSequence };
-    const records = editBatch(buildBatch([textRecord(value)], { producer }), (view) => view.setInt16(ATTRIBUTES_AT, TRANSACTIONAL_FLAG));
+    const records = buildBatch([textRecord(value)], { producer, isTransactional: true });
     const body = { transactionalId: this.transactionalId, acks: -1, topicData: [{ name, partitionData: [{ index, records }] }] };
     const { responses } = await leader.request("Produce", this.protocol === 2 ? 12 : 9, body);
     const { errorCode, baseOffset } = responses[0]?.partitionResponses[0] ?? {};

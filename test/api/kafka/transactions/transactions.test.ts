@@ -1,6 +1,8 @@
 /** Kafka's transactions through the listener, in both versions of the protocol. */
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
+import { PicoError } from "../../../../src/lib/errors.ts";
 import { TRANSACTION_TIMEOUT_MS_MAX } from "../../../../src/lib/limits.ts";
+import { StateLog } from "../../../../src/services/streams/state-log.ts";
 import { type KafkaNode, startKafkaCluster, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
 import { errorNameOf, fetchOffset, GROUP, RawProducer, readSettled, settledOffset, TOPIC } from "./producer.ts";
@@ -102,6 +104,37 @@ test("in version 1, partitions are added all or none, and only those accept batc
   expect(await producer.produce("a")).toBe("INVALID_TXN_STATE");
   producer.producerId = 7;
   expect(await producer.add([0])).toEqual(["INVALID_PRODUCER_ID_MAPPING"]);
+});
+
+test.each(["unknown_outcome", "storage_failed", "internal"] as const)(
+  "a stored commit that reports %s gets a retriable error",
+  async (code) => {
+    await using node = await startKafkaNode();
+    const { client, producer } = await begin(node, 2);
+    await producer.send("a");
+    const { confirm } = StateLog.prototype;
+    const failing = spyOn(StateLog.prototype, "confirm").mockImplementationOnce(async function (
+      this: StateLog<object>,
+      request,
+      onOutdated,
+    ) {
+      await confirm.call(this, request, onOutdated);
+      throw new PicoError(code, "planted");
+    });
+    expect(await producer.end("commit").finally(() => failing.mockRestore())).toBe("COORDINATOR_NOT_AVAILABLE");
+    expect(await producer.end("commit")).toBe("NONE");
+    expect(await readSettled(client)).toEqual(["a"]);
+  },
+);
+
+test("a producer that asks for its next epoch aborts its open transaction, and goes on", async () => {
+  await using node = await startKafkaNode();
+  const { client, producer } = await begin(node, 1);
+  await producer.send("a");
+  expect([await producer.init(), producer.producerEpoch]).toEqual(["NONE", 1]);
+  await producer.send("b");
+  await producer.end("commit");
+  expect(await readSettled(client)).toEqual(["b"]);
 });
 
 test("invalid ids and timeouts are refused, and version 2 is announced", async () => {

@@ -1,6 +1,5 @@
 /** One transactional producer of either protocol version, whose requests are sometimes out of place or have another epoch. */
-import { ATTRIBUTES_AT, TRANSACTIONAL_FLAG } from "../../../../src/engine/kafka-batch/batch-format.ts";
-import { buildBatch, editBatch, textRecord } from "../../../api/kafka/support/batches.ts";
+import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
 import { eventually } from "../../cluster/eventually.ts";
 import { PRODUCER_ID } from "./peer.ts";
 import type { Session } from "./session.ts";
@@ -84,11 +83,8 @@ class Producer {
     }
     const baseSequence = this.#sequences[index] ?? 0;
     for (const side of SIDES) {
-      const batch = buildBatch([textRecord("a")], { producer: { producerId: this.#ids[side], producerEpoch: this.#epoch, baseSequence } });
-      session.peers[side].name(
-        editBatch(batch, (view) => view.setInt16(ATTRIBUTES_AT, TRANSACTIONAL_FLAG)),
-        BATCH,
-      );
+      const producer = { producerId: this.#ids[side], producerEpoch: this.#epoch, baseSequence };
+      session.peers[side].name(buildBatch([textRecord("a")], { producer, isTransactional: true }), BATCH);
     }
     const topicData = [{ name: this.#name, partitionData: [{ index, records: BATCH as unknown as Uint8Array }] }];
     const body = { transactionalId: this.#name, acks: -1, timeoutMs: TIMEOUT_MS, topicData };
