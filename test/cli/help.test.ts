@@ -15,7 +15,7 @@ const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
 const QUEUE_COMMANDS = "create set ls describe send work dead redrive purge delete".split(" ");
 const AUTH_COMMANDS = ["init", "login", "logout", "status", "generate", "sign"];
 const CONFIG_COMMANDS = ["set", "get", "ls", "use", "rm", "path"];
-const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc tokens".split(" ");
+const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc transactions tokens".split(" ");
 const TOKENS_COMMANDS = ["ls", "issue", "revoke", "usage"];
 
 async function run(words: string, options: FakeProcessOptions = {}) {
