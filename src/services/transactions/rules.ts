@@ -62,7 +62,8 @@ export function initProducer(entry: TransactionEntry | undefined, request: InitR
   }
   if (producer !== null && !isSame(entry, producer)) {
     if (!isSame(entry.previous, producer)) throw fenced(entry, producer);
-    if (entry.previous?.cause === "init" && entry.status !== "ending") return entry;
+    if (entry.previous?.cause === "init" && entry.status === "empty") return entry;
+    if (entry.previous?.cause === "init" && entry.status === "ended") return { ...entry, status: "empty" };
   }
   if (entry.status === "ending") throw stillEnding(entry);
   if (entry.status !== "open") return { ...entry, ...nextProducer(entry, context), ...fresh };
