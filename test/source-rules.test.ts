@@ -64,6 +64,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/topics/policy",
   "services/payloads",
   "services/export/formats",
+  "services/export/iceberg",
   "services/export",
   "services/groups/classic",
   "services/groups",

@@ -8,7 +8,7 @@
 export type { TokenLimits } from "../lib/auth/token-limits.ts";
 export type { QueueSettings, QueueSettingsInput } from "../wire/queue-settings.ts";
 export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit, Upload, UploadInit } from "./core/environment.ts";
-export type { FileFormat, FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus } from "./core/files.ts";
+export type { ColumnType, FileFormat, FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus, TypedColumn } from "./core/files.ts";
 export type { BytesInput } from "./core/input.ts";
 export type { CallOptions, ClientOptions, TokenProvider } from "./core/options.ts";
 export type { RetryOptions, RetryPause } from "./core/retry.ts";

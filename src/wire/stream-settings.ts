@@ -5,7 +5,8 @@
  * A setting outside the sections `basics`, `retention`, `scaling` and `files` is an option. The server stores it under its name, and
  * `optionOf` reads it.
  *
- * A stream's TTL and expiry are not here, because they cannot be changed and each protocol has its own rules for them.
+ * A stream's TTL and expiry are not here, because they cannot be changed and each protocol has its own rules for them. Nor are its
+ * typed columns, which are a list.
  */
 import {
   CONTENT_TYPE_BYTES_MAX,
@@ -200,10 +201,10 @@ export const STREAM_SETTINGS = {
   files: {
     section: "files",
     key: "format",
-    type: { kind: "choice", choices: ["parquet", "jsonl"] },
+    type: { kind: "choice", choices: ["parquet", "jsonl", "iceberg"] },
     default: null,
     description: "Turns files on or changes their format",
-    flag: { name: "--files", help: "have the server write the records as files continuously" },
+    flag: { name: "--files", help: "have the server write the records continuously as files, or as an Iceberg table" },
   },
   filesIntervalMs: {
     section: "files",

@@ -8,7 +8,8 @@ const FILE_SCHEME = "file://";
 
 /** `output` is absolute. Throws `settings`. */
 export async function checkOutsideFilesRoot(output: string, status: FilesStatus | undefined): Promise<void> {
-  if (status?.location.startsWith(FILE_SCHEME) !== true) return;
+  // A table has only the files that its manifests name.
+  if (status?.location.startsWith(FILE_SCHEME) !== true || status.table !== undefined) return;
   const location = status.location.slice(FILE_SCHEME.length);
   const root = dirname(location);
   const realRoot = await resolveLinks(root);

@@ -10,6 +10,7 @@ import { defineCallFlag } from "../framework/flag-definition.ts";
 import { invalidFlagValue } from "../framework/flag-values.ts";
 import { readSeconds } from "../framework/quantities.ts";
 import { readSettingFlags, settingFlags } from "../framework/setting-flags.ts";
+import { COLUMNS_FLAG, changedColumns, readColumnFlags } from "./column-flags.ts";
 import { warnAboutDefaultType } from "./default-type-warning.ts";
 import { readShapeFlags, shapeFlags } from "./shape-flags.ts";
 
@@ -34,6 +35,7 @@ export const CREATE_COMMAND: CommandDefinition = {
     defineCallFlag("--content-type", "TYPE", "content type of the stream's data", CONTENT_TYPE_DEFAULT),
     defineCallFlag("--ttl", "DURATION", "delete the stream after this long without a read or append: seconds, or as in 1h", "never"),
     ...settingFlags(CREATE_SETTINGS),
+    COLUMNS_FLAG,
   ],
   isClient: true,
   examples: [
@@ -54,10 +56,16 @@ export const CREATE_COMMAND: CommandDefinition = {
       const stray = hasFiles || field === "files" || flag === undefined ? null : values.text(flag.name);
       if (stray !== null) throw invalidFlagValue(stray, "applies only to files; add --files parquet or --files jsonl");
     }
+    const columnChange = readColumnFlags(values, null);
+    if (columnChange?.added === "auto") {
+      throw new PicoError("settings", "--columns auto needs records; run pico topic set with it once there are some", {
+        flag: "--columns",
+      });
+    }
     const settings = await readClientSettings(values, self);
     const shape = readShapeFlags(values);
-    // A create takes only the settings that have a header. The others are changed afterwards.
-    const isInCreate = (setting: Setting) => setting.header !== undefined || setting.name === "files";
+    // A create takes only the settings that have a header. The others are changed afterwards. Files must not start before their columns.
+    const isInCreate = (setting: Setting) => setting.header !== undefined || (setting.name === "files" && columnChange === null);
     const common = { contentType, ...byName(CREATE_SETTINGS.filter(isInCreate), (setting) => given[setting.name] ?? undefined) };
     const later = byName(CREATE_SETTINGS, (setting) => (isInCreate(setting) ? undefined : given[setting.name]));
     const isTopic = shape !== null && !("partitions" in shape && shape.partitions === 1);
@@ -67,8 +75,9 @@ export const CREATE_COMMAND: CommandDefinition = {
     const isNew = isTopic
       ? (await openTopic(settings, name).create({ ...common, ...shape })).isNew
       : await openStream(settings, name, null).create({ ...common, ...(ttlSeconds === null ? {} : { ttlSeconds }) });
-    if (Object.keys(later).length > 0) await openTopic(settings, name).updateSettings(later);
-    if (hasFiles && values.text("--content-type") === null) warnAboutDefaultType(self, name);
+    const columns = columnChange === null ? {} : { columns: await changedColumns(settings, name, columnChange, self) };
+    if (Object.keys(later).length > 0 || columnChange !== null) await openTopic(settings, name).updateSettings({ ...later, ...columns });
+    if (hasFiles && given.files !== "iceberg" && values.text("--content-type") === null) warnAboutDefaultType(self, name);
     self.errors.write(`created=${isNew}\n`);
     return 0;
   },

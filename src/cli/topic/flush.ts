@@ -17,7 +17,7 @@ export const TOPIC_FLUSH_COMMAND: CommandDefinition = {
   name: "flush",
   summary: "write all records to files now, and print their location",
   description: [
-    "For a stream or topic with --files. Returns once every acknowledged record is in a file, and prints the directory of the files.",
+    "For a stream or topic with --files. Returns once every acknowledged record is in a file, or in a snapshot of the table, and prints their directory.",
     "Fails with the cause if the export is failing, or if it has not caught up after about ten minutes. The export continues either way.",
   ],
   operands: [STREAM_OPERAND],

@@ -11,6 +11,7 @@ import type { FlagValues } from "../framework/flag-values.ts";
 import { readSettingFlags, settingFlags } from "../framework/setting-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { printLines } from "../output/stream-lines.ts";
+import { COLUMNS_FLAG, changedColumns, DROP_COLUMNS_FLAG, readColumnFlags } from "../streams/column-flags.ts";
 import { warnAboutDefaultType } from "../streams/default-type-warning.ts";
 import { readShapeFlags, shapeFlags } from "../streams/shape-flags.ts";
 import { settingsJson, settingsLines } from "./settings-lines.ts";
@@ -24,6 +25,8 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
     "--partitions grows a partitioned topic, or makes a stream partition 0 of one. It cannot be undone, and remaps keys as in Kafka: " +
       "a key's new records may go to another partition than its old ones.",
     "--files turns the continuous export on or off, or changes its format. Files that are already written stay.",
+    "--columns adds typed columns to Parquet files and tables, from fields of the JSON bodies. The types are string, long, double, " +
+      "boolean, timestamp and json. NAME=FIELD:TYPE chooses a column's name, and auto proposes columns from the latest records.",
     "--content-type gives a type to a stream that has application/octet-stream, as those of Kafka clients do. It cannot be undone. " +
       "Durable Streams writers must then send the new type.",
     'The other flags apply to topics created with --segments. The value "default" resets --files-interval, or a --split or --merge flag.',
@@ -33,6 +36,8 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
     ...settingFlags(COMMON_SETTINGS, "unchanged"),
     defineCallFlag("--content-type", "TYPE", "replace the default content type, such as with application/json", "unchanged"),
     ...settingFlags(FILES_SETTINGS, "unchanged"),
+    COLUMNS_FLAG,
+    DROP_COLUMNS_FLAG,
     ...shapeFlags("grow to this many partitions", "split and merge within these bounds"),
     ...settingFlags(SCALING_SETTINGS, null),
     defineCallFlag("--json", null, "print the settings as a JSON object", null),
@@ -42,6 +47,7 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
     { line: "pico topic set /orders --retention 30d", description: "keep records for 30 days" },
     { line: "pico topic set /orders --retention none --retention-bytes 10GiB", description: "limit only the size" },
     { line: "pico topic set /orders --files parquet", description: "write all records as Parquet files, from the oldest on" },
+    { line: "pico topic set /clicks --files iceberg --columns auto", description: "keep an Iceberg table with typed columns" },
     { line: "pico topic set /clicks --content-type application/json", description: "declare that a Kafka topic holds JSON" },
     { line: "pico topic set /clicks --partitions 12", description: "grow to twelve partitions" },
     { line: "pico topic set /orders --segments 4..128 --split-bytes 2MiB", description: "keep at least four segments, and split sooner" },
@@ -53,13 +59,20 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
       ...readSettingFlags(SETTINGS, values),
       ...readShapeChanges(values),
     };
-    if (Object.keys(changes).length === 0) {
+    const columnChange = readColumnFlags(values, values.text("--drop-columns"));
+    if (Object.keys(changes).length === 0 && columnChange === null) {
       const remedy = "pass --retention or --retention-bytes, or another flag from pico topic set --help";
       throw new PicoError("settings", `nothing to change; ${remedy}`, { flag: "--retention" });
     }
-    const topic = openTopic(await readClientSettings(values, self), name);
-    const settings = await topic.updateSettings(changes);
-    if (changes.files && contentType === undefined && isDefaultType(settings.contentType ?? "")) warnAboutDefaultType(self, topic.name);
+    const connection = await readClientSettings(values, self);
+    const topic = openTopic(connection, name);
+    const columns = columnChange === null ? {} : { columns: await changedColumns(connection, name, columnChange, self) };
+    const settings = await topic.updateSettings({ ...changes, ...columns });
+    if (columnChange !== null && (settings.files ?? "jsonl") === "jsonl" && settings.columns !== undefined) {
+      self.errors.write("pico: typed columns take effect with --files iceberg or --files parquet\n");
+    }
+    if (changes.files && changes.files !== "iceberg" && contentType === undefined && isDefaultType(settings.contentType ?? ""))
+      warnAboutDefaultType(self, topic.name);
     const typeLines = contentType === undefined ? [] : [`content-type=${toPlainLine(settings.contentType ?? contentType)}`];
     const lines = [...settingsLines(topic.name, settings), ...typeLines];
     await printLines(self, values.isOn("--json") ? [JSON.stringify(settingsJson(topic.name, settings))] : lines);

@@ -1,6 +1,7 @@
 /** A topic's settings as `pico topic describe` and `pico topic set` print them. */
 import type { FilesSettings } from "../../client/core/files.ts";
 import type { TopicSettings } from "../../client/topic/settings.ts";
+import { formatColumns } from "../../services/export/formats/column-list.ts";
 import { byName } from "../../wire/setting.ts";
 import { COMMON_SETTINGS, type CommonValues, FILES_SETTINGS, SCALING_SETTINGS, SETTINGS } from "../../wire/stream-settings.ts";
 import { describeSettings, sectionsInUse } from "../framework/setting-flags.ts";
@@ -10,7 +11,8 @@ import { describeShape } from "../output/stream-lines.ts";
 /** Uses the names and values of the flags that change the settings. */
 export function settingsLines(name: string, settings: TopicSettings): readonly string[] {
   const policy = settings.kind === "elastic" ? [describeSettings(SCALING_SETTINGS, settings).join(" ")] : [];
-  return [`name=${name} ${describeShape(settings)} ${describeCommon(settings)}`, ...policy, ...filesLines(settings)];
+  const columns = settings.columns === undefined ? [] : [`columns=${toPlainLine(formatColumns(settings.columns))}`];
+  return [`name=${name} ${describeShape(settings)} ${describeCommon(settings)}`, ...policy, ...columns, ...filesLines(settings)];
 }
 
 /** Always shows retention, and the other sections if they are in use. */
@@ -24,10 +26,13 @@ export function describeCommon(values: Partial<CommonValues>): string {
 function filesLines(settings: FilesSettings): readonly string[] {
   const { filesStatus } = settings;
   if (filesStatus === undefined) return [];
-  const { location, fileCount, lagRecords, error } = filesStatus;
+  const { location, fileCount, lagRecords, error, table, misfits = {} } = filesStatus;
+  const misfitCounts = Object.entries(misfits).flatMap(([column, count]) => (count === 0 ? [] : [`${column}:${count}`]));
   return [
     `${describeSettings(FILES_SETTINGS, settings).join(" ")} files-written=${fileCount} files-lag=${lagRecords ?? "-"}`,
     `files-location=${toPlainLine(location)}`,
+    ...(table ? [`files-table=${toPlainLine(table.join("."))}`] : []),
+    ...(misfitCounts.length === 0 ? [] : [`files-misfits=${toPlainLine(misfitCounts.join(","))}`]),
     ...(error === null ? [] : [`files-error=${toPlainLine(error)}`]),
   ];
 }
@@ -35,5 +40,10 @@ function filesLines(settings: FilesSettings): readonly string[] {
 /** Has the bounds and the policy only for an elastic topic. */
 export function settingsJson(name: string, settings: TopicSettings): Readonly<Record<string, unknown>> {
   const shown = SETTINGS.filter((setting) => settings.kind === "elastic" || !SCALING_SETTINGS.includes(setting));
-  return { name, ...byName(shown, (setting) => Reflect.get(settings, setting.name)), filesStatus: settings.filesStatus };
+  return {
+    name,
+    ...byName(shown, (setting) => Reflect.get(settings, setting.name)),
+    columns: settings.columns,
+    filesStatus: settings.filesStatus,
+  };
 }

@@ -1,22 +1,32 @@
 /** The settings and the status of a stream's or topic's continuous export as files. */
+import type { ColumnType, TypedColumn } from "../../lib/typed-column.ts";
 
-export type FileFormat = "parquet" | "jsonl";
+export type { ColumnType, TypedColumn };
+
+/** `iceberg` keeps Parquet files as an Iceberg table. */
+export type FileFormat = "parquet" | "jsonl" | "iceberg";
 
 export interface FilesStatus {
   /** The directory of the files, as `file://` and a path on the server, or as `s3://BUCKET/PREFIX`. It is not percent-encoded. */
   readonly location: string;
   /** Leaves out the files of topic segments that have been removed. */
   readonly fileCount: number;
-  /** The records that are not in a file yet. Null if an owner does not respond. */
+  /** The records that are not in a file yet, or not in a snapshot of the table. Null if an owner does not respond. */
   readonly lagRecords: number | null;
   /** Why the export is failing, or null if it is not. */
   readonly error: string | null;
+  /** Present if there are typed columns: how many values did not fit each of them. */
+  readonly misfits?: Readonly<Record<string, number>>;
+  /** Present for a table: the levels of its namespace in the catalog, and then its name. Null if it cannot have a name. */
+  readonly table?: readonly string[] | null;
   /** Present while the content type is the default, with which the files hold the bodies as binary data. */
   readonly warning?: string;
 }
 
-/** All three members are present while files are on, and absent otherwise. */
 export interface FilesSettings {
+  /** The typed columns of Parquet files and tables. Absent if there are none. */
+  readonly columns?: readonly TypedColumn[];
+  /** This and the following members are present while files are on, and absent otherwise. */
   readonly files?: FileFormat;
   /** A file ends this many milliseconds after its first record. */
   readonly filesIntervalMs?: number;
@@ -24,6 +34,8 @@ export interface FilesSettings {
 }
 
 export interface FilesChanges {
+  /** Replaces the typed columns, so one that is left out is dropped. `path` defaults to the name. A column's type cannot change. */
+  readonly columns?: readonly { readonly name: string; readonly type: ColumnType; readonly path?: string }[] | null;
   /** Turns files on or changes their format. Null turns them off. */
   readonly files?: FileFormat | null;
   /** From 1 second to 24 hours. Null restores the default of 5 minutes. */

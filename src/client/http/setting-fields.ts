@@ -34,17 +34,21 @@ export function readSetting(document: SettingsDocument, { name, type }: Pick<Set
 
 export function readFilesSettings(document: SettingsDocument): FilesSettings {
   const { files = null, filesStatus: status } = document;
-  if (files === null) return {};
+  const columns = Array.isArray(document.columns) ? { columns: document.columns } : {};
+  if (files === null) return columns;
   if (!isValid(STREAM_SETTINGS.files.type, files) || !isObject(status) || typeof status.location !== "string") {
     throw malformed("the stream's settings have files of an unknown format or without a location");
   }
   return {
+    ...columns,
     ...byName(FILES_SETTINGS, (setting) => readSetting(document, setting) ?? setting.default),
     filesStatus: {
       location: status.location,
       fileCount: readInteger(status, "fileCount"),
       lagRecords: typeof status.lagRecords === "number" ? status.lagRecords : null,
       error: typeof status.error === "string" ? status.error : null,
+      ...(isObject(status.misfits) ? { misfits: status.misfits as Record<string, number> } : {}),
+      ...(status.table === undefined ? {} : { table: Array.isArray(status.table) ? status.table : null }),
       ...(typeof status.warning === "string" ? { warning: status.warning } : {}),
     },
   };

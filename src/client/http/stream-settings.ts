@@ -54,7 +54,7 @@ export async function patchSettings(
   signal: AbortSignal | undefined,
 ): Promise<SettingsDocument> {
   // Settings that were read can be sent back, with their status.
-  const { contentType: _type, filesStatus: _status, ...checked }: SettingsDocument = { ...changes };
+  const { contentType: _type, filesStatus: _status, columns: _columns, ...checked }: SettingsDocument = { ...changes };
   for (const [name, value] of Object.entries(checked)) checkSetting(name, value);
   const headers = { "content-type": "application/json" };
   const body = utf8Encoder.encode(JSON.stringify(changes));

@@ -34,6 +34,12 @@ export class MemoryObjectStore implements ObjectStore {
     return "created";
   }
 
+  async replace(key: string, bytes: Uint8Array): Promise<void> {
+    this.#checkOpen("create");
+    this.#objects.delete(key);
+    await this.create(key, bytes);
+  }
+
   async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
     this.#checkOpen("create");
     checkObjectKey("create", key, this.keyRule);
@@ -77,7 +83,7 @@ export class MemoryObjectStore implements ObjectStore {
 
   async delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
     this.#checkOpen("delete");
-    checkDeleteKeys(keys);
+    checkDeleteKeys(keys, this.keyRule);
     for (const key of keys) this.#objects.delete(key);
     return keys.map((key) => ({ key, deleted: true }));
   }

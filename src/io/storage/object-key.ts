@@ -19,7 +19,7 @@ export function isObjectKey(key: string): boolean {
   return key.length <= OBJECT_KEY_BYTES_MAX && key.split("/").every(isKeySegment);
 }
 
-/** The keys of exported files may also contain `=` and `~`. A store with that rule cannot list or delete them. */
+/** The keys of exported files may also contain `=` and `~`. A store with that rule cannot list them. */
 export type KeyRule = "object" | "file";
 
 /** Throws `storage_failed` if `key` is invalid. */
@@ -45,14 +45,14 @@ export function checkListArguments(prefix: string, limit: number): void {
 }
 
 /** Throws `storage_failed` if any key is invalid or there are too many. */
-export function checkDeleteKeys(keys: readonly string[]): void {
+export function checkDeleteKeys(keys: readonly string[], rule: KeyRule = "object"): void {
   if (keys.length > OBJECT_DELETE_KEYS_MAX) {
     throw new PicoError("storage_failed", `delete rejected: ${keys.length} keys, the limit is ${OBJECT_DELETE_KEYS_MAX}`, {
       operation: "delete",
       key: null,
     });
   }
-  for (const key of keys) checkObjectKey("delete", key);
+  for (const key of keys) checkObjectKey("delete", key, rule);
 }
 
 /** Clips `[start, end)` to an object of `sizeBytes`. The result is empty if the range lies outside the object. */

@@ -104,6 +104,12 @@ export interface ObjectStore {
   close(): Promise<void>;
 }
 
+/** A store that can also overwrite. Only the version hint of an Iceberg table needs that, because readers look for it by name. */
+export interface ReplacingStore extends ObjectStore {
+  /** A reader sees the old or the new bytes in full. */
+  replace(key: string, bytes: Uint8Array): Promise<void>;
+}
+
 /** Yields every object under `prefix` whose key is greater than `after`. Throws if any page fails. */
 export async function* listAll(
   store: Pick<ObjectStore, "list">,

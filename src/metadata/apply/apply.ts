@@ -27,6 +27,7 @@ import { applyClosePayloads, applyForgetPayloads, applyMarkPayloadsSwept, applyN
 import { applyRequestReshape, applyReshape, applySkipReshape } from "./reshape.ts";
 import { applyRetentionTrim, applySetRetention } from "./retention.ts";
 import { applyCreate, applyDelete, applyExpire, applyTrim } from "./stream.ts";
+import { applyCommitTable, applyFailTable, applyFinishTypedFile, applyFlushTable, applyForgetTable, applySetColumns } from "./tables.ts";
 import { applyIssueToken, applyRevokeToken } from "./token.ts";
 import { applyCloseSegment, applyConfigureTopic, applyCreateTopic, applyGrowTopic, applyMarkTopic, applyRemoveSegment } from "./topic.ts";
 
@@ -77,6 +78,12 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   finish_file: applyFinishFile,
   fail_file: applyFailFile,
   skip_file_gap: applySkipFileGap,
+  set_columns: applySetColumns,
+  finish_typed_file: applyFinishTypedFile,
+  commit_table: applyCommitTable,
+  flush_table: applyFlushTable,
+  fail_table: applyFailTable,
+  forget_table: applyForgetTable,
   issue_token: applyIssueToken,
   revoke_token: applyRevokeToken,
   enable_token_limits: () => done(),

@@ -11,10 +11,11 @@ import type { Outcome } from "../commands/command.ts";
 import type { FilesChange } from "../commands/file-commands.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { StreamEntry } from "../state/entries.ts";
-import { type FileExport, newFileExport } from "../state/file-export.ts";
+import { type FileExport, isTableProgress, NO_PROGRESS, newFileExport } from "../state/file-export.ts";
 import type { View } from "../state/view.ts";
 import type { ApplyContext } from "./context.ts";
 import { isRejection, ownedStream } from "./stream.ts";
+import { changeTableExport, tableExportOf } from "./table-scope.ts";
 
 /**
  * The size in a plan whose file can be written in two ways: with or without records that were trimmed while the export was off, or by
@@ -30,10 +31,30 @@ export function streamsOfScope(view: View, scopeId: number): StreamEntry[] {
   return entry === null || entry.isDeleted || entry.segment !== undefined ? [] : [entry];
 }
 
-export function applySetFiles({ state }: ApplyContext, { scopeId, change }: CommandOf<"set_files">): Outcome {
+export function applySetFiles({ state, index, atMs }: ApplyContext, { scopeId, change }: CommandOf<"set_files">): Outcome {
   const entries = streamsOfScope(state, scopeId);
-  for (const entry of entries) state.putStream({ ...entry, files: changeFiles(entry, change) });
+  for (const before of entries) {
+    const entry = change.format ? withProgressOf(before, change.format === "iceberg") : before;
+    state.putStream({ ...entry, files: changeFiles(entry, change) });
+  }
+  if (change.format === "iceberg" && tableExportOf(state, scopeId)?.table === undefined) {
+    changeTableExport(state, scopeId, { table: { tableId: index, version: 0, schemaId: 0, waiting: [], dueAtMs: atMs, error: null } });
+  }
   return entries.length === 0 ? rejected("unknown_stream") : done();
+}
+
+/** Selects the progress of the table or of the plain files. Nothing has waited for the other one, so it counts as turned off. */
+function withProgressOf(entry: StreamEntry, isTable: boolean): StreamEntry {
+  if (isTableProgress(entry) === isTable) return entry;
+  const { files = newFileExport(null, FILES_INTERVAL_MS_DEFAULT), otherFiles = NO_PROGRESS } = entry;
+  const { exportedOffset, fileCount, plan } = otherFiles;
+  // Compaction may change the records of a plan that is set aside.
+  const openPlan = files.plan === null ? null : { ...files.plan, sizeBytes: FILE_SIZE_UNKNOWN };
+  return {
+    ...entry,
+    files: { ...files, format: null, exportedOffset, fileCount, plan },
+    otherFiles: { isTable: !isTable, exportedOffset: files.exportedOffset, fileCount: files.fileCount, plan: openPlan },
+  };
 }
 
 function changeFiles(
@@ -64,12 +85,15 @@ export function applyPlanFile(context: ApplyContext, { streamId, from, plan }: C
   );
 }
 
-export function applyFinishFile(context: ApplyContext, { streamId, to, flushedIndex }: CommandOf<"finish_file">): Outcome {
-  return updateFiles(context, streamId, (files) => {
-    if (to !== (files.plan?.to ?? files.exportedOffset)) return null;
-    const fileCount = files.fileCount + (files.plan === null ? 0 : 1);
-    return { ...files, exportedOffset: to, fileCount, plan: null, flushedIndex: Math.max(files.flushedIndex, flushedIndex), error: null };
-  });
+export function applyFinishFile(context: ApplyContext, command: CommandOf<"finish_file">): Outcome {
+  return updateFiles(context, command.streamId, (files, entry) => (isTableProgress(entry) ? null : finishedFile(files, command)));
+}
+
+/** Returns null if the command was made for an earlier state. */
+export function finishedFile(files: FileExport, { to, flushedIndex }: Omit<CommandOf<"finish_file">, "type">): FileExport | null {
+  if (to !== (files.plan?.to ?? files.exportedOffset)) return null;
+  const fileCount = files.fileCount + (files.plan === null ? 0 : 1);
+  return { ...files, exportedOffset: to, fileCount, plan: null, flushedIndex: Math.max(files.flushedIndex, flushedIndex), error: null };
 }
 
 export function applySkipFileGap(context: ApplyContext, { streamId, from, to }: CommandOf<"skip_file_gap">): Outcome {
@@ -83,10 +107,14 @@ export function applyFailFile(context: ApplyContext, { streamId, reason }: Comma
 }
 
 /** `update` returns null if the command was made for an earlier state. */
-function updateFiles(context: ApplyContext, streamId: number, update: (files: FileExport) => FileExport | null): Outcome {
+function updateFiles(
+  context: ApplyContext,
+  streamId: number,
+  update: (files: FileExport, entry: StreamEntry) => FileExport | null,
+): Outcome {
   const entry = ownedStream(context, streamId);
   if (isRejection(entry)) return entry;
-  const files = entry.files === undefined ? null : update(entry.files);
+  const files = entry.files === undefined ? null : update(entry.files, entry);
   if (files === null) return rejected("not_due");
   context.state.putStream({ ...entry, files });
   return done();

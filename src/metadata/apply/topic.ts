@@ -16,12 +16,13 @@ import { changeRetention, withRetention } from "../commands/retention.ts";
 import { isCompacted, withOptions } from "../commands/stream-options.ts";
 import type { Placement } from "../commands/topic-commands.ts";
 import type { SegmentEntry, StreamEntry } from "../state/entries.ts";
-import { firstNeededOffset, newFileExport } from "../state/file-export.ts";
+import { firstNeededOffset, NO_PROGRESS, newFileExport } from "../state/file-export.ts";
 import { type SegmentDetails, segmentName, type TopicEntry } from "../state/topic-entries.ts";
 import type { View } from "../state/view.ts";
 import { isSegment } from "../tables/topic-table.ts";
 import type { ApplyContext } from "./context.ts";
 import { areFreeIds, isRejection, ownedOrUnownedStream, ownedStream } from "./stream.ts";
+import { splitTableExport } from "./table-scope.ts";
 
 const WHOLE_RANGE: HashRange = { lo: 0, hi: HASH_SPACE };
 
@@ -59,8 +60,9 @@ export function applyGrowTopic(context: ApplyContext, command: CommandOf<"grow_t
   const active = [...before.active, ...added.map(({ streamId }) => streamId)];
   if (!areFreeIds(context, active.slice(fromCount))) return rejected("id_taken");
   const topic: TopicEntry = { ...before, version: plain === null ? before.version + 1 : 1, active, nextSegmentId: active.length };
-  if (plain !== null) state.putStream({ ...plain, name: segmentName(topic, 0), segment: newDetails(topicId, 0, WHOLE_RANGE) });
-  state.putTopic(topic);
+  const [tableExport, first] = plain === null ? [{}, null] : splitTableExport(plain);
+  if (first !== null) state.putStream({ ...first, name: segmentName(topic, 0), segment: newDetails(topicId, 0, WHOLE_RANGE) });
+  state.putTopic({ ...topic, ...tableExport });
   for (const [at, placement] of added.entries()) {
     addSegment(context, topic, placement, { ...newDetails(topicId, fromCount + at, WHOLE_RANGE), addedIndex: index });
   }
@@ -151,7 +153,7 @@ export function newDetails(topicId: number, segmentId: number, { lo, hi }: HashR
 }
 
 export function addSegment(context: ApplyContext, topic: TopicEntry, { streamId, owner }: Placement, segment: SegmentDetails): void {
-  const { format = null, intervalMs } = context.state.streamById(topic.active[0] ?? 0)?.files ?? {};
+  const { files, otherFiles } = context.state.streamById(topic.active[0] ?? 0) ?? {};
   context.state.putStream({
     streamId,
     name: segmentName(topic, segment.segmentId),
@@ -167,7 +169,8 @@ export function addSegment(context: ApplyContext, topic: TopicEntry, { streamId,
     isDeleted: false,
     transfer: null,
     segment,
-    ...(intervalMs === undefined ? {} : { files: newFileExport(format, intervalMs) }),
+    ...(files && { files: newFileExport(files.format, files.intervalMs) }),
+    ...(otherFiles && { otherFiles: { ...otherFiles, ...NO_PROGRESS } }),
   });
 }
 

@@ -72,8 +72,11 @@ const CREATE_WITH_OPTIONS: CommandFormat = {
   },
 };
 
+/** Likewise the change that starts a table. It keeps older nodes out before any other command or row has that format. */
+const SET_FILES_TO_TABLE: CommandFormat = { ...FORMATS.set_files, number: 150, feature: "tables" };
+
 const FORMATS_BY_NUMBER: CommandFormat[] = [];
-for (const format of [...Object.values(FORMATS), CREATE_WITH_RETENTION, CREATE_WITH_OPTIONS]) {
+for (const format of [...Object.values(FORMATS), CREATE_WITH_RETENTION, CREATE_WITH_OPTIONS, SET_FILES_TO_TABLE]) {
   assert(FORMATS_BY_NUMBER[format.number] === undefined, `one command has the number ${format.number}`);
   FORMATS_BY_NUMBER[format.number] = format;
 }
@@ -87,6 +90,7 @@ export interface CommandBatch {
 }
 
 function storedFormatOf(command: Command): CommandFormat {
+  if (command.type === "set_files" && command.change.format === "iceberg") return SET_FILES_TO_TABLE;
   if (command.type !== "create_stream") return FORMATS[command.type];
   if (command.settings.options !== undefined) return CREATE_WITH_OPTIONS;
   return command.settings.retention === undefined ? FORMATS.create_stream : CREATE_WITH_RETENTION;

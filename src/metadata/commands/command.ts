@@ -27,6 +27,7 @@ import { FILE_COMMANDS } from "./file-commands.ts";
 import { PAYLOAD_COMMANDS } from "./payload-commands.ts";
 import { Retention, RetentionChange } from "./retention.ts";
 import { OptionsChange, StreamOptions } from "./stream-options.ts";
+import { TABLE_COMMANDS } from "./table-commands.ts";
 import { TOKEN_COMMANDS } from "./token-commands.ts";
 import { TOPIC_COMMANDS } from "./topic-commands.ts";
 
@@ -223,6 +224,7 @@ export const COMMANDS = {
   ...TOPIC_COMMANDS,
   ...PAYLOAD_COMMANDS,
   ...FILE_COMMANDS,
+  ...TABLE_COMMANDS,
   ...TOKEN_COMMANDS,
 } satisfies CommandDefinitions;
 

@@ -37,6 +37,7 @@ const FEATURES = {
   queues: { version: 9, label: "queues" },
   tokenLimits: { version: 9, label: "limits and subjects of tokens" },
   transactions: { version: 9, label: "Kafka transactions" },
+  tables: { version: 9, label: "Iceberg tables and typed columns" },
 } as const satisfies Record<string, { version: number; label: string }>;
 
 export type Feature = keyof typeof FEATURES;

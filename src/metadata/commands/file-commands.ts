@@ -5,17 +5,21 @@ import { changes, enumeration, optional, struct, text, type ValueOf, varint } fr
 /** Each is also the extension of its files. */
 export const FILE_FORMATS = ["parquet", "jsonl"] as const;
 export type FileFormat = (typeof FILE_FORMATS)[number];
-export const FileFormat = enumeration<FileFormat>("file format", { parquet: 1, jsonl: 2 });
+
+/** The continuous export can also keep its Parquet files as a table. */
+export const EXPORT_FORMATS = [...FILE_FORMATS, "iceberg"] as const;
+export type ExportFormat = (typeof EXPORT_FORMATS)[number];
+export const ExportFormat = enumeration<ExportFormat>("file format", { parquet: 1, jsonl: 2, iceberg: 3 });
 
 /** A null format turns the export off. */
-const FilesChange = changes({ format: optional(FileFormat), intervalMs: varint });
+const FilesChange = changes({ format: optional(ExportFormat), intervalMs: varint });
 export type FilesChange = ValueOf<typeof FilesChange>;
 
 /** The next file of a stream. It holds the records from the watermark up to `to`. */
 export const FilePlan = struct({
   to: varint,
   key: text,
-  format: FileFormat,
+  format: ExportFormat,
   /** Tells this file from another that has its key. 0 if it is unknown (`FILE_SIZE_UNKNOWN`). */
   sizeBytes: varint,
 });

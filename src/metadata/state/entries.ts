@@ -7,10 +7,11 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Addresses, ForkOrigin, ObjectSummary, Outcome, StreamSettings, WalLocation } from "../commands/command.ts";
 import type { TokenDefinition } from "../commands/token-commands.ts";
 import type { CompactedBase } from "./compacted-base.ts";
-import type { FileExport } from "./file-export.ts";
+import type { FileExport, OtherFiles } from "./file-export.ts";
+import type { TableExport } from "./table-export.ts";
 import type { SegmentDetails } from "./topic-entries.ts";
 
-export interface StreamEntry {
+export interface StreamEntry extends TableExport {
   /** Never reused. A stream recreated under the same name gets a new id. */
   readonly streamId: number;
   readonly name: string;
@@ -36,6 +37,8 @@ export interface StreamEntry {
   readonly segment?: SegmentDetails;
   /** Absent unless the export as files has ever been configured. */
   readonly files?: FileExport;
+  /** Absent unless the format has ever been `iceberg`. */
+  readonly otherFiles?: OtherFiles;
   /** Present if the content type has changed, so that readers may hold the same records in another form. */
   readonly isRetyped?: true;
   /** Absent until the stream is first compacted. It stays if compaction is turned off. */

@@ -1,13 +1,13 @@
 /** What a stream's entry holds in addition once it has been exported as files, and the fields that this adds to its row. */
-import { optional, struct, text, type ValueOf, varint } from "../commands/field-format.ts";
-import { FileFormat, FilePlan } from "../commands/file-commands.ts";
+import { flag, optional, struct, text, type ValueOf, varint } from "../commands/field-format.ts";
+import { ExportFormat, FilePlan } from "../commands/file-commands.ts";
 
 export const FileExport = struct({
   /** Null while the export is off. The rest is kept, so that turning it on again repeats no record. */
-  format: optional(FileFormat),
+  format: optional(ExportFormat),
   /** A file ends this long after its first record. All segments of a topic have the same format and interval. */
   intervalMs: varint,
-  /** The watermark: the first offset that is not in a file yet. Never decreases. */
+  /** The watermark: the first offset that is not in a file yet. It decreases only if `OtherFiles` takes its place. */
   exportedOffset: varint,
   fileCount: varint,
   /** A file that may or may not exist yet. */
@@ -20,8 +20,27 @@ export const FileExport = struct({
 });
 export type FileExport = ValueOf<typeof FileExport>;
 
-export function newFileExport(format: FileFormat | null, intervalMs: number): FileExport {
-  return { format, intervalMs, exportedOffset: 0, fileCount: 0, plan: null, flushIndex: 0, flushedIndex: 0, error: null };
+/**
+ * A table and plain files each have a watermark of their own, so that each holds every record once however often the format changes.
+ * This is the progress of the kind that was not selected last.
+ */
+export const OtherFiles = struct({ isTable: flag, exportedOffset: varint, fileCount: varint, plan: optional(FilePlan) });
+export type OtherFiles = ValueOf<typeof OtherFiles>;
+
+export const NO_PROGRESS = { exportedOffset: 0, fileCount: 0, plan: null } as const;
+
+/** Whether the stream's `files` has the progress of its table. */
+export function isTableProgress({ otherFiles }: { readonly otherFiles?: OtherFiles }): boolean {
+  return otherFiles?.isTable === false;
+}
+
+/** Returns the id of the plain stream, or of the segment's topic. */
+export function scopeIdOf({ streamId, segment }: { readonly streamId: number; readonly segment?: { readonly topicId: number } }): number {
+  return segment?.topicId ?? streamId;
+}
+
+export function newFileExport(format: ExportFormat | null, intervalMs: number): FileExport {
+  return { format, intervalMs, ...NO_PROGRESS, flushIndex: 0, flushedIndex: 0, error: null };
 }
 
 /** The first offset that the stream itself still needs. Trimmed records are needed until they are exported. */

@@ -40,8 +40,9 @@ import { StreamOptions, withOptions } from "../commands/stream-options.ts";
 import { TOKEN_FIELDS } from "../commands/token-commands.ts";
 import { CompactedBase } from "./compacted-base.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "./entries.ts";
-import { FileExport } from "./file-export.ts";
+import { FileExport, OtherFiles } from "./file-export.ts";
 import type { PayloadScopeEntry } from "./payload-scope.ts";
+import { ColumnSet, type TableExport, TablePointer } from "./table-export.ts";
 import type { TopicEntry } from "./topic-entries.ts";
 import { optionalRetention, segmentDetails, topicRow } from "./topic-format.ts";
 
@@ -107,12 +108,19 @@ const optionalFiles = optional(FileExport);
 const present: Codec<true> = { write() {}, read: () => true };
 
 /** The end of a stream's row from version 5 on, and of a topic's from version 2 on. */
-const streamExtras = tagged<Pick<StreamEntry, "isRetyped" | "base"> & Pick<StreamSettings, "options">>({
+const streamExtras = tagged<Pick<StreamEntry, "isRetyped" | "base" | "otherFiles"> & TableExport & Pick<StreamSettings, "options">>({
   isRetyped: [1, present],
   options: [2, StreamOptions],
   base: [3, CompactedBase],
+  otherFiles: [30, OtherFiles],
+  columns: [31, ColumnSet],
+  table: [32, TablePointer],
 });
-const topicExtras = tagged<Pick<StreamSettings, "options">>({ options: [1, StreamOptions] });
+const topicExtras = tagged<Pick<StreamSettings, "options"> & TableExport>({
+  options: [1, StreamOptions],
+  columns: [31, ColumnSet],
+  table: [32, TablePointer],
+});
 
 const countersRow = struct({ nextStreamId: varint, nextObjectId: varint, commandVersion: varint, appliedAtMs: varint });
 const nodeRow = struct({ lastEpoch: varint, slots: varint, isRemoved: flag });
@@ -170,7 +178,7 @@ export function encodeRowValue(row: StateRow): Uint8Array {
       break;
     case "topic":
       topicRow.write(writer, row.entry);
-      if (version >= 2) topicExtras.write(writer, row.entry.settings);
+      if (version >= 2) topicExtras.write(writer, { ...row.entry, ...row.entry.settings });
       break;
     case "payloads":
       payloadsRow.write(writer, row.entry);
@@ -187,8 +195,9 @@ export function encodeRowValue(row: StateRow): Uint8Array {
 /** With the lowest possible version, all nodes encode the same bytes, and older builds can still read them. */
 function lowestVersionOf(row: StateRow): number {
   if (row.kind === "counters") return row.entry.gcHeldUntilMs === null ? 1 : 2;
-  if (row.kind === "topic") return row.entry.settings.options === undefined ? 1 : 2;
+  if (row.kind === "topic") return (row.entry.settings.options ?? row.entry.columns ?? row.entry.table) === undefined ? 1 : 2;
   if (row.kind !== "stream") return 1;
+  if ((row.entry.otherFiles ?? row.entry.columns ?? row.entry.table) !== undefined) return 5;
   if (row.entry.isRetyped || row.entry.base !== undefined || row.entry.settings.options !== undefined) return 5;
   if (row.entry.files !== undefined) return 4;
   if (row.entry.segment !== undefined) return 3;
@@ -227,8 +236,8 @@ function readRow(reader: ByteReader, name: RowName, version: number): StateRow {
       return { kind: "object", entry: { objectId: name.id, ...objectRow.read(reader) } };
     case "topic": {
       const topic = topicRow.read(reader);
-      const settings = withOptions(topic.settings, version >= 2 ? topicExtras.read(reader).options : undefined);
-      return { kind: "topic", entry: { topicId: name.id, ...topic, settings } };
+      const { options, ...extras } = version >= 2 ? topicExtras.read(reader) : {};
+      return { kind: "topic", entry: { topicId: name.id, ...topic, settings: withOptions(topic.settings, options), ...extras } };
     }
     case "payloads":
       return { kind: "payloads", entry: { scopeId: name.id, ...payloadsRow.read(reader) } };

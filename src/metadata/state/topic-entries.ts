@@ -5,8 +5,9 @@
 import type { HashRange } from "../../lib/key-hash.ts";
 import type { StreamSettings } from "../commands/command.ts";
 import type { ReshapeAction, Scaling } from "../commands/topic-commands.ts";
+import type { TableExport } from "./table-export.ts";
 
-export interface TopicEntry {
+export interface TopicEntry extends TableExport {
   /** The stream id of the first segment. Never reused. */
   readonly topicId: number;
   readonly name: string;

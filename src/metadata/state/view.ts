@@ -52,6 +52,8 @@ export interface View {
   streamOfBase(baseId: number): StreamEntry | null;
   /** The streams whose export as files is on. Excludes deleted ones. */
   streamIdsWithFiles(): ReadonlySet<number>;
+  /** The plain streams and segments that have ever been exported to a table. Excludes deleted ones. */
+  streamIdsWithTables(): ReadonlySet<number>;
   /** All streams, in no particular order. If the state changes during iteration, surviving streams appear once and new ones may appear. */
   streams(): Iterable<StreamEntry>;
   /** The streams with a TTL or an expiry time. Excludes deleted ones. The state may change during iteration, as for `streams`. */

@@ -136,6 +136,10 @@ export class MetadataState implements View {
     return this.#streams.entriesOf(this.#streams.counts.transferring());
   }
 
+  streamIdsWithTables(): ReadonlySet<number> {
+    return this.#streams.counts.withTables;
+  }
+
   streamIdsWithFiles(): ReadonlySet<number> {
     return this.#streams.counts.withFiles;
   }

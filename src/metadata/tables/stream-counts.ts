@@ -1,6 +1,6 @@
 /**
  * Incrementally maintained aggregates over all streams, so that queries and scans stay cheap however many streams there are: the
- * number of streams per stored owner, the streams being transferred, those with a deadline, retention, compaction or files, the forks of
+ * number of streams per stored owner, the streams being transferred, those with a deadline, retention, compaction, files or a table, the forks of
  * each source, and the stream of each compacted base.
  */
 
@@ -18,6 +18,7 @@ export class StreamCounts {
   readonly #expiring = new PagedIdMap<true>();
   readonly #withRetention = new Set<number>();
   readonly #withFiles = new Set<number>();
+  readonly #withTables = new Set<number>();
   readonly #compacted = new Set<number>();
   readonly #streamIdsByBase = new Map<number, number>();
   readonly #forks = new Map<number, Set<number>>();
@@ -39,6 +40,8 @@ export class StreamCounts {
     else if (before?.settings.retention !== undefined) this.#withRetention.delete(before.streamId);
     if (after?.files?.format && !after.isDeleted) this.#withFiles.add(after.streamId);
     else if (before?.files?.format) this.#withFiles.delete(before.streamId);
+    if (after?.otherFiles !== undefined && !after.isDeleted) this.#withTables.add(after.streamId);
+    else if (before?.otherFiles !== undefined) this.#withTables.delete(before.streamId);
     if (after !== null && isCompacted(after.settings)) this.#compacted.add(after.streamId);
     else if (before !== null && isCompacted(before.settings)) this.#compacted.delete(before.streamId);
     if (before?.base !== undefined) this.#streamIdsByBase.delete(before.base.streamId);
@@ -69,6 +72,10 @@ export class StreamCounts {
 
   get withFiles(): ReadonlySet<number> {
     return this.#withFiles;
+  }
+
+  get withTables(): ReadonlySet<number> {
+    return this.#withTables;
   }
 
   get compacted(): ReadonlySet<number> {

@@ -118,7 +118,9 @@ export class StreamTable {
   }
 }
 
-function isPlain({ deadlineMs, startOffset, fork, forkCount, isDeleted, transfer, segment, files, base, isRetyped }: StreamEntry): boolean {
+function isPlain(entry: StreamEntry): boolean {
+  const { deadlineMs, startOffset, fork, forkCount, isDeleted, transfer, segment, files, base, isRetyped } = entry;
+  if (entry.columns !== undefined) return false;
   if (base !== undefined || isRetyped) return false;
   const isAlone = fork === null && forkCount === 0 && segment === undefined;
   return isAlone && deadlineMs === null && startOffset === 0 && !isDeleted && transfer === null && files === undefined;

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { FileObjectStore } from "../../io/storage/file/file-object-store.ts";
 import { MemoryObjectStore } from "../../io/storage/memory-object-store.ts";
-import type { Digest, ObjectStore } from "../../io/storage/object-store.ts";
+import type { DeleteOutcome, Digest, ReplacingStore } from "../../io/storage/object-store.ts";
 import { openS3ObjectStore } from "../../io/storage/s3/open.ts";
 import { formatS3Location } from "../../io/storage/s3/transport/config.ts";
 import { systemClock } from "../../lib/clock.ts";
@@ -28,7 +28,7 @@ export function defaultFilesRoot({
 
 export class LazyFileStore implements FileStore {
   readonly description: string;
-  #store: Promise<ObjectStore> | null = null;
+  #store: Promise<ReplacingStore> | null = null;
 
   constructor(
     private readonly root: StorageSettings,
@@ -46,12 +46,28 @@ export class LazyFileStore implements FileStore {
     return this.#use((store) => store.size(key));
   }
 
+  create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
+    return this.#use((store) => store.create(key, bytes));
+  }
+
+  replace(key: string, bytes: Uint8Array): Promise<void> {
+    return this.#use((store) => store.replace(key, bytes));
+  }
+
+  read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {
+    return this.#use((store) => store.read(key, range));
+  }
+
+  delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
+    return this.#use((store) => store.delete(keys));
+  }
+
   async close(): Promise<void> {
     await (await this.#store?.catch(() => null))?.close();
   }
 
   /** The directory belongs to the user, who may have removed it. After a failure it is therefore opened again, which creates it. */
-  async #use<T>(call: (store: ObjectStore) => Promise<T>): Promise<T> {
+  async #use<T>(call: (store: ReplacingStore) => Promise<T>): Promise<T> {
     this.#store ??= this.#open();
     const opened = this.#store;
     let isOpen = false;
@@ -65,7 +81,7 @@ export class LazyFileStore implements FileStore {
     }
   }
 
-  async #open(): Promise<ObjectStore> {
+  async #open(): Promise<ReplacingStore> {
     const { root, log } = this;
     const options = { clock: systemClock, random: systemRandom, keyRule: "file" } as const;
     if (root.kind === "memory") return new MemoryObjectStore(systemClock, "file");

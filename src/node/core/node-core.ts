@@ -34,6 +34,7 @@ import { Tokens } from "../../services/auth/tokens.ts";
 import { Exporter } from "../../services/export/exporter.ts";
 import { Files } from "../../services/export/files.ts";
 import { openLocalBuilder } from "../../services/export/formats/file-builder.ts";
+import { TableCommitter } from "../../services/export/table-committer.ts";
 import { GroupExpiry } from "../../services/groups/expiry.ts";
 import { Groups } from "../../services/groups/groups.ts";
 import { Balancer } from "../../services/ownership/balance/balancer.ts";
@@ -90,6 +91,7 @@ export class NodeCore {
   readonly files: Files;
   readonly cleaner: Cleaner;
   readonly exporter: Exporter;
+  readonly tableCommitter: TableCommitter;
   readonly groups: Groups;
   readonly transactions: Transactions;
   readonly queues: Queues;
@@ -268,6 +270,7 @@ export class NodeCore {
     const { clusterId, fileBytes } = settings;
     this.files = new Files({ ...shared, store });
     this.exporter = new Exporter({ ...shared, clusterId, fileBytes, engine, store, openBuilder, router, isOwn, onFatal });
+    this.tableCommitter = new TableCommitter({ ...shared, store, openBuilder, isOwn, onFatal });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);
     this.#loops = [
       this.failover,
@@ -280,6 +283,7 @@ export class NodeCore {
       this.topics.worker.loop,
       this.subscriptions.loop,
       this.exporter.loop,
+      this.tableCommitter.loop,
       this.cleaner,
       this.tokens.loop,
       groupExpiry.loop,

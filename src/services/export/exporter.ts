@@ -15,16 +15,17 @@ import { KIB, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import type { FileFormat } from "../../metadata/commands/file-commands.ts";
+import { tableExportOf } from "../../metadata/apply/table-scope.ts";
+import type { ExportFormat } from "../../metadata/commands/file-commands.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import type { FileExport } from "../../metadata/state/file-export.ts";
+import { type FileExport, scopeIdOf } from "../../metadata/state/file-export.ts";
 import { LISTENER_KINDS, type Router } from "../ownership/router.ts";
 import type { FeedPosition, TailFeed } from "../streams/service/tail-feed.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { liveEntry } from "../topics/live-entry.ts";
-import { FileWriter, type FileWriterDeps, Superseded } from "./file-writer.ts";
+import { FileWriter, type FileWriterDeps, Superseded, type WrittenFile } from "./file-writer.ts";
 import { dayEndMs } from "./formats/paths.ts";
 
 const LOOP_INTERVAL_MS = 1000;
@@ -33,6 +34,8 @@ const RETRY_MS_MIN = 1000;
 const RETRY_MS_MAX = 60_000;
 /** The oldest unexported records, from which the size of the others is estimated. */
 const SAMPLE_BYTES = 64 * KIB;
+/** While a table has this many files that wait for a commit, its records wait instead. */
+const WAITING_FILES_MAX = 1024;
 const FEED_READER = "files";
 
 export interface ExporterDeps extends FileWriterDeps {
@@ -51,6 +54,8 @@ export interface ExporterDeps extends FileWriterDeps {
 export interface ExportStats {
   readonly fileCount: number;
   readonly fileBytes: number;
+  /** The values that did not fit their typed columns. */
+  readonly misfitCount: number;
   readonly failureCount: number;
   readonly failingCount: number;
   readonly lagRecords: number;
@@ -59,7 +64,7 @@ export interface ExportStats {
 }
 
 interface ExportedStream extends StreamEntry {
-  readonly files: FileExport & { readonly format: FileFormat };
+  readonly files: FileExport & { readonly format: ExportFormat };
 }
 
 /** The oldest unexported record. */
@@ -115,7 +120,7 @@ export class Exporter {
   }
 
   get stats(): ExportStats {
-    const { files, bytes } = this.#writer.counts;
+    const { files, bytes, misfits } = this.#writer.counts;
     const nowMs = this.deps.metadata.databaseNowMs();
     let [failingCount, lagRecords, lagMs] = [0, 0, 0];
     for (const { failures, tail, sample } of this.#watches.values()) {
@@ -123,7 +128,7 @@ export class Exporter {
       lagRecords += sample === null ? 0 : tail - sample.offset;
       lagMs = Math.max(lagMs, sample === null ? 0 : nowMs - sample.timestampMs);
     }
-    return { fileCount: files, fileBytes: bytes, failureCount: this.#failureCount, failingCount, lagRecords, lagMs };
+    return { fileCount: files, fileBytes: bytes, misfitCount: misfits, failureCount: this.#failureCount, failingCount, lagRecords, lagMs };
   }
 
   #noteEvent(event: OwnershipEvent): void {
@@ -246,14 +251,17 @@ export class Exporter {
       return true;
     }
     // Not taken from the view afterwards: a plan that was recorded late may be there by then, and its file is not written yet.
-    let to = plan?.to ?? from;
+    let written: WrittenFile = { to: plan?.to ?? from, misfits: [] };
     if (plan !== null) {
-      // Compaction may have removed all of the plan's records while the export was off.
-      if (!isGap || sample.gapEnd < plan.to) await this.#writer.resume(entry, from, plan);
+      // Compaction may have removed all of the plan's records while the export was off. A table's committer still looks for the file.
+      if (!isGap || sample.gapEnd < plan.to || format === "iceberg") written = await this.#writer.resume(entry, from, plan);
     } else if (watch.sample !== null && (isFlushing || info.isClosed || this.#isDue(entry, watch))) {
-      to = await this.#writer.write(entry, { format, from, end, firstTimestampMs: watch.sample.timestampMs });
+      const { waiting = [] } = tableExportOf(metadata.view, scopeIdOf(entry))?.table ?? {};
+      if (format === "iceberg" && waiting.length >= WAITING_FILES_MAX) throw new Superseded();
+      written = await this.#writer.write(entry, { format, from, end, firstTimestampMs: watch.sample.timestampMs });
     } else if (!isFlushing && error === null) return false;
-    await this.#writer.propose({ type: "finish_file", streamId, to, flushedIndex: to >= end ? flushIndex : 0 });
+    const { to } = written;
+    await this.#writer.finish(streamId, format, written, to >= end ? flushIndex : 0);
     watch.sample = null;
     watch.isStale = true;
     return from < to && to < end;

@@ -3,35 +3,48 @@
  * `unavailable` while a node of an older version is live.
  */
 
-import type { ObjectStore } from "../../io/storage/object-store.ts";
-import type { FileFormat, FilesChange } from "../../metadata/commands/file-commands.ts";
+import type { TypedColumn } from "../../lib/typed-column.ts";
+import type { ExportFormat, FilesChange } from "../../metadata/commands/file-commands.ts";
 import type { ListenerKind } from "../ownership/router.ts";
+import type { TableStore } from "./iceberg/table-directory.ts";
 
 /** Where the files go. It follows the contract of `ObjectStore`, but its keys may also contain `=` and `~`. */
-export type FileStore = Pick<ObjectStore, "description" | "createStreamed" | "size">;
+export type FileStore = TableStore;
 
 export interface FilesStatus {
-  readonly format: FileFormat;
+  readonly format: ExportFormat;
   readonly intervalMs: number;
-  /** The URL of the stream's directory. */
+  /** The URL of the stream's directory, or of its table's. */
   readonly location: string;
   /** Leaves out those of segments that have been removed. */
   readonly fileCount: number;
-  /** The records that are not in a file yet. Null if an owner does not respond. */
+  /** The records that are not in a file yet, or not in a snapshot of the table. Null if an owner does not respond. */
   readonly lagRecords: number | null;
   /** Why the export is failing, or null if it is not. */
   readonly error: string | null;
+  /** Present if there are typed columns: how many values did not fit each of them. */
+  readonly misfits?: Readonly<Record<string, number>>;
+  /** Present for a table: the namespace and the name that it has in the catalog. Null if it cannot have one. */
+  readonly table?: readonly string[] | null;
   /** Present while the stream has the default content type, with which queries do not see the bodies as JSON or text. */
   readonly warning?: string;
 }
 
 export interface FileService {
   /** Throws `unavailable` if an export cannot be turned on now. */
-  checkAvailable(): void;
+  checkAvailable(format: ExportFormat): void;
   /** Turns the export on, unless it already has this format. Throws `conflict` if it has another. */
-  enable(name: string, format: FileFormat): Promise<void>;
+  enable(name: string, format: ExportFormat): Promise<void>;
   configure(name: string, change: FilesChange): Promise<void>;
-  /** Resolves once every record that was acknowledged before the call is in a file. Throws `conflict` if the export is off. */
+  /** Replaces the typed columns. Throws `conflict` if that would change the type of one. */
+  setColumns(name: string, columns: readonly TypedColumn[]): Promise<void>;
+  /** Uses this node's view as it is. */
+  columnsOf(name: string): readonly TypedColumn[];
+  /** Returns the names of the streams and topics that have a table, in order. */
+  listTables(): Promise<readonly string[]>;
+  /** Returns the table's current metadata file, or null if there is no such table. */
+  loadTable(name: string, signal: AbortSignal): Promise<{ readonly url: string; readonly json: string } | null>;
+  /** Resolves once every record that was acknowledged before the call is in a file, or in a snapshot of the table. Throws `conflict` if the export is off. */
   flush(name: string, signal: AbortSignal): Promise<void>;
   /** Uses this node's view as it is. Returns null if the export is off or the name is unknown. */
   status(name: string, listener: ListenerKind): Promise<FilesStatus | null>;

@@ -16,29 +16,36 @@ import type { PageSlice } from "../../engine/read/page-builder.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
+import type { Random } from "../../lib/random.ts";
 import { FILE_SIZE_UNKNOWN } from "../../metadata/apply/files.ts";
+import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import { hasFeature } from "../../metadata/commands/features.ts";
-import type { FileCommand, FileFormat, FilePlan } from "../../metadata/commands/file-commands.ts";
+import type { ExportFormat, FileCommand, FilePlan } from "../../metadata/commands/file-commands.ts";
+import type { Misfits, TableCommand } from "../../metadata/commands/table-commands.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
+import type { StoredColumn } from "../../metadata/state/table-export.ts";
 import { sourceName } from "../topics/live-entry.ts";
 import type { FileStore } from "./file-service.ts";
 import { FILE_BYTES_TARGET } from "./formats/encoder.ts";
-import type { BatchPage, FileOptions, OpenFileBuilder } from "./formats/file-builder.ts";
-import { dayEndMs, filePath } from "./formats/paths.ts";
+import { type BatchPage, drain, type FileOptions, type OpenFileBuilder, sizeOf } from "./formats/file-builder.ts";
+import { dayEndMs, filePath, IDENTITY_DIGITS } from "./formats/paths.ts";
+import { dataFileKey } from "./iceberg/table-paths.ts";
+import { findTable } from "./table-lookup.ts";
 
 const PAGE_BYTES = 512 * 1024;
 /** Bounds the time that a page of tiny records takes to collect. */
 const PAGE_RECORDS = 5000;
 /** Only one file at a time may grow beyond this size. */
 const SMALL_FILE_BYTES = 8 * MIB;
-const IDENTITY_DIGITS = 8;
 
 export interface FileWriterDeps {
   readonly clusterId: string;
   readonly metadata: Pick<Metadata, "view" | "propose"> & { readonly clusterIdentity: string };
   readonly engine: Pick<Engine, "read">;
+  readonly random: Random;
   readonly store: FileStore;
   readonly openBuilder: OpenFileBuilder;
   /** A file ends at this size, of its records or of itself. @default FILE_BYTES_TARGET */
@@ -49,14 +56,19 @@ export interface FileWriterDeps {
 
 /** What the next file may hold. */
 export interface FileRange {
-  readonly format: FileFormat;
+  readonly format: ExportFormat;
   readonly from: number;
   readonly end: number;
   readonly firstTimestampMs: number;
 }
 
-interface EncodedFile {
+export interface WrittenFile {
+  /** The end of its records, to which the watermark then moves. */
   readonly to: number;
+  readonly misfits: readonly Misfits[];
+}
+
+interface EncodedFile extends WrittenFile {
   readonly chunks: Uint8Array[];
   readonly sizeBytes: number;
   readonly sha256: string;
@@ -67,7 +79,7 @@ export class Superseded extends Error {}
 
 export class FileWriter {
   /** Since the node started. */
-  readonly counts = { files: 0, bytes: 0 };
+  readonly counts = { files: 0, bytes: 0, misfits: 0 };
   readonly fileBytes: number;
   readonly #largeFile = new Semaphore(1);
 
@@ -75,17 +87,28 @@ export class FileWriter {
     this.fileBytes = deps.fileBytes ?? FILE_BYTES_TARGET;
   }
 
-  /** Plans a file and creates it. Returns its end, to which the caller then moves the watermark. */
-  async write(entry: StreamEntry, { format, from, end, firstTimestampMs }: FileRange): Promise<number> {
-    const { view, clusterIdentity } = this.deps.metadata;
+  /** Plans a file and creates it. */
+  async write(entry: StreamEntry, range: FileRange): Promise<WrittenFile> {
+    const { format, from, end, firstTimestampMs } = range;
     const { streamId } = entry;
-    const source = `${clusterIdentity.slice(0, IDENTITY_DIGITS)}-${streamId}`;
-    const key = filePath({ streamName: sourceName(view, entry), source, firstOffset: from, firstTimestampMs, format });
+    const key = this.#keyOf(entry, range);
     return this.#encode(entry, from, end, { format, endMs: dayEndMs(firstTimestampMs), bytesMax: this.fileBytes }, async (file) => {
-      const plan = { to: file.to, key, format, sizeBytes: await this.#sizeToPlan(key, file) };
+      const plan = { to: file.to, key, format, sizeBytes: format === "iceberg" ? FILE_SIZE_UNKNOWN : await this.#sizeToPlan(key, file) };
       await this.propose({ type: "plan_file", streamId, from, plan });
       await this.#create(plan, file);
     });
+  }
+
+  /** The key of a table's file is unique, so its plan needs no size. */
+  #keyOf(entry: StreamEntry, { format, from, firstTimestampMs }: FileRange): string {
+    const { metadata, store, random } = this.deps;
+    if (format !== "iceberg") {
+      const source = `${metadata.clusterIdentity.slice(0, IDENTITY_DIGITS)}-${entry.streamId}`;
+      return filePath({ streamName: sourceName(metadata.view, entry), source, firstOffset: from, firstTimestampMs, format });
+    }
+    const table = findTable(metadata, store, scopeIdOf(entry));
+    if (table === null) throw new Superseded();
+    return dataFileKey(table.directory.key, firstTimestampMs, `${entry.streamId}-${from}`, random);
   }
 
   /** An older node that takes the plan over writes another size, and would then reject its own file unless the size is left open. */
@@ -96,17 +119,31 @@ export class FileWriter {
   }
 
   /** Makes sure that the file of an earlier plan exists. */
-  async resume(entry: StreamEntry, from: number, plan: FilePlan): Promise<void> {
+  async resume(entry: StreamEntry, from: number, plan: FilePlan): Promise<WrittenFile> {
     const unlimited = { format: plan.format, endMs: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY };
     const foundBytes = await this.deps.store.size(plan.key);
-    if (foundBytes !== null && hasPlannedSize(plan, foundBytes)) return;
-    await this.#encode(entry, from, plan.to, unlimited, async (file) =>
+    const isWritten = foundBytes !== null && hasPlannedSize(plan, foundBytes);
+    // With typed columns it is encoded again, to count the values that do not fit.
+    if (isWritten && this.#columnsOf(entry).length === 0) return { to: plan.to, misfits: [] };
+    return this.#encode(entry, from, plan.to, unlimited, async (file) =>
       foundBytes === null ? this.#create(plan, file) : this.#checkFound(plan, file, foundBytes),
     );
   }
 
+  /** Moves the watermark. */
+  async finish(streamId: number, format: ExportFormat, { to, misfits }: WrittenFile, flushedIndex: number): Promise<void> {
+    const isTable = format === "iceberg";
+    if (!isTable && misfits.length === 0) return this.propose({ type: "finish_file", streamId, to, flushedIndex });
+    await this.propose({ type: "finish_typed_file", streamId, to, flushedIndex, isTable, misfits });
+    for (const { count } of misfits) this.counts.misfits += count;
+  }
+
+  #columnsOf(entry: StreamEntry): readonly StoredColumn[] {
+    return tableExportOf(this.deps.metadata.view, scopeIdOf(entry))?.columns?.list ?? [];
+  }
+
   /** Throws `Superseded` if the command is rejected. */
-  async propose(command: FileCommand): Promise<void> {
+  async propose(command: FileCommand | TableCommand): Promise<void> {
     if (!(await this.deps.metadata.propose(command).outcome).applied) throw new Superseded();
   }
 
@@ -128,20 +165,21 @@ export class FileWriter {
     throw new PicoError("conflict", `${problem}; move it and the stream's later files away`);
   }
 
-  /** Calls `use` while the file counts against the memory bound. Returns the file's end. */
+  /** Calls `use` while the file counts against the memory bound. */
   async #encode(
     entry: StreamEntry,
     from: number,
     end: number,
     limits: Pick<FileOptions, "format" | "endMs" | "bytesMax">,
     use: (file: EncodedFile) => Promise<void>,
-  ): Promise<number> {
+  ): Promise<WrittenFile> {
     const { clusterId, engine, openBuilder, stopping } = this.deps;
     const segment = entry.segment?.segmentId ?? 0;
     const builder = await openBuilder({
       ...limits,
       contentType: entry.settings.contentType,
       segment,
+      columns: this.#columnsOf(entry),
       payloadPrefix: payloadsPrefix(clusterId),
     });
     const chunks: Uint8Array[] = [];
@@ -159,10 +197,10 @@ export class FileWriter {
         to = added.next;
         if (added.isFull) break;
       }
-      const { chunks: rest, sha256 } = await builder.finish();
+      const { chunks: rest, sha256, misfits } = await builder.finish();
       chunks.push(...rest);
-      await use({ to, chunks, sizeBytes: sizeOf(chunks), sha256 });
-      return to;
+      await use({ to, misfits, chunks, sizeBytes: sizeOf(chunks), sha256 });
+      return { to, misfits };
     } finally {
       builder.close();
       if (isLarge) this.#largeFile.release();
@@ -183,13 +221,4 @@ function packPage(slices: readonly PageSlice[], to: number): BatchPage {
     at += batch.byteLength;
   }
   return { bytes, parts: slices.map((slice) => ({ from: slice.from, to: slice.to })), to };
-}
-
-function sizeOf(chunks: readonly Uint8Array[]): number {
-  return chunks.reduce((sum, { length }) => sum + length, 0);
-}
-
-/** Releases each chunk once it is passed on. */
-async function* drain(chunks: Uint8Array[]): AsyncGenerator<Uint8Array> {
-  for (let chunk = chunks.shift(); chunk !== undefined; chunk = chunks.shift()) yield chunk;
 }

@@ -1,34 +1,44 @@
 /** Implements `FileService` for one node. */
 
+import { decodeUtf8 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { isDefaultType, OCTET_STREAM } from "../../lib/mime.ts";
+import type { TypedColumn } from "../../lib/typed-column.ts";
 import { streamsOfScope } from "../../metadata/apply/files.ts";
+import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import type { Outcome } from "../../metadata/commands/command.ts";
 import { requireFeature } from "../../metadata/commands/features.ts";
-import type { FileCommand, FileFormat, FilesChange } from "../../metadata/commands/file-commands.ts";
+import type { ExportFormat, FileCommand, FilesChange } from "../../metadata/commands/file-commands.ts";
+import type { TableCommand } from "../../metadata/commands/table-commands.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { FileExport } from "../../metadata/state/file-export.ts";
+import type { StoredColumn } from "../../metadata/state/table-export.ts";
 import type { ListenerKind } from "../ownership/router.ts";
 import { notFound, settle } from "../streams/sessions/session-table.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
 import type { FileService, FileStore, FilesStatus } from "./file-service.ts";
+import { isJson } from "./formats/json-text.ts";
 import { streamDirectory } from "./formats/paths.ts";
+import { tableNameOf } from "./iceberg/table-names.ts";
+import { findTable, type Table, tableScopeIds } from "./table-lookup.ts";
 
 /** Below the time after which an idle connection is closed. */
 const FLUSH_WAIT_MS = 55_000;
 /** A failure may be over, because an owner retries at once for a flush. */
 const FAILING_FLUSH_WAIT_MS = 5000;
+/** A new table gets its first version within a second or two. */
+const FIRST_VERSION_WAIT_MS = 10_000;
 const DEFAULT_TYPE_WARNING = `the content type is ${OCTET_STREAM}, so the files hold the bodies as binary data; if they are JSON or text, change the contentType setting`;
 
 export interface FilesDeps {
   readonly clock: Clock;
-  readonly metadata: Metadata;
+  readonly metadata: Metadata & { readonly clusterIdentity: string };
   readonly topics: Pick<TopicService, "tailsOf">;
-  readonly store: Pick<FileStore, "description">;
+  readonly store: FileStore;
 }
 
 export class Files implements FileService {
@@ -38,14 +48,14 @@ export class Files implements FileService {
     this.#watch = new ViewWatch(deps.metadata, deps.clock);
   }
 
-  checkAvailable(): void {
-    requireFeature(this.deps.metadata.view, "files");
+  checkAvailable(format: ExportFormat): void {
+    requireFeature(this.deps.metadata.view, format === "iceberg" ? "tables" : "files");
   }
 
-  async enable(name: string, format: FileFormat): Promise<void> {
+  async enable(name: string, format: ExportFormat): Promise<void> {
     await requireCurrentView(this.deps.metadata);
     const current = this.#streamsOf(name)[0]?.files?.format ?? null;
-    if (current === null) await this.#propose(name, (scopeId) => ({ type: "set_files", scopeId, change: { format } }));
+    if (current === null) await this.configure(name, { format });
     else if (current !== format) {
       throw new PicoError("conflict", `${name} is already exported as ${current}; use PATCH /_streams${name} to change that`);
     }
@@ -56,11 +66,58 @@ export class Files implements FileService {
     const files = this.#streamsOf(name)[0]?.files;
     // Turning off what was never on must not make the database unreadable for an older version.
     if (files === undefined && !change.format && change.intervalMs === undefined) return;
+    if (change.format === "iceberg" && files?.format !== "iceberg") await this.#forgetRemovedTable(name);
     await this.#propose(name, (scopeId) => ({ type: "set_files", scopeId, change }));
   }
 
+  /** This is not automatic, because a node that lacks the shared files root would also find the directory missing. */
+  async #forgetRemovedTable(name: string): Promise<void> {
+    const table = this.#tableOf(name);
+    if (table === null) return;
+    const { pointer, directory } = table;
+    const [waiting] = pointer.waiting;
+    const exists =
+      pointer.version > 0 ? await directory.hasVersion(pointer.version) : !waiting || (await directory.store.size(waiting.key)) !== null;
+    if (!exists) await this.#propose(name, (scopeId) => ({ type: "forget_table", scopeId, tableId: pointer.tableId }));
+  }
+
+  async setColumns(name: string, columns: readonly TypedColumn[]): Promise<void> {
+    await requireCurrentView(this.deps.metadata);
+    const current = this.columnsOf(name);
+    if (Bun.deepEquals(current, columns)) return;
+    for (const { name: column, type } of current) {
+      if (!columns.some((other) => other.name === column && other.type !== type)) continue;
+      throw new PicoError("conflict", `column ${column} of ${name} has the type ${type}, which cannot change; add one with another name`);
+    }
+    await this.#propose(name, (scopeId) => ({ type: "set_columns", scopeId, columns }));
+  }
+
+  columnsOf(name: string): readonly TypedColumn[] {
+    return this.#storedColumnsOf(name).map(({ name: column, type, path }) => ({ name: column, type, path }));
+  }
+
+  async listTables(): Promise<readonly string[]> {
+    const { metadata, store } = this.deps;
+    await requireCurrentView(metadata);
+    return [...tableScopeIds(metadata.view)].flatMap((scopeId) => findTable(metadata, store, scopeId)?.name ?? []).sort();
+  }
+
+  async loadTable(name: string, signal: AbortSignal): Promise<{ readonly url: string; readonly json: string } | null> {
+    await requireCurrentView(this.deps.metadata);
+    await this.#watch.until(() => this.#tableOf(name)?.pointer.version !== 0, FIRST_VERSION_WAIT_MS, signal);
+    const table = this.#tableOf(name);
+    if (table === null) return null;
+    const { pointer, directory } = table;
+    if (pointer.version === 0) throw unavailable(`the table of ${name} is still being created; pico topic describe shows any error`);
+    const url = directory.metadataUrl(pointer.version);
+    const json = decodeUtf8(await directory.read(url)) ?? "";
+    if (!isJson(json)) throw new PicoError("corrupt", `${url} is damaged`, { where: url });
+    return { url, json };
+  }
+
   async flush(name: string, signal: AbortSignal): Promise<void> {
-    const { metadata } = this.deps;
+    const { clock, metadata, store } = this.deps;
+    const deadlineMs = clock.monotonicMs() + FLUSH_WAIT_MS;
     await requireCurrentView(metadata);
     const scopeId = this.#scopeIdOf(name);
     const exports = (): FileExport[] => streamsOfScope(metadata.view, scopeId).flatMap(({ files }) => (files?.format ? [files] : []));
@@ -71,14 +128,28 @@ export class Files implements FileService {
     requireOn();
     const { flushIndex = 0 } = (await this.#propose(name, () => ({ type: "flush_files", scopeId }))).details;
     const pending = (): FileExport[] => exports().filter((files) => files.flushIndex >= flushIndex && files.flushedIndex < flushIndex);
-    const isSettled = () => pending().length === 0;
-    const hasFailed = () => pending().some(({ error }) => error !== null);
-    await this.#watch.until(() => isSettled() || hasFailed(), FLUSH_WAIT_MS, signal);
-    if (hasFailed()) await this.#watch.until(isSettled, FAILING_FLUSH_WAIT_MS, signal);
-    requireOn();
-    if (isSettled()) return;
-    const error = pending().find((files) => files.error !== null)?.error;
-    throw unavailable(error ? `the export of ${name} is failing: ${error}` : `the files of ${name} are still being written`);
+    const format = exports()[0]?.format;
+    const pointer = () => (format === "iceberg" ? findTable(metadata, store, scopeId)?.pointer : undefined);
+    const errorOf = () => pending().find((files) => files.error !== null)?.error ?? pointer()?.error ?? null;
+    const waitUntil = async (isSettled: () => boolean): Promise<void> => {
+      await this.#watch.until(() => isSettled() || errorOf() !== null, Math.max(0, deadlineMs - clock.monotonicMs()), signal);
+      if (errorOf() !== null) await this.#watch.until(isSettled, FAILING_FLUSH_WAIT_MS, signal);
+      requireOn();
+      if (isSettled()) return;
+      throw unavailable(errorOf() ? `the export of ${name} is failing: ${errorOf()}` : `the files of ${name} are still being written`);
+    };
+    await waitUntil(() => pending().length === 0);
+    const before = pointer();
+    if (before === undefined || before.dueAtMs === null) return;
+    const { schemaId = 0 } = tableExportOf(metadata.view, scopeId)?.columns ?? {};
+    const lastKey = before.waiting.at(-1)?.key;
+    await this.#propose(name, () => ({ type: "flush_table", scopeId }));
+    await waitUntil(() => {
+      const now = pointer();
+      return (
+        now?.tableId === before.tableId && now.version > 0 && now.schemaId >= schemaId && now.waiting.every(({ key }) => key !== lastKey)
+      );
+    });
   }
 
   async status(name: string, listener: ListenerKind): Promise<FilesStatus | null> {
@@ -86,6 +157,7 @@ export class Files implements FileService {
     const streams = this.#streamsOf(name).flatMap((entry) => (entry.files === undefined ? [] : [{ ...entry, files: entry.files }]));
     const { format = null, intervalMs = 0 } = streams[0]?.files ?? {};
     if (format === null) return null;
+    const table = format === "iceberg" ? this.#tableOf(name) : null;
     const tails = await topics.tailsOf(
       streams.flatMap(({ streamId, segment }) => (segment?.seal ? [] : [streamId])),
       listener,
@@ -93,23 +165,39 @@ export class Files implements FileService {
     const lags = streams.map(
       ({ streamId, segment, files }) => (segment?.seal?.finalOffset ?? tails.get(streamId) ?? Number.NaN) - files.exportedOffset,
     );
-    const lagRecords = lags.reduce((sum, lag) => sum + lag, 0);
+    const waitingRecords = table?.pointer.waiting.map(({ recordCount }) => recordCount) ?? [];
+    const lagRecords = [...lags, ...waitingRecords].reduce((sum, lag) => sum + lag, 0);
+    const columns = format === "jsonl" ? [] : this.#storedColumnsOf(name);
+    const tableName = tableNameOf(name);
+    const hasBinaryBodies = table === null && streams.some(({ settings }) => isDefaultType(settings.contentType));
     return {
       format,
       intervalMs,
-      location: `${store.description}/${streamDirectory(name)}`,
+      location: table?.directory.location ?? `${store.description}/${streamDirectory(name)}`,
       fileCount: streams.reduce((sum, { files }) => sum + files.fileCount, 0),
       lagRecords: Number.isNaN(lagRecords) ? null : lagRecords,
-      error: streams.find(({ files }) => files.error !== null)?.files.error ?? null,
-      ...(streams.some(({ settings }) => isDefaultType(settings.contentType)) ? { warning: DEFAULT_TYPE_WARNING } : {}),
+      error: streams.find(({ files }) => files.error !== null)?.files.error ?? table?.pointer.error ?? null,
+      ...(columns.length === 0 ? {} : { misfits: Object.fromEntries(columns.map((column) => [column.name, column.misfitCount])) }),
+      ...(table === null ? {} : { table: tableName && [...tableName.namespace, tableName.name] }),
+      ...(hasBinaryBodies ? { warning: DEFAULT_TYPE_WARNING } : {}),
     };
   }
 
-  async #propose(name: string, commandOf: (scopeId: number) => FileCommand): Promise<Outcome> {
+  async #propose(name: string, commandOf: (scopeId: number) => FileCommand | TableCommand): Promise<Outcome> {
     const { clock, metadata } = this.deps;
     const outcome = await settle(clock, metadata.propose(commandOf(this.#scopeIdOf(name))), name);
     if (outcome.applied) return outcome;
     throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`the files of ${name} cannot be changed now`);
+  }
+
+  #tableOf(name: string): Table | null {
+    const scopeId = this.#findScopeId(name);
+    return scopeId === null ? null : findTable(this.deps.metadata, this.deps.store, scopeId);
+  }
+
+  #storedColumnsOf(name: string): readonly StoredColumn[] {
+    const scopeId = this.#findScopeId(name);
+    return (scopeId === null ? null : tableExportOf(this.deps.metadata.view, scopeId))?.columns?.list ?? [];
   }
 
   #findScopeId(name: string): number | null {

@@ -2,7 +2,7 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { FILE_FORMATS } from "../../../metadata/commands/file-commands.ts";
+import { EXPORT_FORMATS } from "../../../metadata/commands/file-commands.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import type { Exchange } from "../server/exchange.ts";
 import type { StreamProtocol } from "./stream-protocol.ts";
@@ -15,9 +15,9 @@ export async function createWithFiles(
   create: () => MaybePromise<Response>,
 ): Promise<Response> {
   const given = headers[names.files] ?? "";
-  const format = FILE_FORMATS.find((known) => known === given.toLowerCase());
-  if (format === undefined) throw invalidField("header", names.files, FILE_FORMATS.join(" or "), given);
-  context.files.checkAvailable();
+  const format = EXPORT_FORMATS.find((known) => known === given.toLowerCase());
+  if (format === undefined) throw invalidField("header", names.files, EXPORT_FORMATS.join(" or "), given);
+  context.files.checkAvailable(format);
   const response = await create();
   if (!response.ok) return response;
   await context.files.enable(name, format).catch((error: unknown) => {

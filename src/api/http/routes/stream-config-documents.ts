@@ -1,6 +1,7 @@
 /** The bodies of the requests and responses under `/_streams`, which follow from the table of settings. */
 
 import { Type as t } from "@sinclair/typebox";
+import { COLUMN_TYPES, TYPED_COLUMNS_MAX } from "../../../lib/typed-column.ts";
 import type { FilesStatus } from "../../../services/export/file-service.ts";
 import { settingSchema, valueSchema } from "../../../wire/schemas/settings.ts";
 import { byName, storedValue } from "../../../wire/setting.ts";
@@ -8,7 +9,18 @@ import { COMMON_SETTINGS, FILES_SETTINGS, SCALING_SETTINGS, STREAM_SETTINGS } fr
 
 const { contentType, partitions, files } = STREAM_SETTINGS;
 
+const Column = t.Object({
+  name: t.String({ description: "Letters, digits and underscores" }),
+  type: t.Union(COLUMN_TYPES.map((type) => t.Literal(type))),
+  path: t.Optional(t.String({ description: "The field of the JSON body, such as `user.id`. By default it is the name" })),
+});
+const Columns = t.Array(Column, {
+  maxItems: TYPED_COLUMNS_MAX,
+  description: "Only if there are any: the typed columns of Parquet files and tables",
+});
+
 const MEMBERS = {
+  columns: t.Optional(Columns),
   kafkaTopic: t.Union([t.String(), t.Null()], {
     description: "The name for Kafka clients, which follows from the path and cannot be changed. Null if they cannot name it",
   }),
@@ -28,8 +40,18 @@ const FILES_MEMBERS = {
       {
         location: t.String({ description: "The directory of the files: `file://` and a path on the server, or `s3://BUCKET/PREFIX`" }),
         fileCount: t.Integer({ minimum: 0, description: "The files written, without those of segments that have been removed" }),
-        lagRecords: t.Union([t.Integer(), t.Null()], { description: "The records not in a file yet; null if an owner does not respond" }),
+        lagRecords: t.Union([t.Integer(), t.Null()], {
+          description: "The records not in a file or snapshot yet; null if an owner does not respond",
+        }),
         error: t.Union([t.String(), t.Null()], { description: "Why the export is failing; null if it is not" }),
+        misfits: t.Optional(
+          t.Object({}, { additionalProperties: t.Integer(), description: "Only with typed columns: how many values did not fit each" }),
+        ),
+        table: t.Optional(
+          t.Union([t.Array(t.String()), t.Null()], {
+            description: "Only for a table: its namespace and its name in the catalog, if it has one",
+          }),
+        ),
         warning: t.Optional(
           t.String({ description: "Only while the content type is the default, with which the files hold binary bodies" }),
         ),
@@ -42,6 +64,9 @@ const FILES_MEMBERS = {
 const FILES_PATCH_MEMBERS = {
   ...byName(FILES_SETTINGS, settingSchema),
   files: t.Union([...valueSchema(files.type).anyOf, t.Null()], { description: `${files.description}; null turns them off` }),
+  columns: t.Union([Columns, t.String(), t.Null()], {
+    description: "Replaces the typed columns, given as a list or as in `page:string,user.id:long`; null drops them all",
+  }),
   filesStatus: t.Unknown({ description: "Ignored, so that a configuration can be sent back as it is" }),
 };
 

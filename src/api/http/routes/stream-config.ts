@@ -7,9 +7,11 @@ import { Type as t } from "@sinclair/typebox";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import { FILES_INTERVAL_MS_DEFAULT } from "../../../lib/limits.ts";
+import type { TypedColumn } from "../../../lib/typed-column.ts";
 import type { StreamSettings } from "../../../metadata/commands/command.ts";
 import type { Scaling } from "../../../metadata/commands/topic-commands.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { readColumns } from "../../../services/export/formats/column-list.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { kafkaNameOf } from "../../../wire/kafka-name.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
@@ -34,6 +36,7 @@ import { CONFIG_EXAMPLE, FlushedFiles, filesMembers, StreamConfig, StreamConfigP
 interface ConfigChange extends Omit<SettingsChange, "basics"> {
   readonly contentType: string | null;
   readonly partitions: number | null;
+  readonly columns: readonly TypedColumn[] | null;
 }
 
 /** The error for any other request under `/_streams`. */
@@ -80,7 +83,7 @@ const patch = route({
     200: { description: "The new configuration, which is durable", schema: StreamConfig, example: CONFIG_EXAMPLE },
     400: invalid("retentionMs must be a whole number from 0 to 2^53-1, or null for no limit; it is -1"),
     409: failure(
-      "The topic or stream is closed, so it cannot grow; or its content type is not the default, so it cannot change; or it is a fork or has forks, so it cannot be compacted",
+      "The topic or stream is closed, so it cannot grow; or its content type is not the default, so it cannot change; or it is a fork or has forks, so it cannot be compacted; or a column would change its type",
       "conflict",
       "topic /orders is closed and cannot grow",
     ),
@@ -96,7 +99,7 @@ const flush = route({
   when: ({ rawQuery }) => new URLSearchParams(rawQuery).has("flush"),
   summary: "Flush a stream's files",
   description:
-    "Responds once every acknowledged record of the stream or topic is in a file, or with 503 and the cause after at most a minute. Any node serves it.",
+    "Responds once every acknowledged record of the stream or topic is in a file, or in a snapshot of its table, or with 503 and the cause after at most a minute. Any node serves it.",
   query: { flush: { description: "Selects the flush. Its value is ignored.", schema: t.String(), example: "true", required: true } },
   responses: {
     200: {
@@ -163,8 +166,9 @@ interface Config {
   readonly scaling: Scaling | null;
 }
 
-/** The type comes first, so that the first file has it. A shorter retention comes later, so that it removes no unexported record. */
-async function changeTypeAndFiles({ context }: ConfigCall, name: string, { contentType, files }: ConfigChange): Promise<void> {
+/** The type and the columns come first, so that the first file has them. A shorter retention comes later, so that it removes no unexported record. */
+async function changeTypeAndFiles({ context }: ConfigCall, name: string, { contentType, columns, files }: ConfigChange): Promise<void> {
+  if (columns !== null) await context.files.setColumns(name, columns);
   if (contentType !== null) await context.topics.setContentType(name, contentType);
   if (Object.keys(files).length > 0) await context.files.configure(name, files);
 }
@@ -174,12 +178,14 @@ async function configResponse(
   { name, settings, partitions, scaling }: Config,
 ): Promise<Response> {
   const { files } = protocol.context;
+  const columns = files.columnsOf(name);
   return respond(200, {
     kafkaTopic: scaling === null ? kafkaTopicOf(exchange, name) : null,
     contentType: settings.contentType,
     partitions,
     ...byName(COMMON_SETTINGS, (setting) => storedValue(setting, settings)),
     ...scaling,
+    ...(columns.length === 0 ? {} : { columns }),
     ...filesMembers(await files.status(name, protocol.listener)),
   });
 }
@@ -190,25 +196,30 @@ function kafkaTopicOf({ grant }: Exchange, name: string): string | null {
 }
 
 async function readChange(call: ConfigCall, name: string): Promise<ConfigChange> {
-  const { basics, ...sections } = toChange(call.exchange.method === "PATCH" ? await readPatch(call, name) : {});
-  return { ...sections, contentType: basics.contentType ?? null, partitions: basics.partitions ?? null };
+  const { values, columns } = call.exchange.method === "PATCH" ? await readPatch(call, name) : { values: {}, columns: null };
+  const { basics, ...sections } = toChange(values);
+  return { ...sections, columns, contentType: basics.contentType ?? null, partitions: basics.partitions ?? null };
 }
 
 /** Throws `bad_request` unless every field is valid. */
-async function readPatch({ context, exchange, uncheckedBody }: ConfigCall, name: string): Promise<Record<string, SettingValue>> {
+async function readPatch(
+  { context, exchange, uncheckedBody }: ConfigCall,
+  name: string,
+): Promise<{ values: Record<string, SettingValue>; columns: ConfigChange["columns"] }> {
   // An error in receiving the body comes before one about the headers.
   await context.bodies.read(exchange);
   if (exchange.headers["if-match"] !== undefined || exchange.headers["if-none-match"] !== undefined) {
     throw new PicoError("bad_request", "a stream's configuration has no ETag; leave out If-Match and If-None-Match", { what: "if-match" });
   }
   const values: Record<string, SettingValue> = {};
-  for (const [field, value] of Object.entries(await uncheckedBody())) {
+  const { columns, ...fields } = await uncheckedBody();
+  for (const [field, value] of Object.entries(fields)) {
     if (isEchoed(field, value, kafkaTopicOf(exchange, name))) continue;
     const setting = SETTINGS.find((known) => known.name === field);
     if (setting === undefined) throw unknownField(field);
     values[field] = readValue(setting, value);
   }
-  return values;
+  return { values, columns: columns === undefined ? null : readColumns(columns) };
 }
 
 /** A configuration can be sent back as it is, so the fields that only report something are accepted and ignored. */
@@ -230,6 +241,6 @@ function readValue(setting: Setting, value: unknown): SettingValue {
 function unknownField(field: string): PicoError {
   const elastic = SCALING_SETTINGS.map(({ name }) => name);
   const others = [...COMMON_SETTINGS, ...FILES_SETTINGS].map(({ name }) => name);
-  const known = `contentType, ${others.join(", ")} and partitions can be changed, and for an elastic topic ${elastic.join(", ")}`;
+  const known = `contentType, ${others.join(", ")}, columns and partitions can be changed, and for an elastic topic ${elastic.join(", ")}`;
   return invalidBody(`unknown member ${quoteInput(field)}; ${known}`);
 }

@@ -5,6 +5,7 @@ import type { ProtocolContext } from "../pipeline/context.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { METHODS, type Route, type RouteFamily } from "./framework/route.ts";
 import { GROUP_ROUTES } from "./groups.ts";
+import { ICEBERG_ROUTES } from "./iceberg.ts";
 import { PAYLOAD_ROUTES } from "./payloads.ts";
 import { PEER_ROUTES } from "./peer.ts";
 import { QUEUE_ROUTES } from "./queues.ts";
@@ -23,6 +24,7 @@ export const ROUTE_FAMILIES: readonly RouteFamily[] = [
   SUBSCRIPTION_ADMIN_ROUTES,
   CONFIG_ROUTES,
   LAYOUT_ROUTES,
+  ICEBERG_ROUTES,
   SIGN_ROUTES,
   SQS_KEY_ROUTES,
   PAYLOAD_ROUTES,

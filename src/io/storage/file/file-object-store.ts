@@ -113,6 +113,22 @@ export class FileObjectStore implements ObjectStore {
     return this.#createWithTimeout(key, temporary, () => writeSynced(temporary, bytes));
   }
 
+  async replace(key: string, bytes: Uint8Array): Promise<void> {
+    this.#checkCreate(key);
+    const temporary = this.#newTemporaryPath();
+    const rename = async (): Promise<void> => {
+      await writeSynced(temporary, bytes);
+      await this.#directories.make(directoryOf(key));
+      await fs.rename(temporary, this.#pathOf(key));
+      await this.#directories.sync([directoryOf(key)]);
+    };
+    await this.#withTimeout(
+      "create",
+      key,
+      rename().finally(() => removeTemporary(temporary)),
+    );
+  }
+
   async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
     this.#checkCreate(key);
     const temporary = this.#newTemporaryPath();
@@ -199,7 +215,7 @@ export class FileObjectStore implements ObjectStore {
 
   async delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
     this.#checkOpen("delete");
-    checkDeleteKeys(keys);
+    checkDeleteKeys(keys, this.#keyRule);
     return withTimeout(this.#clock, this.#timeoutMs, this.#delete(keys), () =>
       unknownFileOutcome("delete", this.#root, keys[0] ?? null, this.#timeoutError("delete")),
     );

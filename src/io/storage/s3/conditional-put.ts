@@ -61,6 +61,20 @@ export async function createObject(
   }
 }
 
+/** Writes the object whether or not its key exists. Throws like `createObject`. */
+export async function replaceObject(
+  { calls, connection }: { readonly calls: S3Retrier; readonly connection: S3Connection },
+  key: string,
+  storeKey: string,
+  body: Uint8Array,
+): Promise<void> {
+  const headers = { "content-type": "application/octet-stream", ...encryptionHeaders(connection) };
+  const request = { method: "PUT", key: storeKey, headers, body, bodySha256: await hashBody(body) } as const;
+  await calls.run({ operation: "create", key, isWrite: true, bytes: body.length }, async (signal) =>
+    outcomeOfPut(await connection.request({ ...request, signal }, [200, 201])),
+  );
+}
+
 /** Throws `S3Error` for a success that a healthy store never sends. */
 export function outcomeOfPut({ status, headers, body }: ObjectResponse): "created" | "exists" {
   if (status === 412) return "exists";

@@ -17,7 +17,7 @@ import type { Logger } from "../../../lib/telemetry/log.ts";
 import { checkDeleteKeys, checkListArguments, checkObjectKey, type KeyRule } from "../object-key.ts";
 import type { DeleteOutcome, Digest, ListPage, ObjectStore, Presigner, StoredDigest } from "../object-store.ts";
 import { type BucketSettings, readBucketSettings } from "./bucket-settings.ts";
-import { createObject } from "./conditional-put.ts";
+import { createObject, replaceObject } from "./conditional-put.ts";
 import { S3Deleter } from "./delete.ts";
 import { readDigest, readRange, readSize, readWhole } from "./get.ts";
 import { S3Lister } from "./list.ts";
@@ -78,6 +78,11 @@ export class S3ObjectStore implements ObjectStore {
     return createObject({ calls: this.#calls, connection: this.#connection, random: this.#random }, key, this.#storeKey(key), bytes);
   }
 
+  async replace(key: string, bytes: Uint8Array): Promise<void> {
+    this.#check("create", key);
+    return replaceObject({ calls: this.#calls, connection: this.#connection }, key, this.#storeKey(key), bytes);
+  }
+
   async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
     this.#check("create", key);
     const deps = { connection: this.#connection, clock: this.#clock, closed: this.#closed.signal };
@@ -111,7 +116,7 @@ export class S3ObjectStore implements ObjectStore {
 
   async delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
     this.#calls.checkOpen("delete");
-    checkDeleteKeys(keys);
+    checkDeleteKeys(keys, this.#keyRule);
     return keys.length === 0 ? [] : this.#deleter.delete(keys);
   }
 

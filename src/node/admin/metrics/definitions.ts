@@ -217,6 +217,10 @@ const FILES: readonly MetricDefinition[] = [
   coreCounter("pico_exported_files_total", "Files that this node exported", ({ files }) => files.fileCount),
   coreCounter("pico_exported_file_bytes_total", "Bytes in the files that this node exported", ({ files }) => files.fileBytes),
   coreCounter("pico_export_failures_total", "Failed attempts to export a file", ({ files }) => files.failureCount),
+  coreCounter("pico_export_misfits_total", "Values that did not fit their typed columns", ({ files }) => files.misfitCount),
+  coreCounter("pico_table_commits_total", "Versions of Iceberg tables that this node committed", ({ tables }) => tables.commitCount),
+  coreCounter("pico_table_merged_files_total", "Small files of tables that this node merged", ({ tables }) => tables.mergedFileCount),
+  coreCounter("pico_table_failures_total", "Failed commits, merges and deletions in tables", ({ tables }) => tables.failureCount),
   coreGauge("pico_failing_exports", "Streams on this node whose last export failed", ({ files }) => files.failingCount),
   coreGauge("pico_export_lag_records", "Records on this node that are not in a file yet", ({ files }) => files.lagRecords),
   coreGauge(

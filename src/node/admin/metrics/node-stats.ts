@@ -14,6 +14,7 @@ import type { AppendRates } from "../../../metadata/membership/heartbeat-traffic
 import type { MetadataStats } from "../../../metadata/metadata-log.ts";
 import type { ObjectStats } from "../../../metadata/state/view.ts";
 import type { ExportStats } from "../../../services/export/exporter.ts";
+import type { TableStats } from "../../../services/export/table-committer.ts";
 import type { BalanceStats } from "../../../services/ownership/balance/balancer.ts";
 import type { PayloadStats } from "../../../services/payloads/payloads.ts";
 import type { SweepStats } from "../../../services/payloads/sweeper.ts";
@@ -50,6 +51,7 @@ export interface CoreStats {
   readonly topics: TopicCounts;
   readonly subscriptions: SubscriptionStats;
   readonly files: ExportStats;
+  readonly tables: TableStats;
   readonly payloads: PayloadStats;
   readonly payloadSweeps: SweepStats;
   readonly reshapes: Readonly<ReshapeStats>;

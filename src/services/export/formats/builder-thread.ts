@@ -10,6 +10,7 @@ export interface BuilderRequest {
   readonly call:
     | { readonly method: "open"; readonly options: FileOptions }
     | { readonly method: "add"; readonly page: BatchPage }
+    | { readonly method: "addFile"; readonly file: Uint8Array }
     | { readonly method: "finish" };
 }
 
@@ -40,6 +41,7 @@ export class BuilderThread {
     });
     return {
       add: (page) => this.#call({ fileId, call: { method: "add", page } }, [page.bytes.buffer]) as Promise<AddedPage>,
+      addFile: (file) => this.#call({ fileId, call: { method: "addFile", file } }) as Promise<Pick<AddedPage, "chunks">>,
       finish: () => this.#call({ fileId, call: { method: "finish" } }) as Promise<FileEnd>,
       close,
     };

@@ -1,5 +1,7 @@
 /** The interface of the encoders, which turn the records of one stream or topic segment into the bytes of one file. */
 import { MIB } from "../../../lib/limits.ts";
+import type { Misfits } from "../../../metadata/commands/table-commands.ts";
+import type { FileColumn } from "./column-extractor.ts";
 import type { FileRecord } from "./columns.ts";
 
 /** A file ends once it has this size. */
@@ -10,6 +12,8 @@ export interface EncoderOptions {
   readonly contentType: string;
   /** The topic segment or partition. A plain stream is 0. */
   readonly segment: number;
+  /** Only Parquet has them. @default none */
+  readonly columns?: readonly FileColumn[];
 }
 
 /**
@@ -21,6 +25,10 @@ export interface FileEncoder {
   readonly bufferedBytes: number;
   /** The encoder may retain the record's bytes until it next returns output, so they must not change. */
   add(record: FileRecord): Uint8Array;
+  /** Adds the rows of one of a table's files as they are. A typed column that the file lacks is null. Do not mix it with `add`. */
+  addFile?(file: Uint8Array): Promise<Uint8Array[]>;
+  /** The values that did not fit the typed columns. It is complete after `finish`. */
+  readonly misfits?: readonly Misfits[];
   /** Encodes the buffered records now. A caller with many open files uses this to bound their total memory. */
   flush(): Uint8Array;
   /** Returns the rest of the file. The encoder cannot be used afterwards. */

@@ -2,13 +2,14 @@
 import { RecordBatchView } from "../../../engine/records/record-batch-view.ts";
 import { assert } from "../../../lib/assert.ts";
 import { decodeClaimCheck, pathOfClaimCheck } from "../../../lib/claim-check.ts";
-import type { FileFormat } from "../../../metadata/commands/file-commands.ts";
+import type { ExportFormat } from "../../../metadata/commands/file-commands.ts";
+import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import type { FilePayload } from "./columns.ts";
 import type { EncoderOptions, FileEncoder } from "./encoder.ts";
 import { loadEncoder } from "./load-encoder.ts";
 
 export interface FileOptions extends EncoderOptions {
-  readonly format: FileFormat;
+  readonly format: ExportFormat;
   /** The file ends before the first record with this timestamp or a later one. */
   readonly endMs: number;
   /** The file ends once it has this size. */
@@ -36,11 +37,14 @@ export interface FileEnd {
   readonly chunks: readonly Uint8Array[];
   /** Of the whole file, in hexadecimal. */
   readonly sha256: string;
+  readonly misfits: readonly Misfits[];
 }
 
 /** The file is the concatenation of all chunks. Calls must not overlap, and the caller gives up the bytes of each page. */
 export interface FileBuilder {
   add(page: BatchPage): Promise<AddedPage>;
+  /** Adds the rows of one of a table's files, instead of pages. */
+  addFile(file: Uint8Array): Promise<Pick<AddedPage, "chunks">>;
   finish(): Promise<FileEnd>;
   /** Releases the builder, whether or not it has finished. */
   close(): void;
@@ -79,10 +83,17 @@ class LocalBuilder implements FileBuilder {
     return { chunks, next: to, isFull: false };
   }
 
+  async addFile(file: Uint8Array): Promise<Pick<AddedPage, "chunks">> {
+    assert(this.encoder.addFile !== undefined, "only the files of a table are merged");
+    const chunks: Uint8Array[] = [];
+    for (const chunk of await this.encoder.addFile(file)) this.#collect(chunk, chunks);
+    return { chunks };
+  }
+
   async finish(): Promise<FileEnd> {
     const chunks: Uint8Array[] = [];
     this.#collect(this.encoder.finish(), chunks);
-    return { chunks, sha256: this.#hasher.digest("hex") };
+    return { chunks, sha256: this.#hasher.digest("hex"), misfits: this.encoder.misfits ?? [] };
   }
 
   close(): void {}
@@ -99,4 +110,13 @@ class LocalBuilder implements FileBuilder {
 function payloadOf(claimCheck: Uint8Array, prefix: string): FilePayload {
   const claim = decodeClaimCheck(claimCheck);
   return { objectKey: prefix + pathOfClaimCheck(claim), sizeBytes: claim.size, sha256: claim.sha256 };
+}
+
+export function sizeOf(chunks: readonly Uint8Array[]): number {
+  return chunks.reduce((sum, { length }) => sum + length, 0);
+}
+
+/** Releases each chunk once it is passed on. */
+export async function* drain(chunks: Uint8Array[]): AsyncGenerator<Uint8Array> {
+  for (let chunk = chunks.shift(); chunk !== undefined; chunk = chunks.shift()) yield chunk;
 }

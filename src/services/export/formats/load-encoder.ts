@@ -1,10 +1,22 @@
-import type { FileFormat } from "../../../metadata/commands/file-commands.ts";
+import type { ExportFormat } from "../../../metadata/commands/file-commands.ts";
 import type { CreateEncoder } from "./encoder.ts";
 import { JsonLinesEncoder } from "./json-lines-encoder.ts";
 
-/** Loads the Parquet library on first use, so that a process that writes no files does not pay for it. */
-export async function loadEncoder(format: FileFormat): Promise<CreateEncoder> {
+type Parquet = typeof import("./parquet-encoder.ts") & typeof import("./parquet-input.ts");
+
+let parquet: Promise<Parquet> | null = null;
+
+/** Loads the Parquet libraries on first use, so that a process that writes no files does not pay for them. */
+export function loadParquet(): Promise<Parquet> {
+  parquet ??= Promise.all([import("./parquet-encoder.ts"), import("./parquet-input.ts")]).then(([output, input]) => ({
+    ...output,
+    ...input,
+  }));
+  return parquet;
+}
+
+export async function loadEncoder(format: ExportFormat): Promise<CreateEncoder> {
   if (format === "jsonl") return (options) => new JsonLinesEncoder(options);
-  const { ParquetEncoder } = await import("./parquet-encoder.ts");
-  return (options) => new ParquetEncoder(options);
+  const { ParquetEncoder } = await loadParquet();
+  return (options) => new ParquetEncoder(options, format === "iceberg");
 }

@@ -1,16 +1,21 @@
 /** Encodes records as Parquet with zstd, one row group at a time. Load it with `loadEncoder`. */
 import { ByteWriter, type ColumnSource, ParquetWriter, type SchemaElement } from "hyparquet-writer";
 import type { RecordHeader } from "../../../engine/records/record.ts";
-import { EMPTY_BYTES } from "../../../lib/bytes.ts";
+import { EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
 import { MIB } from "../../../lib/limits.ts";
+import type { ColumnType } from "../../../lib/typed-column.ts";
+import type { Misfits } from "../../../metadata/commands/table-commands.ts";
+import { ColumnExtractor, type FileColumn } from "./column-extractor.ts";
 import { COLUMNS, type Column, type FileRecord, fitsValueType, splitText, type ValueType, valueTypeOf } from "./columns.ts";
 import type { EncoderOptions, FileEncoder } from "./encoder.ts";
+import { type RowGroup, readRowGroups } from "./parquet-input.ts";
 
 /** A row group is encoded in one synchronous call, so its size bounds both memory and the pause. */
 const ROW_GROUP_BYTES = 4 * MIB;
 /** The approximate memory of a record's and of a header's objects. */
 const RECORD_OVERHEAD_BYTES = 256;
 const HEADER_OVERHEAD_BYTES = 128;
+const TYPED_VALUE_BYTES = 32;
 const ZSTD_LEVEL = 1;
 
 type ElementType = Omit<SchemaElement, "name">;
@@ -35,21 +40,66 @@ const PLAIN = { encoding: "PLAIN" } as const;
 /** Statistics of bodies would rarely exclude a row group, and would keep two bodies of each group in memory until the file ends. */
 const OPAQUE = { ...PLAIN, statistics: false } as const;
 
+const COLUMN_ELEMENTS: Readonly<Record<ColumnType, ElementType>> = {
+  string: TEXT,
+  long: { ...INTEGER, repetition_type: "OPTIONAL" },
+  double: { type: "DOUBLE", repetition_type: "OPTIONAL" },
+  boolean: { type: "BOOLEAN", repetition_type: "OPTIONAL" },
+  timestamp: { ...TIME, repetition_type: "OPTIONAL" },
+  json: TEXT,
+};
+
+type ColumnOptions = Omit<ColumnSource, "name" | "data">;
+
+const OPTIONS: Readonly<Partial<Record<Column, ColumnOptions>>> = {
+  segment: PLAIN,
+  seq: PLAIN,
+  timestamp: PLAIN,
+  key_binary: OPAQUE,
+  headers: { statistics: false },
+  value: OPAQUE,
+  value_binary: OPAQUE,
+  event_time: PLAIN,
+};
+const TYPED_OPTIONS: Readonly<Record<ColumnType, ColumnOptions>> = {
+  string: {},
+  long: PLAIN,
+  double: PLAIN,
+  boolean: PLAIN,
+  timestamp: PLAIN,
+  json: OPAQUE,
+};
+
 export class ParquetEncoder implements FileEncoder {
   readonly #segment: bigint;
   readonly #valueType: ValueType;
+  readonly #typed: readonly FileColumn[];
+  /** Every column, in the order of the file. */
+  readonly #columns: readonly (ColumnOptions & { readonly id: number; readonly name: string })[];
+  readonly #extractor: ColumnExtractor;
   readonly #output = new ByteWriter();
   readonly #writer: ParquetWriter;
   #records: FileRecord[] = [];
+  #copiedGroups: RowGroup[] = [];
   #bufferedBytes = 0;
 
-  constructor({ contentType, segment }: EncoderOptions) {
+  /** Iceberg has no JSON type, and a column's type cannot follow the content type. So in a table, bodies and JSON are strings. */
+  constructor(
+    { contentType, segment, columns = [] }: EncoderOptions,
+    private readonly isTable = false,
+  ) {
     this.#segment = BigInt(segment);
-    this.#valueType = valueTypeOf(contentType);
+    this.#valueType = isTable ? "text" : valueTypeOf(contentType);
+    this.#typed = columns;
+    this.#columns = [
+      ...COLUMNS.map((name, at) => ({ id: at + 1, name, ...OPTIONS[name] })),
+      ...columns.map(({ id, name, type }) => ({ id, name, ...TYPED_OPTIONS[type] })),
+    ];
+    this.#extractor = new ColumnExtractor(columns);
     this.#writer = new ParquetWriter({
       writer: this.#output,
-      // The library would serialize the values of a JSON column again, so `value` gets its type only in the footer.
-      schema: schemaOf("binary"),
+      // The library would serialize the values of a JSON column again, so such a column gets its type only in the footer.
+      schema: schemaOf("binary", columns, "text"),
       codec: "ZSTD",
       compressors: { ZSTD: (bytes) => Bun.zstdCompressSync(bytes, { level: ZSTD_LEVEL }) },
     });
@@ -59,10 +109,24 @@ export class ParquetEncoder implements FileEncoder {
     return this.#bufferedBytes;
   }
 
+  get misfits(): readonly Misfits[] {
+    return this.#extractor.misfits;
+  }
+
   add(record: FileRecord): Uint8Array {
     this.#records.push(record);
-    this.#bufferedBytes += memoryOf(record);
+    this.#bufferedBytes += memoryOf(record) + this.#typed.length * TYPED_VALUE_BYTES;
     return this.#bufferedBytes >= ROW_GROUP_BYTES ? this.flush() : EMPTY_BYTES;
+  }
+
+  async addFile(file: Uint8Array): Promise<Uint8Array[]> {
+    const chunks: Uint8Array[] = [];
+    for await (const group of readRowGroups(file)) {
+      this.#copiedGroups.push(group);
+      this.#bufferedBytes += group.sizeBytes + group.rowCount * (RECORD_OVERHEAD_BYTES + this.#typed.length * TYPED_VALUE_BYTES);
+      if (this.#bufferedBytes >= ROW_GROUP_BYTES) chunks.push(this.flush());
+    }
+    return chunks;
   }
 
   flush(): Uint8Array {
@@ -72,34 +136,48 @@ export class ParquetEncoder implements FileEncoder {
 
   finish(): Uint8Array {
     this.#writeRowGroup();
-    this.#writer.schema = schemaOf(this.#valueType);
+    this.#writer.schema = schemaOf(this.#valueType, this.#typed, this.isTable ? "text" : "json");
     // Returns a promise only for an asynchronous output, like `write`.
     void this.#writer.finish();
     return this.#takeOutput();
   }
 
   #writeRowGroup(): void {
+    if (this.#bufferedBytes === 0) return;
+    const values = this.#records.length > 0 ? this.#recordValues() : this.#copiedValues();
+    const columnData = this.#columns.map(({ id: _id, ...column }, at) => ({ ...column, data: values[at] ?? [] }));
+    void this.#writer.write({ columnData, rowGroupSize: values[0]?.length ?? 0 });
+    this.#records = [];
+    this.#copiedGroups = [];
+    this.#bufferedBytes = 0;
+  }
+
+  #recordValues(): unknown[][] {
     const records = this.#records;
-    if (records.length === 0) return;
     const keys = records.map(({ key }) => splitText(key));
     const values = records.map(({ body }) => (body !== null && fitsValueType(body, this.#valueType) ? body : null));
-    const columns: Record<Column, Omit<ColumnSource, "name">> = {
-      segment: { data: records.map(() => this.#segment), ...PLAIN },
-      seq: { data: records.map(({ offset }) => BigInt(offset)), ...PLAIN },
-      timestamp: { data: records.map(({ timestampMs }) => toMicroseconds(timestampMs)), ...PLAIN },
-      key: { data: keys.map(({ text }) => text) },
-      key_binary: { data: keys.map(({ binary }) => binary), ...OPAQUE },
-      headers: { data: records.map(({ headers }) => headers.map(headerStruct)), statistics: false },
-      value: { data: values, ...OPAQUE },
-      value_binary: { data: records.map(({ body }, row) => (values[row] === null ? body : null)), ...OPAQUE },
-      payload_key: { data: records.map(({ payload }) => payload?.objectKey ?? null) },
-      payload_size: { data: records.map(({ payload }) => (payload === undefined ? null : BigInt(payload.sizeBytes))) },
-      payload_sha256: { data: records.map(({ payload }) => payload?.sha256 ?? null) },
-      event_time: { data: records.map(({ eventTimeMs }) => (eventTimeMs === undefined ? null : toMicroseconds(eventTimeMs))), ...PLAIN },
+    const columns: Record<Column, unknown[]> = {
+      segment: records.map(() => this.#segment),
+      seq: records.map(({ offset }) => BigInt(offset)),
+      timestamp: records.map(({ timestampMs }) => toMicroseconds(timestampMs)),
+      key: keys.map(({ text }) => text),
+      key_binary: keys.map(({ binary }) => binary),
+      headers: records.map(({ headers }) => headers.map(headerStruct)),
+      value: values,
+      value_binary: records.map(({ body }, row) => (values[row] === null ? body : null)),
+      payload_key: records.map(({ payload }) => payload?.objectKey ?? null),
+      payload_size: records.map(({ payload }) => (payload === undefined ? null : BigInt(payload.sizeBytes))),
+      payload_sha256: records.map(({ payload }) => payload?.sha256 ?? null),
+      event_time: records.map(({ eventTimeMs }) => (eventTimeMs === undefined ? null : toMicroseconds(eventTimeMs))),
     };
-    void this.#writer.write({ columnData: COLUMNS.map((name) => ({ name, ...columns[name] })), rowGroupSize: records.length });
-    this.#records = [];
-    this.#bufferedBytes = 0;
+    return [...COLUMNS.map((name) => columns[name]), ...this.#extractor.extract(records)];
+  }
+
+  #copiedValues(): unknown[][] {
+    return this.#columns.map(({ id, name }) => {
+      const values = this.#copiedGroups.flatMap(({ columns, rowCount }) => columns.get(id) ?? new Array(rowCount).fill(null));
+      return name === "value" ? values.map((text) => (typeof text === "string" ? utf8Encoder.encode(text) : null)) : values;
+    });
   }
 
   /** Hands the buffer over. `offset`, the position in the file, keeps counting. */
@@ -114,9 +192,9 @@ export class ParquetEncoder implements FileEncoder {
 }
 
 /** Table formats such as Iceberg find a column by its field id, so an id is never changed or reused. */
-function schemaOf(valueType: ValueType): SchemaElement[] {
+function schemaOf(valueType: ValueType, typed: readonly FileColumn[], jsonType: ValueType): SchemaElement[] {
   return [
-    { name: "record", num_children: COLUMNS.length },
+    { name: "record", num_children: COLUMNS.length + typed.length },
     { name: "segment", field_id: 1, ...INTEGER },
     { name: "seq", field_id: 2, ...INTEGER },
     { name: "timestamp", field_id: 3, ...TIME },
@@ -135,6 +213,7 @@ function schemaOf(valueType: ValueType): SchemaElement[] {
     { name: "payload_size", field_id: 10, ...INTEGER, repetition_type: "OPTIONAL" },
     { name: "payload_sha256", field_id: 11, ...TEXT },
     { name: "event_time", field_id: 12, ...TIME, repetition_type: "OPTIONAL" },
+    ...typed.map(({ id, name, type }) => ({ name, field_id: id, ...(type === "json" ? VALUE_TYPES[jsonType] : COLUMN_ELEMENTS[type]) })),
   ];
 }
 

@@ -2,7 +2,8 @@
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import type { FileFormat } from "../../../metadata/commands/file-commands.ts";
 
-const DAY_MS = 86_400_000;
+export const DAY_MS = 86_400_000;
+export const IDENTITY_DIGITS = 8;
 const OFFSET_DIGITS = 20;
 /** File systems allow 255 bytes. */
 const DIRECTORY_LENGTH_MAX = 200;
@@ -24,8 +25,12 @@ export interface FileIdentity {
 }
 
 export function filePath({ streamName, source, firstOffset, firstTimestampMs, format }: FileIdentity): string {
-  const day = new Date(firstTimestampMs).toISOString().slice(0, "YYYY-MM-DD".length);
-  return `${streamDirectory(streamName)}/date=${day}/${source}-${String(firstOffset).padStart(OFFSET_DIGITS, "0")}.${format}`;
+  return `${streamDirectory(streamName)}/date=${dateOf(firstTimestampMs)}/${source}-${String(firstOffset).padStart(OFFSET_DIGITS, "0")}.${format}`;
+}
+
+/** Returns the day in UTC, as in `2030-01-31`. */
+export function dateOf(timestampMs: number): string {
+  return new Date(timestampMs).toISOString().slice(0, "YYYY-MM-DD".length);
 }
 
 /** Returns the next midnight UTC. A file holds only records before that time. */

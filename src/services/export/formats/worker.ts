@@ -7,13 +7,14 @@ declare const self: Worker;
 
 const builders = new Map<number, FileBuilder>();
 
-async function run({ fileId, call }: BuilderRequest): Promise<AddedPage | FileEnd | null> {
+async function run({ fileId, call }: BuilderRequest): Promise<Pick<AddedPage, "chunks"> | FileEnd | null> {
   if (call.method === "open") {
     builders.set(fileId, await openLocalBuilder(call.options));
     return null;
   }
   const builder = builders.get(fileId);
   if (builder === undefined) throw new Error("the file is not open");
+  if (call.method === "addFile") return builder.addFile(call.file);
   return call.method === "add" ? builder.add(call.page) : builder.finish();
 }
 

@@ -1,0 +1,43 @@
+/** The typed columns and the Iceberg table of a plain stream or a whole topic, as its entry holds and its row stores them. */
+import { list, optional, struct, text, type ValueOf, varint } from "../commands/field-format.ts";
+import { COLUMN_FIELDS } from "../commands/table-commands.ts";
+
+/** Lower ids are reserved for the columns that every file has. */
+const FIRST_COLUMN_ID = 101;
+
+const StoredColumn = struct({ id: varint, ...COLUMN_FIELDS, misfitCount: varint });
+export type StoredColumn = ValueOf<typeof StoredColumn>;
+
+export const ColumnSet = struct({
+  /** Increases with each change of the list. */
+  schemaId: varint,
+  /** Ids are never reused. */
+  nextColumnId: varint,
+  list: list(StoredColumn),
+});
+export type ColumnSet = ValueOf<typeof ColumnSet>;
+
+export const NO_COLUMNS: ColumnSet = { schemaId: 0, nextColumnId: FIRST_COLUMN_ID, list: [] };
+
+export const TablePointer = struct({
+  /** The index of the command that started the table. It is part of the directory's name. */
+  tableId: varint,
+  /** The number of the current metadata file, or 0 before the first commit. */
+  version: varint,
+  /** The schema of that version. */
+  schemaId: varint,
+  /** The data files that exist and are in no snapshot yet, oldest first. */
+  waiting: list(struct({ key: text, recordCount: varint })),
+  /** The database time at which the next commit is due, or null if there is nothing to commit. */
+  dueAtMs: optional(varint),
+  /** Why the last commit failed, or null if it did not. */
+  error: optional(text),
+});
+export type TablePointer = ValueOf<typeof TablePointer>;
+
+export interface TableExport {
+  /** Absent until typed columns are first set. */
+  readonly columns?: ColumnSet;
+  /** Absent until the format is first `iceberg`. It stays if the format changes. */
+  readonly table?: TablePointer;
+}

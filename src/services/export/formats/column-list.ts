@@ -1,0 +1,67 @@
+/** Checks a list of typed columns as users give it: as objects, or as text such as `page:string,buyer=user.id:long`. */
+import { PicoError } from "../../../lib/errors.ts";
+import { isObject } from "../../../lib/json-value.ts";
+import { COLUMN_TYPES, TYPED_COLUMNS_MAX, type TypedColumn } from "../../../lib/typed-column.ts";
+import { isText } from "../../../wire/json-object.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+import { COLUMNS } from "./columns.ts";
+
+const NAME = /^\p{L}[\p{L}\p{M}\p{N}_]{0,127}$/u;
+export const PATH_BYTES_MAX = 256;
+/** Engines also make columns of the directories of plain files, and of a table's partitions. */
+const RESERVED_NAMES: readonly string[] = [...COLUMNS, "date", "timestamp_day"];
+const TYPES_TEXT = COLUMN_TYPES.join(", ");
+
+/** Returns the name that a field's column gets unless one is given: `user_id` for `user.id`, and `body_key` for `key`. */
+export function defaultColumnName(path: string): string {
+  const name = path.replace(/[^\p{L}\p{M}\p{N}_]+/gu, "_").replace(/^_+/, "");
+  return RESERVED_NAMES.includes(name.toLowerCase()) || !/^\p{L}/u.test(name) ? `body_${name}` : name;
+}
+
+/** Returns the text that `readColumns` reads back. */
+export function formatColumns(columns: readonly TypedColumn[]): string {
+  return columns.map(({ name, type, path }) => `${name === defaultColumnName(path) ? "" : `${name}=`}${path}:${type}`).join(",");
+}
+
+/** Null stands for no columns. Throws `bad_request`. */
+export function readColumns(given: unknown): TypedColumn[] {
+  const items = typeof given === "string" ? given.split(",").map(parseColumn) : (given ?? []);
+  if (!Array.isArray(items)) throw invalid('columns must be a list such as [{"name":"page","type":"string"}], or null for none');
+  if (items.length > TYPED_COLUMNS_MAX) throw invalid(`${items.length} columns are too many; use at most ${TYPED_COLUMNS_MAX}`);
+  const columns = items.map(readColumn);
+  // Most engines ignore the case of names.
+  const names = columns.map(({ name }) => name.toLowerCase());
+  const repeated = names.find((name, at) => names.indexOf(name) !== at);
+  if (repeated !== undefined) throw invalid(`two columns have the name ${quoteInput(repeated)}; rename one, as in other=field:string`);
+  return columns;
+}
+
+function parseColumn(text: string): object {
+  const [, name, path, type] = /^(?:([^=]*)=)?(.*):([^:]*)$/s.exec(text)?.map((part) => part?.trim()) ?? [];
+  if (type === undefined) throw invalid(`column ${quoteInput(text)} has no type; write FIELD:TYPE with one of ${TYPES_TEXT}`);
+  return { name, path, type: type.toLowerCase() };
+}
+
+function readColumn(item: unknown): TypedColumn {
+  const shape =
+    'a column must have a "type", a "name" or a "path", and nothing else, as in {"name":"buyer","type":"long","path":"user.id"}';
+  if (!isObject(item)) throw invalid(shape);
+  const { name: givenName, type: givenType, path: givenPath, ...others } = item;
+  const path = givenPath ?? givenName;
+  if (typeof path !== "string" || typeof givenType !== "string" || Object.keys(others).length > 0) throw invalid(shape);
+  const shown = quoteInput(path);
+  if (!isText(path, PATH_BYTES_MAX)) throw invalid(`field ${shown} must have 1 to ${PATH_BYTES_MAX} bytes and no control characters`);
+  if (/^\$\.|\[\d+\]/.test(path)) throw invalid(`field ${shown} must be a plain path such as user.id; use the type json for an array`);
+  const type = COLUMN_TYPES.find((known) => known === givenType);
+  if (type === undefined) throw invalid(`column ${shown} has the unknown type ${quoteInput(givenType)}; use one of ${TYPES_TEXT}`);
+  const name = (givenPath ?? null) === null ? defaultColumnName(path) : (givenName ?? defaultColumnName(path));
+  if (typeof name !== "string" || !NAME.test(name)) {
+    throw invalid(`the name of column ${shown} must be a letter and at most 127 letters, digits and underscores`);
+  }
+  if (RESERVED_NAMES.includes(name.toLowerCase())) throw invalid(`every file has a column ${quoteInput(name)}; choose another name`);
+  return { name, type, path };
+}
+
+function invalid(message: string): PicoError {
+  return new PicoError("bad_request", message, { what: "columns" });
+}

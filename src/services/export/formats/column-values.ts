@@ -1,0 +1,89 @@
+/**
+ * Converts the JSON text of a field to the value of a typed column. It works on the text, because `JSON.parse` rounds large integers.
+ * A text that could mean two things is not converted.
+ */
+import type { ColumnType } from "../../../lib/typed-column.ts";
+
+/** A timestamp is a bigint of microseconds since 1970, and a JSON value is its text. */
+export type ColumnValue = string | bigint | number | boolean;
+
+const LONG_MAX = 2n ** 63n - 1n;
+const LONG_DIGITS_MAX = 19;
+const INTEGER = /^[+-]?\d{1,40}$/;
+const DECIMAL = /^([+-]?)(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
+/** RFC 3339, and what Java, Python, Go, Ruby and Postgres make of it. A time without an offset could be in any zone. */
+const DATE_TIME =
+  /^(\d{4})-(\d\d)-(\d\d)[Tt ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:[Zz]|UTC|GMT|([+-])(\d\d)(?::?(\d\d))?(?: [A-Z]{3,5})?)(?:\[[\w/+:-]+\])?$/;
+/** From 1980 to 2286. Each unit has a thousand times the range of the last, so no number is in two of them. */
+const EPOCH_SECONDS_MIN = 315_532_800;
+const EPOCH_SECONDS_END = 10_000_000_000;
+/** Seconds, milliseconds, microseconds and nanoseconds, as powers of ten. */
+const EPOCH_UNITS = [0, 3, 6, 9];
+
+/** Each returns null if the value does not fit. `json` is valid JSON other than `null`. */
+export const CONVERTERS: Readonly<Record<ColumnType, (json: string) => ColumnValue | null>> = {
+  string: (json) => (json[0] === "{" || json[0] === "[" ? null : unquote(json)),
+  long: toLong,
+  double: toDouble,
+  boolean: toBoolean,
+  timestamp: (json) => parseDateTime(unquote(json)) ?? parseEpoch(unquote(json)),
+  json: (json) => json,
+};
+
+/** Returns the content of a string, and any other value as it is written. */
+export function unquote(json: string): string {
+  if (json[0] !== '"') return json;
+  return json.includes("\\") ? JSON.parse(json) : json.slice(1, -1);
+}
+
+function toLong(json: string): bigint | null {
+  const text = unquote(json);
+  // The number 1.000 is 1, but people write a thousand like that in a string.
+  const value = INTEGER.test(text) ? BigInt(text) : json[0] === '"' ? null : scale(text, 0, true);
+  return value !== null && value <= LONG_MAX && value >= -LONG_MAX - 1n ? value : null;
+}
+
+function toDouble(json: string): number | null {
+  const text = unquote(json);
+  const value = json[0] !== '"' || DECIMAL.test(text) ? Number(text) : Number.NaN;
+  return Number.isFinite(value) ? value : null;
+}
+
+function toBoolean(json: string): boolean | null {
+  const text = unquote(json).toLowerCase();
+  return text === "true" ? true : text === "false" ? false : null;
+}
+
+/** Returns a decimal number times 10^`power` without its fraction. Null if it is far too large, or has a fraction and must be exact. */
+function scale(text: string, power: number, mustBeExact: boolean): bigint | null {
+  const [, sign, whole, fraction = "", exponent = "0"] = DECIMAL.exec(text) ?? [];
+  if (whole === undefined) return null;
+  const all = whole + fraction;
+  const digits = all.replace(/^0+/, "");
+  if (digits === "") return 0n;
+  const point = Math.max(0, whole.length - (all.length - digits.length) + Number(exponent) + power);
+  if (point > LONG_DIGITS_MAX || (mustBeExact && /[1-9]/.test(digits.slice(point)))) return null;
+  return BigInt(`${sign}0${digits.slice(0, point).padEnd(point, "0")}`);
+}
+
+/** Returns microseconds, or null unless the text is a number of seconds or of a smaller unit since 1970. */
+export function parseEpoch(text: string): bigint | null {
+  const value = Number(text);
+  const unit = EPOCH_UNITS.find((power) => value >= EPOCH_SECONDS_MIN * 10 ** power && value < EPOCH_SECONDS_END * 10 ** power);
+  return unit === undefined ? null : scale(text, 6 - unit, false);
+}
+
+/** Returns microseconds, or null unless the text is a date and a time with an offset. */
+export function parseDateTime(text: string): bigint | null {
+  const match = DATE_TIME.exec(text);
+  if (match === null) return null;
+  const part = (at: number): number => Number(match[at] ?? 0);
+  const date = new Date(0);
+  date.setUTCFullYear(part(1), part(2) - 1, part(3));
+  // An invalid day, such as February 30, rolls over into another month.
+  if (date.getUTCMonth() !== part(2) - 1 || part(1) === 0) return null;
+  if (part(4) > 23 || part(5) > 59 || part(6) > 59 || part(9) > 23 || part(10) > 59) return null;
+  const offsetMinutes = (match[8] === "-" ? -1 : 1) * (part(9) * 60 + part(10));
+  const seconds = date.getTime() / 1000 + (part(4) * 60 + part(5) - offsetMinutes) * 60 + part(6);
+  return BigInt(seconds) * 1_000_000n + BigInt((match[7] ?? "").slice(0, 6).padEnd(6, "0"));
+}

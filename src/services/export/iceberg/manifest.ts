@@ -1,0 +1,123 @@
+/** A manifest, which lists data files with their statistics (https://iceberg.apache.org/spec/#manifests). */
+import type { ColumnStatistics, FileStatistics } from "../formats/parquet-input.ts";
+import { type AvroReader, AvroWriter, decodeContainer, encodeContainer, field, optionalField, record } from "./avro.ts";
+import { DAY_FIELD, type TableSchema } from "./table-schema.ts";
+
+export interface DataFile {
+  readonly url: string;
+  /** Days since 1970. */
+  readonly day: number;
+  readonly recordCount: number;
+  readonly sizeBytes: number;
+  /** The result of `encodeMetrics`. It stays encoded, because upkeep only copies it. */
+  readonly metrics: Uint8Array;
+}
+
+/** In the order of their codes. */
+const STATUSES = ["existing", "added", "deleted"] as const;
+
+export interface ManifestEntry {
+  readonly status: (typeof STATUSES)[number];
+  /** The snapshot that added the file, or that deleted it. */
+  readonly snapshotId: number;
+  /** Of the snapshot that added the file. */
+  readonly sequenceNumber: number;
+  readonly file: DataFile;
+}
+
+function mapField(id: number, name: string, keyId: number, valueType: string): object {
+  const items = record(`k${keyId}_v${keyId + 1}`, [field(keyId, "key", "int"), field(keyId + 1, "value", valueType)]);
+  return optionalField(id, name, { type: "array", logicalType: "map", items });
+}
+
+const PARTITION = record("r102", [optionalField(DAY_FIELD["field-id"], DAY_FIELD.name, { type: "int", logicalType: "date" })]);
+const DATA_FILE = record("r2", [
+  field(134, "content", "int"),
+  field(100, "file_path", "string"),
+  field(101, "file_format", "string"),
+  field(102, "partition", PARTITION),
+  field(103, "record_count", "long"),
+  field(104, "file_size_in_bytes", "long"),
+  mapField(109, "value_counts", 119, "long"),
+  mapField(110, "null_value_counts", 121, "long"),
+  mapField(137, "nan_value_counts", 138, "long"),
+  mapField(125, "lower_bounds", 126, "bytes"),
+  mapField(128, "upper_bounds", 129, "bytes"),
+]);
+const SCHEMA = record("manifest_entry", [
+  field(0, "status", "int"),
+  optionalField(1, "snapshot_id", "long"),
+  optionalField(3, "sequence_number", "long"),
+  optionalField(4, "file_sequence_number", "long"),
+  field(2, "data_file", DATA_FILE),
+]);
+const COUNT_MAPS = 3;
+const BOUND_MAPS = 2;
+const CONTENT_DATA = 0;
+
+/** Encodes the five maps that end an entry. No column holds a NaN. */
+export function encodeMetrics({ recordCount, columns }: FileStatistics): Uint8Array {
+  const writer = new AvroWriter();
+  const writeMap = (read: (column: ColumnStatistics) => number | Uint8Array | undefined): void => {
+    const entries = columns.flatMap((column) => {
+      const value = read(column);
+      return value === undefined ? [] : [{ id: column.id, value }];
+    });
+    writer.present().array(entries, ({ id, value }) => {
+      writer.long(id);
+      if (typeof value === "number") writer.long(value);
+      else writer.blob(value);
+    });
+  };
+  writeMap(() => recordCount);
+  writeMap(({ nullCount }) => nullCount);
+  writeMap(({ isFloat }) => (isFloat ? 0 : undefined));
+  writeMap(({ bounds }) => bounds?.lower);
+  writeMap(({ bounds }) => bounds?.upper);
+  return writer.copy();
+}
+
+export function encodeManifest(entries: readonly ManifestEntry[], schema: TableSchema): Uint8Array {
+  const header = {
+    schema: JSON.stringify(schema),
+    "schema-id": String(schema["schema-id"]),
+    "partition-spec": JSON.stringify([DAY_FIELD]),
+    "partition-spec-id": "0",
+    "format-version": "2",
+    content: "data",
+  };
+  return encodeContainer(SCHEMA, header, entries, (writer, { status, snapshotId, sequenceNumber, file }) => {
+    writer.long(STATUSES.indexOf(status));
+    for (const value of [snapshotId, sequenceNumber, sequenceNumber]) writer.present().long(value);
+    writer.long(CONTENT_DATA);
+    writer.string(file.url);
+    writer.string("PARQUET");
+    writer.present().long(file.day);
+    writer.long(file.recordCount);
+    writer.long(file.sizeBytes);
+    writer.bytes(file.metrics);
+  });
+}
+
+/** The entries share their metrics with `bytes`. Throws `corrupt`. */
+export function decodeManifest(bytes: Uint8Array, what: string): ManifestEntry[] {
+  return decodeContainer(bytes, what, (reader) => {
+    const status = STATUSES[reader.long()] ?? "existing";
+    const [snapshotId, sequenceNumber] = [reader.present().long(), reader.present().long(), reader.present().long()];
+    const [, url] = [reader.long(), reader.string(), reader.blob()];
+    const [day, recordCount, sizeBytes] = [reader.present().long(), reader.long(), reader.long()];
+    return { status, snapshotId, sequenceNumber, file: { url, day, recordCount, sizeBytes, metrics: readMetrics(reader) } };
+  });
+}
+
+function readMetrics(reader: AvroReader): Uint8Array {
+  const start = reader.at;
+  for (let map = 0; map < COUNT_MAPS + BOUND_MAPS; map++) {
+    reader.present().array(() => {
+      reader.long();
+      const countOrLength = reader.long();
+      if (map >= COUNT_MAPS) reader.at += countOrLength;
+    });
+  }
+  return reader.buffer.subarray(start, reader.at);
+}

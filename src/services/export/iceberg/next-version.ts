@@ -1,0 +1,170 @@
+/**
+ * Writes the next version of a table.
+ *
+ * ```
+ *  manifests ─▶ manifest list ─▶ create v<N>.metadata.json, unless it exists ─▶ version hint
+ * ```
+ *
+ * The create decides what version N is. A writer that finds the file adopts it, so a crash or a second writer adds no file twice, and a
+ * reader that goes by the directory sees only versions that the command log has or will have.
+ */
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import { type Random, randomBelow, randomHex } from "../../../lib/random.ts";
+import type { ColumnSet } from "../../../metadata/state/table-export.ts";
+import { coversDay, type DayMerge } from "./day-merge.ts";
+import { type DataFile, encodeManifest, type ManifestEntry } from "./manifest.ts";
+import { describeManifest, encodeManifestList, liveFileCount, type ManifestFile, type SnapshotName } from "./manifest-list.ts";
+import type { TableDirectory } from "./table-directory.ts";
+import { encodeTableMetadata, type Snapshot, summaryOf, type TableVersion } from "./table-metadata.ts";
+import { avroFileKey, metadataKey } from "./table-paths.ts";
+import { tableSchemaOf } from "./table-schema.ts";
+import { manifestsToMerge, retainedSnapshots } from "./upkeep.ts";
+
+/** Snapshot ids stay exact in every JSON parser. */
+const SNAPSHOT_ID_END = 2 ** 48;
+
+export interface TableChange {
+  readonly version: number;
+  /** The version before it, or null for the first. */
+  readonly base: TableVersion | null;
+  readonly nowMs: number;
+  readonly columns: ColumnSet;
+  /** Engines skip a snapshot that replaces files when they read what is new, so a change either adds files or has a merge. */
+  readonly content: { readonly added: readonly DataFile[]; readonly lastKey: string | null } | DayMerge;
+}
+
+/** Returns the version as it is in the directory, which is not the given change if another attempt came first. */
+export function writeNextVersion(directory: TableDirectory, random: Random, change: TableChange): Promise<TableVersion> {
+  return new VersionWriter(directory, random, change).write();
+}
+
+class VersionWriter {
+  readonly #name: SnapshotName;
+  readonly #nowMs: number;
+  /** The URLs of this attempt's own files. */
+  readonly #written: string[] = [];
+
+  constructor(
+    private readonly directory: TableDirectory,
+    private readonly random: Random,
+    private readonly change: TableChange,
+  ) {
+    this.#name = { snapshotId: 1 + randomBelow(random, SNAPSHOT_ID_END), sequenceNumber: change.version };
+    this.#nowMs = Math.max(Math.floor(change.nowMs), (change.base?.updatedAtMs ?? 0) + 1);
+    if ("output" in change.content && change.content.output !== null) this.#written.push(change.content.output.url);
+  }
+
+  async write(): Promise<TableVersion> {
+    const { directory } = this;
+    const { version, columns } = this.change;
+    let table = await this.#prepare().catch(async (error: unknown) => {
+      await this.#deleteUnused();
+      throw error;
+    });
+    const bytes = utf8Encoder.encode(encodeTableMetadata(table, directory.location, columns));
+    if ((await directory.store.create(metadataKey(directory.key, version), bytes)) === "exists")
+      table = await directory.readVersion(version);
+    if (table.snapshots.at(-1)?.["snapshot-id"] !== this.#name.snapshotId) await this.#deleteUnused();
+    await directory.writeHint(version);
+    return table;
+  }
+
+  /** A failure leaves files that no version names, which harms no reader. */
+  async #deleteUnused(): Promise<void> {
+    await this.directory.delete(this.#written).catch((error: unknown) => {
+      if (!isPicoError(error)) throw error;
+    });
+  }
+
+  async #prepare(): Promise<TableVersion> {
+    const { base, content } = this.change;
+    const parent = base?.snapshots.at(-1);
+    const unmergedDays = { ...base?.unmergedDays };
+    if ("added" in content) for (const { day } of content.added) unmergedDays[day] = this.#nowMs;
+    else if (content.completedAtMs === unmergedDays[content.day]) delete unmergedDays[content.day];
+    const snapshot = await this.#writeSnapshot(parent);
+    return {
+      uuid: base?.uuid ?? randomUuid(this.random),
+      updatedAtMs: this.#nowMs,
+      snapshots: retainedSnapshots([...(base?.snapshots ?? []), ...(snapshot === null ? [] : [snapshot])], this.#nowMs),
+      schemas: base?.schemas ?? [],
+      lastKey: "added" in content ? content.lastKey : null,
+      unmergedDays,
+    };
+  }
+
+  /** Returns null if nothing has changed. New columns get a snapshot, because some readers take the schema from it. */
+  async #writeSnapshot(parent: Snapshot | undefined): Promise<Snapshot | null> {
+    const { content, columns } = this.change;
+    const current = (await this.directory.readManifests(parent)).filter((manifest) => liveFileCount(manifest) > 0);
+    const { manifests, added, deleted } =
+      "added" in content
+        ? { manifests: current, added: content.added.filter(({ recordCount }) => recordCount > 0), deleted: [] }
+        : await this.#swapFiles(current, content);
+    if (added.length === 0 && parent?.["schema-id"] === columns.schemaId) return null;
+    const groups = manifestsToMerge(manifests);
+    const list = manifests.filter((manifest) => !groups.some((group) => group.includes(manifest)));
+    for (const group of groups) {
+      const entries = await Promise.all(group.map((manifest) => this.directory.readEntries(manifest)));
+      list.push(...(await this.#writeManifest(entries.flat().map(asExisting))));
+    }
+    list.push(...(await this.#writeManifest(added.map((file) => ({ status: "added", ...this.#name, file })))));
+    // In a manifest of their own, which the next snapshot drops. The files are deleted when this snapshot expires.
+    list.push(...(await this.#writeManifest(deleted)));
+    const { snapshotId, sequenceNumber } = this.#name;
+    const deletedFiles = deleted.map(({ file }) => file);
+    return {
+      "snapshot-id": snapshotId,
+      ...(parent && { "parent-snapshot-id": parent["snapshot-id"] }),
+      "sequence-number": sequenceNumber,
+      "timestamp-ms": this.#nowMs,
+      "manifest-list": await this.#writeAvro("snap", encodeManifestList(list, this.#name, parent?.["snapshot-id"])),
+      "schema-id": columns.schemaId,
+      summary: summaryOf(parent, added, deletedFiles),
+    };
+  }
+
+  /** Changes nothing unless the table still has all inputs, because another node may have merged some of them. */
+  async #swapFiles(
+    current: readonly ManifestFile[],
+    { day, inputs, output }: DayMerge,
+  ): Promise<{ manifests: readonly ManifestFile[]; added: readonly DataFile[]; deleted: readonly ManifestEntry[] }> {
+    const unchanged = { manifests: current, added: [], deleted: [] };
+    if (output === null) return unchanged;
+    const urls = new Set(inputs.map(({ url }) => url));
+    const manifests: ManifestFile[] = [];
+    const deleted: ManifestEntry[] = [];
+    for (const manifest of current) {
+      const entries = coversDay(manifest, day) && deleted.length < urls.size ? await this.directory.readEntries(manifest) : [];
+      const { merged = [], kept = [] } = Object.groupBy(entries, ({ file }) => (urls.has(file.url) ? "merged" : "kept"));
+      manifests.push(...(merged.length === 0 ? [manifest] : await this.#writeManifest(kept.map(asExisting))));
+      for (const entry of merged) deleted.push({ ...entry, status: "deleted", snapshotId: this.#name.snapshotId });
+    }
+    if (deleted.length === urls.size) return { manifests, added: [output], deleted };
+    await this.#deleteUnused();
+    return unchanged;
+  }
+
+  /** Writes none if there are no entries. */
+  async #writeManifest(entries: readonly ManifestEntry[]): Promise<ManifestFile[]> {
+    if (entries.length === 0) return [];
+    const bytes = encodeManifest(entries, tableSchemaOf(this.change.columns));
+    return [describeManifest(await this.#writeAvro("manifest", bytes), bytes.length, this.#name, entries)];
+  }
+
+  async #writeAvro(kind: string, bytes: Uint8Array): Promise<string> {
+    const key = avroFileKey(this.directory.key, `${kind}-${this.change.version}`, this.random);
+    this.#written.push(this.directory.urlOf(key));
+    await this.directory.store.create(key, bytes);
+    return this.directory.urlOf(key);
+  }
+}
+
+function asExisting(entry: ManifestEntry): ManifestEntry {
+  return { ...entry, status: "existing" };
+}
+
+function randomUuid(random: Random): string {
+  return randomHex(random, 16).replace(/^(.{8})(.{4}).(.{3}).(.{3})/, "$1-$2-4$3-8$4-");
+}

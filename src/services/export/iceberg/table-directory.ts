@@ -1,0 +1,125 @@
+/** Reads, writes and deletes the files of one table. */
+import type { ReplacingStore } from "../../../io/storage/object-store.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { messageOf, PicoError } from "../../../lib/errors.ts";
+import { KIB, OBJECT_DELETE_KEYS_MAX } from "../../../lib/limits.ts";
+import { loadParquet } from "../formats/load-encoder.ts";
+import { type DataFile, decodeManifest, encodeMetrics, type ManifestEntry } from "./manifest.ts";
+import { decodeManifestList, type ManifestFile } from "./manifest-list.ts";
+import { decodeTableMetadata, type Snapshot, type TableVersion } from "./table-metadata.ts";
+import { dayOfDataFile, keyOfUrl, metadataKey, versionHintKey } from "./table-paths.ts";
+import { SNAPSHOTS_MAX } from "./upkeep.ts";
+
+export type TableStore = Pick<ReplacingStore, "description" | "create" | "createStreamed" | "replace" | "read" | "size" | "delete">;
+
+/** Covers the footer of most files. */
+const TAIL_BYTES = 64 * KIB;
+/** A Parquet file ends with the length of its footer and four more bytes. */
+const TRAILER_BYTES = 8;
+export const REBUILD_REMEDY = "move the table's directory away, and turn files off and on again to rebuild it from the retained records";
+
+export class TableDirectory {
+  readonly location: string;
+
+  constructor(
+    readonly store: TableStore,
+    readonly key: string,
+  ) {
+    this.location = this.urlOf(key);
+  }
+
+  urlOf(key: string): string {
+    return `${this.store.description}/${key}`;
+  }
+
+  /** Throws `conflict` if the file is missing, as the other methods that read do. */
+  async read(url: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array> {
+    const bytes = await this.store.read(keyOfUrl(this.key, url), range);
+    if (bytes === null) throw missing(url);
+    return bytes;
+  }
+
+  metadataUrl(version: number): string {
+    return this.urlOf(metadataKey(this.key, version));
+  }
+
+  async readVersion(version: number): Promise<TableVersion> {
+    return decodeTableMetadata(await this.read(this.metadataUrl(version)), this.metadataUrl(version));
+  }
+
+  async hasVersion(version: number): Promise<boolean> {
+    return (await this.store.size(metadataKey(this.key, version))) !== null;
+  }
+
+  async readManifests(snapshot: Snapshot | undefined): Promise<ManifestFile[]> {
+    return snapshot === undefined ? [] : decodeManifestList(await this.read(snapshot["manifest-list"]), snapshot["manifest-list"]);
+  }
+
+  async readEntries({ url }: ManifestFile): Promise<ManifestEntry[]> {
+    return decodeManifest(await this.read(url), url);
+  }
+
+  /** Takes the statistics from the file itself, because any of several attempts may have written it. */
+  async describeDataFile(key: string): Promise<DataFile> {
+    const url = this.urlOf(key);
+    const sizeBytes = await this.store.size(key);
+    if (sizeBytes === null) throw missing(url);
+    const readTail = (length: number) => this.read(url, { start: Math.max(0, sizeBytes - length), end: sizeBytes });
+    let tail = await readTail(TAIL_BYTES);
+    const footerBytes = tail.length < TRAILER_BYTES ? 0 : Buffer.from(tail.subarray(-TRAILER_BYTES)).readUInt32LE() + TRAILER_BYTES;
+    if (footerBytes > tail.length && footerBytes <= sizeBytes) tail = await readTail(footerBytes);
+    const { readStatistics } = await loadParquet();
+    try {
+      const statistics = readStatistics(tail);
+      return { url, day: dayOfDataFile(key), recordCount: statistics.recordCount, sizeBytes, metrics: encodeMetrics(statistics) };
+    } catch (error) {
+      throw new PicoError("corrupt", `${url} is damaged: ${messageOf(error)}`, { where: url }, error);
+    }
+  }
+
+  /** A node that is behind may overwrite a later hint, so each writer then looks for a later version. */
+  async writeHint(version: number): Promise<void> {
+    for (let latest = version; ; latest++) {
+      await this.store.replace(versionHintKey(this.key), utf8Encoder.encode(String(latest)));
+      if (!(await this.hasVersion(latest + 1))) return;
+    }
+  }
+
+  /**
+   * Deletes the files that the previous version needed and this one does not. It can be repeated after a failure, because it deletes
+   * each file before the one that names it.
+   */
+  async deleteExpired(version: number, current: TableVersion, previous: TableVersion): Promise<void> {
+    const [oldest] = current.snapshots;
+    const expired = previous.snapshots.filter((snapshot) => snapshot["sequence-number"] < (oldest?.["sequence-number"] ?? 0));
+    for (const [at, snapshot] of expired.entries()) {
+      if (!(await this.#exists(snapshot["manifest-list"]))) continue;
+      const kept = new Set((await this.readManifests(expired[at + 1] ?? oldest)).map(({ url }) => url));
+      const dropped = (await this.readManifests(snapshot)).filter(({ url }) => !kept.has(url));
+      for (const manifest of dropped) {
+        if (manifest.deleted_files_count === 0 || !(await this.#exists(manifest.url))) continue;
+        await this.delete((await this.readEntries(manifest)).flatMap(({ status, file }) => (status === "deleted" ? [file.url] : [])));
+      }
+      await this.delete(dropped.map(({ url }) => url));
+      await this.delete([snapshot["manifest-list"]]);
+    }
+    if (version > SNAPSHOTS_MAX) await this.delete([this.metadataUrl(version - SNAPSHOTS_MAX)]);
+  }
+
+  async delete(urls: readonly string[]): Promise<void> {
+    for (let at = 0; at < urls.length; at += OBJECT_DELETE_KEYS_MAX) {
+      const keys = urls.slice(at, at + OBJECT_DELETE_KEYS_MAX).map((url) => keyOfUrl(this.key, url));
+      for (const outcome of await this.store.delete(keys)) {
+        if (!outcome.deleted) throw new PicoError("storage_failed", `failed to delete ${this.urlOf(outcome.key)}: ${outcome.message}`);
+      }
+    }
+  }
+
+  async #exists(url: string): Promise<boolean> {
+    return (await this.store.size(keyOfUrl(this.key, url))) !== null;
+  }
+}
+
+function missing(url: string): PicoError {
+  return new PicoError("conflict", `${url} is missing; put it back, or ${REBUILD_REMEDY}`);
+}

@@ -1,0 +1,43 @@
+/**
+ * The keys of a table's files below the files root. No directory of plain files starts with `_`.
+ *
+ * ```
+ * _iceberg/<stream>/<cluster identity>-<table id>/data/<UTC day>/<name>.parquet
+ *                                                 metadata/v<version>.metadata.json, version-hint.text, <name>.avro
+ * ```
+ */
+import { type Random, randomHex } from "../../../lib/random.ts";
+import { DAY_MS, dateOf, IDENTITY_DIGITS, streamDirectory } from "../formats/paths.ts";
+
+const ROOT = "_iceberg";
+const NAME_RANDOM_BYTES = 8;
+
+export function tableDirectory(streamName: string, clusterIdentity: string, tableId: number): string {
+  return `${ROOT}/${streamDirectory(streamName)}/${clusterIdentity.slice(0, IDENTITY_DIGITS)}-${tableId}`;
+}
+
+/** The random part keeps a file from being taken for one that another attempt wrote, or one from before a restore. */
+export function dataFileKey(directory: string, timestampMs: number, label: string, random: Random): string {
+  return `${directory}/data/${dateOf(timestampMs)}/${label}-${randomHex(random, NAME_RANDOM_BYTES)}.parquet`;
+}
+
+export function dayOfDataFile(key: string): number {
+  return Date.parse(key.split("/").at(-2) ?? "") / DAY_MS;
+}
+
+export function avroFileKey(directory: string, label: string, random: Random): string {
+  return `${directory}/metadata/${label}-${randomHex(random, NAME_RANDOM_BYTES)}.avro`;
+}
+
+export function metadataKey(directory: string, version: number): string {
+  return `${directory}/metadata/v${version}.metadata.json`;
+}
+
+export function versionHintKey(directory: string): string {
+  return `${directory}/metadata/version-hint.text`;
+}
+
+/** Returns the key of a file that the table's metadata names. It is always in the table's directory, even if the root has moved. */
+export function keyOfUrl(directory: string, url: string): string {
+  return directory + url.slice(url.lastIndexOf(`/${directory}/`) + directory.length + 1);
+}

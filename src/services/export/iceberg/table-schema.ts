@@ -1,0 +1,47 @@
+/** The schema and the partitioning of a table, as Iceberg writes them in JSON. The field ids are those of the Parquet files. */
+import type { ColumnType } from "../../../lib/typed-column.ts";
+import type { ColumnSet } from "../../../metadata/state/table-export.ts";
+
+export interface TableSchema {
+  readonly type: "struct";
+  readonly "schema-id": number;
+  readonly fields: readonly object[];
+}
+
+export const DAY_FIELD = { "source-id": 3, "field-id": 1000, name: "timestamp_day", transform: "day" } as const;
+
+const TYPES: Readonly<Record<ColumnType, string>> = {
+  string: "string",
+  long: "long",
+  double: "double",
+  boolean: "boolean",
+  timestamp: "timestamptz",
+  json: "string",
+};
+
+const required = (id: number, name: string, type: unknown): object => ({ id, name, required: true, type });
+const optional = (id: number, name: string, type: unknown): object => ({ id, name, required: false, type });
+
+const HEADER = {
+  type: "struct",
+  fields: [required(14, "name", "string"), optional(15, "value", "string"), optional(16, "value_binary", "binary")],
+};
+const COMMON_FIELDS = [
+  required(1, "segment", "long"),
+  required(2, "seq", "long"),
+  required(3, "timestamp", "timestamptz"),
+  optional(4, "key", "string"),
+  optional(5, "key_binary", "binary"),
+  required(6, "headers", { type: "list", "element-id": 13, "element-required": true, element: HEADER }),
+  optional(7, "value", "string"),
+  optional(8, "value_binary", "binary"),
+  optional(9, "payload_key", "string"),
+  optional(10, "payload_size", "long"),
+  optional(11, "payload_sha256", "string"),
+  optional(12, "event_time", "timestamptz"),
+];
+
+export function tableSchemaOf({ schemaId, list }: ColumnSet): TableSchema {
+  const typed = list.map(({ id, name, type }) => optional(id, name, TYPES[type]));
+  return { type: "struct", "schema-id": schemaId, fields: [...COMMON_FIELDS, ...typed] };
+}

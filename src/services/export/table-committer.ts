@@ -1,0 +1,261 @@
+/**
+ * Collects the finished files of all of a table's segments into snapshots, and keeps the table small. A table's committer is the owner
+ * of its first segment, or the lease holder while that has none. Two at once only waste work (`iceberg/next-version.ts`).
+ */
+import { BackgroundLoop } from "../../lib/async/background-loop.ts";
+import { backoffMs } from "../../lib/async/backoff.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
+import type { RegistrationName } from "../../lib/identity/registration.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
+import { boundedText } from "../../lib/plain-text.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import { COMMIT_FILES_MAX } from "../../metadata/apply/tables.ts";
+import type { TableCommand } from "../../metadata/commands/table-commands.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { type DayMerge, type MergeDeps, mergeFiles, planMerge } from "./iceberg/day-merge.ts";
+import type { DataFile } from "./iceberg/manifest.ts";
+import { writeNextVersion } from "./iceberg/next-version.ts";
+import { REBUILD_REMEDY, type TableDirectory, type TableStore } from "./iceberg/table-directory.ts";
+import type { TableVersion } from "./iceberg/table-metadata.ts";
+import { expiryAtMs, nextDayToMerge } from "./iceberg/upkeep.ts";
+import { findTable, type Table, tableScopeIds } from "./table-lookup.ts";
+
+const LOOP_INTERVAL_MS = 1000;
+const CONCURRENT_TABLES_MAX = 4;
+const CONCURRENT_FOOTERS = 16;
+const RETRY_MS_MIN = 1000;
+const RETRY_MS_MAX = 60_000;
+/** Each merge makes a snapshot. A run of them must not push out the snapshots that queries are reading. */
+const MERGE_PAUSE_MS = 10_000;
+const MERGE_RETRY_MS = 5 * 60_000;
+
+export interface TableCommitterDeps extends MergeDeps {
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly metadata: Metadata & { readonly clusterIdentity: string };
+  readonly store: TableStore;
+  readonly isOwn: (registration: RegistrationName) => boolean;
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Of this node, since its start. */
+export interface TableStats {
+  commitCount: number;
+  mergedFileCount: number;
+  failureCount: number;
+}
+
+/** What this node knows about a table that it commits to. */
+interface Watch {
+  readonly tableId: number;
+  /** The version from which the next two fields come, or null if none was read yet. */
+  version: number | null;
+  /** Database times. */
+  expiryAtMs: number;
+  nextDay: { readonly day: number; readonly atMs: number } | null;
+  /** A merge that waits for its commit. */
+  merge: DayMerge | null;
+  isRunning: boolean;
+  failures: number;
+  /** Monotonic times. */
+  retryAtMs: number;
+  mergeAtMs: number;
+}
+
+export class TableCommitter {
+  /** It must run while the node is serving. */
+  readonly loop: BackgroundLoop;
+  readonly stats: TableStats = { commitCount: 0, mergedFileCount: 0, failureCount: 0 };
+  /** By scope id, in the order of their turns. */
+  readonly #watches = new Map<number, Watch>();
+  #runningCount = 0;
+  #isMerging = false;
+
+  constructor(private readonly deps: TableCommitterDeps) {
+    const { clock, log: logger, metadata, onFatal } = deps;
+    const round = async () => this.#round();
+    this.loop = new BackgroundLoop({
+      name: "table_commits",
+      task: "committing to tables",
+      intervalMs: LOOP_INTERVAL_MS,
+      clock,
+      logger,
+      round,
+      onFatal,
+    });
+    metadata.onApplied((commands) => {
+      for (const command of commands) {
+        if (command.type !== "flush_table") continue;
+        const watch = this.#watches.get(command.scopeId);
+        if (watch !== undefined) watch.retryAtMs = 0;
+        this.loop.wake();
+      }
+    });
+  }
+
+  #round(): void {
+    const { clock, metadata, onFatal } = this.deps;
+    for (const scopeId of tableScopeIds(metadata.view)) {
+      const table = this.#watches.has(scopeId) ? null : this.#ownTable(scopeId);
+      if (table !== null) this.#watches.set(scopeId, newWatch(table.pointer.tableId));
+    }
+    for (const [scopeId, watch] of this.#watches) {
+      if (watch.isRunning) continue;
+      const table = this.#ownTable(scopeId);
+      if (table?.pointer.tableId !== watch.tableId) this.#watches.delete(scopeId);
+      else if (this.#runningCount < CONCURRENT_TABLES_MAX && clock.monotonicMs() >= watch.retryAtMs) {
+        const isStale = watch.version !== table.pointer.version || table.pointer.error !== null;
+        if (isStale || this.#isCommitDue(table, watch)) this.#run(table, watch).catch(onFatal);
+        else if (this.#isMergeDue(watch)) this.#merge(table, watch).catch(onFatal);
+      }
+    }
+  }
+
+  #ownTable(scopeId: number): Table | null {
+    const { metadata, store, isOwn } = this.deps;
+    const first = metadata.view.streamById(metadata.view.topics.byId(scopeId)?.active[0] ?? scopeId);
+    const ownership = first === null ? null : metadata.view.ownerOf(first);
+    return (ownership === null ? metadata.isLeaseHeld : isOwn(ownership.owner.name)) ? findTable(metadata, store, scopeId) : null;
+  }
+
+  #isCommitDue({ pointer }: Table, watch: Watch): boolean {
+    return (
+      watch.merge !== null || this.deps.metadata.databaseNowMs() >= Math.min(pointer.dueAtMs ?? Number.POSITIVE_INFINITY, watch.expiryAtMs)
+    );
+  }
+
+  #isMergeDue({ nextDay, mergeAtMs }: Watch): boolean {
+    const { clock, metadata } = this.deps;
+    return !this.#isMerging && nextDay !== null && metadata.databaseNowMs() >= nextDay.atMs && clock.monotonicMs() >= mergeAtMs;
+  }
+
+  /** No failure stops the node. The files keep waiting, and then the records do. */
+  async #run(table: Table, watch: Watch): Promise<void> {
+    this.#runningCount += 1;
+    watch.isRunning = true;
+    try {
+      await this.#step(table, watch);
+      watch.failures = 0;
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      await this.#fail(table, watch, error);
+    } finally {
+      this.#runningCount -= 1;
+      watch.isRunning = false;
+      this.#watches.delete(table.scopeId);
+      this.#watches.set(table.scopeId, watch);
+      this.loop.wake();
+    }
+  }
+
+  async #step(table: Table, watch: Watch): Promise<void> {
+    const { scopeId, pointer, directory } = table;
+    const base = pointer.version === 0 ? null : await directory.readVersion(pointer.version);
+    if (watch.version !== pointer.version) await this.#settle(directory, watch, pointer.version, base, null);
+    if (this.#isCommitDue(table, watch)) await this.#commit(table, watch, base);
+    else if (pointer.error !== null) await this.#propose({ type: "fail_table", scopeId, reason: null });
+  }
+
+  async #commit({ scopeId, pointer, columns, directory }: Table, watch: Watch, base: TableVersion | null): Promise<void> {
+    const { metadata, store, random } = this.deps;
+    const { tableId } = pointer;
+    const version = pointer.version + 1;
+    const { merge } = watch;
+    // It gets one attempt, because that attempt deletes its file if it fails.
+    watch.merge = null;
+    const keys = pointer.waiting.slice(0, COMMIT_FILES_MAX).map(({ key }) => key);
+    const content = merge ?? { added: await describeFiles(directory, keys), lastKey: keys.at(-1) ?? null };
+    const next = await writeNextVersion(directory, random, { version, base, nowMs: metadata.databaseNowMs(), columns, content });
+    const current = next.snapshots.at(-1);
+    const schemaId = current?.["schema-id"] ?? 0;
+    if (await this.#propose({ type: "commit_table", scopeId, tableId, version, schemaId, lastKey: next.lastKey })) {
+      this.stats.commitCount += 1;
+      if (current?.["sequence-number"] === version) this.stats.mergedFileCount += Number(current.summary["deleted-data-files"] ?? 0);
+      await this.#settle(directory, watch, version, next, base);
+    } else if (findTable(metadata, store, scopeId)?.pointer.version === pointer.version) {
+      const problem = `${directory.metadataUrl(version)} has files that the cluster does not know, as after a restore from a backup`;
+      throw new PicoError("conflict", `${problem}; ${REBUILD_REMEDY}`);
+    }
+  }
+
+  /** Notes the upkeep that a committed version needs, and deletes what it has expired. Its committer may have crashed before that. */
+  async #settle(
+    directory: TableDirectory,
+    watch: Watch,
+    version: number,
+    table: TableVersion | null,
+    previous: TableVersion | null,
+  ): Promise<void> {
+    watch.version = version;
+    if (table === null) return;
+    watch.expiryAtMs = expiryAtMs(table);
+    watch.nextDay = nextDayToMerge(table);
+    try {
+      if (version > 1) await directory.deleteExpired(version, table, previous ?? (await directory.readVersion(version - 1)));
+    } catch (error) {
+      this.#noteUpkeepFailure("failed to delete a table's expired files", directory, error);
+    }
+  }
+
+  /** Runs beside the table's commits, so that it delays no flush. */
+  async #merge({ scopeId, pointer, columns, directory }: Table, watch: Watch): Promise<void> {
+    const { clock } = this.deps;
+    this.#isMerging = true;
+    try {
+      const plan = await planMerge(directory, await directory.readVersion(pointer.version), watch.nextDay?.day ?? 0);
+      const merge = await mergeFiles(this.deps, directory, plan, columns.list);
+      watch.mergeAtMs = clock.monotonicMs() + MERGE_PAUSE_MS;
+      if (this.#watches.get(scopeId) === watch) watch.merge = merge;
+      else if (merge.output !== null) await directory.delete([merge.output.url]);
+    } catch (error) {
+      watch.mergeAtMs = clock.monotonicMs() + MERGE_RETRY_MS;
+      this.#noteUpkeepFailure("failed to merge a table's files; retrying", directory, error);
+    } finally {
+      this.#isMerging = false;
+      this.loop.wake();
+    }
+  }
+
+  #noteUpkeepFailure(message: string, { location }: TableDirectory, error: unknown): void {
+    if (!isPicoError(error)) throw error;
+    if (this.deps.stopping.aborted) return;
+    this.stats.failureCount += 1;
+    this.deps.log.warn(message, { location, error });
+  }
+
+  async #fail({ scopeId, pointer, name }: Table, watch: Watch, error: PicoError): Promise<void> {
+    const { clock, random, log, stopping } = this.deps;
+    watch.failures += 1;
+    watch.retryAtMs = clock.monotonicMs() + backoffMs(random, watch.failures, RETRY_MS_MIN, RETRY_MS_MAX);
+    const now = this.#ownTable(scopeId)?.pointer;
+    if (stopping.aborted || now?.tableId !== pointer.tableId || now.version !== pointer.version) return;
+    this.stats.failureCount += 1;
+    if (watch.failures === 1) log.warn("failed to commit to a table; retrying", { stream: name, error });
+    const reason = boundedText(error.message, PROBLEM_CHARACTERS_MAX);
+    if (reason === now.error) return;
+    await this.#propose({ type: "fail_table", scopeId, reason }).catch((failure: unknown) => {
+      if (!isPicoError(failure)) throw failure;
+    });
+  }
+
+  /** Returns false if the command was made for an earlier state. */
+  async #propose(command: TableCommand): Promise<boolean> {
+    const outcome = await this.deps.metadata.propose(command).outcome;
+    if (!outcome.applied && outcome.code === "proposer_dead") throw new PicoError("unavailable", "this node has been replaced");
+    return outcome.applied;
+  }
+}
+
+function newWatch(tableId: number): Watch {
+  const upkeep = { version: null, expiryAtMs: Number.POSITIVE_INFINITY, nextDay: null, merge: null, mergeAtMs: 0 };
+  return { tableId, ...upkeep, isRunning: false, failures: 0, retryAtMs: 0 };
+}
+
+async function describeFiles(directory: TableDirectory, keys: readonly string[]): Promise<DataFile[]> {
+  const files: DataFile[] = [];
+  for (let at = 0; at < keys.length; at += CONCURRENT_FOOTERS) {
+    files.push(...(await Promise.all(keys.slice(at, at + CONCURRENT_FOOTERS).map((key) => directory.describeDataFile(key)))));
+  }
+  return files;
+}

@@ -1,0 +1,36 @@
+/** Finds tables in the view. */
+import { tableExportOf } from "../../metadata/apply/table-scope.ts";
+import { scopeIdOf } from "../../metadata/state/file-export.ts";
+import { type ColumnSet, NO_COLUMNS, type TablePointer } from "../../metadata/state/table-export.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { TableDirectory, type TableStore } from "./iceberg/table-directory.ts";
+import { tableDirectory } from "./iceberg/table-paths.ts";
+
+export interface Table {
+  readonly scopeId: number;
+  /** Of the stream or topic. */
+  readonly name: string;
+  readonly pointer: TablePointer;
+  readonly columns: ColumnSet;
+  readonly directory: TableDirectory;
+}
+
+/** Returns null if the stream or topic is deleted, or has never had a table. A table stays while its export is off. */
+export function findTable(
+  metadata: { readonly view: View; readonly clusterIdentity: string },
+  store: TableStore,
+  scopeId: number,
+): Table | null {
+  const scope = tableExportOf(metadata.view, scopeId);
+  if (scope?.table === undefined) return null;
+  const { name, table: pointer, columns = NO_COLUMNS } = scope;
+  const directory = new TableDirectory(store, tableDirectory(name, metadata.clusterIdentity, pointer.tableId));
+  return { scopeId, name, pointer, columns, directory };
+}
+
+/** Includes every scope that has a table, and may include others. */
+export function tableScopeIds(view: View): Set<number> {
+  const scopeIds = new Set<number>();
+  for (const streamId of view.streamIdsWithTables()) scopeIds.add(scopeIdOf(view.streamById(streamId) ?? { streamId }));
+  return scopeIds;
+}
