@@ -267,10 +267,10 @@ export class NodeCore {
     this.payloads = new Payloads({ ...context, clusterId: settings.clusterId, endpoint: settings.payloadEndpoint ?? null });
     this.queues = new Queues({ ...shared, router, peers, payloads: this.payloads, onFatal });
     const { fileStore: store = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
-    const { clusterId, fileBytes } = settings;
+    const { clusterId, fileBytes, tableUpkeep } = settings;
     this.files = new Files({ ...shared, store });
     this.exporter = new Exporter({ ...shared, clusterId, fileBytes, engine, store, openBuilder, router, isOwn, onFatal });
-    this.tableCommitter = new TableCommitter({ ...shared, store, openBuilder, isOwn, onFatal });
+    this.tableCommitter = new TableCommitter({ ...shared, store, tableUpkeep, openBuilder, isOwn, onFatal });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);
     this.#loops = [
       this.failover,

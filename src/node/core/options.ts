@@ -11,6 +11,7 @@ import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { FileStore } from "../../services/export/file-service.ts";
 import type { OpenFileBuilder } from "../../services/export/formats/file-builder.ts";
+import type { UpkeepLimits } from "../../services/export/iceberg/upkeep.ts";
 import type { PeerTransport } from "../../services/ownership/peer-channel.ts";
 import type { RoutingMode } from "../../services/ownership/router.ts";
 import type { StreamStats } from "../../services/streams/stats/stream-stats.ts";
@@ -55,6 +56,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly recoveryBatchBytes?: number;
   /** The size at which an exported file ends. @default FILE_BYTES_TARGET */
   readonly fileBytes?: number;
+  /** @default UPKEEP_LIMITS */
+  readonly tableUpkeep?: UpkeepLimits;
   /** Open sessions above which briefly idle ones are dropped. @default SESSIONS_MAX */
   readonly sessionsMax?: number;
   /** @default PAGE_RANGES_MIN */

@@ -126,15 +126,18 @@ export class Files implements FileService {
       if (exports().length === 0) throw new PicoError("conflict", `${name} has no files to flush; set "files" in PATCH /_streams${name}`);
     };
     requireOn();
+    const isTable = () => exports()[0]?.format === "iceberg";
+    const wasTable = isTable();
     const { flushIndex = 0 } = (await this.#propose(name, () => ({ type: "flush_files", scopeId }))).details;
     const pending = (): FileExport[] => exports().filter((files) => files.flushIndex >= flushIndex && files.flushedIndex < flushIndex);
-    const format = exports()[0]?.format;
-    const pointer = () => (format === "iceberg" ? findTable(metadata, store, scopeId)?.pointer : undefined);
+    const pointer = () => (wasTable ? findTable(metadata, store, scopeId)?.pointer : undefined);
     const errorOf = () => pending().find((files) => files.error !== null)?.error ?? pointer()?.error ?? null;
     const waitUntil = async (isSettled: () => boolean): Promise<void> => {
-      await this.#watch.until(() => isSettled() || errorOf() !== null, Math.max(0, deadlineMs - clock.monotonicMs()), signal);
-      if (errorOf() !== null) await this.#watch.until(isSettled, FAILING_FLUSH_WAIT_MS, signal);
+      const isOver = () => isSettled() || isTable() !== wasTable;
+      await this.#watch.until(() => isOver() || errorOf() !== null, Math.max(0, deadlineMs - clock.monotonicMs()), signal);
+      if (errorOf() !== null) await this.#watch.until(isOver, FAILING_FLUSH_WAIT_MS, signal);
       requireOn();
+      if (isTable() !== wasTable) throw unavailable(`the format of the files of ${name} changed during the flush; try again`);
       if (isSettled()) return;
       throw unavailable(errorOf() ? `the export of ${name} is failing: ${errorOf()}` : `the files of ${name} are still being written`);
     };

@@ -18,7 +18,7 @@ import type { DataFile } from "./iceberg/manifest.ts";
 import { writeNextVersion } from "./iceberg/next-version.ts";
 import { REBUILD_REMEDY, type TableDirectory, type TableStore } from "./iceberg/table-directory.ts";
 import type { TableVersion } from "./iceberg/table-metadata.ts";
-import { expiryAtMs, nextDayToMerge } from "./iceberg/upkeep.ts";
+import { expiryAtMs, nextDayToMerge, UPKEEP_LIMITS, type UpkeepLimits } from "./iceberg/upkeep.ts";
 import { findTable, type Table, tableScopeIds } from "./table-lookup.ts";
 
 const LOOP_INTERVAL_MS = 1000;
@@ -35,6 +35,8 @@ export interface TableCommitterDeps extends MergeDeps {
   readonly log: Logger;
   readonly metadata: Metadata & { readonly clusterIdentity: string };
   readonly store: TableStore;
+  /** @default UPKEEP_LIMITS */
+  readonly tableUpkeep?: UpkeepLimits | undefined;
   readonly isOwn: (registration: RegistrationName) => boolean;
   readonly onFatal: (error: unknown) => void;
 }
@@ -69,11 +71,13 @@ export class TableCommitter {
   readonly stats: TableStats = { commitCount: 0, mergedFileCount: 0, failureCount: 0 };
   /** By scope id, in the order of their turns. */
   readonly #watches = new Map<number, Watch>();
+  readonly #limits: UpkeepLimits;
   #runningCount = 0;
   #isMerging = false;
 
   constructor(private readonly deps: TableCommitterDeps) {
     const { clock, log: logger, metadata, onFatal } = deps;
+    this.#limits = deps.tableUpkeep ?? UPKEEP_LIMITS;
     const round = async () => this.#round();
     this.loop = new BackgroundLoop({
       name: "table_commits",
@@ -166,17 +170,21 @@ export class TableCommitter {
     watch.merge = null;
     const keys = pointer.waiting.slice(0, COMMIT_FILES_MAX).map(({ key }) => key);
     const content = merge ?? { added: await describeFiles(directory, keys), lastKey: keys.at(-1) ?? null };
-    const next = await writeNextVersion(directory, random, { version, base, nowMs: metadata.databaseNowMs(), columns, content });
+    const change = { version, base, nowMs: metadata.databaseNowMs(), snapshotsMax: this.#limits.snapshotsMax, columns, content };
+    const next = await writeNextVersion(directory, random, change);
     const current = next.snapshots.at(-1);
     const schemaId = current?.["schema-id"] ?? 0;
     if (await this.#propose({ type: "commit_table", scopeId, tableId, version, schemaId, lastKey: next.lastKey })) {
       this.stats.commitCount += 1;
       if (current?.["sequence-number"] === version) this.stats.mergedFileCount += Number(current.summary["deleted-data-files"] ?? 0);
-      await this.#settle(directory, watch, version, next, base);
-    } else if (findTable(metadata, store, scopeId)?.pointer.version === pointer.version) {
-      const problem = `${directory.metadataUrl(version)} has files that the cluster does not know, as after a restore from a backup`;
-      throw new PicoError("conflict", `${problem}; ${REBUILD_REMEDY}`);
+      return this.#settle(directory, watch, version, next, base);
     }
+    const now = findTable(metadata, store, scopeId)?.pointer;
+    if (now?.tableId !== tableId) return;
+    // Another node was ahead, maybe by more versions than the directory keeps.
+    if (now.version > pointer.version) return directory.writeHint(now.version);
+    const problem = `${directory.metadataUrl(version)} has files that the cluster does not know, as after a restore from a backup`;
+    throw new PicoError("conflict", `${problem}; ${REBUILD_REMEDY}`);
   }
 
   /** Notes the upkeep that a committed version needs, and deletes what it has expired. Its committer may have crashed before that. */
@@ -190,9 +198,10 @@ export class TableCommitter {
     watch.version = version;
     if (table === null) return;
     watch.expiryAtMs = expiryAtMs(table);
-    watch.nextDay = nextDayToMerge(table);
+    watch.nextDay = nextDayToMerge(table, this.#limits);
     try {
-      if (version > 1) await directory.deleteExpired(version, table, previous ?? (await directory.readVersion(version - 1)));
+      if (version > 1)
+        await directory.deleteExpired(version, table, previous ?? (await directory.readVersion(version - 1)), this.#limits.snapshotsMax);
     } catch (error) {
       this.#noteUpkeepFailure("failed to delete a table's expired files", directory, error);
     }

@@ -1,15 +1,18 @@
 /** Where the nodes export files: one directory that all of them share, which each process reaches through its own `ServiceLink`. */
 
 import { verifiedChunks } from "../../../src/io/storage/chunks.ts";
-import type { Digest } from "../../../src/io/storage/object-store.ts";
+import type { DeleteOutcome, Digest } from "../../../src/io/storage/object-store.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import type { FileStore } from "../../../src/services/export/file-service.ts";
+import { type FileRow, readParquetRows, readRows } from "../model/file-rows.ts";
 import type { ServiceLink } from "./service-link.ts";
 
 export class SimFileRoot {
-  readonly sizes = new Map<string, number>();
-  /** Called after a file is created. */
-  onCreate: (key: string, bytes: Uint8Array) => void = () => {};
+  readonly files = new Map<string, Uint8Array>();
+  /** Called after a file of records is created. */
+  onCreate: (key: string, rows: readonly FileRow[]) => void = () => {};
+  /** Called before a file is deleted. */
+  onDelete: (key: string) => void = () => {};
 }
 
 export class SimFileStore implements FileStore {
@@ -22,15 +25,38 @@ export class SimFileStore implements FileStore {
 
   async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
     const bytes = concatBytes(await Array.fromAsync(verifiedChunks(chunks, digest)));
+    const rows = key.endsWith(".parquet") ? await readParquetRows(bytes) : readRows(bytes);
+    return this.create(key, bytes, () => this.root.onCreate(key, rows));
+  }
+
+  create(key: string, bytes: Uint8Array, onCreate = () => {}): Promise<"created" | "exists"> {
     return this.link.call(`create ${key}`, "write", () => {
-      if (this.root.sizes.has(key)) return "exists";
-      this.root.sizes.set(key, bytes.length);
-      this.root.onCreate(key, bytes);
+      if (this.root.files.has(key)) return "exists";
+      this.root.files.set(key, bytes);
+      onCreate();
       return "created";
     });
   }
 
+  replace(key: string, bytes: Uint8Array): Promise<void> {
+    return this.link.call(`replace ${key}`, "write", () => void this.root.files.set(key, bytes));
+  }
+
+  read(key: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array | null> {
+    return this.link.call(`read ${key}`, "read", () => this.root.files.get(key)?.slice(range?.start, range?.end) ?? null);
+  }
+
   size(key: string): Promise<number | null> {
-    return this.link.call(`size ${key}`, "read", () => this.root.sizes.get(key) ?? null);
+    return this.link.call(`size ${key}`, "read", () => this.root.files.get(key)?.length ?? null);
+  }
+
+  delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
+    return this.link.call(`delete ${keys[0]}`, "write", () =>
+      keys.map((key) => {
+        this.root.onDelete(key);
+        this.root.files.delete(key);
+        return { key, deleted: true };
+      }),
+    );
   }
 }

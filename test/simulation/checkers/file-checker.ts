@@ -2,25 +2,32 @@
  * Checks each exported file as it appears: no record is in two files, and each row agrees with the models of streams, topics and
  * payloads. It also finds the records that are missing from the files, without relying on the server's watermarks.
  *
- * A scope is a plain stream or a whole topic.
+ * A table's records count once they are in a committed version (`table-checker.ts`). A scope is a plain stream or a whole topic.
  */
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import type { PayloadStream } from "../actors/payloads/payload-stage.ts";
-import { type FileRow, readRows } from "../model/file-rows.ts";
+import type { FileRow } from "../model/file-rows.ts";
 import type { TopicScenarioDeps } from "../scenario/topic-scenario.ts";
+import { TableChecker } from "./table-checker.ts";
 
 const STREAM_ID_IN_KEY = /-(\d+)-\d{20}\.jsonl$/;
+const STREAM_ID_IN_TABLE_KEY = /\/(\d+)-\d+-[0-9a-f]+\.parquet$/;
 
 /** The offsets below which the records of a scope's streams are known to be durable, by stream id. */
 export type Tails = ReadonlyMap<number, number>;
 
 interface Export {
   isOn: boolean;
+  readonly isTable: boolean;
   /** By stream id: the trim points when the export was last turned on. Later segments have none. */
   readonly starts: ReadonlyMap<number, number>;
 }
 
 export class FileChecker {
+  /** Null once the files have been moved away. */
+  tables: TableChecker | null;
+  /** How often any export has changed between a table and plain files. */
+  switchCount = 0;
   /** By scope id. */
   readonly #exports = new Map<number, Export>();
   /** The key of each record's file, by stream id and offset. */
@@ -29,28 +36,42 @@ export class FileChecker {
   constructor(
     private readonly deps: TopicScenarioDeps,
     private readonly payloadStreams: readonly PayloadStream[],
-  ) {}
+  ) {
+    this.tables = new TableChecker(deps.stage.world, deps.cluster.fileRoot);
+  }
 
   /** Call it for each applied command, in log order. */
   noteApplied(command: Command): void {
+    if (command.type === "commit_table") {
+      const { state } = this.deps.checker;
+      this.tables?.checkCommit(command, (state.topics.byId(command.scopeId) ?? state.streamById(command.scopeId))?.name ?? "");
+    }
     if (command.type !== "set_files" || command.change.format === undefined) return;
     const { scopeId, change } = command;
     const known = this.#exports.get(scopeId);
+    const isTable = change.format === "iceberg";
     if (change.format === null) {
       if (known !== undefined) known.isOn = false;
-    } else if (known?.isOn !== true) {
+    } else if (known?.isOn !== true || known.isTable !== isTable) {
+      if (known?.isTable !== isTable) this.switchCount += 1;
       const streamIds = this.#segmentsOf(scopeId)?.map(({ streamId }) => streamId) ?? [scopeId];
       const startOf = (streamId: number) => this.deps.checker.state.streamById(streamId)?.startOffset ?? Number.POSITIVE_INFINITY;
-      this.#exports.set(scopeId, { isOn: true, starts: new Map(streamIds.map((streamId) => [streamId, startOf(streamId)])) });
+      this.#exports.set(scopeId, { isOn: true, isTable, starts: new Map(streamIds.map((streamId) => [streamId, startOf(streamId)])) });
     }
   }
 
-  checkFile(key: string, bytes: Uint8Array): void {
+  checkFile(key: string, rows: readonly FileRow[]): void {
     const { world } = this.deps.stage;
+    if (key.endsWith(".parquet")) {
+      this.tables?.noteFile(key, rows);
+      // A merged file is compared with its inputs when it is committed.
+      const [, streamId] = STREAM_ID_IN_TABLE_KEY.exec(key) ?? [];
+      if (streamId !== undefined) for (const row of rows) this.#checkRow(key, Number(streamId), row);
+      return;
+    }
     const streamId = Number(STREAM_ID_IN_KEY.exec(key)?.[1]);
     const keys = this.#keys.get(streamId) ?? [];
     this.#keys.set(streamId, keys);
-    const rows = readRows(bytes);
     for (const row of rows) {
       world.check(keys[row.offset] === undefined, () => `offset ${row.offset} is in ${keys[row.offset]}, and again in ${key}`);
       keys[row.offset] = key;
@@ -83,8 +104,11 @@ export class FileChecker {
     if (!this.#exists(scopeId)) return null;
     for (const [streamId, tail] of tails) {
       const keys = this.#keys.get(streamId);
-      for (let offset = this.#exports.get(scopeId)?.starts.get(streamId) ?? 0; offset < tail; offset++) {
-        if (keys?.[offset] === undefined) return `offset ${offset} of stream ${streamId} is in no file`;
+      const { starts, isTable = false } = this.#exports.get(scopeId) ?? {};
+      const segmentId = this.deps.model.history.segment(streamId)?.details.segmentId ?? 0;
+      for (let offset = starts?.get(streamId) ?? 0; offset < tail; offset++) {
+        const isExported = isTable ? this.tables?.has(scopeId, segmentId, offset) : keys?.[offset] !== undefined;
+        if (!isExported) return `offset ${offset} of stream ${streamId} is in no ${isTable ? "snapshot" : "file"}`;
       }
     }
     return null;

@@ -195,7 +195,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       sessionsMax: options.sessionsMax,
       recoveryBatchBytes: options.cluster?.recoveryBatchBytes[nodeId - 1] ?? RECOVERY_BATCH_BYTES,
       scrubIntervalMs: 0,
-      ...(options.files === null ? {} : { fileBytes: options.files.fileBytes }),
+      ...(options.files === null ? {} : { fileBytes: options.files.fileBytes, tableUpkeep: options.files.tableUpkeep }),
     };
   }
 }

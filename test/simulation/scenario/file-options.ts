@@ -1,4 +1,5 @@
 /** The options of a run that exports files. They are drawn from a separate generator, so that changing them does not affect other runs. */
+import type { UpkeepLimits } from "../../../src/services/export/iceberg/upkeep.ts";
 import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
 import { Prng } from "../world/prng.ts";
 import type { SimulationOptions } from "./options.ts";
@@ -11,6 +12,9 @@ export interface FileOptions {
   readonly changeEveryMs: number;
   /** Probability that a change turns the export off. */
   readonly offChance: number;
+  /** Probability that a change selects a table instead of plain files. */
+  readonly tableChance: number;
+  readonly tableUpkeep: UpkeepLimits;
   readonly flushEveryMs: number;
   readonly outageEveryMs: number | null;
   readonly store: FaultProfile;
@@ -29,6 +33,9 @@ export function withFiles(options: SimulationOptions, fixed: Partial<FileOptions
     outageEveryMs: prng.chance(0.5) ? size(5000, 60_000) : null,
     // This store gets few calls, so more of them must go wrong.
     store: { ...drawFaultProfile(prng), loseResponseChance: prng.magnitude(0.02, 0.3), lateChance: prng.magnitude(0.02, 0.3) },
+    tableChance: prng.pick([0, 0, 0.8, 1]),
+    // A run is much shorter than a day.
+    tableUpkeep: { snapshotsMax: size(2, 10), openDayMs: 0, dayQuietMs: size(100, 5000) },
   };
   return { ...options, files: { ...files, ...fixed } };
 }

@@ -30,7 +30,8 @@ export class FileScenario {
     const names = () => [...streamNames, ...topicNames, ...payloadStreams.map(({ name }) => name)];
     this.checker = checker;
     this.#shared = { stage, client, options, checker, names };
-    cluster.fileRoot.onCreate = (key, bytes) => checker.checkFile(key, bytes);
+    cluster.fileRoot.onCreate = (key, rows) => checker.checkFile(key, rows);
+    cluster.fileRoot.onDelete = (key) => checker.tables?.checkDelete(key);
   }
 
   createActors(): readonly Actor[] {
@@ -54,7 +55,8 @@ export class FileScenario {
   /** A restore takes the export back, so its operator moves the files away. Later files may repeat records and are not checked. */
   moveFilesAway(): void {
     const { fileRoot } = this.deps.cluster;
-    fileRoot.sizes.clear();
+    fileRoot.files.clear();
+    this.checker.tables = null;
     fileRoot.onCreate = () => {};
   }
 }

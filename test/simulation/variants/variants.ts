@@ -568,14 +568,14 @@ export const VARIANTS: readonly Variant[] = [
     name: "file-before-plan",
     fault: "a file is written before its plan is recorded",
     factory: composeNodeFactory(),
-    files: { offChance: 0, fileBytes: 30_000, store: { ...NO_FAULTS, loseResponseChance: 0.3, timeoutMs: 2000 } },
+    files: { tableChance: 0, offChance: 0, fileBytes: 30_000, store: { ...NO_FAULTS, loseResponseChance: 0.3, timeoutMs: 2000 } },
     install: writeBeforePlan,
   },
   {
     name: "retention-drops-unexported",
     fault: "uploads and merging drop trimmed records that are not in a file yet",
     factory: composeNodeFactory({ core: noteMerging }),
-    files: { offChance: 0, store: { ...NO_FAULTS, rejectChance: 0.9 } },
+    files: { tableChance: 0, offChance: 0, store: { ...NO_FAULTS, rejectChance: 0.9 } },
     install: dropUnexported,
   },
 ];

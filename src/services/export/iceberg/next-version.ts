@@ -29,6 +29,7 @@ export interface TableChange {
   /** The version before it, or null for the first. */
   readonly base: TableVersion | null;
   readonly nowMs: number;
+  readonly snapshotsMax: number;
   readonly columns: ColumnSet;
   /** Engines skip a snapshot that replaces files when they read what is new, so a change either adds files or has a merge. */
   readonly content: { readonly added: readonly DataFile[]; readonly lastKey: string | null } | DayMerge;
@@ -87,7 +88,11 @@ class VersionWriter {
     return {
       uuid: base?.uuid ?? randomUuid(this.random),
       updatedAtMs: this.#nowMs,
-      snapshots: retainedSnapshots([...(base?.snapshots ?? []), ...(snapshot === null ? [] : [snapshot])], this.#nowMs),
+      snapshots: retainedSnapshots(
+        [...(base?.snapshots ?? []), ...(snapshot === null ? [] : [snapshot])],
+        this.#nowMs,
+        this.change.snapshotsMax,
+      ),
       schemas: base?.schemas ?? [],
       lastKey: "added" in content ? content.lastKey : null,
       unmergedDays,

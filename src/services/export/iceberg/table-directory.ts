@@ -8,7 +8,6 @@ import { type DataFile, decodeManifest, encodeMetrics, type ManifestEntry } from
 import { decodeManifestList, type ManifestFile } from "./manifest-list.ts";
 import { decodeTableMetadata, type Snapshot, type TableVersion } from "./table-metadata.ts";
 import { dayOfDataFile, keyOfUrl, metadataKey, versionHintKey } from "./table-paths.ts";
-import { SNAPSHOTS_MAX } from "./upkeep.ts";
 
 export type TableStore = Pick<ReplacingStore, "description" | "create" | "createStreamed" | "replace" | "read" | "size" | "delete">;
 
@@ -89,7 +88,7 @@ export class TableDirectory {
    * Deletes the files that the previous version needed and this one does not. It can be repeated after a failure, because it deletes
    * each file before the one that names it.
    */
-  async deleteExpired(version: number, current: TableVersion, previous: TableVersion): Promise<void> {
+  async deleteExpired(version: number, current: TableVersion, previous: TableVersion, versionsKept: number): Promise<void> {
     const [oldest] = current.snapshots;
     const expired = previous.snapshots.filter((snapshot) => snapshot["sequence-number"] < (oldest?.["sequence-number"] ?? 0));
     for (const [at, snapshot] of expired.entries()) {
@@ -103,7 +102,7 @@ export class TableDirectory {
       await this.delete(dropped.map(({ url }) => url));
       await this.delete([snapshot["manifest-list"]]);
     }
-    if (version > SNAPSHOTS_MAX) await this.delete([this.metadataUrl(version - SNAPSHOTS_MAX)]);
+    if (version > versionsKept) await this.delete([this.metadataUrl(version - versionsKept)]);
   }
 
   async delete(urls: readonly string[]): Promise<void> {

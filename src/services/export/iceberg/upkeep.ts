@@ -6,21 +6,28 @@ import type { Snapshot, TableVersion } from "./table-metadata.ts";
 
 /** A snapshot stays for this long after the next one, for the queries that are reading it. */
 const SNAPSHOT_KEPT_MS = 6 * 3_600_000;
-/** Also the number of metadata files that are kept. */
-export const SNAPSHOTS_MAX = 100;
 /** This many manifests of a similar size become one, so each entry is rewritten at most three times. */
 const MANIFESTS_PER_MERGE = 8;
 const FULL_MANIFEST_FILES = MANIFESTS_PER_MERGE ** 3;
-/** A day is finished once it is over and has got no file for this long. */
-const DAY_QUIET_MS = 10 * 60_000;
 export const SMALL_FILE_BYTES = 8 * MIB;
 /** The input of one merge. Its output is held in memory. */
 export const MERGE_BYTES_MAX = 32 * MIB;
 export const MERGE_FILES_MAX = 5000;
 
-export function retainedSnapshots(snapshots: readonly Snapshot[], nowMs: number): readonly Snapshot[] {
+/** The simulator lowers these. */
+export interface UpkeepLimits {
+  /** Also the number of metadata files that are kept. */
+  readonly snapshotsMax: number;
+  /** A day is finished once this much of it has passed, and it has then got no file for `dayQuietMs`. */
+  readonly openDayMs: number;
+  readonly dayQuietMs: number;
+}
+
+export const UPKEEP_LIMITS: UpkeepLimits = { snapshotsMax: 100, openDayMs: DAY_MS, dayQuietMs: 10 * 60_000 };
+
+export function retainedSnapshots(snapshots: readonly Snapshot[], nowMs: number, snapshotsMax: number): readonly Snapshot[] {
   const isKept = (_: Snapshot, at: number): boolean => nowMs < (snapshots[at + 1]?.["timestamp-ms"] ?? nowMs) + SNAPSHOT_KEPT_MS;
-  return snapshots.filter(isKept).slice(-SNAPSHOTS_MAX);
+  return snapshots.filter(isKept).slice(-snapshotsMax);
 }
 
 /** Commits expire snapshots as they go. Returns when a table without commits needs one for that alone. */
@@ -29,10 +36,13 @@ export function expiryAtMs({ snapshots }: TableVersion): number {
 }
 
 /** Returns the day that is finished first, which may be in the future. Null if every day is merged. */
-export function nextDayToMerge({ unmergedDays }: TableVersion): { readonly day: number; readonly atMs: number } | null {
+export function nextDayToMerge(
+  { unmergedDays }: TableVersion,
+  limits: UpkeepLimits,
+): { readonly day: number; readonly atMs: number } | null {
   const days = Object.entries(unmergedDays).map(([day, addedAtMs]) => ({
     day: Number(day),
-    atMs: Math.max((Number(day) + 1) * DAY_MS, addedAtMs) + DAY_QUIET_MS,
+    atMs: Math.max(Number(day) * DAY_MS + limits.openDayMs, addedAtMs) + limits.dayQuietMs,
   }));
   return days.sort((left, right) => left.atMs - right.atMs)[0] ?? null;
 }

@@ -1,9 +1,11 @@
-/** Turns the files of streams and topics on and off, and changes their intervals. */
+/** Turns the files of streams and topics on and off, and changes their formats, intervals and columns. */
+import { COLUMN_TYPES } from "../../../../src/lib/typed-column.ts";
 import type { FilesChange } from "../../../../src/metadata/commands/file-commands.ts";
 import { ClientActor } from "../../clients/stage.ts";
 import type { FileStage } from "./file-stage.ts";
 
 const INTERVAL_MS_MIN = 1000;
+const COLUMNS_CHANCE = 0.3;
 
 export class FileSwitcher extends ClientActor {
   constructor(private readonly shared: FileStage) {
@@ -14,8 +16,12 @@ export class FileSwitcher extends ClientActor {
     const { client, options, names } = this.shared;
     const name = this.prng.pick(names());
     const intervalMs = this.prng.between(INTERVAL_MS_MIN, options.intervalMsMax);
-    const change: FilesChange = this.prng.chance(options.offChance) ? { format: null } : { format: "jsonl", intervalMs };
+    const format = options.tableChance > 0 && this.prng.chance(options.tableChance) ? "iceberg" : "jsonl";
+    const change: FilesChange = this.prng.chance(options.offChance) ? { format: null } : { format, intervalMs };
     const anyNode = { name: "", detail: `${name} ${JSON.stringify(change)}` };
     await client.ask("set files", anyNode, (_service, _topics, { files }) => files.configure(name, change));
+    if (format !== "iceberg" || !this.prng.chance(COLUMNS_CHANCE)) return;
+    const columns = COLUMN_TYPES.filter(() => this.prng.chance(0.3)).map((type) => ({ name: `${type}_field`, type, path: "n" }));
+    await client.ask("set columns", { name: "", detail: name }, (_service, _topics, { files }) => files.setColumns(name, columns));
   }
 }

@@ -14,9 +14,10 @@ export class Flusher extends ClientActor {
     const scopeId = checker.scopeIdOf(name);
     if (scopeId === null) return;
     const tails = checker.tailsOf(scopeId);
+    const { switchCount } = checker;
     await client.ask("flush", { name: "", detail: name }, async (_service, _topics, { files }) => {
       await files.flush(name, new AbortController().signal);
-      const missing = checker.findMissing(scopeId, tails);
+      const missing = checker.switchCount === switchCount ? checker.findMissing(scopeId, tails) : null;
       world.check(missing === null, () => `a flush of ${name} succeeded, but ${missing}`);
       world.trace.count("files flushed");
     });
