@@ -1,11 +1,12 @@
 /**
  * Appends 50,000 records a second to a stream with Parquet files, and to one without, and compares the two nodes.
  *
- *   bun bench/files/continuous.ts [--seconds 70] [--rate 50000] [--format parquet] [--small-caches] [--source]
+ *   bun bench/files/continuous.ts [--seconds 70] [--rate 50000] [--format parquet] [--columns] [--small-caches] [--source]
  *
  * The nodes run one after the other, with their defaults. Records are JSON of 100 B with random content, sent in keyed batches of 100 on
  * a fixed schedule, so a slow response does not lower the load. A file is full after about 25 s. With `--small-caches`, a node's
- * other memory varies little, so that the export's shows.
+ * other memory varies little, so that the export's shows. With `--columns`, records have ten fields in 250 B, and each is a
+ * typed column. `--format iceberg` keeps a table. The last flush shows that the export has kept up.
  */
 import { parseArgs } from "node:util";
 import { MIB } from "../../src/lib/limits.ts";
@@ -23,24 +24,38 @@ const WARM_UP_SECONDS = 3;
 const SAMPLE_MS = 200;
 const SMALL_CACHES = ["--wal-upload-threshold", "--wal-cache-size", "--block-cache-size"].flatMap((flag) => [flag, String(8 * MIB)]);
 
+const COLUMNS =
+  "id:string,customer:string,total:double,at:timestamp,paidAt:timestamp,user.id:long,user.country:string,quantity:long,gift:boolean,tags:json";
+
 const { values } = parseArgs({
   options: {
     seconds: { type: "string", default: "70" },
     rate: { type: "string", default: "50000" },
     format: { type: "string", default: "parquet" },
+    columns: { type: "boolean", default: false },
     "small-caches": { type: "boolean", default: false },
     source: { type: "boolean", default: false },
   },
 });
 
 const batches = Array.from({ length: DISTINCT_BATCHES }, () => encodeBatch(Array.from({ length: BATCH_RECORDS }, randomOrder)));
-const rows = [["files", "append p50, ms", "p99, ms", "CPU µs/record", "peak MiB", "files", "MiB written", "most records behind"]];
+const rows = [
+  ["files", "append p50, ms", "p99, ms", "CPU µs/record", "peak MiB", "files", "MiB written", "most records behind", "last flush, s"],
+];
 for (const format of [null, values.format]) rows.push(await measure(format));
 console.log(renderTable(rows));
 
 function randomOrder() {
   const customer = `c${Math.floor(Math.random() * 10_000)}`;
-  return keyedRecord(customer, JSON.stringify({ id: crypto.randomUUID(), customer, total: Math.random() * 100 }));
+  const order = { id: crypto.randomUUID(), customer, total: Math.random() * 100 };
+  return keyedRecord(customer, JSON.stringify(values.columns ? { ...order, ...randomDetails() } : order));
+}
+
+function randomDetails() {
+  const number = Math.floor(Math.random() * 1e9);
+  const paidAt = Date.UTC(2030, 0, 1) + number;
+  const user = { id: number, country: ["de", "fr", "us"][number % 3] };
+  return { at: new Date(paidAt).toISOString(), paidAt, user, quantity: number % 10, gift: number % 2 === 0, tags: [`t${number % 50}`] };
 }
 
 async function measure(format: string | null): Promise<string[]> {
@@ -51,7 +66,10 @@ async function measure(format: string | null): Promise<string[]> {
   });
   const { pico, admin, server } = cluster.first;
   await fetch(pico + NAME, { method: "PUT", headers: { "content-type": "application/json" } });
-  await fetchJson(`${pico}/_streams${NAME}`, { method: "PATCH", body: JSON.stringify({ files: format }) });
+  await fetchJson(`${pico}/_streams${NAME}`, {
+    method: "PATCH",
+    body: JSON.stringify({ files: format, columns: values.columns ? COLUMNS : null }),
+  });
   await appendOnSchedule(pico + NAME, WARM_UP_SECONDS);
   const cpuBefore = server.cpuSeconds();
   let [peakBytes, lagRecords] = [0, 0];
@@ -61,6 +79,9 @@ async function measure(format: string | null): Promise<string[]> {
   ];
   const latenciesMs = await appendOnSchedule(pico + NAME, Number(values.seconds)).finally(() => timers.forEach(clearInterval));
   const cpuMicroseconds = ((server.cpuSeconds() - cpuBefore) * 1e6) / (latenciesMs.length * BATCH_RECORDS);
+  const endMs = performance.now();
+  if (format !== null) await fetchJson(`${pico}/_streams${NAME}?flush`, { method: "POST" });
+  const flushSeconds = (performance.now() - endMs) / 1000;
   const metrics = await NodeMetrics.read(admin);
   return [
     format ?? "none",
@@ -68,6 +89,7 @@ async function measure(format: string | null): Promise<string[]> {
     ...[peakBytes / MIB, metrics.value("pico_exported_files_total"), metrics.value("pico_exported_file_bytes_total") / MIB, lagRecords].map(
       (value) => value.toFixed(0),
     ),
+    flushSeconds.toFixed(1),
   ];
 }
 

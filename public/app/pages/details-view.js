@@ -124,7 +124,7 @@ export function definitionList(rows) {
   );
 }
 
-function table(label, columns, rows) {
+export function table(label, columns, rows) {
   const cell = (value, index) => element("td", { class: index === 0 ? "mono wrap" : "number" }, value);
   return element(
     "div",

@@ -1,33 +1,42 @@
-/** The Files panel of a Details tab: the state of the continuous export, and a query that reads its files. */
+/** The Files panel of a Details tab: the state of the continuous export, its typed columns, and queries that read its files or its table. */
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatDuration, formatNumberOf } from "../format.js";
 import { errorMessage } from "../requests.js";
 import { readConfig } from "../topic/api.js";
 import { makeCommandBox } from "./command-box.js";
-import { definitionList, panel } from "./details-view.js";
+import { table as dataTable, definitionList, panel } from "./details-view.js";
 import { duckDbQuery } from "./duckdb-query.js";
 import { makeSettingsPanel } from "./settings-panel.js";
+import { tableQueries } from "./table-queries.js";
 
-const FORMAT_NAMES = { parquet: "Parquet", jsonl: "JSON Lines" };
+const FORMAT_NAMES = { parquet: "Parquet", jsonl: "JSON Lines", iceberg: "Iceberg table" };
 
 /** The panel is first in `container` while files are on, and absent otherwise. Also feeds the Settings panel. */
-export function showFilesPanel(container, { name, stream, signal }) {
+export function showFilesPanel(container, { name, stream, feed, signal }) {
   const facts = element("div");
   const problem = element("p", { class: "form-problem", role: "alert" });
   const warning = element("p", { class: "hint" });
+  const columns = element("div");
   const query = element("div");
-  const root = panel("Files", [facts, problem, warning, query], "files-panel");
+  const root = panel("Files", [facts, problem, warning, columns, query], "files-panel");
   const showSettings = makeSettingsPanel(container);
   const show = (config) => {
     showSettings(config);
-    const { files, filesStatus } = config;
+    const { filesStatus } = config;
     if (filesStatus === undefined) return root.remove();
     renderWhenChanged(facts, config, () => [definitionList(properties(config))]);
     setText(problem, filesStatus.error === null ? "" : `The export is failing: ${filesStatus.error}`);
     setText(warning, filesStatus.warning === undefined ? "" : `Note: ${filesStatus.warning}.`);
-    // The query is rebuilt separately, so that its selection survives a change of the lag.
-    const sql = duckDbQuery(files, filesStatus.location);
-    renderWhenChanged(query, sql, () => (sql === null ? [] : [element("p", { class: "hint" }, "Query in DuckDB"), makeCommandBox(sql)]));
+    const typed =
+      filesStatus.misfits === undefined
+        ? []
+        : (config.columns ?? []).map((column) => ({ ...column, misfits: filesStatus.misfits[column.name] }));
+    renderWhenChanged(columns, typed, () => (typed.length === 0 ? [] : [columnsTable(typed)]));
+    // The queries are rebuilt separately, so that a selection survives a change of the lag.
+    const queries = queriesOf(config, feed.cluster?.advertisedAddress ?? "http://127.0.0.1:4437");
+    renderWhenChanged(query, queries, () =>
+      queries.flatMap(([engine, text]) => [element("p", { class: "hint" }, `Query in ${engine}`), makeCommandBox(text)]),
+    );
     if (root.parentNode === null) container.prepend(root);
   };
   let isReading = false;
@@ -45,9 +54,21 @@ export function showFilesPanel(container, { name, stream, signal }) {
   void refresh();
 }
 
-function properties({ files, filesIntervalMs, filesStatus: { location, fileCount, lagRecords } }) {
+/** Returns none if the files are in the node's memory, where no engine can reach them. */
+function queriesOf({ files, filesStatus: { location, table } }, listenerUrl) {
+  if (location.startsWith("mem://") || table === null) return [];
+  return table === undefined ? [["DuckDB", duckDbQuery(files, location)]] : tableQueries(table, listenerUrl);
+}
+
+function columnsTable(columns) {
+  const rows = columns.map(({ name, type, path, misfits = 0 }) => [name, type, path, formatCount(misfits)]);
+  return dataTable("Typed columns", ["Column", "Type", "Field", "Values that did not fit"], rows);
+}
+
+function properties({ files, filesIntervalMs, filesStatus: { location, table, fileCount, lagRecords } }) {
   return [
     ["Format", FORMAT_NAMES[files] ?? files],
+    ...(table ? [["Table", element("span", { class: "mono" }, table.join("."))]] : []),
     ["Interval", formatDuration(filesIntervalMs)],
     ["Location", element("span", { class: "mono" }, location)],
     ["Files written", formatCount(fileCount)],

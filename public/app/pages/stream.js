@@ -59,7 +59,7 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
     }
     VIEWS[view](container, { name, segment, from, stream, filter, signal: viewAbort.signal, navigate });
     // Files belong to a whole topic, not to one of its segments.
-    if (view === "details" && segment === null) showFilesPanel(container, { name, stream, signal: viewAbort.signal });
+    if (view === "details" && segment === null) showFilesPanel(container, { name, stream, feed, signal: viewAbort.signal });
   };
   signal.addEventListener("abort", () => {
     viewAbort?.abort();

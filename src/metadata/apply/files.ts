@@ -31,14 +31,14 @@ export function streamsOfScope(view: View, scopeId: number): StreamEntry[] {
   return entry === null || entry.isDeleted || entry.segment !== undefined ? [] : [entry];
 }
 
-export function applySetFiles({ state, index, atMs }: ApplyContext, { scopeId, change }: CommandOf<"set_files">): Outcome {
+export function applySetFiles({ state, index }: ApplyContext, { scopeId, change }: CommandOf<"set_files">): Outcome {
   const entries = streamsOfScope(state, scopeId);
   for (const before of entries) {
     const entry = change.format ? withProgressOf(before, change.format === "iceberg") : before;
     state.putStream({ ...entry, files: changeFiles(entry, change) });
   }
   if (change.format === "iceberg" && tableExportOf(state, scopeId)?.table === undefined) {
-    changeTableExport(state, scopeId, { table: { tableId: index, version: 0, schemaId: 0, waiting: [], dueAtMs: atMs, error: null } });
+    changeTableExport(state, scopeId, { table: { tableId: index, version: 0, schemaId: 0, waiting: [], error: null } });
   }
   return entries.length === 0 ? rejected("unknown_stream") : done();
 }

@@ -19,10 +19,8 @@ import { changeTableExport, tableExportOf } from "./table-scope.ts";
 /** A file waits for those of other segments for this share of the interval, so that they need only one snapshot. */
 const COMMIT_DELAY_SHARE = 1 / 5;
 const COMMIT_DELAY_MS_MAX = 60_000;
-/** This many waiting files are committed without a delay. */
-export const COMMIT_FILES_MAX = 256;
 
-export function applySetColumns({ state, atMs }: ApplyContext, { scopeId, columns }: CommandOf<"set_columns">): Outcome {
+export function applySetColumns({ state }: ApplyContext, { scopeId, columns }: CommandOf<"set_columns">): Outcome {
   const scope = tableExportOf(state, scopeId);
   if (scope === null) return rejected("unknown_stream");
   const before = scope.columns ?? NO_COLUMNS;
@@ -33,8 +31,7 @@ export function applySetColumns({ state, atMs }: ApplyContext, { scopeId, column
     if (known !== undefined && known.type !== column.type) return rejected("topic_state");
     list.push({ id: known?.id ?? nextColumnId++, ...column, misfitCount: known?.misfitCount ?? 0 });
   }
-  const table = scope.table === undefined ? {} : { table: { ...scope.table, dueAtMs: atMs } };
-  changeTableExport(state, scopeId, { columns: { schemaId: before.schemaId + 1, nextColumnId, list }, ...table });
+  changeTableExport(state, scopeId, { columns: { schemaId: before.schemaId + 1, nextColumnId, list } });
   return done();
 }
 
@@ -52,10 +49,9 @@ export function applyFinishTypedFile(context: ApplyContext, command: CommandOf<"
   const { columns, table } = scope;
   if (columns !== undefined && command.misfits.length > 0) changeTableExport(state, scopeId, { columns: withMisfits(columns, command) });
   if (table === undefined || !command.isTable) return done();
-  const waiting = [...table.waiting, { key: plan.key, recordCount: plan.to - exportedOffset }];
-  const delayMs = waiting.length >= COMMIT_FILES_MAX ? 0 : Math.min(Math.floor(intervalMs * COMMIT_DELAY_SHARE), COMMIT_DELAY_MS_MAX);
-  const dueAtMs = Math.min(table.dueAtMs ?? Number.POSITIVE_INFINITY, atMs + delayMs);
-  changeTableExport(state, scopeId, { table: { ...table, waiting, dueAtMs } });
+  const dueAtMs = atMs + Math.min(Math.floor(intervalMs * COMMIT_DELAY_SHARE), COMMIT_DELAY_MS_MAX);
+  const waiting = [...table.waiting, { key: plan.key, recordCount: plan.to - exportedOffset, dueAtMs }];
+  changeTableExport(state, scopeId, { table: { ...table, waiting } });
   return done();
 }
 
@@ -67,17 +63,15 @@ function withMisfits(columns: ColumnSet, { misfits }: CommandOf<"finish_typed_fi
 /** Any live registration can propose it, because only one metadata file can have that version. */
 export function applyCommitTable(context: ApplyContext, command: CommandOf<"commit_table">): Outcome {
   const { scopeId, tableId, version, schemaId, lastKey } = command;
-  return updateTable(context, scopeId, (table, columns) => {
+  return updateTable(context, scopeId, (table) => {
     const count = table.waiting.findIndex(({ key }) => key === lastKey) + 1;
     if (table.tableId !== tableId || table.version + 1 !== version || (lastKey !== null && count === 0)) return null;
-    const waiting = table.waiting.slice(count);
-    const isCurrent = waiting.length === 0 && schemaId === columns.schemaId;
-    return { tableId, version, schemaId, waiting, dueAtMs: isCurrent ? null : table.dueAtMs, error: null };
+    return { tableId, version, schemaId, waiting: table.waiting.slice(count), error: null };
   });
 }
 
 export function applyFlushTable(context: ApplyContext, { scopeId }: CommandOf<"flush_table">): Outcome {
-  return updateTable(context, scopeId, (table) => (table.dueAtMs === null ? table : { ...table, dueAtMs: context.atMs }));
+  return updateTable(context, scopeId, (table) => ({ ...table, waiting: table.waiting.map((file) => ({ ...file, dueAtMs: 0 })) }));
 }
 
 export function applyFailTable(context: ApplyContext, { scopeId, reason }: CommandOf<"fail_table">): Outcome {
@@ -98,14 +92,10 @@ export function applyForgetTable({ state }: ApplyContext, { scopeId, tableId }: 
 }
 
 /** `update` returns null if the command was made for an earlier state. */
-function updateTable(
-  { state }: ApplyContext,
-  scopeId: number,
-  update: (table: TablePointer, columns: ColumnSet) => TablePointer | null,
-): Outcome {
+function updateTable({ state }: ApplyContext, scopeId: number, update: (table: TablePointer) => TablePointer | null): Outcome {
   const scope = tableExportOf(state, scopeId);
   if (scope?.table === undefined) return rejected("unknown_stream");
-  const table = update(scope.table, scope.columns ?? NO_COLUMNS);
+  const table = update(scope.table);
   if (table === null) return rejected("not_due");
   changeTableExport(state, scopeId, { table });
   return done();

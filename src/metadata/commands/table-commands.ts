@@ -28,7 +28,7 @@ export const TABLE_COMMANDS = {
     feature: "tables",
     fields: { scopeId: varint, tableId: varint, version: varint, schemaId: varint, lastKey: optional(text) },
   },
-  /** Asks for a commit now. */
+  /** Makes the waiting files due. */
   flush_table: { number: 154, feature: "tables", fields: { scopeId: varint } },
   /** Lets every node show why commits are failing, or with null that they no longer are. */
   fail_table: { number: 155, feature: "tables", fields: { scopeId: varint, reason: optional(text) } },

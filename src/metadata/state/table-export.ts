@@ -3,7 +3,7 @@ import { list, optional, struct, text, type ValueOf, varint } from "../commands/
 import { COLUMN_FIELDS } from "../commands/table-commands.ts";
 
 /** Lower ids are reserved for the columns that every file has. */
-const FIRST_COLUMN_ID = 101;
+export const FIRST_COLUMN_ID = 101;
 
 const StoredColumn = struct({ id: varint, ...COLUMN_FIELDS, misfitCount: varint });
 export type StoredColumn = ValueOf<typeof StoredColumn>;
@@ -26,10 +26,8 @@ export const TablePointer = struct({
   version: varint,
   /** The schema of that version. */
   schemaId: varint,
-  /** The data files that exist and are in no snapshot yet, oldest first. */
-  waiting: list(struct({ key: text, recordCount: varint })),
-  /** The database time at which the next commit is due, or null if there is nothing to commit. */
-  dueAtMs: optional(varint),
+  /** The data files that exist and are in no snapshot yet, oldest first. Each has the database time at which its commit is due. */
+  waiting: list(struct({ key: text, recordCount: varint, dueAtMs: varint })),
   /** Why the last commit failed, or null if it did not. */
   error: optional(text),
 });

@@ -143,16 +143,17 @@ export class Files implements FileService {
     };
     await waitUntil(() => pending().length === 0);
     const before = pointer();
-    if (before === undefined || before.dueAtMs === null) return;
+    if (before === undefined) return;
     const { schemaId = 0 } = tableExportOf(metadata.view, scopeId)?.columns ?? {};
     const lastKey = before.waiting.at(-1)?.key;
-    await this.#propose(name, () => ({ type: "flush_table", scopeId }));
-    await waitUntil(() => {
+    const isCommitted = (): boolean => {
       const now = pointer();
       return (
         now?.tableId === before.tableId && now.version > 0 && now.schemaId >= schemaId && now.waiting.every(({ key }) => key !== lastKey)
       );
-    });
+    };
+    if (!isCommitted()) await this.#propose(name, () => ({ type: "flush_table", scopeId }));
+    await waitUntil(isCommitted);
   }
 
   async status(name: string, listener: ListenerKind): Promise<FilesStatus | null> {

@@ -10,7 +10,6 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { COMMIT_FILES_MAX } from "../../metadata/apply/tables.ts";
 import type { TableCommand } from "../../metadata/commands/table-commands.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type DayMerge, type MergeDeps, mergeFiles, planMerge } from "./iceberg/day-merge.ts";
@@ -23,6 +22,8 @@ import { findTable, type Table, tableScopeIds } from "./table-lookup.ts";
 
 const LOOP_INTERVAL_MS = 1000;
 const CONCURRENT_TABLES_MAX = 4;
+/** This many waiting files are committed without a delay. */
+const COMMIT_FILES_MAX = 256;
 const CONCURRENT_FOOTERS = 16;
 const RETRY_MS_MIN = 1000;
 const RETRY_MS_MAX = 60_000;
@@ -123,10 +124,10 @@ export class TableCommitter {
     return (ownership === null ? metadata.isLeaseHeld : isOwn(ownership.owner.name)) ? findTable(metadata, store, scopeId) : null;
   }
 
-  #isCommitDue({ pointer }: Table, watch: Watch): boolean {
-    return (
-      watch.merge !== null || this.deps.metadata.databaseNowMs() >= Math.min(pointer.dueAtMs ?? Number.POSITIVE_INFINITY, watch.expiryAtMs)
-    );
+  #isCommitDue({ pointer: { version, schemaId, waiting }, columns }: Table, watch: Watch): boolean {
+    if (version === 0 || schemaId !== columns.schemaId || waiting.length >= COMMIT_FILES_MAX || watch.merge !== null) return true;
+    const nowMs = this.deps.metadata.databaseNowMs();
+    return nowMs >= watch.expiryAtMs || waiting.some(({ dueAtMs }) => nowMs >= dueAtMs);
   }
 
   #isMergeDue({ nextDay, mergeAtMs }: Watch): boolean {

@@ -50,6 +50,15 @@ describeInBrowser("files", () => {
       expect(await panel.locator("pre").textContent()).toBe(
         `select * from read_ndjson('${literal}/clicks/date=*/*.jsonl', union_by_name = true) limit 100;`,
       );
+
+      await client.topic("/clicks").updateSettings({ files: "iceberg", columns: [{ name: "n", type: "long", path: "<b>" }] });
+      await client.topic("/clicks").append({ key: "k", body: "not JSON" });
+      await client.topic("/clicks").flushFiles();
+      await panel.getByRole("cell", { name: "1", exact: true }).waitFor();
+      expect(await panel.locator("td").allTextContents()).toEqual(["n", "long", "<b>", "1"]);
+      const queries = await panel.locator("pre").allTextContents();
+      expect(queries.map((query) => query.includes(`${dashboard.picoUrl}/_sys/iceberg`))).toEqual([true, true, true]);
+      expect(queries[0]).toEndWith('select * from pico."default"."clicks" limit 100;');
       expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
     },
     TEST_MS_MAX,

@@ -119,6 +119,16 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "finish_file", streamId: 7, to: 9, flushedIndex: 4 }, "63070904"],
   [{ type: "fail_file", streamId: 7, reason: "x" }, "64070178"],
   [{ type: "skip_file_gap", streamId: 7, from: 1, to: 9 }, "7f070109"],
+  [{ type: "set_files", scopeId: 7, change: { format: "iceberg" } }, "960701010300"],
+  [{ type: "set_columns", scopeId: 7, columns: [{ name: "a", type: "timestamp", path: "b" }] }, "9707010161050162"],
+  [
+    { type: "finish_typed_file", streamId: 7, to: 9, flushedIndex: 4, isTable: true, misfits: [{ columnId: 101, count: 2 }] },
+    "9807090401016502",
+  ],
+  [{ type: "commit_table", scopeId: 7, tableId: 5, version: 3, schemaId: 2, lastKey: "k" }, "990705030201016b"],
+  [{ type: "flush_table", scopeId: 7 }, "9a07"],
+  [{ type: "fail_table", scopeId: 7, reason: null }, "9b0700"],
+  [{ type: "forget_table", scopeId: 7, tableId: 5 }, "9c0705"],
   [{ type: "mark_topic", topicId: 7, mark: "close" }, "330700"],
   [{ type: "skip_reshape", action: "split", streamIds: [7], reason: "r" }, "350001070172"],
   [{ type: "issue_token", token: { id: "é", verifier: "ab", scope: {} as Scope, issuedBy: "r" } }, "7002c3a9026162027b7d0172"],
@@ -209,7 +219,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [112, 113],
     [9],
     [29],
-    [10, 120, 121, 122, 123, 127, 132, 140],
+    [10, 120, 121, 122, 123, 127, 132, 140, 150, 151, 152, 153, 154, 155, 156],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -4,7 +4,7 @@ import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-for
 
 const plan = { to: 9, key: "k", format: "jsonl", sizeBytes: 3 } as const;
 
-test("a stream with an export has a row of version 4", () => {
+test("a stream with an export has a row of version 4, and of version 5 with a table", () => {
   const files = { format: "parquet", intervalMs: 5, exportedOffset: 1, fileCount: 2, plan, flushIndex: 4, flushedIndex: 3, error: "x" };
   const settings = { contentType: "t", ttlSeconds: null, expiresAtMs: null };
   const ownership = { streamEpoch: 1, owner: null, deadlineMs: null, transfer: null };
@@ -24,4 +24,13 @@ test("a stream with an export has a row of version 4", () => {
   const hex = "04012f01740000060100000200000000000000" + "01010501020109016b02030403010178";
   expect(encodeRowValue({ kind: "stream", entry }).toHex()).toBe(hex);
   expect(decodeRow("s7", Uint8Array.fromHex(hex))).toEqual({ kind: "stream", entry });
+
+  const otherFiles = { isTable: false, exportedOffset: 8, fileCount: 1, plan: null };
+  const columns = { schemaId: 1, nextColumnId: 102, list: [{ id: 101, name: "a", type: "long", path: "b", misfitCount: 3 }] };
+  const table = { tableId: 5, version: 2, schemaId: 1, waiting: [{ key: "k", recordCount: 4, dueAtMs: 6 }], error: null };
+  const withTable = { kind: "stream", entry: { ...entry, otherFiles, columns, table } };
+  const extras = "1e00080100" + "1f01660165016102016203" + "2005020101016b040600" + "00";
+  const tableHex = `05012f017400000601000002000000000000000101010501020109016b02030403010178${extras}`;
+  expect(encodeRowValue(withTable).toHex()).toBe(tableHex);
+  expect(decodeRow("s7", Uint8Array.fromHex(tableHex))).toEqual(withTable);
 });

@@ -3,6 +3,7 @@ import { type FileMetaData, parquetMetadata, parquetSchema, type RowGroup, type 
 import { errnoOf } from "../../../io/storage/file/errors.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { messageOf } from "../../../lib/errors.ts";
+import { FIRST_COLUMN_ID } from "../../../metadata/state/table-export.ts";
 import { exportedRow, isExport } from "../input/exported-row.ts";
 import type { InputFile } from "../input/input-file.ts";
 import { InvalidFile } from "../input/invalid-file.ts";
@@ -26,7 +27,9 @@ export function* readParquet(file: InputFile, { advance }: ReadContext): Generat
     const root = parquetSchema(metadata);
     const names = root.children.map(({ element }) => element.name);
     const prefixes = names.map((name) => `${JSON.stringify(name)}:`);
-    const isExported = isExport(names, "the file");
+    // The typed columns of an export only repeat fields of its bodies.
+    const untyped = names.filter((_, at) => (root.children[at]?.element.field_id ?? 0) < FIRST_COLUMN_ID);
+    const isExported = isExport(untyped, "the file");
     for (const group of metadata.row_groups) {
       const readers = cellReaders(file, root, group, isExported);
       for (let left = Number(group.num_rows); left > 0; left--) {

@@ -21,11 +21,20 @@ interface Slot {
   misfitCount: number;
 }
 
-/** Returns the text of a body, or null if it is not JSON. Windows programs often start it with a byte order mark. */
+const NOT_FINITE = /NaN|-?Infinity/;
+const STRING_OR_NOT_FINITE = /"[^"\\]*(?:\\.[^"\\]*)*"|NaN|-?Infinity/g;
+
+/**
+ * Returns the text of a body, or null if it is not JSON. Windows programs often start it with a byte order mark. Python writes a bare
+ * `NaN`, which becomes a string here so that the other fields can be read.
+ */
 export function jsonOf(body: Uint8Array): string | null {
   const decoded = decodeUtf8(body);
   const text = decoded?.startsWith("\ufeff") ? decoded.slice(1) : decoded;
-  return text !== null && isPortableJson(text) ? text : null;
+  if (text === null || isPortableJson(text)) return text;
+  if (!NOT_FINITE.test(text)) return null;
+  const quoted = text.replace(STRING_OR_NOT_FINITE, (token) => (token[0] === '"' ? token : `"${token}"`));
+  return isPortableJson(quoted) ? quoted : null;
 }
 
 export class ColumnExtractor {

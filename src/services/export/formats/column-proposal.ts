@@ -72,7 +72,7 @@ function typeOf(path: string, values: readonly string[]): ColumnType {
   const isTimeName = TIME_NAME.test(path.replace(/([a-z])([A-Z])/g, "$1_$2").toLowerCase());
   const isTime = (text: string): boolean => (parseDateTime(text) ?? (isTimeName ? parseEpoch(text) : null)) !== null;
   if (values.every((json) => isTime(unquote(json)))) return "timestamp";
-  if (!values.every((json) => /^[-\d]/.test(json))) return "string";
+  if (!values.every((json) => /^[-\d]|^"(?:NaN|-?Infinity)"$/.test(json))) return "string";
   // An integer beyond 64 bits is an id, which a double would round.
   if (values.every((json) => /^-?\d+$/.test(json))) return values.every((json) => CONVERTERS.long(json) !== null) ? "long" : "string";
   return "double";

@@ -106,11 +106,15 @@ export function decodeContainer<T>(bytes: Uint8Array, what: string, read: (reade
   if (reader.remaining === 0) return [];
   const [count] = [reader.long(), reader.long()];
   const items: T[] = [];
-  while (items.length < count) items.push(read(reader));
+  try {
+    while (items.length < count) items.push(read(reader));
+  } catch (error) {
+    throw foreignFile(what, error);
+  }
   if (!reader.skipIf(SYNC_MARKER)) throw foreignFile(what);
   return items;
 }
 
-function foreignFile(what: string): PicoError {
-  return new PicoError("corrupt", `${what} is damaged, or another program has written it`, { where: what });
+function foreignFile(what: string, cause?: unknown): PicoError {
+  return new PicoError("corrupt", `${what} is damaged, or another program has written it`, { where: what }, cause);
 }

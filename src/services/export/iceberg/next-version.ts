@@ -64,8 +64,12 @@ class VersionWriter {
       throw error;
     });
     const bytes = utf8Encoder.encode(encodeTableMetadata(table, directory.location, columns));
-    if ((await directory.store.create(metadataKey(directory.key, version), bytes)) === "exists")
-      table = await directory.readVersion(version);
+    const outcome = await directory.store.create(metadataKey(directory.key, version), bytes).catch(async (error: unknown) => {
+      // After any other error, the version may exist.
+      if (isPicoError(error, "storage_failed") || isPicoError(error, "storage_full")) await this.#deleteUnused();
+      throw error;
+    });
+    if (outcome === "exists") table = await directory.readVersion(version);
     if (table.snapshots.at(-1)?.["snapshot-id"] !== this.#name.snapshotId) await this.#deleteUnused();
     await directory.writeHint(version);
     return table;

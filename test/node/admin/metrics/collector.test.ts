@@ -90,6 +90,7 @@ test("each background loop reports its last success", async () => {
     "snapshot",
     "store_watch",
     "subscriptions",
+    "table_commits",
     "token_expiry",
     "topic_scaling",
     "topic_segments",

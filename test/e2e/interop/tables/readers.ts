@@ -1,0 +1,49 @@
+/** Has other programs read a table: PyIceberg, and with `PICO_ALL_TABLE_READERS` also DuckDB and Iceberg's Java library. */
+import { join } from "node:path";
+import { jarsOf } from "../../../api/kafka/support/jars.ts";
+import { installPython, run } from "../files/python.ts";
+
+const ARTIFACTS = [
+  ...["core", "data", "parquet", "aws", "aws-bundle"].map((name) => `org.apache.iceberg:iceberg-${name}:1.10.0`),
+  ...["api", "runtime"].map((name) => `org.apache.hadoop:hadoop-client-${name}:3.4.1`),
+  "org.apache.parquet:parquet-column:1.16.0",
+];
+
+export type Reader = "pyiceberg" | "duckdb" | "java";
+export const READERS: readonly Reader[] = process.env.PICO_ALL_TABLE_READERS ? ["pyiceberg", "duckdb", "java"] : ["pyiceberg"];
+
+/** A null value selects the rows in which the column is null. */
+export type Filter = readonly [column: string, operator: "=" | "<" | ">=", value: string | number | boolean | null];
+
+export interface TableSource {
+  /** The URL of the catalog. Without it, `table` is the table's location. */
+  readonly catalog?: string;
+  readonly table: string;
+  /** Of S3. The credentials come from the environment. */
+  readonly endpoint?: string;
+}
+
+export function installPyIceberg(): Promise<string> {
+  return installPython("pyiceberg-python", join(import.meta.dir, "requirements.txt"));
+}
+
+async function commandOf(reader: Reader): Promise<string[]> {
+  if (reader === "java") {
+    const classPath = join(await jarsOf("iceberg", ARTIFACTS), "*");
+    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classPath, join(import.meta.dir, "ReadTable.java")];
+  }
+  const python =
+    reader === "duckdb" ? installPython("duckdb-iceberg-python", join(import.meta.dir, "requirements-duckdb.txt")) : installPyIceberg();
+  return [await python, join(import.meta.dir, "read_table.py"), reader];
+}
+
+/** Returns for each filter the number of rows, the number of distinct values in their column `n`, and the sum of that column. */
+export async function readTable(
+  reader: Reader,
+  { catalog = "", table, endpoint = "" }: TableSource,
+  filters: readonly Filter[],
+): Promise<number[][]> {
+  return JSON.parse(
+    await run([...(await commandOf(reader)), catalog, table, endpoint, ...filters.map((filter) => JSON.stringify(filter))]),
+  );
+}

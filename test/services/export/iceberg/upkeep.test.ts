@@ -1,0 +1,33 @@
+import { expect, test } from "bun:test";
+import { streamNameOf, tableNameOf } from "../../../../src/services/export/iceberg/table-names.ts";
+import { FILE_RECORDS, SimulatedDays } from "./simulated-days.ts";
+
+test("after days of commits, a table has few snapshots and manifests, and a finished day has one file", async () => {
+  const days = new SimulatedDays("fake:", 4, 3_600_000);
+  for (let day = 0; day < 10; day++) await days.runDay();
+  const files = await days.liveFiles();
+  expect([...Map.groupBy(files, ({ day }) => day).values()].map(({ length }) => length).sort()).toEqual([...Array(9).fill(1), 96]);
+  expect(files.reduce((sum, { recordCount }) => sum + recordCount, 0)).toBe(10 * 96 * FILE_RECORDS);
+  const { snapshots = [] } = days.table ?? {};
+  expect(snapshots.at(-1)?.summary).toMatchObject({ "total-data-files": "105", "total-records": String(10 * 96 * FILE_RECORDS) });
+  const lists = await Promise.all(snapshots.map((snapshot) => days.directory.readManifests(snapshot)));
+  expect(lists.at(-1)?.length).toBeLessThan(24);
+  const counts = [/\.parquet$/, /snap-/, /manifest-/, /metadata\.json$/].map((pattern) => days.store.count(pattern));
+  expect(counts).toEqual([105, 7, new Set(lists.flat().map(({ url }) => url)).size, 100]);
+}, 120_000);
+
+test.each([
+  ["/clicks", "default.clicks"],
+  ["/shop/clicks", "shop.clicks"],
+  ["/a/b/c", "a.b.c"],
+  ["/default", "default.default"],
+  ["/default/clicks", "default.default.clicks"],
+])("the stream %s is the table %s", (stream, expected) => {
+  const table = tableNameOf(stream) ?? { namespace: [], name: "" };
+  expect([[...table.namespace, table.name].join("."), streamNameOf(table)]).toEqual([expected, stream]);
+});
+
+test("no other name leads to a stream", () => {
+  expect([tableNameOf("/a//b"), tableNameOf("/a/")]).toEqual([null, null]);
+  expect([streamNameOf({ namespace: ["default", "a"], name: "b" }), streamNameOf({ namespace: ["a"], name: "b/c" })]).toEqual([null, null]);
+});

@@ -1,0 +1,161 @@
+/** That each record is in a table exactly once, and that the table stays small, on a manual clock. */
+import { expect, setDefaultTimeout, test } from "bun:test";
+import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
+import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
+import { NO_ADDRESSES } from "../../support/core-settings.ts";
+import { settled } from "../../support/manual-clock.ts";
+import { startTableStage } from "./table-stage.ts";
+
+setDefaultTimeout(120_000);
+const VALUE = 7;
+const FIRST_TYPED = 101;
+
+test("a file is committed without a flush, and counts as lag until then", async () => {
+  using stage = await startTableStage();
+  await stage.configure({ intervalMs: 20_000 });
+  await stage.append("a", "b");
+  await stage.clock.advance(22_000);
+  expect([await stage.files(VALUE), await stage.status()]).toMatchObject([[], { fileCount: 1, lagRecords: 2 }]);
+  await stage.restart();
+  await stage.clock.advance(5000);
+  expect([await stage.files(VALUE), await stage.status()]).toMatchObject([[["a", "b"]], { lagRecords: 0, table: ["default", "s"] }]);
+});
+
+test.each([
+  ["data file", /\.parquet$/],
+  ["manifest", /manifest-/],
+  ["metadata file", /metadata\.json$/],
+  ["version hint", /version-hint/],
+])("a flush fails while a %s cannot be written, and the records then appear once", async (_, keys) => {
+  using stage = await startTableStage();
+  await stage.flush();
+  await stage.append("a");
+  stage.store.fault = { keys, when: "after" };
+  await stage.flush().catch(() => {});
+  stage.store.fault = { keys, when: "before" };
+  await stage.append("b");
+  expect(await stage.flush().catch(String)).toContain("the export of /s is failing: access denied");
+  await stage.restart();
+  stage.store.fault = null;
+  await stage.flush();
+  expect([(await stage.files(VALUE)).flat().sort(), (await stage.status())?.error]).toEqual([["a", "b"], null]);
+  const { directory, pointer } = stage.table();
+  expect(new TextDecoder().decode(await directory.read(`${directory.location}/metadata/version-hint.text`))).toBe(`${pointer.version}`);
+  expect(stage.store.count(/manifest-/)).toBeLessThanOrEqual(2);
+});
+
+test("a table and plain files each get every record once, however the format changes", async () => {
+  using stage = await startTableStage({ format: "jsonl" });
+  for (const [body, format] of [
+    ["a", "iceberg"],
+    ["b", "jsonl"],
+    ["c", "iceberg"],
+  ] as const) {
+    await stage.append(body);
+    await stage.flush();
+    await stage.configure({ format });
+  }
+  await stage.flush();
+  const plain = [...stage.store.keys].filter((key) => key.startsWith("s/")).map((key) => Number(key.slice(-26, -6)));
+  expect(plain).toEqual([0, 1]);
+  expect((await stage.files(VALUE)).flat()).toEqual(["a", "b", "c"]);
+});
+
+test("a column keeps its type and its id, an id is not reused, and misfits are counted", async () => {
+  using stage = await startTableStage();
+  await stage.setColumns("n:long");
+  await stage.append({ n: 1 }, { n: "x" }, {}, "not JSON");
+  await stage.flush();
+  expect([await stage.files(FIRST_TYPED), (await stage.status())?.misfits]).toEqual([[[1n, null, null, null]], { n: 2 }]);
+  expect(await stage.setColumns("n:string").catch(String)).toContain("column n of /s has the type long, which cannot change");
+  await stage.setColumns("m:long");
+  await stage.setColumns("m:long,n:string");
+  await stage.flush();
+  const { columns, directory, pointer } = stage.table();
+  expect(columns.list.map(({ id, name }) => `${id} ${name}`)).toEqual(["102 m", "103 n"]);
+  expect((await directory.readVersion(pointer.version)).schemas.at(-1)?.fields.at(-1)).toMatchObject({ id: 103, type: "string" });
+});
+
+test("a stream that grows into a topic keeps its table and its columns", async () => {
+  using stage = await startTableStage();
+  await stage.setColumns("n:long");
+  await stage.append({ n: 1 });
+  await stage.flush();
+  const stream = stage.core.metadata.view.streamByName("/s");
+  await stage.wait(stage.core.topics.configure("/s", { partitions: 3, retention: {}, scaling: {}, options: {} }));
+  for (const n of [2, 3, 4]) await stage.append({ n });
+  await stage.flush();
+  expect((await stage.files(FIRST_TYPED)).flat().sort()).toEqual([1n, 2n, 3n, 4n]);
+  const topic = stage.core.metadata.view.topics.byName("/s");
+  if (stream === null || topic === null) throw new Error("/s is missing");
+  for (const [key, row] of [
+    [`s${stream.streamId}`, { kind: "stream", entry: stream }],
+    [`t${topic.topicId}`, { kind: "topic", entry: topic }],
+  ] as const) {
+    expect(decodeRow(key, encodeRowValue(row))).toEqual(row);
+  }
+});
+
+test("a finished day becomes one file with the same rows, and its old files stay until their snapshots expire", async () => {
+  using stage = await startTableStage({ snapshotsMax: 3 });
+  await stage.setColumns("n:long");
+  for (let n = 0; n < 10; n++) {
+    if (n === 8) await stage.setColumns("n:long,late:boolean");
+    await stage.append({ n, late: true });
+    await stage.flush();
+  }
+  await stage.clock.advance(135_000);
+  expect((await stage.files(FIRST_TYPED)).map((values) => values.join(""))).toEqual(["0123456789"]);
+  expect(await stage.files(FIRST_TYPED + 1)).toEqual([[...Array(8).fill(null), true, true]]);
+  expect(stage.store.count(/2030-01-01/)).toBe(11);
+  for (const n of [10, 11, 12]) {
+    await stage.append({ n });
+    await stage.flush();
+  }
+  const counts = [/2030-01-01/, /metadata\.json$/, /snap-/, /manifest-/].map((pattern) => stage.store.count(pattern));
+  expect(counts).toEqual([1, 3, 3, 4]);
+});
+
+test("a table whose directory is gone fails with the remedy, which rebuilds it", async () => {
+  using stage = await startTableStage();
+  await stage.append("a");
+  await stage.flush();
+  await stage.configure({ format: null });
+  await stage.configure({ format: "iceberg" });
+  await stage.append("b");
+  await stage.flush();
+  expect(await stage.files(VALUE)).toEqual([["a"], ["b"]]);
+  await stage.store.delete([...stage.store.keys]);
+  await stage.append("c");
+  expect(await stage.flush().catch(String)).toMatch(/is missing; put it back, or .* turn files off and on again/);
+  await stage.configure({ format: null });
+  await stage.configure({ format: "iceberg" });
+  await stage.flush();
+  expect(await stage.files(VALUE)).toEqual([["a", "b", "c"]]);
+});
+
+test("a later version with files that the log does not know, as after a restore, is not adopted", async () => {
+  using stage = await startTableStage();
+  await stage.append("a");
+  await stage.flush();
+  const { directory, pointer } = stage.table();
+  await stage.store.create(
+    `${directory.key}/metadata/v${pointer.version + 1}.metadata.json`,
+    await directory.read(directory.metadataUrl(pointer.version)),
+  );
+  await stage.append("b");
+  expect(await stage.flush().catch(String)).toContain("as after a restore from a backup");
+  expect(stage.table().pointer.version).toBe(pointer.version);
+});
+
+test("tables and typed columns are unavailable while a node of the last release is live", async () => {
+  using stage = await startTableStage({ format: null });
+  const node = { nodeId: 2, nodeEpoch: 1 };
+  const terms = { addresses: NO_ADDRESSES, wal: { kind: "local", description: "older" }, slots: 0, failoverTimeoutMs: 600_000 } as const;
+  const payload = encodeBatch([encodeCommand({ type: "register", node, ...terms, commandVersion: 7, replaces: null })]);
+  await settled(stage.sql.insertBatch({ rowId: "1".repeat(32), proposer: node, batch: 0, payload, fences: [] }));
+  for (const change of [() => stage.configure({ format: "iceberg" }), () => stage.setColumns("n:long")]) {
+    expect(await change().catch(String)).toContain("Iceberg tables and typed columns cannot be used yet: node 2 runs an older version");
+  }
+  await stage.configure({ format: "parquet" });
+});
