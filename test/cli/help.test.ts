@@ -148,7 +148,7 @@ const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico queue ", [...QUEUE_COMMANDS, "help"]],
   ["pico queue create jobs --start ", ["oldest", "now"]],
   ["pico topic set --ret", ["--retention", "--retention-bytes"]],
-  ["pico topic set /s --files ", ["parquet", "jsonl", "off"]],
+  ["pico topic set /s --files ", ["parquet", "jsonl", "iceberg", "off"]],
   ["pico create --seg", ["--segments"]],
   ["pico config ", [...CONFIG_COMMANDS, "help"]],
   ["pico auth log", ["login", "logout"]],

@@ -53,7 +53,7 @@ export function testContext(
   return {
     service,
     topics: fakeService("topics", { find: () => null, lookUp: () => null }),
-    files: fakeService("files", { status: async () => null }),
+    files: fakeService("files", { status: async () => null, columnsOf: () => [] }),
     subscriptions: fakeService("subscriptions", { isNameTaken: () => false }),
     payloads: fakeService("payloads"),
     groups: fakeService("groups"),

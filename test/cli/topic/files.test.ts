@@ -62,7 +62,7 @@ test.each([1, 2])("with %d partitions, files for the default content type get a 
 });
 
 test.each([
-  ["--files csv", /csv.* use one of parquet, jsonl, off/],
+  ["--files csv", /csv.* use one of parquet, jsonl, iceberg, off/],
   ["--files-interval 1m", /1m.* add --files parquet/],
   ["--files jsonl --files-interval 60", /60.* from 1s to 24h/],
   ["--files jsonl --files-interval 999ms", /999ms.* from 1s to 24h/],

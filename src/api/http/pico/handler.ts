@@ -15,7 +15,7 @@ import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellin
 import type { PipelineProtocol } from "../pipeline/pipeline.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { normalizeWriteHeaders } from "../pipeline/write-headers.ts";
-import { authorize, routingOf, serveRoute } from "../routes/dispatch.ts";
+import { authorize, familyError, routingOf, serveRoute } from "../routes/dispatch.ts";
 import { notAConfigRequest } from "../routes/stream-config.ts";
 import { locateSubscriptionsPath } from "../routes/subscriptions.ts";
 import { isCommittedRead, markCommitted } from "../server/committed-read.ts";
@@ -51,7 +51,10 @@ export function picoProtocol(context: () => PicoContext | null, log: ProtocolCon
     authorize: (exchange) => authorize(serving(), "pico", exchange),
     handle: (exchange) => serve(streamProtocol(serving()), exchange),
     preflight: picoOptions,
-    errorResponse: (exchange, error) => picoError(exchange, error, log),
+    errorResponse(exchange, error) {
+      const current = context();
+      return (current && familyError(streamProtocol(current), exchange, error)) ?? picoError(exchange, error, log);
+    },
     reroute(exchange, error) {
       const current = context();
       if (current === null) return null;

@@ -1,9 +1,9 @@
 /** The reading half of Iceberg's REST catalog (https://iceberg.apache.org/rest-catalog-spec/) under `/_sys/iceberg`. */
 
 import { Type as t } from "@sinclair/typebox";
-import { PicoError } from "../../../lib/errors.ts";
+import { type ErrorCode, PicoError } from "../../../lib/errors.ts";
 import { DEFAULT_NAMESPACE, streamNameOf, type TableName, tableNameOf } from "../../../services/export/iceberg/table-names.ts";
-import { toRejection } from "../../../wire/error-table.ts";
+import { toRejection, WIRE_ERRORS } from "../../../wire/error-table.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { type Check, onNamedStreams } from "../access/permissions.ts";
 import type { Exchange } from "../server/exchange.ts";
@@ -28,12 +28,17 @@ const ERROR_TYPES: Readonly<Record<number, string>> = {
   503: "ServiceUnavailableException",
 };
 
+const typeOf = (status: number): string => ERROR_TYPES[status] ?? "RESTException";
+
 const ERRORS: ErrorFormat = {
   schema: t.Object({ error: t.Object({ message: t.String(), type: t.String(), code: t.Integer() }) }, { $id: "IcebergError" }),
-  example: ({ message }) => ({ error: { message, type: ERROR_TYPES[404], code: 404 } }),
+  example: ({ code, message }) => {
+    const { status } = WIRE_ERRORS[code as ErrorCode];
+    return { error: { message, type: typeOf(status), code: status } };
+  },
   render(error) {
     const { status, message, details } = toRejection(error);
-    const type = details.what === "namespace" ? "NoSuchNamespaceException" : (ERROR_TYPES[status] ?? "RESTException");
+    const type = details.what === "namespace" ? "NoSuchNamespaceException" : typeOf(status);
     return { status, document: { error: { message: status === 405 ? READ_ONLY : message, type, code: status } } };
   },
 };
@@ -67,6 +72,14 @@ const route = routeOf(FAMILY);
 const Namespace = t.Array(t.String());
 const Properties = t.Object({}, { additionalProperties: t.String() });
 const NO_NAMESPACE = failure("No table is in this namespace or below it", "not_found", 'namespace "shop" does not exist');
+/** Every route has these, in the catalog's own format. */
+const FAILURES = {
+  400: failure(null, "bad_request", 'table "%zz" has a malformed percent escape, or one that is not UTF-8'),
+  401: failure("The token is missing or invalid", "unauthenticated", "this server requires a token"),
+  403: failure("The token does not allow the request", "permission_denied", 'token "analyst" does not allow the operation read'),
+  500: failure("The server failed, or the table's metadata is damaged", "internal", "the server failed; its log has the cause"),
+  503: failure("The request can be repeated later", "unavailable", "the server is temporarily unavailable; try again"),
+};
 const ANY_TOKEN: Check = () => {};
 /** Clients that get this list reject a write themselves, and send no reports of their scans. */
 const ENDPOINTS = [
@@ -84,6 +97,7 @@ const config = route({
   summary: "Get the catalog's configuration",
   description: "An Iceberg client calls this first. Its catalog URI is the part of this URL before `/v1`.",
   responses: {
+    ...FAILURES,
     200: {
       description: "The routes that the catalog has",
       schema: t.Object({ defaults: Properties, overrides: Properties, endpoints: t.Array(t.String()) }),
@@ -101,6 +115,7 @@ const listNamespaces = route({
   description: "Returns one level of the namespaces that have tables, in a single page.",
   query: { parent: { description: "Lists the namespaces inside this one.", schema: t.String() } },
   responses: {
+    ...FAILURES,
     200: { description: "The namespaces", schema: t.Object({ namespaces: t.Array(Namespace) }), example: { namespaces: [["shop"]] } },
     404: NO_NAMESPACE,
   },
@@ -120,6 +135,7 @@ const loadNamespace = route({
   summary: "Get a namespace",
   description: "A namespace has no properties. `HEAD` responds with 204 if it exists.",
   responses: {
+    ...FAILURES,
     200: {
       description: "The namespace",
       schema: t.Object({ namespace: Namespace, properties: Properties }),
@@ -141,6 +157,7 @@ const listTables = route({
   summary: "List tables",
   description: "Returns the namespace's tables that the token covers, in a single page.",
   responses: {
+    ...FAILURES,
     200: {
       description: "The tables",
       schema: t.Object({ identifiers: t.Array(t.Object({ namespace: Namespace, name: t.String() })) }),
@@ -162,6 +179,7 @@ const loadTable = route({
   summary: "Load a table",
   description: "Returns the current metadata. The client reads the files with its own credentials. `HEAD` responds with 204 if it exists.",
   responses: {
+    ...FAILURES,
     200: {
       description: "The table's metadata in Iceberg's format",
       schema: t.Object({ "metadata-location": t.String(), metadata: t.Object({}, { additionalProperties: true }), config: Properties }),
@@ -171,6 +189,11 @@ const loadTable = route({
         config: {},
       },
     },
+    409: failure(
+      "The table's metadata file is missing",
+      "conflict",
+      "s3://lake/files/_iceberg/a/5f0c2a9e-17/metadata/v3.metadata.json is missing",
+    ),
     404: failure("The stream does not exist, or has no table", "not_found", 'table "shop.clicks" does not exist'),
   },
   async handle({ protocol, context, exchange, params: { namespace, table }, respond }) {
