@@ -42,11 +42,12 @@ export interface TableCommitterDeps extends MergeDeps {
   readonly onFatal: (error: unknown) => void;
 }
 
-/** Of this node, since its start. */
+/** Of this node. The totals count from its start. */
 export interface TableStats {
-  commitCount: number;
-  mergedFileCount: number;
-  failureCount: number;
+  readonly commitCount: number;
+  readonly mergedFileCount: number;
+  readonly failureCount: number;
+  readonly failingCount: number;
 }
 
 /** What this node knows about a table that it commits to. */
@@ -69,7 +70,7 @@ interface Watch {
 export class TableCommitter {
   /** It must run while the node is serving. */
   readonly loop: BackgroundLoop;
-  readonly stats: TableStats = { commitCount: 0, mergedFileCount: 0, failureCount: 0 };
+  readonly #totals = { commitCount: 0, mergedFileCount: 0, failureCount: 0 };
   /** By scope id, in the order of their turns. */
   readonly #watches = new Map<number, Watch>();
   readonly #limits: UpkeepLimits;
@@ -97,6 +98,10 @@ export class TableCommitter {
         this.loop.wake();
       }
     });
+  }
+
+  get stats(): TableStats {
+    return { ...this.#totals, failingCount: [...this.#watches.values()].filter(({ failures }) => failures > 0).length };
   }
 
   #round(): void {
@@ -176,8 +181,8 @@ export class TableCommitter {
     const current = next.snapshots.at(-1);
     const schemaId = current?.["schema-id"] ?? 0;
     if (await this.#propose({ type: "commit_table", scopeId, tableId, version, schemaId, lastKey: next.lastKey })) {
-      this.stats.commitCount += 1;
-      if (current?.["sequence-number"] === version) this.stats.mergedFileCount += Number(current.summary["deleted-data-files"] ?? 0);
+      this.#totals.commitCount += 1;
+      if (current?.["sequence-number"] === version) this.#totals.mergedFileCount += Number(current.summary["deleted-data-files"] ?? 0);
       return this.#settle(directory, watch, version, next, base);
     }
     const now = findTable(metadata, store, scopeId)?.pointer;
@@ -230,7 +235,7 @@ export class TableCommitter {
   #noteUpkeepFailure(message: string, { location }: TableDirectory, error: unknown): void {
     if (!isPicoError(error)) throw error;
     if (this.deps.stopping.aborted) return;
-    this.stats.failureCount += 1;
+    this.#totals.failureCount += 1;
     this.deps.log.warn(message, { location, error });
   }
 
@@ -240,7 +245,7 @@ export class TableCommitter {
     watch.retryAtMs = clock.monotonicMs() + backoffMs(random, watch.failures, RETRY_MS_MIN, RETRY_MS_MAX);
     const now = this.#ownTable(scopeId)?.pointer;
     if (stopping.aborted || now?.tableId !== pointer.tableId || now.version !== pointer.version) return;
-    this.stats.failureCount += 1;
+    this.#totals.failureCount += 1;
     if (watch.failures === 1) log.warn("failed to commit to a table; retrying", { stream: name, error });
     const reason = boundedText(error.message, PROBLEM_CHARACTERS_MAX);
     if (reason === now.error) return;

@@ -128,7 +128,7 @@ function coreStats(core: NodeCore): CoreStats {
     transactions: core.transactions.stats,
     topics: topicCounts(metadata.view.topics),
     files: core.exporter.stats,
-    tables: { ...core.tableCommitter.stats },
+    tables: core.tableCommitter.stats,
     subscriptions: core.subscriptions.stats,
     payloads: core.payloads.stats,
     payloadSweeps: sweeper.stats,

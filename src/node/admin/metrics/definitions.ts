@@ -221,7 +221,11 @@ const FILES: readonly MetricDefinition[] = [
   coreCounter("pico_table_commits_total", "Versions of Iceberg tables that this node committed", ({ tables }) => tables.commitCount),
   coreCounter("pico_table_merged_files_total", "Small files of tables that this node merged", ({ tables }) => tables.mergedFileCount),
   coreCounter("pico_table_failures_total", "Failed commits, merges and deletions in tables", ({ tables }) => tables.failureCount),
-  coreGauge("pico_failing_exports", "Streams on this node whose last export failed", ({ files }) => files.failingCount),
+  coreGauge(
+    "pico_failing_exports",
+    "Streams on this node whose last export or commit to a table failed",
+    ({ files, tables }) => files.failingCount + tables.failingCount,
+  ),
   coreGauge("pico_export_lag_records", "Records on this node that are not in a file yet", ({ files }) => files.lagRecords),
   coreGauge(
     "pico_export_lag_seconds",
