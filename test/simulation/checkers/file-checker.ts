@@ -66,7 +66,9 @@ export class FileChecker {
       this.tables?.noteFile(key, rows);
       // A merged file is compared with its inputs when it is committed.
       const [, streamId] = STREAM_ID_IN_TABLE_KEY.exec(key) ?? [];
-      if (streamId !== undefined) for (const row of rows) this.#checkRow(key, Number(streamId), row);
+      if (streamId === undefined) return;
+      for (const row of rows) this.#checkRow(key, Number(streamId), row);
+      this.#countFile(Number(streamId), rows);
       return;
     }
     const streamId = Number(STREAM_ID_IN_KEY.exec(key)?.[1]);
@@ -77,6 +79,11 @@ export class FileChecker {
       keys[row.offset] = key;
       this.#checkRow(key, streamId, row);
     }
+    this.#countFile(streamId, rows);
+  }
+
+  #countFile(streamId: number, rows: readonly FileRow[]): void {
+    const { world } = this.deps.stage;
     const entry = this.deps.checker.state.streamById(streamId);
     world.trace.count("file");
     if (entry?.fork) world.trace.count("file of a fork");

@@ -127,6 +127,9 @@ const COMMON_KINDS: readonly string[] = [
   "file of a sealed segment",
   "file with trimmed records",
   "command fail_file",
+  "table commit",
+  "table files merged",
+  "table file deleted",
   "fault files response lost",
   "fault files late effect",
 ];
