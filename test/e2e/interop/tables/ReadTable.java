@@ -45,7 +45,8 @@ public class ReadTable {
     if (node.isNull()) return Expressions.isNull(column);
     Object value = node.isTextual() ? node.asText() : node.isBoolean() ? node.asBoolean() : node.numberValue();
     return switch (filter.get(1).asText()) {
-      case "<" -> Expressions.lessThan(column, value);
+      // Unlike SQL, the library takes null for the lowest value.
+      case "<" -> Expressions.and(Expressions.notNull(column), Expressions.lessThan(column, value));
       case ">=" -> Expressions.greaterThanOrEqual(column, value);
       default -> Expressions.equal(column, value);
     };
