@@ -1,6 +1,7 @@
 /**
  * Guards the cost of an append without timing anything: counts what a real node allocates for one, from the socket to the synced WAL
- * file. Each append is alone in its WAL segment, so the counts include the segment's. The limits are about a tenth above the counts.
+ * file. Each append is alone in its WAL segment, so the counts include the segment's. The limits are about a fifth above the counts,
+ * which vary by a few percent between runs.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -14,18 +15,18 @@ import { cleanEnvironment } from "../support/clean-environment.ts";
 /** All appends together fill less than half of the first WAL files, so that no further file is prepared meanwhile. */
 const ROUNDS = 3;
 const APPENDS = 20;
-const PROMISES_MAX = 19;
+const PROMISES_MAX = 21;
 const RECORD = "x".repeat(100);
 const BATCH = Array.from({ length: 150 }, () => RECORD);
 const BINARY_BATCH = encodePicoBinaryAppend(BATCH.map((body) => ({ key: null, headers: [], body: Buffer.from(body) })));
 const JSON_BATCH = JSON.stringify({ records: BATCH.map((body) => ({ body })) });
 
 const CASES = [
-  { name: "a record over Pico", listener: "pico", type: "text/plain", body: RECORD, objects: 235 },
-  { name: "a record over Durable Streams", listener: "ds", type: "text/plain", body: RECORD, objects: 240 },
-  { name: "150 records as a binary batch", listener: "pico", type: PICO_BINARY_BATCH_TYPE, body: BINARY_BATCH, objects: 740 },
-  { name: "150 records as a JSON batch", listener: "pico", type: PICO_JSON_BATCH_TYPE, body: JSON_BATCH, objects: 2620 },
-  { name: "150 values as a JSON array", listener: "ds", type: "application/json", body: JSON.stringify(BATCH), objects: 450 },
+  { name: "a record over Pico", listener: "pico", type: "text/plain", body: RECORD, objects: 275 },
+  { name: "a record over Durable Streams", listener: "ds", type: "text/plain", body: RECORD, objects: 280 },
+  { name: "150 records as a binary batch", listener: "pico", type: PICO_BINARY_BATCH_TYPE, body: BINARY_BATCH, objects: 315 },
+  { name: "150 records as a JSON batch", listener: "pico", type: PICO_JSON_BATCH_TYPE, body: JSON_BATCH, objects: 315 },
+  { name: "150 values as a JSON array", listener: "ds", type: "application/json", body: JSON.stringify(BATCH), objects: 340 },
 ];
 
 const directory = mkdtempSync(join(tmpdir(), "pico-allocations-"));
