@@ -65,6 +65,8 @@ export interface Call {
   readonly connectionNumber: number;
   /** The name that the client's library has given on this connection, or empty. */
   readonly clientSoftware: string;
+  /** Whether this connection has sent a Fetch, and so belongs to a consumer. */
+  readonly hasFetched: boolean;
   /**
    * Aborts when the connection closes or the listener stops, and is aborted from the start if there is no memory for a wait. A request
    * that waits must then respond at once; a write should finish. All calls of a connection share the signal, so remove your listener.

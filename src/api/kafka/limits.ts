@@ -7,10 +7,12 @@ export const PIPELINE_DEPTH_MAX = 1024;
 /** Kafka's default. Its clients close idle connections a minute earlier. */
 export const IDLE_MS_MAX = 10 * 60_000;
 /**
- * Applies between AddOffsetsToTxn and EndTxn. If the group's coordinator fails over at that point, librdkafka stops looking for it until
- * one of its connections closes, and `send_offsets_to_transaction` would never return. This is longer than a failover.
+ * Applies between AddOffsetsToTxn and EndTxn. librdkafka's producer remembers the group's coordinator even after that broker has left the
+ * cluster. It then sends nothing until one of its connections opens or closes, so `send_offsets_to_transaction` would never return.
  */
-export const IDLE_WITH_OFFSETS_MS_MAX = 15_000;
+export const IDLE_WITH_OFFSETS_MS_MAX = 5000;
+/** How long FindCoordinator may wait for a group to fail over. librdkafka's three attempts then last as long as its transactions may. */
+export const COORDINATOR_WAIT_MS_MAX = 20_000;
 /** The time in which a frame must arrive once it has begun, and for which a client may leave a response unread. */
 export const STALL_MS_MAX = 60_000;
 export const AUTHENTICATION_MS_MAX = 10_000;

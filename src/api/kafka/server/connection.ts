@@ -40,8 +40,8 @@ import { Throttle } from "./throttle.ts";
 /** After starting this many requests, a connection waits for the next turn of the event loop. */
 const STARTS_PER_TURN_MAX = 64;
 
-/** These wait for other clients, for as long as their own client asks. */
-const WAITING_APIS: ReadonlySet<ApiName> = new Set(["Fetch", "JoinGroup", "SyncGroup"]);
+/** These wait for other clients or for a failover. */
+const WAITING_APIS: ReadonlySet<ApiName> = new Set(["Fetch", "JoinGroup", "SyncGroup", "FindCoordinator"]);
 
 const NO_CREDENTIALS =
   "a Kafka client did not authenticate; set its SASL mechanism to PLAIN, its user name to a token's id, and its password to the token";
@@ -92,6 +92,7 @@ export class Connection implements SocketEvents {
   #isOpen = true;
   #isFinished = false;
   #clientSoftware = "";
+  #hasFetched = false;
   #idleMsMax = IDLE_MS_MAX;
   #isHeld = false;
   #isAdvancing = false;
@@ -391,11 +392,13 @@ export class Connection implements SocketEvents {
     };
     const signal = WAITING_APIS.has(request.api) && !this.#inbox.beginWait() ? AbortSignal.abort() : this.#waitsEnded.signal;
     if (request.api === "ApiVersions") this.#clientSoftware = request.body.clientSoftwareName;
+    else if (request.api === "Fetch") this.#hasFetched = true;
     else if (request.api === "AddOffsetsToTxn") this.#idleMsMax = IDLE_WITH_OFFSETS_MS_MAX;
     else if (request.api === "EndTxn") this.#idleMsMax = IDLE_MS_MAX;
     const { grant } = this.#authentication;
     const client = { grant, connectionNumber: this.connectionNumber, clientHost: this.#clientHost, clientSoftware: this.#clientSoftware };
-    const call: Call = { ...client, signal, startNext, reserveResponse, countUnanswered: () => this.#slots.length };
+    const countUnanswered = () => this.#slots.length;
+    const call: Call = { ...client, hasFetched: this.#hasFetched, signal, startNext, reserveResponse, countUnanswered };
     let body: MaybePromise<ResponseBody<ApiName> | null>;
     try {
       body = handler(request, call);

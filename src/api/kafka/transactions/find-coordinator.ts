@@ -1,20 +1,37 @@
 /** FindCoordinator, for groups and transactional ids. Any node answers it. */
+import { sleep } from "../../../lib/clock.ts";
 import { olderNodeError, olderNodeId } from "../../../metadata/commands/features.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { coordinatorStreamOf } from "../../../services/transactions/coordinator-table.ts";
 import { type Broker, NO_BROKER } from "../brokers.ts";
 import type { GroupCall } from "../groups/group-call.ts";
+import { COORDINATOR_WAIT_MS_MAX } from "../limits.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
 import { TransactionCall } from "./transaction-call.ts";
 
 const GROUP_KEY = 0;
 const TRANSACTION_KEY = 1;
+const LIBRDKAFKA_VERSION_MAX = 2;
+const POLL_MS = 250;
 
-export async function findCoordinator(
-  { body, version }: KafkaRequest<"FindCoordinator">,
-  call: GroupCall,
-): Promise<ResponseBody<"FindCoordinator">> {
+/**
+ * librdkafka's producer asks for a group's coordinator three times within half a second, and then never again. So its request waits for
+ * a failover. Other requests do not, because that would hold up the rest of their connection, and their clients keep asking. The
+ * library goes by many names, but it always gives one.
+ */
+export async function findCoordinator(request: KafkaRequest<"FindCoordinator">, call: GroupCall): Promise<ResponseBody<"FindCoordinator">> {
+  const { clock } = call.context;
+  const { clientSoftware, hasFetched, signal } = call.client;
+  const mayWait = request.body.keyType === GROUP_KEY && request.version <= LIBRDKAFKA_VERSION_MAX && clientSoftware !== "" && !hasFetched;
+  const endMs = clock.monotonicMs() + (mayWait ? COORDINATOR_WAIT_MS_MAX : 0);
+  for (; ; await sleep(clock, POLL_MS, signal)) {
+    const response = await findNow(request, call);
+    if (response.errorCode !== ERROR_CODES.COORDINATOR_NOT_AVAILABLE || signal.aborted || clock.monotonicMs() >= endMs) return response;
+  }
+}
+
+async function findNow({ body, version }: KafkaRequest<"FindCoordinator">, call: GroupCall): Promise<ResponseBody<"FindCoordinator">> {
   await refreshView(call.context.metadata);
   const brokers = call.context.brokers.list();
   const find = (key: string) => {
