@@ -274,7 +274,9 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [bunTests("Kafka Streams and MirrorMaker", kafkaPrograms("streams", "mirror-maker"), 2, 15)],
     // Four per seed, two checks of the list of differences, and one of the versions.
     [program("differences from Kafka, 100 seeds", "test/e2e/kafka/differential/run.ts", [], 403, 20)],
-    [program("exactly-once programs through faults", "test/e2e/cluster/kafka/transactions/chaos.ts", [], 6, 30)],
+    ...["copier", "confluent", "streams", "flink"].map((name) => [
+      program(`exactly once through faults: ${name}`, "test/e2e/cluster/kafka/transactions/chaos.ts", ["--program", name], 3, 15),
+    ]),
     [program("SQS with 200 seeds and failovers", "test/e2e/sqs/run.ts", ["--long"], 211, 15)],
     // Without "./", Bun would not run a file whose name lacks ".test".
     [

@@ -1,4 +1,4 @@
-/** Real programs that copy the topic `input` exactly once, each to a topic with its own name. */
+/** Real programs that copy the topic `input` to another exactly once. */
 import { closeSync, openSync } from "node:fs";
 import { join } from "node:path";
 import { jarsOf, KAFKA_VERSION, kafkaJars, LOGGER } from "../../../../api/kafka/support/jars.ts";
