@@ -16,8 +16,9 @@
  *
  * Version 4 adds these, for Kafka's transactions:
  *
- * - `pending`: a list of `PendingCommit`. Each adds to the same transaction's offsets, or replaces those of the producer's earlier one.
- * - `endedProducerId`: this producer's pending offsets are gone. If it committed, they are the record's `offsets`.
+ * - `pending`: a list of `PendingCommit`, oldest first. Each adds to the same transaction's offsets, or replaces those of the producer's earlier one.
+ * - `endedProducerId`: this producer's pending offsets are gone. If it committed, they are the record's `offsets`, and
+ *   replace the pending ones that other producers sent before them.
  *
  * A record with the members and all offsets, including the pending ones, is a snapshot. The records before it are trimmed.
  */
