@@ -86,6 +86,8 @@ interface Watch {
   tail: number;
   /** Null if nothing is known to be unexported. */
   sample: Sample | null;
+  /** The latest flush, and the durable tail at the time when it was first seen. */
+  flush?: { readonly index: number; readonly end: number };
   failures: number;
   /** Monotonic time. */
   retryAtMs: number;
@@ -238,7 +240,11 @@ export class Exporter {
     if (entry === null || info.streamId !== streamId) throw new Superseded();
     const { format, exportedOffset: from, plan, flushedIndex, error } = entry.files;
     const end = info.nextOffset;
-    const isFlushing = flushIndex > flushedIndex;
+    if (watch.flush?.index !== flushIndex) watch.flush = { index: flushIndex, end: info.highWatermark ?? end };
+    // An open transaction may still hide some of the records that the flush covers.
+    const isFlushWaiting = flushIndex > flushedIndex && end < watch.flush.end;
+    const isFlushing = flushIndex > flushedIndex && !isFlushWaiting;
+    watch.isStale ||= isFlushWaiting;
     watch.tail = Math.max(watch.tail, end);
     const sample = from >= end ? null : watch.sample?.offset === from ? watch.sample : await this.#sample(entry, from, end);
     const isGap = sample !== null && "gapEnd" in sample;
@@ -261,7 +267,7 @@ export class Exporter {
       written = await this.#writer.write(entry, { format, from, end, firstTimestampMs: watch.sample.timestampMs });
     } else if (!isFlushing && error === null) return false;
     const { to } = written;
-    await this.#writer.finish(streamId, format, written, to >= end ? flushIndex : 0);
+    await this.#writer.finish(streamId, format, written, to >= end && !isFlushWaiting ? flushIndex : 0);
     watch.sample = null;
     watch.isStale = true;
     return from < to && to < end;

@@ -364,10 +364,22 @@ test("files have no open or aborted record, even where an upload has merged it w
     await settled(writer.send("x"));
     await stage.append(value);
   }
-  await stage.flush();
-  expect(stage.store.files()).toEqual([]);
   await settled(writer.abort());
   await stage.restart();
   await stage.flush();
   expect(stage.store.files()).toEqual(["ab"]);
+});
+
+test("a flush waits for the records behind an open transaction, but not for a later transaction", async () => {
+  const stage = await setUp();
+  await settled(stage.core.metadata.propose({ type: "enable_compression" }).outcome);
+  const first = new TransactionWriter(stage.core.streams, "/s", 1n);
+  await stage.append("a");
+  await settled(first.send("b"));
+  await stage.append("c");
+  const flushed = stage.core.files.flush("/s", signal).then(() => stage.store.files());
+  await stage.clock.advance(2000);
+  await settled(new TransactionWriter(stage.core.streams, "/s", 2n).send("x"));
+  await settled(first.commit());
+  expect(await stage.wait(flushed, 2000)).toEqual(["abc"]);
 });
