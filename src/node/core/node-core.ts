@@ -203,15 +203,9 @@ export class NodeCore {
       onFatal,
     });
     this.committed = new CommittedReads(metadata, engine);
-    this.router = new ViewRouter({
-      metadata,
-      clock,
-      nodeId: settings.nodeId,
-      mode: settings.routing ?? "redirect",
-      isOwn,
-      isInUse: (name) => this.streams.isInUse(name),
-      liveness: this.liveness,
-    });
+    const isInUse = (name: string) => this.streams.isInUse(name);
+    const routing = { metadata, clock, nodeId: settings.nodeId, isOwn, isInUse, liveness: this.liveness };
+    this.router = new ViewRouter({ ...routing, mode: settings.routing ?? "redirect" });
     this.#transfers = new Transfers({
       clock,
       log,
@@ -245,7 +239,17 @@ export class NodeCore {
     const groups = new Groups(shared);
     this.groups = groups;
     const participants = { partitions: streams.transactions, offsets: groups.transactional };
-    this.transactions = new Transactions({ ...shared, ...participants, router, peers, isOwn, onFatal });
+    this.transactions = new Transactions({
+      ...shared,
+      ...participants,
+      // Kafka's clients use a cluster in any routing mode, and a marker that cannot leave its node would block readers for good.
+      router: settings.routing === "local" ? new ViewRouter({ ...routing, mode: "redirect" }) : router,
+      peers,
+      isOwn,
+      isBroker: (name) => this.kafkaAddressOf(name) !== null,
+      liveness: this.liveness,
+      onFatal,
+    });
     const groupExpiry = new GroupExpiry({
       ...shared,
       groups,

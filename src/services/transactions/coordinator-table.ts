@@ -6,9 +6,10 @@ import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { TRANSACTION_COORDINATORS } from "../../lib/limits.ts";
+import { TRANSACTION_COORDINATORS, TRANSFER_TIMEOUT_MS } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
+import type { OwnerLiveness } from "../ownership/owner-liveness.ts";
 import type { Router } from "../ownership/router.ts";
 import { changed } from "../streams/state-log.ts";
 import { Coordinator, type CoordinatorDeps } from "./coordinator.ts";
@@ -27,6 +28,9 @@ export interface CoordinatorTableDeps extends Omit<CoordinatorDeps, "onEnded" | 
   readonly metadata: Metadata;
   readonly router: Pick<Router, "route">;
   readonly isOwn: (registration: RegistrationName) => boolean;
+  /** Whether the node has a Kafka listener. */
+  readonly isBroker: (registration: RegistrationName) => boolean;
+  readonly liveness: Pick<OwnerLiveness, "takesStreams">;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
 }
@@ -106,8 +110,23 @@ export class CoordinatorTable {
       }
     };
     await Promise.all(missing.map(load));
+    await this.#handToBrokers();
     // One unreadable stream must not stop the node, as a `corrupt` error from a loop would.
     if (failures.length > 0) throw unavailable(`failed to load ${failures.length} transaction coordinators`, { cause: failures[0] });
+  }
+
+  /** A node without a Kafka listener can finish transactions, but no producer reaches it, and nothing else would move its coordinators. */
+  async #handToBrokers(): Promise<void> {
+    const { metadata, isBroker, liveness } = this.deps;
+    if (this.#running.size === 0 || metadata.registration === null || isBroker(metadata.registration)) return;
+    const brokers = [...metadata.view.unendedRegistrations()].filter(({ name }) => isBroker(name) && liveness.takesStreams(name));
+    const deadlineMs = Math.ceil(metadata.databaseNowMs() + TRANSFER_TIMEOUT_MS);
+    const hand = async ({ log: { streamId } }: Coordinator, at: number) => {
+      const toNodeId = brokers[at % brokers.length]?.name.nodeId;
+      if (toNodeId === undefined || metadata.view.streamById(streamId)?.transfer !== null) return;
+      await metadata.propose({ type: "start_transfer", streamId, toNodeId, deadlineMs }).outcome;
+    };
+    await Promise.all(this.running().map(hand));
   }
 
   #noteEvent(event: OwnershipEvent): void {

@@ -28,7 +28,7 @@ const CONCURRENT_QUESTIONS_MAX = 16;
 const GATE_WAIT_MS = 5000;
 const LIST_WAIT_MS = 5000;
 
-export interface TransactionsDeps extends MarkersDeps, Pick<CoordinatorTableDeps, "isOwn" | "onFatal"> {
+export interface TransactionsDeps extends MarkersDeps, Pick<CoordinatorTableDeps, "isOwn" | "isBroker" | "liveness" | "onFatal"> {
   readonly random: Random;
   readonly streams: StreamService;
   readonly offsets: Pick<TransactionalOffsets, "end" | "listPending">;

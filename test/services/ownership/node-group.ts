@@ -4,6 +4,7 @@ import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import type { ObjectStore } from "../../../src/io/storage/object-store.ts";
+import { unavailable } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Command, Outcome } from "../../../src/metadata/commands/command.ts";
 import type { StreamEntry } from "../../../src/metadata/state/entries.ts";
@@ -27,6 +28,7 @@ export class NodeGroup {
   readonly nodes: NodeCore[] = [];
   /** Applies to nodes opened from now on. */
   log = silentLog;
+  readonly #reachable = new Map<number, NodeCore>();
 
   constructor(store?: (clock: ManualClock) => ObjectStore) {
     this.store = store?.(this.clock) ?? new MemoryObjectStore(this.clock);
@@ -35,6 +37,14 @@ export class NodeGroup {
   async start(nodeId: number, changes: Partial<NodeCoreSettings> = {}): Promise<NodeCore> {
     const core = await this.open(nodeId, changes);
     await settled(core.start(NO_ADDRESSES));
+    return core;
+  }
+
+  /** Starts a node that the others can send messages to. */
+  async startReachable(nodeId: number, changes: Partial<NodeCoreSettings> = {}): Promise<NodeCore> {
+    const core = await this.open(nodeId, changes);
+    await settled(core.start({ ...NO_ADDRESSES, pico: `http://node-${nodeId}` }));
+    this.#reachable.set(nodeId, core);
     return core;
   }
 
@@ -65,6 +75,10 @@ export class NodeGroup {
         wal,
         settings: coreSettings({ nodeId, ...changes }),
         incarnationLock,
+        peers: {
+          send: ({ node }, message, signal) =>
+            this.#reachable.get(node.nodeId)?.peers.serve(message, signal) ?? Promise.reject(unavailable("the node is unreachable")),
+        },
       }),
     );
     this.nodes.push(core);

@@ -54,8 +54,8 @@ function send(...call: Parameters<typeof submit>): Promise<void> {
   return settled(submit(...call));
 }
 
-function stage(node: NodeCore, producer: ProducerRequest, position: number, enlist = enlister(node, producer)): Promise<void> {
-  const offsets = [[entryOf(node, "/a").streamId, position, null] as const];
+function stage(node: NodeCore, producer: ProducerRequest, position: number, enlist = enlister(node, producer), name = "/a"): Promise<void> {
+  const offsets = [[entryOf(node, name).streamId, position, null] as const];
   return node.groups.transactional.stage("g", { id: "t", producerId: producer.producerId, offsets, enlist: () => enlist("g") }, NO_MEMBER);
 }
 
@@ -203,6 +203,51 @@ test("offsets that their marker overtakes are refused, and a later plain commit 
   delay.resolve();
   await expect(settled(staging)).rejects.toMatchObject({ code: "conflict" });
   expect(await offsetOf(node)).toBe(9);
+});
+
+test.each([
+  { isCommit: true, positions: [2, 3] },
+  { isCommit: false, positions: [1, 3] },
+])("of two transactions, the offset sent last wins whichever marker comes first (%j)", async ({ isCommit, positions }) => {
+  using nodes = new NodeGroup();
+  const node = await nodes.start(1);
+  for (const name of ["/a", "/b"]) await create(node, name);
+  const offset = (producerId: string, name: string, position: number) =>
+    settled(stage(node, { id: "t", producerId, epoch: 0 }, position, async () => 1, name));
+  await offset("1", "/a", 1);
+  await offset("2", "/a", 2);
+  await offset("2", "/b", 2);
+  await offset("1", "/b", 3);
+  await settled(node.groups.transactional.end("g", { producerId: "2", number: 1, isCommit }));
+  await settled(node.stop());
+  const { groups } = await nodes.start(1);
+  await settled(groups.transactional.end("g", { producerId: "1", number: 1, isCommit: true }));
+  const stored = await settled(groups.classic.stableOffsets("g", null));
+  expect([...stored.values()].map((each) => each?.position)).toEqual(positions);
+});
+
+test("with --routing local, a transaction reaches a partition on another node", async () => {
+  using nodes = new NodeGroup();
+  const [first, second] = [await nodes.startReachable(1, { routing: "local" }), await nodes.startReachable(2, { routing: "local" })];
+  await create(second, "/a");
+  const producer = await init(first);
+  await nodes.clock.advance(2000);
+  await send(second, producer, "/a", "x");
+  await end(first, producer, true);
+  await nodes.until("the commit is complete", () => first.transactions.stats.committed === 1);
+  expect(await bodies(second, "/a")).toEqual(["x"]);
+});
+
+test("a node without a Kafka listener hands a coordinator to one that producers can reach", async () => {
+  using nodes = new NodeGroup();
+  const node = await nodes.start(1);
+  await begin(node);
+  const broker = await nodes.start(2);
+  await nodes.clock.advance(3000);
+  expect(ownerOf(node, STREAM)).toBe(1);
+  broker.kafkaAddress = { host: "broker", port: 9092 };
+  await nodes.until("the coordinator has moved", () => broker.transactions.stats.openCount === 1);
+  expect(node.transactions.stats.openCount).toBe(0);
 });
 
 test("participants abort a transaction that a restore has removed from the coordinator, and keep a running one", async () => {
