@@ -21,8 +21,8 @@ export interface ServedResponse {
   readonly arrivedMs: number;
 }
 
-/** Operations that need no ownership. A transactional batch can be refused by its coordinator, through any node. */
-const OWNERLESS_OPERATIONS: ReadonlySet<string> = new Set(["list", "transactional produce"]);
+/** Operations that need no ownership. What a transaction writes can be refused by its coordinator, through any node. */
+const OWNERLESS_OPERATIONS: ReadonlySet<string> = new Set(["list", "transactional produce", "transactional offset commit"]);
 
 /** A later incarnation on the same disk may serve its predecessor's streams before ending it, because the lock proves that it is dead. */
 function isSuccessorByLock({ name, wal }: RegistrationEntry, by: RegistrationName): boolean {

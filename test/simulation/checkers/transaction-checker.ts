@@ -41,10 +41,10 @@ export class TransactionChecker {
     return label;
   }
 
-  noteOutcome(transaction: Transaction, outcome: "committed" | "aborted"): void {
+  noteOutcome(transaction: Transaction, outcome: "committed" | "aborted", source = "its producer"): void {
     const { name, outcome: known } = transaction;
     const isPossible = known === outcome || known === "undecided" || (known === "open" && outcome === "aborted");
-    this.world.check(isPossible, () => `transaction ${name} was ${known}, and is now found to be ${outcome}`);
+    this.world.check(isPossible, () => `transaction ${name} was ${known}, but ${source} shows that it is ${outcome}`);
     transaction.outcome = outcome;
   }
 
@@ -59,7 +59,7 @@ export class TransactionChecker {
       if (label === null) continue;
       const transaction = this.#byLabel.get(label);
       if (transaction === undefined) throw world.failed(`offset ${offset} of ${topic} has ${label}, which nobody sent`);
-      this.noteOutcome(transaction, "committed");
+      this.noteOutcome(transaction, "committed", `offset ${offset} of ${topic}`);
       world.check((this.#offsets.get(label) ?? offset) === offset, () => `${label} is in ${topic} twice`);
       this.#offsets.set(label, offset);
     }

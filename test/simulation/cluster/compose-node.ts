@@ -20,7 +20,7 @@ import { type SimulationOptions, walKindOf } from "../scenario/options.ts";
 import { SimClock } from "../world/sim-clock.ts";
 import type { BuiltNode, NodeAdmin, NodeEnvironment } from "./build-node.ts";
 import { addressOf, CLUSTER_ID, type NodeFactory } from "./cluster.ts";
-import { hastenSnapshots } from "./hasten-snapshots.ts";
+import { hastenSnapshots, hastenStateSnapshots } from "./hasten-snapshots.ts";
 import { connectKafka, type ProducePipelined } from "./kafka-connection.ts";
 import { connectTransactions } from "./kafka-transactions.ts";
 import { traceLogger } from "./trace-logger.ts";
@@ -48,6 +48,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
   return (cluster, options, checker, environment) => {
     const { world, process, nodeId, host } = environment;
     hastenSnapshots(options.snapshotEveryCommands);
+    if (options.stateSnapshotAfterBytes !== undefined) hastenStateSnapshots(options.stateSnapshotAfterBytes);
     // No injected fault justifies an error-level log line (corruption, diverged state, a listener that threw), so any such line fails the
     // run.
     const log = traceLogger(world.trace, process, (line) => void world.failed(line));

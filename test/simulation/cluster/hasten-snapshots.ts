@@ -3,8 +3,10 @@
  * of commands, and the server normally takes a snapshot every thousand.
  */
 import { SNAPSHOT_EVERY_COMMANDS, Snapshotter } from "../../../src/metadata/log/snapshotter.ts";
+import { StateLog } from "../../../src/services/streams/state-log.ts";
 
 const { noteApplied } = Snapshotter.prototype;
+const { open } = StateLog;
 
 /** Patches the prototype, so it affects all nodes. That is safe because runs are sequential. */
 export function hastenSnapshots(everyCommands: number): void {
@@ -14,7 +16,13 @@ export function hastenSnapshots(everyCommands: number): void {
   };
 }
 
+/** The same for the hidden streams of coordinators. */
+export function hastenStateSnapshots(afterBytes: number): void {
+  StateLog.open = async (...call) => Object.assign(await open(...call), { snapshotAfterBytes: afterBytes });
+}
+
 /** Call this after a run: other test files share the process. */
 export function restoreSnapshots(): void {
   Snapshotter.prototype.noteApplied = noteApplied;
+  StateLog.open = open;
 }

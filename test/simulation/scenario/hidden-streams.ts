@@ -9,7 +9,7 @@ import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import { QUEUE_SOURCE } from "./queue-options.ts";
 import { WAKE_STREAM_PREFIX } from "./subscription-options.ts";
 
-/** No run deletes such a stream, so its name identifies it. */
+/** No run deletes such a stream, except for pages of aborted offsets, so its name identifies it. */
 export function isHiddenStream(name: string): boolean {
   return [
     groupStreamName(""),

@@ -34,6 +34,8 @@ export interface SimulationOptions {
   readonly hasKafka: boolean;
   /** Whether transactional producers take part. @default false */
   readonly hasTransactions?: boolean;
+  /** When the coordinators of transactions and groups write a snapshot, if not by the server's default. */
+  readonly stateSnapshotAfterBytes?: number;
   readonly abortedPageRangesMin?: number;
   /** Absent for a run without compacted streams. */
   readonly cleaning?: Partial<CleaningLimits>;

@@ -42,7 +42,7 @@ import { chooseTailStateByCommitOrder } from "./tail-state-by-commit-order.ts";
 import { TombstoneLeaves } from "./tombstone-leaves.ts";
 import { inheritNoMarks, mergeMarksByMaximum, rerouteOnlyTurnedAway } from "./topic-marks.ts";
 import { readBeforeGrandparent, readBeforeSecondParent } from "./topic-read-order.ts";
-import { loseAborts, showAborted, tearCommits } from "./transaction-faults.ts";
+import { acceptLateEnd, commitAbortedOffsets, forgetPendingOffsets, loseAborts, showAborted, tearCommits } from "./transaction-faults.ts";
 import { uploadNoPrefix } from "./upload-no-prefix.ts";
 
 export interface Variant {
@@ -556,6 +556,27 @@ export const VARIANTS: readonly Variant[] = [
     factory: composeNodeFactory({ core: loseAborts }),
     hasTransactions: true,
     install: nothing,
+  },
+  {
+    name: "aborted-offsets-committed",
+    fault: "a group commits the offsets of an aborted transaction",
+    factory: composeNodeFactory({ core: commitAbortedOffsets }),
+    hasTransactions: true,
+    install: nothing,
+  },
+  {
+    name: "pending-offsets-lost",
+    fault: "a group forgets the offsets of open transactions when its coordinator changes, so only their records are committed",
+    factory: composeNodeFactory(),
+    hasTransactions: true,
+    install: forgetPendingOffsets,
+  },
+  {
+    name: "late-end-accepted",
+    fault: "a delayed EndTxn of version 1 ends the producer's next transaction",
+    factory: composeNodeFactory(),
+    hasTransactions: true,
+    install: acceptLateEnd,
   },
   {
     name: "cleaner-keeps-old-values",

@@ -2,6 +2,7 @@
 import { utf8Decoder } from "../../../../src/lib/bytes.ts";
 import type { ReadPage } from "../../../../src/services/streams/stream-service.ts";
 import type { SeenPage, TransactionChecker } from "../../checkers/transaction-checker.ts";
+import type { TransactionOffsetChecker } from "../../checkers/transaction-offset-checker.ts";
 import type { Client } from "../../clients/client.ts";
 import type { Stage } from "../../clients/stage.ts";
 import { KAFKA_TOPIC } from "../kafka/kafka-stage.ts";
@@ -9,10 +10,13 @@ import { KAFKA_TOPIC } from "../kafka/kafka-stage.ts";
 /** They belong to the transaction checker, not to the model of plain streams, and are never deleted. */
 export const TRANSACTION_TOPICS: readonly string[] = ["a", "b", "c"].map((suffix) => `${KAFKA_TOPIC}-transactions-${suffix}`);
 
+export const TRANSACTION_GROUPS: readonly string[] = ["transactional-x", "transactional-y"];
+
 export interface TransactionStage {
   readonly stage: Stage;
   readonly client: Client;
   readonly checker: TransactionChecker;
+  readonly offsets: TransactionOffsetChecker;
   /** The topics that exist. */
   readonly topics: string[];
   /** They get no records of their own. */
