@@ -5,7 +5,7 @@ import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { CONVERTERS, type ColumnValue } from "./column-values.ts";
 import type { FileRecord } from "./columns.ts";
 import { visitFields } from "./json-fields.ts";
-import { isPortableJson } from "./json-text.ts";
+import { isShallowJson } from "./json-text.ts";
 
 export interface FileColumn extends TypedColumn {
   /** The field id in Parquet and Iceberg. */
@@ -22,7 +22,8 @@ interface Slot {
 }
 
 const NOT_FINITE = /NaN|-?Infinity/;
-const STRING_OR_NOT_FINITE = /"[^"\\]*(?:\\.[^"\\]*)*"|NaN|-?Infinity/g;
+/** The closing quote is optional, or a body that ends inside a string would be scanned again from each of its escaped quotes. */
+const STRING_OR_NOT_FINITE = /"[^"\\]*(?:\\.[^"\\]*)*"?|NaN|-?Infinity/g;
 
 /**
  * Returns the text of a body, or null if it is not JSON. Windows programs often start it with a byte order mark. Python writes a bare
@@ -31,10 +32,10 @@ const STRING_OR_NOT_FINITE = /"[^"\\]*(?:\\.[^"\\]*)*"|NaN|-?Infinity/g;
 export function jsonOf(body: Uint8Array): string | null {
   const decoded = decodeUtf8(body);
   const text = decoded?.startsWith("\ufeff") ? decoded.slice(1) : decoded;
-  if (text === null || isPortableJson(text)) return text;
+  if (text === null || isShallowJson(text)) return text;
   if (!NOT_FINITE.test(text)) return null;
   const quoted = text.replace(STRING_OR_NOT_FINITE, (token) => (token[0] === '"' ? token : `"${token}"`));
-  return isPortableJson(quoted) ? quoted : null;
+  return isShallowJson(quoted) ? quoted : null;
 }
 
 export class ColumnExtractor {

@@ -11,8 +11,10 @@ const DEPTH_MAX = 3;
 /** So does an object with more fields than this, which are then probably data, such as ids. */
 const NESTED_FIELDS_MAX = 30;
 const NAME_LENGTH_MAX = 120;
-/** A number is taken for a time only if its name says so too, because many ids are in the same range. */
-const TIME_NAME = /(?:^|[^a-z])(?:at|ts|time|timestamp|datetime|date|epoch|created|updated)(?:[^a-z]?(?:s|ms|millis|us|ns|utc))?$/;
+/** A number is taken for a time only if its name says so too, and has no other unit, because ids and durations are in the same range. */
+const TIME_NAME = /(?:^|[^a-z])(?:at|ts|time|timestamp|datetime|date|epoch|created|updated)(?:[^a-z]?(?:(ms|us|ns)|s|millis|utc))?$/;
+/** How `jsonOf` passes on what Python writes, for example for a missing value of any type in pandas. */
+const NOT_FINITE = /^"(?:NaN|-?Infinity)"$/;
 
 export interface ColumnProposal {
   /** How many of the bodies are JSON objects. */
@@ -26,7 +28,10 @@ export interface ColumnProposal {
 /** Leaves out the fields of the `existing` columns. If there are too many fields, it takes the most frequent. */
 export function proposeColumns(bodies: readonly Uint8Array[], existing: readonly TypedColumn[]): ColumnProposal {
   const texts = bodies.flatMap((body) => jsonOf(body) ?? []).filter((text) => text.trimStart().startsWith("{"));
-  const fields = fieldsOf(texts, "", 1).filter(([path]) => isUsable(path) && existing.every((column) => column.path !== path));
+  // A path is there twice if some bodies have `{"a":{"b":1}}` and others `{"a.b":1}`.
+  const fields = [...Map.groupBy(fieldsOf(texts, "", 1), ([path]) => path)]
+    .map(([path, found]): [string, string[]] => [path, found.flatMap(([, values]) => values)])
+    .filter(([path]) => isUsable(path) && existing.every((column) => column.path !== path));
   const frequent = new Set(
     fields.toSorted((left, right) => right[1].length - left[1].length).slice(0, TYPED_COLUMNS_MAX - existing.length),
   );
@@ -66,13 +71,16 @@ function isUsable(path: string): boolean {
 }
 
 /** A string of digits stays a string, because it may be a code such as 007. */
-function typeOf(path: string, values: readonly string[]): ColumnType {
+function typeOf(path: string, sample: readonly string[]): ColumnType {
+  const values = sample.filter((json) => !NOT_FINITE.test(json));
+  if (values.length === 0) return "double";
   if (values.some((json) => json[0] === "{" || json[0] === "[")) return "json";
   if (values.every((json) => json === "true" || json === "false")) return "boolean";
-  const isTimeName = TIME_NAME.test(path.replace(/([a-z])([A-Z])/g, "$1_$2").toLowerCase());
-  const isTime = (text: string): boolean => (parseDateTime(text) ?? (isTimeName ? parseEpoch(text) : null)) !== null;
+  const timeName = TIME_NAME.exec(path.replace(/([a-z])([A-Z])/g, "$1_$2").toLowerCase());
+  const isTime = (text: string): boolean => (parseDateTime(text) ?? (timeName && parseEpoch(text, timeName[1]))) !== null;
   if (values.every((json) => isTime(unquote(json)))) return "timestamp";
-  if (!values.every((json) => /^[-\d]|^"(?:NaN|-?Infinity)"$/.test(json))) return "string";
+  if (!values.every((json) => /^[-\d]/.test(json))) return "string";
+  if (values.length < sample.length) return "double";
   // An integer beyond 64 bits is an id, which a double would round.
   if (values.every((json) => /^-?\d+$/.test(json))) return values.every((json) => CONVERTERS.long(json) !== null) ? "long" : "string";
   return "double";

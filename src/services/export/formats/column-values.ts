@@ -3,6 +3,7 @@
  * A text that could mean two things is not converted.
  */
 import type { ColumnType } from "../../../lib/typed-column.ts";
+import { hasHalfSurrogate } from "./json-text.ts";
 
 /** A timestamp is a bigint of microseconds since 1970, and a JSON value is its text. */
 export type ColumnValue = string | bigint | number | boolean;
@@ -14,20 +15,25 @@ const DECIMAL = /^([+-]?)(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
 /** RFC 3339, and what Java, Python, Go, Ruby and Postgres make of it. A time without an offset could be in any zone. */
 const DATE_TIME =
   /^(\d{4})-(\d\d)-(\d\d)[Tt ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:[Zz]|UTC|GMT|([+-])(\d\d)(?::?(\d\d))?(?: [A-Z]{3,5})?)(?:\[[\w/+:-]+\])?$/;
-/** From 1980 to 2286. Each unit has a thousand times the range of the last, so no number is in two of them. */
-const EPOCH_SECONDS_MIN = 315_532_800;
-const EPOCH_SECONDS_END = 10_000_000_000;
-/** Seconds, milliseconds, microseconds and nanoseconds, as powers of ten. */
-const EPOCH_UNITS = [0, 3, 6, 9];
+/**
+ * The numbers that are times since 1970, from 1980 to 2286, and the power of ten that turns them into microseconds. No number is in two
+ * ranges. Nanoseconds start in 2001, because the ticks of .NET would pass for the years around 1990.
+ */
+const EPOCH_UNITS = [
+  { name: "s", min: 315_532_800, end: 1e10, power: 6 },
+  { name: "ms", min: 315_532_800e3, end: 1e13, power: 3 },
+  { name: "us", min: 315_532_800e6, end: 1e16, power: 0 },
+  { name: "ns", min: 1e18, end: 1e19, power: -3 },
+] as const;
 
 /** Each returns null if the value does not fit. `json` is valid JSON other than `null`. */
 export const CONVERTERS: Readonly<Record<ColumnType, (json: string) => ColumnValue | null>> = {
-  string: (json) => (json[0] === "{" || json[0] === "[" ? null : unquote(json)),
+  string: (json) => (json[0] === "{" || json[0] === "[" || hasHalfSurrogate(json) ? null : unquote(json)),
   long: toLong,
   double: toDouble,
   boolean: toBoolean,
   timestamp: (json) => parseDateTime(unquote(json)) ?? parseEpoch(unquote(json)),
-  json: (json) => json,
+  json: (json) => (hasHalfSurrogate(json) ? null : json),
 };
 
 /** Returns the content of a string, and any other value as it is written. */
@@ -66,11 +72,11 @@ function scale(text: string, power: number, mustBeExact: boolean): bigint | null
   return BigInt(`${sign}0${digits.slice(0, point).padEnd(point, "0")}`);
 }
 
-/** Returns microseconds, or null unless the text is a number of seconds or of a smaller unit since 1970. */
-export function parseEpoch(text: string): bigint | null {
+/** Returns microseconds, or null unless the text is a number of seconds or of a smaller unit since 1970. `unitName` allows only that unit. */
+export function parseEpoch(text: string, unitName?: string): bigint | null {
   const value = Number(text);
-  const unit = EPOCH_UNITS.find((power) => value >= EPOCH_SECONDS_MIN * 10 ** power && value < EPOCH_SECONDS_END * 10 ** power);
-  return unit === undefined ? null : scale(text, 6 - unit, false);
+  const unit = EPOCH_UNITS.find(({ name, min, end }) => value >= min && value < end && name === (unitName ?? name));
+  return unit === undefined ? null : scale(text, unit.power, false);
 }
 
 /** Returns microseconds, or null unless the text is a date and a time with an offset. */

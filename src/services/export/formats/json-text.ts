@@ -12,7 +12,16 @@ const SINGLE_ESCAPE_LENGTH = 6;
 
 /** Whether the text is one JSON value that other parsers accept too. DuckDB, for example, rejects half of a surrogate pair. */
 export function isPortableJson(text: string): boolean {
-  if (SURROGATE_ESCAPE.test(text) && text.matchAll(ESCAPES).some(([{ length }]) => length === SINGLE_ESCAPE_LENGTH)) return false;
+  return !hasHalfSurrogate(text) && isShallowJson(text);
+}
+
+/** JavaScript writes such an escape for a text that was cut inside an emoji. */
+export function hasHalfSurrogate(text: string): boolean {
+  return SURROGATE_ESCAPE.test(text) && text.matchAll(ESCAPES).some(([{ length }]) => length === SINGLE_ESCAPE_LENGTH);
+}
+
+/** Whether the text is one JSON value that is not nested too deeply. */
+export function isShallowJson(text: string): boolean {
   if (text.length > PARSED_LENGTH_MAX) return skipSpace(text, skipValue(text, 0, 0)) === text.length;
   return isJson(text) && (text.length <= 2 * DEPTH_MAX || depthOf(text) <= DEPTH_MAX);
 }

@@ -54,6 +54,8 @@ describe("a value", () => {
       "true",
     ],
     ["timestamp", "0", "20300131", "203001311200", "20300131120000", "86400000000", "-1", '"0x70000000"', '"2030-01-31 12:00:00 CST"'],
+    // The ticks of .NET, for January 2030.
+    ["timestamp", "640316880000000000"],
     ["long", "9223372036854775808", "1.5", "9007199254740990.5", "1e19", "1e999999999", "1e-999999999", '"1.000"', '"1,000"', '""', "true"],
     ["double", "1e999", '"NaN"', '"12,5"', '""', '" "', '"0x10"', "true", "[]", "[1]"],
     ["boolean", "1", '"yes"'],
@@ -89,6 +91,13 @@ test("a bare NaN, as Python writes it, spoils only its own column", () => {
     ['" NaN', "a"],
   ]);
   expect(extractor.misfits).toEqual([{ columnId: 101, count: 1 }]);
+});
+
+test("half of a surrogate pair, as in a text that JavaScript has cut, spoils only its own columns", () => {
+  const extractor = new ColumnExtractor(withIds("n:long,cut:string,raw=cut:json,whole:string"));
+  const body = Buffer.from('{"n":1,"cut":"a\\ud83d","whole":"\\ud83d\\ude00"}');
+  expect(extractor.extract([{ body }]).flat()).toEqual([1n, null, null, "\u{1f600}"]);
+  expect(extractor.misfits.map(({ columnId }) => columnId)).toEqual([102, 103]);
 });
 
 describe("a list of columns", () => {
@@ -131,6 +140,27 @@ test("a proposal has the narrowest type that fits every value, and takes no id f
     3,
     "id:long,createdAt:timestamp,at:timestamp,zip:string,price:double,user.id:long,user_id_2=user_id:long,tags:json,ok:boolean,mixed:string,big:string,local:string",
   ]);
+});
+
+test.each([
+  [
+    "a field that is written in both ways once",
+    ['{"log.level":"a","n.m":1}', '{"log":{"level":"b"},"n":{"m":0.5}}'],
+    "log.level:string,n.m:double",
+  ],
+  [
+    "no duration for a time",
+    ['{"cpu_time_ns":1900000000,"timeUs":1900000000,"time_ms":1900000000000}'],
+    "cpu_time_ns:long,timeUs:long,time_ms:timestamp",
+  ],
+  [
+    "the type of the other values if pandas has written NaN",
+    ['{"at":NaN,"ok":NaN,"x":NaN}', '{"at":1900000000,"ok":true}'],
+    "at:timestamp,ok:boolean,x:double",
+  ],
+])("a proposal takes %s", (_, texts, expected) => {
+  const bodies = texts.map((text) => Buffer.from(text));
+  expect(formatColumns(proposeColumns(bodies, []).columns)).toBe(expected);
 });
 
 test("a plain Parquet file has the typed columns last, and its bounds cover all row groups", () => {
