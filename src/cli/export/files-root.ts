@@ -8,13 +8,14 @@ const FILE_SCHEME = "file://";
 
 /** `output` is absolute. Throws `settings`. */
 export async function checkOutsideFilesRoot(output: string, status: FilesStatus | undefined): Promise<void> {
-  // A table has only the files that its manifests name.
-  if (status?.location.startsWith(FILE_SCHEME) !== true || status.table !== undefined) return;
+  if (status?.location.startsWith(FILE_SCHEME) !== true) return;
   const location = status.location.slice(FILE_SCHEME.length);
-  const root = dirname(location);
+  // A table is in `<root>/_iceberg/<stream>/<id>`, and its stream may have plain files from earlier.
+  const streamDirectory = status.table === undefined ? location : dirname(location);
+  const root = dirname(status.table === undefined ? streamDirectory : dirname(streamDirectory));
   const realRoot = await resolveLinks(root);
   // The stream's own directory may be a link into the root.
-  for (const directory of [output, join(output, basename(location))]) {
+  for (const directory of [output, join(output, basename(streamDirectory))]) {
     if (relative(realRoot, await resolveLinks(directory)).split(sep)[0] === "..") continue;
     const problem = `cannot export to ${output}: the server writes its own files to ${root}, so queries would find records twice`;
     const remedy = "choose an --output outside that directory, or bring those files up to date with pico topic flush";

@@ -12,6 +12,8 @@ const NULL_PARTITION = "__HIVE_DEFAULT_PARTITION__";
 const MARKER_NAME = /^(?:_SUCCESS|_metadata|_common_metadata|_(?:started|committed)_\d+|\..+\.crc|\.DS_Store)$/;
 /** By the same convention, these are unfinished or no part of the table. A partition's column may start with `_`. */
 const HIDDEN_NAME = /^(?:\.|_[^=]*$)/;
+/** A data file of one of the server's tables. After a merge, the files that it has replaced stay for hours. */
+const TABLE_FILE = /[\\/]_iceberg[\\/][^\\/]+[\\/][0-9a-f]+-\d+[\\/]data[\\/]/;
 const PATTERN_CHARACTERS = /[*?[{]/;
 const MARKERS_LISTED_MAX = 3;
 const compareNames = new Intl.Collator("en", { numeric: true }).compare;
@@ -62,7 +64,12 @@ export async function findSources(
     else if (info?.kind !== "file") {
       throw invalidOperand(name, "is not a regular file, and an import reads its input twice; save it to a file");
     } else if (sources.has(path)) throw invalidOperand(name, "is given twice; name it once");
-    else {
+    else if (TABLE_FILE.test(path)) {
+      throw invalidOperand(
+        name,
+        "belongs to a table, whose directory can hold a record twice; have a query engine save its rows to a file",
+      );
+    } else {
       const { birthtimeMs: createdMs, mtimeMs: modifiedMs } = await fs.stat(path);
       sources.set(path, { name, path, operand, partitions: partitionsOf(name), isLegacy: false, createdMs, modifiedMs });
     }
