@@ -66,7 +66,10 @@ export class Files implements FileService {
     const files = this.#streamsOf(name)[0]?.files;
     // Turning off what was never on must not make the database unreadable for an older version.
     if (files === undefined && !change.format && change.intervalMs === undefined) return;
-    if (change.format === "iceberg" && files?.format !== "iceberg") await this.#forgetRemovedTable(name);
+    const startsTable = change.format === "iceberg" && files?.format !== "iceberg";
+    // Not at the first time, because users also turn off an export whose root is only unmounted.
+    const isOffAgain = change.format === null && files?.format === null;
+    if (startsTable || isOffAgain) await this.#forgetRemovedTable(name);
     await this.#propose(name, (scopeId) => ({ type: "set_files", scopeId, change }));
   }
 
@@ -139,7 +142,11 @@ export class Files implements FileService {
       requireOn();
       if (isTable() !== wasTable) throw unavailable(`the format of the files of ${name} changed during the flush; try again`);
       if (isSettled()) return;
-      throw unavailable(errorOf() ? `the export of ${name} is failing: ${errorOf()}` : `the files of ${name} are still being written`);
+      throw unavailable(
+        errorOf()
+          ? `the export of ${name} is failing: ${errorOf()}`
+          : `the files of ${name} are still being written, or wait for an open transaction`,
+      );
     };
     await waitUntil(() => pending().length === 0);
     const before = pointer();

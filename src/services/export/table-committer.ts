@@ -58,6 +58,8 @@ interface Watch {
   /** Database times. */
   expiryAtMs: number;
   nextDay: { readonly day: number; readonly atMs: number } | null;
+  /** What that version has expired is not all deleted. It gets another attempt before the next commit. */
+  hasLeftovers: boolean;
   /** A merge that waits for its commit. */
   merge: DayMerge | null;
   isRunning: boolean;
@@ -162,7 +164,7 @@ export class TableCommitter {
   async #step(table: Table, watch: Watch): Promise<void> {
     const { scopeId, pointer, directory } = table;
     const base = pointer.version === 0 ? null : await directory.readVersion(pointer.version);
-    if (watch.version !== pointer.version) await this.#settle(directory, watch, pointer.version, base, null);
+    if (watch.version !== pointer.version || watch.hasLeftovers) await this.#settle(directory, watch, pointer.version, base, null);
     if (this.#isCommitDue(table, watch)) await this.#commit(table, watch, base);
     else if (pointer.error !== null) await this.#propose({ type: "fail_table", scopeId, reason: null });
   }
@@ -208,7 +210,9 @@ export class TableCommitter {
     try {
       if (version > 1)
         await directory.deleteExpired(version, table, previous ?? (await directory.readVersion(version - 1)), this.#limits.snapshotsMax);
+      watch.hasLeftovers = false;
     } catch (error) {
+      watch.hasLeftovers = true;
       this.#noteUpkeepFailure("failed to delete a table's expired files", directory, error);
     }
   }
@@ -264,7 +268,7 @@ export class TableCommitter {
 
 function newWatch(tableId: number): Watch {
   const upkeep = { version: null, expiryAtMs: Number.POSITIVE_INFINITY, nextDay: null, merge: null, mergeAtMs: 0 };
-  return { tableId, ...upkeep, isRunning: false, failures: 0, retryAtMs: 0 };
+  return { tableId, ...upkeep, hasLeftovers: false, isRunning: false, failures: 0, retryAtMs: 0 };
 }
 
 async function describeFiles(directory: TableDirectory, keys: readonly string[]): Promise<DataFile[]> {

@@ -134,6 +134,28 @@ test("a table whose directory is gone fails with the remedy, which rebuilds it",
   expect(await stage.files(VALUE)).toEqual([["a", "b", "c"]]);
 });
 
+test("turning files off a second time takes a table out of the catalog, but only if its directory is gone", async () => {
+  using stage = await startTableStage();
+  await stage.flush();
+  const tablesAfterOff = async () => {
+    await stage.configure({ format: null });
+    return settled(stage.core.files.listTables());
+  };
+  expect([await tablesAfterOff(), await tablesAfterOff()]).toEqual([["/s"], ["/s"]]);
+  await stage.store.delete([...stage.store.keys]);
+  expect(await tablesAfterOff()).toEqual([]);
+});
+
+test("expired files that could not be deleted are deleted before the next commit", async () => {
+  using stage = await startTableStage({ snapshotsMax: 2 });
+  for (const body of "abcd") {
+    await stage.append(body);
+    stage.store.failsDeletes = body === "c";
+    await stage.flush();
+  }
+  expect([/metadata\.json$/, /snap-/].map((pattern) => stage.store.count(pattern))).toEqual([2, 2]);
+});
+
 test("a later version with files that the log does not know, as after a restore, is not adopted", async () => {
   using stage = await startTableStage();
   await stage.append("a");

@@ -19,6 +19,7 @@ export class TestFileStore implements FileStore {
   readonly keys = new Set<string>();
   /** Creates of these keys fail, either before or after they take effect. */
   fault: { readonly keys: RegExp; readonly when: "before" | "after" } | null = null;
+  failsDeletes = false;
   readonly #store = new MemoryObjectStore(new ManualClock(), "file");
   readonly read = this.#store.read.bind(this.#store);
   readonly size = this.#store.size.bind(this.#store);
@@ -37,7 +38,8 @@ export class TestFileStore implements FileStore {
     return this.#write(key, () => this.#store.replace(key, bytes));
   }
 
-  delete(keys: readonly string[]) {
+  async delete(keys: readonly string[]) {
+    if (this.failsDeletes) throw new PicoError("storage_failed", "access denied");
     for (const key of keys) this.keys.delete(key);
     return this.#store.delete(keys);
   }
