@@ -30,6 +30,7 @@ import { dayEndMs } from "./formats/paths.ts";
 
 const LOOP_INTERVAL_MS = 1000;
 const CONCURRENT_STREAMS_MAX = 4;
+const WAITING_FLUSH_PAUSE_MS = 500;
 const RETRY_MS_MIN = 1000;
 const RETRY_MS_MAX = 60_000;
 /** The oldest unexported records, from which the size of the others is estimated. */
@@ -244,7 +245,11 @@ export class Exporter {
     // An open transaction may still hide some of the records that the flush covers.
     const isFlushWaiting = flushIndex > flushedIndex && end < watch.flush.end;
     const isFlushing = flushIndex > flushedIndex && !isFlushWaiting;
-    watch.isStale ||= isFlushWaiting;
+    if (isFlushWaiting) {
+      // Without the pause, a few such streams would wake the loop for each other, and nothing else would run.
+      watch.isStale = true;
+      watch.retryAtMs = this.deps.clock.monotonicMs() + WAITING_FLUSH_PAUSE_MS;
+    }
     watch.tail = Math.max(watch.tail, end);
     const sample = from >= end ? null : watch.sample?.offset === from ? watch.sample : await this.#sample(entry, from, end);
     const isGap = sample !== null && "gapEnd" in sample;

@@ -383,3 +383,25 @@ test("a flush waits for the records behind an open transaction, but not for a la
   await settled(first.commit());
   expect(await stage.wait(flushed, 2000)).toEqual(["abc"]);
 });
+
+test("many flushes that wait for open transactions leave the node responsive", async () => {
+  const stage = await setUp();
+  const { streams, files, metadata } = stage.core;
+  await settled(metadata.propose({ type: "enable_compression" }).outcome);
+  const writers = [..."abcdef"].map((name) => new TransactionWriter(streams, `/${name}`));
+  for (const writer of writers) {
+    await settled(streams.create({ ...STREAM, name: writer.name }));
+    await settled(files.enable(writer.name, "jsonl"));
+    await settled(writer.send("x"));
+  }
+  const head = streams.head.bind(streams);
+  let headCount = 0;
+  // A busy loop would never yield to the clock, so it is ended here.
+  streams.head = (name) => (++headCount > 1000 ? new Promise(() => {}) : head(name));
+  const flushed = Promise.all(writers.map(({ name }) => files.flush(name, signal)));
+  await stage.clock.advance(3000);
+  expect(headCount).toBeLessThan(100);
+  for (const writer of writers) await settled(writer.commit());
+  await stage.wait(flushed);
+  expect(stage.store.texts.size).toBe(writers.length);
+});
