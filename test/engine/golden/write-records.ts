@@ -169,7 +169,7 @@ export function goldenFiles(): Record<string, Uint8Array> {
     "tail-state-whole": tail,
     "tail-state-each-part-alone": tailParts,
     "tail-state-cut": tail.slice(0, tail.length - 1),
-    "tail-state-newer-version": Uint8Array.from([4, ...tail.slice(1)]),
+    "tail-state-newer-version": Uint8Array.from([99, ...tail.slice(1)]),
     "wal-entries-whole": entries,
     "wal-entries-each-part-alone": entryParts,
     "wal-entries-cut": entries.slice(0, entries.length - 1),

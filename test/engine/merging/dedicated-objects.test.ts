@@ -72,7 +72,8 @@ describe("dedicated objects", () => {
       ...(await bench.upload([large(before, 0), large(after, 0)], 1)),
       ...(await bench.upload([large(before, 1), large(after, 1)], 1)),
     ];
-    expect(await bench.read(streamId, 0, COUNT)).toEqual(named(streamId, 0, COUNT));
+    // A committed read also needs the tail state, which the stream's owner has loaded before.
+    expect(await bench.read(streamId, 0, COUNT, { isUncommitted: true })).toEqual(named(streamId, 0, COUNT));
     // At most the head of each.
     for (const object of shared) expect(bench.store.reads.filter(({ key }) => key === bench.keyOf(object)).length).toBeLessThanOrEqual(1);
   });

@@ -156,10 +156,10 @@ export class MergeBench {
   }
 
   /** Reads `[from, end)` from the objects with a cold cache. */
-  async read(streamId: number, from: number, end: number): Promise<string[]> {
+  async read(streamId: number, from: number, end: number, options = {}): Promise<string[]> {
     const entry = this.metadata.view.streamById(streamId);
     if (entry === null) throw new Error(`no stream ${streamId}`);
-    return bodiesOf(await this.reader().read(entry, { from, end, recordsMax: 0, bytesMax: 1 << 20 }));
+    return bodiesOf(await this.reader().read(entry, { from, end, recordsMax: 0, bytesMax: 1 << 20, ...options }));
   }
 
   tail(streamId: number): Promise<TailState | null> {

@@ -43,7 +43,12 @@ export function invalidBatches(): InvalidBatch[] {
     ["too high a count", setCount(3), "INVALID_RECORD"],
     ["a count of two billion", setCount(2 ** 31 - 1), "INVALID_RECORD"],
     ["a control batch", setAttributes(format.CONTROL_FLAG), "INVALID_RECORD"],
-    ["a transactional batch", setAttributes(format.TRANSACTIONAL_FLAG), "TRANSACTIONAL_ID_AUTHORIZATION_FAILED"],
+    [
+      "a transactional batch without a producer",
+      setAttributes(format.TRANSACTIONAL_FLAG),
+      "INVALID_RECORD",
+      "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+    ],
     [
       "a timestamp in nanoseconds",
       editBatch(valid, (view) => view.setBigInt64(format.BASE_TIMESTAMP_AT, 17n * 10n ** 17n)),
