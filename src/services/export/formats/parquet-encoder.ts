@@ -1,5 +1,6 @@
 /** Encodes records as Parquet with zstd, one row group at a time. Load it with `loadEncoder`. */
 import { ByteWriter, type ColumnSource, ParquetWriter, type SchemaElement } from "hyparquet-writer";
+import { version } from "../../../../package.json";
 import type { RecordHeader } from "../../../engine/records/record.ts";
 import { EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
 import { MIB } from "../../../lib/limits.ts";
@@ -17,6 +18,8 @@ const RECORD_OVERHEAD_BYTES = 256;
 const HEADER_OVERHEAD_BYTES = 128;
 const TYPED_VALUE_BYTES = 32;
 const ZSTD_LEVEL = 1;
+/** In any other form, Java's reader logs a stack trace and ignores the statistics of strings. */
+const CREATED_BY = `picomq version ${version}`;
 
 type ElementType = Omit<SchemaElement, "name">;
 
@@ -100,6 +103,7 @@ export class ParquetEncoder implements FileEncoder {
       writer: this.#output,
       // The library would serialize the values of a JSON column again, so such a column gets its type only in the footer.
       schema: schemaOf("binary", columns, "text"),
+      createdBy: CREATED_BY,
       codec: "ZSTD",
       compressors: { ZSTD: (bytes) => Bun.zstdCompressSync(bytes, { level: ZSTD_LEVEL }) },
     });

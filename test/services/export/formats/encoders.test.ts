@@ -48,6 +48,11 @@ test("only JSON that other parsers accept fits a JSON column", () => {
   expect(NOT_JSON_BODIES.filter((body) => fitsValueType(body, "json"))).toEqual([]);
 });
 
+test("a Parquet file names its writer in the form that Java's reader parses", async () => {
+  const file = await encode("parquet", [recordOf(0, "1")]);
+  expect(parquetMetadata(file.buffer).created_by).toMatch(/^picomq version \d+\.\d+\.\d+/);
+});
+
 describe.each([...FILE_FORMATS])("%s", (format) => {
   test("every row has every column, with payloads and with bytes that do not fit", async () => {
     const payload = { objectKey: "c/payloads/7/1/ab", sizeBytes: 5 * 2 ** 30, sha256: "0f".repeat(32) };
