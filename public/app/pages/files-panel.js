@@ -1,4 +1,5 @@
 /** The Files panel of a Details tab: the state of the continuous export, its typed columns, and queries that read its files or its table. */
+import { session } from "../auth/session.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatCount, formatDuration, formatNumberOf } from "../format.js";
 import { errorMessage } from "../requests.js";
@@ -57,7 +58,9 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
 /** Returns none if the files are in the node's memory, where no engine can reach them. */
 function queriesOf({ files, filesStatus: { location, table } }, listenerUrl) {
   if (location.startsWith("mem://") || table === null) return [];
-  return table === undefined ? [["DuckDB", duckDbQuery(files, location)]] : tableQueries(table, listenerUrl);
+  return table === undefined
+    ? [["DuckDB", duckDbQuery(files, location)]]
+    : tableQueries({ table, location }, listenerUrl, session.token !== null);
 }
 
 function columnsTable(columns) {

@@ -1,27 +1,36 @@
 /** The programs that read a stream's Iceberg table through the catalog. */
 
+const SPARK_RUNTIME = "org.apache.iceberg:iceberg-spark-runtime-4.0_2.13:1.10.0";
+const SPARK_S3_CLIENT = "org.apache.iceberg:iceberg-aws-bundle:1.10.0";
+
 const quoteWith = (mark) => (text) => `${mark}${text.replaceAll(mark, mark + mark)}${mark}`;
 const sqlString = quoteWith("'");
 const shellWord = (text) => `'${text.replaceAll("'", "'\\''")}'`;
 
-/** Returns pairs of a title and a program. `table` has the levels of the namespace, and then the name. */
-export function tableQueries(table, listenerUrl) {
+/**
+ * Returns pairs of a title and a program. `table` has the levels of the namespace, and then the name. With `needsToken`, the programs
+ * take the token from `PICO_TOKEN`.
+ */
+export function tableQueries({ table, location }, listenerUrl, needsToken) {
   const uri = `${listenerUrl}/_sys/iceberg`;
   // DuckDB has one level of schemas, so it joins those of a namespace with dots.
   const duckDbName = [table.slice(0, -1).join("."), table.at(-1)].map(quoteWith('"')).join(".");
   const duckDb = [
-    `attach '' as pico (type iceberg, endpoint ${sqlString(uri)}, authorization_type 'none');`,
+    `attach '' as pico (type iceberg, endpoint ${sqlString(uri)}, ${needsToken ? "token getenv('PICO_TOKEN')" : "authorization_type 'none'"});`,
     `select * from pico.${duckDbName} limit 100;`,
   ];
   const python = [
+    ...(needsToken ? ["import os"] : []),
     "from pyiceberg.catalog import load_catalog",
-    `table = load_catalog("pico", uri=${JSON.stringify(uri)}).load_table((${table.map((part) => JSON.stringify(part)).join(", ")}))`,
+    `catalog = load_catalog("pico", uri=${JSON.stringify(uri)}${needsToken ? ', token=os.environ["PICO_TOKEN"]' : ""})`,
+    `table = catalog.load_table((${table.map((part) => JSON.stringify(part)).join(", ")}))`,
     "print(table.scan(limit=100).to_arrow())",
   ];
   const spark = [
-    "spark-sql --packages org.apache.iceberg:iceberg-spark-runtime-4.0_2.13:1.10.0",
+    `spark-sql --packages ${location.startsWith("s3://") ? `${SPARK_RUNTIME},${SPARK_S3_CLIENT}` : SPARK_RUNTIME}`,
     "--conf spark.sql.catalog.pico=org.apache.iceberg.spark.SparkCatalog --conf spark.sql.catalog.pico.type=rest",
     `--conf ${shellWord(`spark.sql.catalog.pico.uri=${uri}`)}`,
+    ...(needsToken ? ['--conf "spark.sql.catalog.pico.token=$PICO_TOKEN"'] : []),
     `-e ${shellWord(`select * from pico.${table.map(quoteWith("`")).join(".")} limit 100`)}`,
   ];
   return [

@@ -1,0 +1,19 @@
+import { expect, test } from "bun:test";
+import { join } from "node:path";
+
+const { tableQueries } = await import(join(import.meta.dir, "../../public/app/pages/table-queries.js"));
+
+function queriesOf(location: string, needsToken: boolean): string[] {
+  return tableQueries({ table: ["shop", "clicks"], location }, "http://127.0.0.1:4437", needsToken).map(([, text]: string[]) => text);
+}
+
+test("every query of a table sends a token only if the node needs one", () => {
+  expect(queriesOf("file:///files", true).map((query) => query.includes("PICO_TOKEN"))).toEqual([true, true, true]);
+  expect(queriesOf("file:///files", true)[0]).not.toContain("authorization_type");
+  expect(queriesOf("file:///files", false).join()).not.toMatch(/token/i);
+});
+
+test("Spark gets a client for S3 only if the table is in a bucket", () => {
+  expect(queriesOf("s3://lake/files", false)[2]).toContain("iceberg-aws-bundle");
+  expect(queriesOf("file:///files", false)[2]).not.toContain("iceberg-aws-bundle");
+});
