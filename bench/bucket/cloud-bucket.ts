@@ -100,8 +100,8 @@ class BucketServer {
 
   async #get(key: string, request: Request): Promise<Response> {
     const object = this.#objects.get(key);
-    const [, first, last] = /^bytes=(\d+)-(\d+)$/.exec(request.headers.get("range") ?? "") ?? [];
-    const part = first === undefined ? object?.bytes : object?.bytes.subarray(Number(first), Number(last) + 1);
+    const [, first, last] = /^bytes=(\d+)-(\d*)$/.exec(request.headers.get("range") ?? "") ?? [];
+    const part = first === undefined ? object?.bytes : object?.bytes.subarray(Number(first), last ? Number(last) + 1 : undefined);
     const sentBytes = request.method === "GET" ? (part?.length ?? 0) : 0;
     this.#counts.gets += 1;
     this.#counts.readBytes += sentBytes;
