@@ -1,4 +1,4 @@
-"""Reads a table with PyIceberg or DuckDB. The arguments and the output are those of `readers.ts`."""
+"""Reads a table with PyIceberg, DuckDB or Spark. The arguments and the output are those of `readers.ts`."""
 import importlib
 import json
 import os
@@ -39,11 +39,37 @@ def with_duckdb():
     return lambda condition: [n for _, n in database.sql(f"select value, n from {source} where {condition}").fetchall()]
 
 
+def with_spark():
+    from pyspark.sql import SparkSession
+
+    properties = {"type": "rest", "uri": catalog} if catalog else {"type": "hadoop", "warehouse": table}
+    if endpoint:
+        properties |= {"s3.endpoint": endpoint, "s3.path-style-access": "true"}
+    if token:
+        properties["token"] = token
+    options = {f"spark.sql.catalog.pico.{name}": value for name, value in properties.items()} | {
+        "spark.sql.catalog.pico": "org.apache.iceberg.spark.SparkCatalog",
+        "spark.driver.extraClassPath": f"{os.environ['ICEBERG_JARS']}/*",
+        "spark.driver.extraJavaOptions": "-XX:+UseSerialGC -XX:TieredStopAtLevel=1",
+        "spark.sql.ansi.doubleQuotedIdentifiers": "true",
+        "spark.ui.enabled": "false",
+    }
+    os.environ["SPARK_LOCAL_IP"] = "127.0.0.1"
+    spark = SparkSession.builder.master("local[1]").config(map=options).getOrCreate()
+    rows = spark.table(f"pico.{table}") if catalog else spark.read.format("iceberg").load(table)
+    # Spark has a vectorized reader for flat columns, and another for queries with a list.
+    flat = rows.drop("headers")
+    assert sorted(flat.collect(), key=lambda row: row.n) == [
+        tuple(row[name] for name in flat.columns) for row in sorted(rows.collect(), key=lambda row: row.n)
+    ]
+    return lambda condition: [row.n for row in rows.where(condition).select("n").collect()]
+
+
 def condition_of(text):
     column, operator, value = json.loads(text)
     literal = f"'{value}'" if isinstance(value, str) else json.dumps(value)
     return f'"{column}" is null' if value is None else f'"{column}" {operator} {literal}'
 
 
-read = {"pyiceberg": with_pyiceberg, "duckdb": with_duckdb}[reader]()
+read = {"pyiceberg": with_pyiceberg, "duckdb": with_duckdb, "spark": with_spark}[reader]()
 print(json.dumps([[len(values), len(set(values)), sum(values)] for values in map(read, map(condition_of, filters))]))

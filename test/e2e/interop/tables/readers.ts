@@ -1,4 +1,4 @@
-/** Has other programs read a table: PyIceberg, and with `PICO_ALL_TABLE_READERS` also DuckDB and Iceberg's Java library. */
+/** Has other programs read a table: PyIceberg, and with `PICO_ALL_TABLE_READERS` also DuckDB, Spark and Iceberg's Java library. */
 import { join } from "node:path";
 import { jarsOf } from "../../../api/kafka/support/jars.ts";
 import { installPython, run } from "../files/python.ts";
@@ -9,8 +9,11 @@ const ARTIFACTS = [
   "org.apache.parquet:parquet-column:1.16.0",
 ];
 
-export type Reader = "pyiceberg" | "duckdb" | "java";
-export const READERS: readonly Reader[] = process.env.PICO_ALL_TABLE_READERS ? ["pyiceberg", "duckdb", "java"] : ["pyiceberg"];
+const SPARK_ARTIFACTS = ["spark-runtime-4.0_2.13", "aws-bundle"].map((name) => `org.apache.iceberg:iceberg-${name}:1.10.0`);
+
+const ALL_READERS = ["pyiceberg", "duckdb", "java", "spark"] as const;
+export type Reader = (typeof ALL_READERS)[number];
+export const READERS: readonly Reader[] = process.env.PICO_ALL_TABLE_READERS ? ALL_READERS : ["pyiceberg"];
 
 /** A null value selects the rows in which the column is null. */
 export type Filter = readonly [column: string, operator: "=" | "<" | ">=", value: string | number | boolean | null];
@@ -32,9 +35,12 @@ async function commandOf(reader: Reader): Promise<string[]> {
     const classPath = join(await jarsOf("iceberg", ARTIFACTS), "*");
     return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classPath, join(import.meta.dir, "ReadTable.java")];
   }
-  const python =
-    reader === "duckdb" ? installPython("duckdb-iceberg-python", join(import.meta.dir, "requirements-duckdb.txt")) : installPyIceberg();
-  return [await python, join(import.meta.dir, "read_table.py"), reader];
+  const script = [join(import.meta.dir, "read_table.py"), reader];
+  if (reader === "pyiceberg") return [await installPyIceberg(), ...script];
+  const python = await installPython(`${reader}-iceberg-python`, join(import.meta.dir, `requirements-${reader}.txt`));
+  return reader === "spark"
+    ? ["env", `ICEBERG_JARS=${await jarsOf("iceberg-spark", SPARK_ARTIFACTS)}`, python, ...script]
+    : [python, ...script];
 }
 
 /** Returns for each filter the number of rows, the number of distinct values in their column `n`, and the sum of that column. */
