@@ -17,3 +17,8 @@ test("Spark gets a client for S3 only if the table is in a bucket", () => {
   expect(queriesOf("s3://lake/files", false)[2]).toContain("iceberg-aws-bundle");
   expect(queriesOf("file:///files", false)[2]).not.toContain("iceberg-aws-bundle");
 });
+
+test.each(["v1.2", "main"])("DuckDB reads a table in the namespace %s by its location, because it cannot name it", (namespace) => {
+  const [duckDb] = tableQueries({ table: [namespace, "clicks"], location: "file:///it's" }, "http://127.0.0.1:4437", false);
+  expect(duckDb).toEqual(["DuckDB", "select * from iceberg_scan('file:///it''s') limit 100;"]);
+});

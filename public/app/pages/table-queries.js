@@ -13,8 +13,10 @@ const shellWord = (text) => `'${text.replaceAll("'", "'\\''")}'`;
  */
 export function tableQueries({ table, location }, listenerUrl, needsToken) {
   const uri = `${listenerUrl}/_sys/iceberg`;
-  // DuckDB has one level of schemas, so it joins those of a namespace with dots.
-  const duckDbName = [table.slice(0, -1).join("."), table.at(-1)].map(quoteWith('"')).join(".");
+  const namespace = table.slice(0, -1);
+  // DuckDB has one level of schemas, so it joins those of a namespace with dots. It takes `main` for its own default schema.
+  const hasDuckDbName = !namespace.some((level) => level.includes(".")) && namespace.join(".") !== "main";
+  const duckDbName = [namespace.join("."), table.at(-1)].map(quoteWith('"')).join(".");
   const duckDb = [
     `attach '' as pico (type iceberg, endpoint ${sqlString(uri)}, ${needsToken ? "token getenv('PICO_TOKEN')" : "authorization_type 'none'"});`,
     `select * from pico.${duckDbName} limit 100;`,
@@ -34,7 +36,7 @@ export function tableQueries({ table, location }, listenerUrl, needsToken) {
     `-e ${shellWord(`select * from pico.${table.map(quoteWith("`")).join(".")} limit 100`)}`,
   ];
   return [
-    ["DuckDB", duckDb.join("\n")],
+    ["DuckDB", hasDuckDbName ? duckDb.join("\n") : `select * from iceberg_scan(${sqlString(location)}) limit 100;`],
     ["PyIceberg", python.join("\n")],
     ["Spark", spark.join(" \\\n  ")],
   ];
