@@ -11,7 +11,7 @@ import type {
   TopicSettings,
   TopicSettingsChanges,
 } from "../../src/client/index.ts";
-import { FILE_FORMATS } from "../../src/metadata/commands/file-commands.ts";
+import { EXPORT_FORMATS } from "../../src/metadata/commands/file-commands.ts";
 import { isValid } from "../../src/wire/setting.ts";
 import {
   COMMON_SETTINGS,
@@ -53,5 +53,5 @@ test("only the settings that every stream has can be headers and Kafka configs",
 });
 
 test("the choices of files are the formats that can be stored", () => {
-  expect(STREAM_SETTINGS.files.type.choices).toEqual(FILE_FORMATS);
+  expect(STREAM_SETTINGS.files.type.choices).toEqual(EXPORT_FORMATS);
 });

@@ -54,7 +54,7 @@ export const CREATE_COMMAND: CommandDefinition = {
     const hasFiles = (given.files ?? null) !== null;
     for (const { name: field, flag } of FILES_SETTINGS) {
       const stray = hasFiles || field === "files" || flag === undefined ? null : values.text(flag.name);
-      if (stray !== null) throw invalidFlagValue(stray, "applies only to files; add --files parquet or --files jsonl");
+      if (stray !== null) throw invalidFlagValue(stray, "applies only to files; add --files parquet, jsonl or iceberg");
     }
     const columnChange = readColumnFlags(values, null);
     if (columnChange?.added === "auto") {

@@ -2,7 +2,7 @@
 
 import { Type as t } from "@sinclair/typebox";
 import { type HeaderSpec, header, type ParameterSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
-import { FILE_FORMATS } from "../../../../metadata/commands/file-commands.ts";
+import { EXPORT_FORMATS } from "../../../../metadata/commands/file-commands.ts";
 import { HEADER_SETTINGS } from "../../../../wire/stream-settings.ts";
 
 export function filesParameter(prefix: "Pico" | "Stream"): ParameterSpec {
@@ -12,7 +12,7 @@ export function filesParameter(prefix: "Pico" | "Stream"): ParameterSpec {
     description:
       "Exports the records continuously as `parquet` or `jsonl` files or as an `iceberg` table, also if the name exists without files. Gets 409 if it has another format.",
     // An empty value counts as absent.
-    schema: t.String({ pattern: `^(${FILE_FORMATS.join("|")})?$` }),
+    schema: t.String({ pattern: `^(${EXPORT_FORMATS.join("|")})?$` }),
   };
 }
 
