@@ -24,8 +24,9 @@ export function rangesFrom(ranges: OffsetRanges, offset: number): OffsetRanges {
 
 /** The union of two sets that have no offset in common. */
 export function mergeRanges(left: OffsetRanges, right: OffsetRanges): OffsetRanges {
-  const merged: number[] = [];
-  for (let leftAt = 0, rightAt = 0; leftAt < left.length || rightAt < right.length; ) {
+  // An abort usually adds to the end of a long list.
+  const merged = left.slice(0, firstRangeAbove(left, right[0] ?? 0));
+  for (let leftAt = merged.length, rightAt = 0; leftAt < left.length || rightAt < right.length; ) {
     const isLeft = (left[leftAt] ?? Number.POSITIVE_INFINITY) < (right[rightAt] ?? Number.POSITIVE_INFINITY);
     const from = (isLeft ? left[leftAt++] : right[rightAt++]) ?? 0;
     const to = (isLeft ? left[leftAt++] : right[rightAt++]) ?? 0;
