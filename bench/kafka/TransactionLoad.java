@@ -14,7 +14,8 @@ public class TransactionLoad {
   public static void main(String[] args) {
     long intervalNs = Long.parseLong(args[2]) * 1_000_000;
     long durationNs = Long.parseLong(args[3]) * 1_000_000_000;
-    Map<String, Object> settings = Map.of("bootstrap.servers", args[0], "transactional.id", args[1]);
+    // With the default of 32 MiB, sending what the producer has buffered would take many times the interval.
+    Map<String, Object> settings = Map.of("bootstrap.servers", args[0], "transactional.id", args[1], "buffer.memory", 1 << 20);
     try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
       producer.initTransactions();
       run(producer, args[1], intervalNs, durationNs);
@@ -35,6 +36,7 @@ public class TransactionLoad {
         producer.send(new ProducerRecord<>(topic, value));
         records++;
       } while (System.nanoTime() - beginNs < intervalNs);
+      producer.flush();
       long commitNs = System.nanoTime();
       producer.commitTransaction();
       commitsNs.add(System.nanoTime() - commitNs);
