@@ -1,6 +1,5 @@
 /** Encodes records as Parquet with zstd, one row group at a time. Load it with `loadEncoder`. */
 import { ByteWriter, type ColumnSource, ParquetWriter, type SchemaElement } from "hyparquet-writer";
-import { version } from "../../../../package.json";
 import type { RecordHeader } from "../../../engine/records/record.ts";
 import { EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
 import { MIB } from "../../../lib/limits.ts";
@@ -18,8 +17,11 @@ const RECORD_OVERHEAD_BYTES = 256;
 const HEADER_OVERHEAD_BYTES = 128;
 const TYPED_VALUE_BYTES = 32;
 const ZSTD_LEVEL = 1;
-/** In any other form, Java's reader logs a stack trace and ignores the statistics of strings. */
-const CREATED_BY = `picomq version ${version}`;
+/**
+ * Without a version, Java's reader logs a stack trace and ignores the statistics of strings. It is that of the layout, because the nodes
+ * of a rolling upgrade should write the same bytes.
+ */
+const CREATED_BY = "picomq-export version 2";
 
 type ElementType = Omit<SchemaElement, "name">;
 

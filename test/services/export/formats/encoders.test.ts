@@ -50,7 +50,7 @@ test("only JSON that other parsers accept fits a JSON column", () => {
 
 test("a Parquet file names its writer in the form that Java's reader parses", async () => {
   const file = await encode("parquet", [recordOf(0, "1")]);
-  expect(parquetMetadata(file.buffer).created_by).toMatch(/^picomq version \d+\.\d+\.\d+/);
+  expect(parquetMetadata(file.buffer).created_by).toMatch(/^\S+ version \d+$/);
 });
 
 describe.each([...FILE_FORMATS])("%s", (format) => {
