@@ -4,7 +4,8 @@ import type { TypedColumn } from "../../../lib/typed-column.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { CONVERTERS, type ColumnValue } from "./column-values.ts";
 import type { FileRecord } from "./columns.ts";
-import { visitFields } from "./json-fields.ts";
+import { commonValue } from "./common-values.ts";
+import { FieldFinder, type FieldRange } from "./field-finder.ts";
 import { isShallowJson } from "./json-text.ts";
 
 export interface FileColumn extends TypedColumn {
@@ -14,9 +15,7 @@ export interface FileColumn extends TypedColumn {
 
 interface Slot {
   readonly column: FileColumn;
-  readonly convert: (json: string) => ColumnValue | null;
-  /** The field in the current record, or null if it has none. */
-  json: string | null;
+  readonly field: FieldRange;
   values: (ColumnValue | null)[];
   misfitCount: number;
 }
@@ -39,22 +38,11 @@ export function jsonOf(body: Uint8Array): string | null {
 }
 
 export class ColumnExtractor {
+  readonly #finder = new FieldFinder();
   readonly #slots: readonly Slot[];
-  /** Has the path of each column, and those of the objects that contain its field. */
-  readonly #paths = new Map<string, { readonly slots: Slot[]; isParent: boolean }>();
 
   constructor(columns: readonly FileColumn[]) {
-    this.#slots = columns.map((column) => ({ column, convert: CONVERTERS[column.type], json: null, values: [], misfitCount: 0 }));
-    const nodeOf = (path: string) => {
-      const node = this.#paths.get(path) ?? { slots: [], isParent: false };
-      this.#paths.set(path, node);
-      return node;
-    };
-    for (const slot of this.#slots) {
-      const { path } = slot.column;
-      nodeOf(path).slots.push(slot);
-      for (const dot of path.matchAll(/\./g)) nodeOf(path.slice(0, dot.index)).isParent = true;
-    }
+    this.#slots = columns.map((column) => ({ column, field: this.#finder.add(column.path), values: [], misfitCount: 0 }));
   }
 
   /** For all records so far. A body that is not a JSON object fits no column. An absent or null field is no misfit. */
@@ -67,25 +55,31 @@ export class ColumnExtractor {
     if (this.#slots.length === 0) return [];
     for (const slot of this.#slots) slot.values = [];
     for (const { body, payload } of records) {
-      const isReadable = body === null || payload !== undefined || this.#findFields(jsonOf(body));
+      const hasBody = body !== null && payload === undefined;
+      const text = hasBody ? this.#findFields(body) : null;
       for (const slot of this.#slots) {
-        const isPresent = slot.json !== null && slot.json !== "null";
-        const value = isPresent ? slot.convert(slot.json ?? "") : null;
-        if (!isReadable || (isPresent && value === null)) slot.misfitCount += 1;
+        const isPresent = text !== null && hasValue(text, slot.field);
+        const value = isPresent ? convert(text, slot) : null;
+        if (value === null && (isPresent || (hasBody && text === null))) slot.misfitCount += 1;
         slot.values.push(value);
-        slot.json = null;
       }
     }
     return this.#slots.map(({ values }) => values);
   }
 
-  #findFields(text: string | null): boolean {
-    if (text === null) return false;
-    return visitFields(text, (path, start, end) => {
-      const node = this.#paths.get(path);
-      if (node === undefined) return false;
-      for (const slot of node.slots) slot.json = text.slice(start, end);
-      return node.isParent;
-    });
+  /** Returns the text to which the ranges of the fields then refer, or null if the body is not an object. */
+  #findFields(body: Uint8Array): string | null {
+    const text = decodeUtf8(body);
+    if (text === null || this.#finder.find(text)) return text;
+    const repaired = jsonOf(body);
+    return repaired !== null && this.#finder.find(repaired) ? repaired : null;
   }
+}
+
+function hasValue(text: string, { start, end }: FieldRange): boolean {
+  return start < end && text[start] !== "n";
+}
+
+function convert(text: string, { column: { type }, field: { start, end, hasEscape } }: Slot): ColumnValue | null {
+  return (hasEscape ? null : commonValue(type, text, start, end)) ?? CONVERTERS[type](text.slice(start, end));
 }

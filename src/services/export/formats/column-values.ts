@@ -19,7 +19,7 @@ const DATE_TIME =
  * The numbers that are times since 1970, from 1980 to 2286, and the power of ten that turns them into microseconds. No number is in two
  * ranges. Nanoseconds start in 2001, because the ticks of .NET would pass for the years around 1990.
  */
-const EPOCH_UNITS = [
+export const EPOCH_UNITS = [
   { name: "s", min: 315_532_800, end: 1e10, power: 6 },
   { name: "ms", min: 315_532_800e3, end: 1e13, power: 3 },
   { name: "us", min: 315_532_800e6, end: 1e16, power: 0 },

@@ -1,7 +1,7 @@
 /** Inspects JSON as text. Parsing and printing it again would round large numbers and reorder members. */
 
 /** Common parsers reject deeper nesting; jq 1.6 stops at 256 levels and counts an object as two. */
-const DEPTH_MAX = 100;
+export const DEPTH_MAX = 100;
 /** Parsing is the fastest check, but its result can take forty times the memory of the text. */
 const PARSED_LENGTH_MAX = 256 * 1024;
 const SCALAR_CHARACTER = /[\w.+-]/;
