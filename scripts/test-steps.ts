@@ -136,7 +136,7 @@ const processes: Stage = [
   program("chaos: queues, one failover", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "1"], 3, 5),
   bunTests("topics on real processes", [TOPIC_PROCESSES], 13, 5),
   bunTests("files in DuckDB and pyarrow", ["test/e2e/interop/files"], 16, 8),
-  bunTests("tables in PyIceberg", ["test/e2e/interop/tables"], 3, 8),
+  { ...bunTests("tables in PyIceberg", ["test/e2e/interop/tables"], 4, 8), ignore: ["test/e2e/interop/tables/chaos.test.ts"] },
   // One per round, and one for the final check of the directory. Chaos and store faults kill nodes on Postgres and MinIO.
   program("5 kill rounds with the WAL in Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "5", "--postgres-wal"], 6, 6),
   program("20 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "20"], 21, 4),
@@ -290,9 +290,9 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [
       {
         kind: "check",
-        name: "tables in PyIceberg, DuckDB and Java, after chaos",
+        name: "tables in PyIceberg, DuckDB, Spark and Java, also after chaos",
         command: ["env", "PICO_ALL_TABLE_READERS=1", "PICO_CHAOS_SECONDS=120", process.execPath, "test", "test/e2e/interop/tables"],
-        minutesMax: 20,
+        minutesMax: 30,
       },
     ],
     [bunTests("slow clients", ["test/e2e/long"], 2, 30)],

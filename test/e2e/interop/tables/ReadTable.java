@@ -13,9 +13,9 @@ import org.apache.iceberg.rest.RESTCatalog;
 /** Reads a table with Iceberg's Java library. The arguments and the output are those of `readers.ts`. */
 public class ReadTable {
   public static void main(String[] args) throws Exception {
-    Table table = load(args[0], args[1], args[2]);
+    Table table = load(args[0], args[1], args[2], args[3]);
     List<List<Number>> results = new ArrayList<>();
-    for (String filter : Arrays.copyOfRange(args, 3, args.length)) {
+    for (String filter : Arrays.copyOfRange(args, 4, args.length)) {
       List<Long> values = new ArrayList<>();
       try (var rows = IcebergGenerics.read(table).where(parse(new ObjectMapper().readTree(filter))).build()) {
         rows.forEach(row -> values.add((Long) row.getField("n")));
@@ -26,11 +26,11 @@ public class ReadTable {
     System.exit(0);
   }
 
-  static Table load(String uri, String name, String endpoint) {
+  static Table load(String uri, String name, String endpoint, String token) {
     if (uri.isEmpty()) return new HadoopTables(new Configuration()).load(name);
     Map<String, String> properties = new HashMap<>(Map.of("uri", uri));
     if (!endpoint.isEmpty()) properties.putAll(Map.of("s3.endpoint", endpoint, "s3.path-style-access", "true"));
-    if (System.getenv("CATALOG_TOKEN") != null) properties.put("token", System.getenv("CATALOG_TOKEN"));
+    if (!token.isEmpty()) properties.put("token", token);
     RESTCatalog catalog = new RESTCatalog();
     catalog.setConf(new Configuration());
     catalog.initialize("pico", properties);

@@ -1,6 +1,6 @@
 /**
  * Three nodes keep an elastic topic with a retention of one second as a table, while it is split, merged and moved and they are killed.
- * Other programs then read it through the catalog. With `PICO_CHAOS_SECONDS`, the faults go on for that long, and are of every kind.
+ * Other programs then read it through the catalog. There is one fault of every kind, and more until `PICO_CHAOS_SECONDS` have passed.
  */
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { describeOnMinio } from "../../../support/minio.ts";
@@ -45,14 +45,14 @@ async function injectFaults(cluster: PostgresCluster, writer: Writer, random: Se
   const operator = new Operator(cluster, new SeededRandom(random.below(1_000_000)), { elastic: NAME });
   const endMs = performance.now() + SECONDS * 1000;
   try {
-    for (let round = 0; round === 0 || performance.now() < endMs; round++) {
+    for (let round = 0; round < FAULTS.length || performance.now() < endMs; round++) {
       const [{ count }, { reshapeCount }] = [writer, operator];
       const hasProgressed = async () => {
         await faults.restartFenced();
         return writer.count > count + 30 * BATCH_RECORDS && operator.reshapeCount > reshapeCount;
       };
       await eventually("appends and reshapes continue", hasProgressed, WAIT_MS_MAX);
-      await faults.inject(round === 0 ? "kill -9" : random.pick(FAULTS), 1 + random.below(cluster.nodes.length));
+      await faults.inject(FAULTS[round] ?? random.pick(FAULTS), 1 + random.below(cluster.nodes.length));
     }
   } finally {
     await operator.stop();

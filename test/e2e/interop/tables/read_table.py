@@ -5,8 +5,7 @@ import os
 import pathlib
 import sys
 
-reader, catalog, table, endpoint, *filters = sys.argv[1:]
-token = os.environ.get("CATALOG_TOKEN")
+reader, catalog, table, endpoint, token, *filters = sys.argv[1:]
 
 
 def with_pyiceberg():

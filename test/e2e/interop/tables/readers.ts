@@ -24,6 +24,8 @@ export interface TableSource {
   readonly table: string;
   /** Of S3. The credentials come from the environment. */
   readonly endpoint?: string;
+  /** For the catalog. */
+  readonly token?: string;
 }
 
 export function installPyIceberg(): Promise<string> {
@@ -46,10 +48,10 @@ async function commandOf(reader: Reader): Promise<string[]> {
 /** Returns for each filter the number of rows, the number of distinct values in their column `n`, and the sum of that column. */
 export async function readTable(
   reader: Reader,
-  { catalog = "", table, endpoint = "" }: TableSource,
+  { catalog = "", table, endpoint = "", token = "" }: TableSource,
   filters: readonly Filter[],
 ): Promise<number[][]> {
   return JSON.parse(
-    await run([...(await commandOf(reader)), catalog, table, endpoint, ...filters.map((filter) => JSON.stringify(filter))]),
+    await run([...(await commandOf(reader)), catalog, table, endpoint, token, ...filters.map((filter) => JSON.stringify(filter))]),
   );
 }

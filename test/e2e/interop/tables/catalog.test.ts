@@ -1,0 +1,88 @@
+/** Other programs read the table of a single node through its catalog: as the guide says, and with a token after the node was killed. */
+import { expect, setDefaultTimeout, test } from "bun:test";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { freePort } from "../../../../scripts/free-port.ts";
+import { PicoClient } from "../../../../src/client/index.ts";
+import { formatToken, generateToken } from "../../../../src/lib/auth/token-format.ts";
+import { systemRandom } from "../../../../src/lib/random.ts";
+import { readColumns } from "../../../../src/services/export/formats/column-list.ts";
+import { cleanEnvironment } from "../../../support/clean-environment.ts";
+import { describeOnMinio } from "../../../support/minio.ts";
+import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
+import { freePorts, NodeProcess } from "../../cluster/node-process.ts";
+import { program } from "../../cluster/test-node.ts";
+import { run } from "../files/python.ts";
+import { installPyIceberg, READERS, readTable } from "./readers.ts";
+import { ADDED_COLUMNS, bodyOf, COLUMNS, expectationsOf } from "./rows.ts";
+
+const GUIDE = await Bun.file(join(import.meta.dir, "../../../../docs/guides/tables.md")).text();
+const BATCH_RECORDS = 100;
+const START_MS_MAX = 120_000;
+
+setDefaultTimeout(900_000);
+
+/** Starts a node on `directory`, with new ports. It is killed when it is disposed of. */
+async function startNode(directory: string, flags: readonly string[]) {
+  const ports = await freePorts();
+  const node = NodeProcess.spawn({ program, ports, flags, dataDirectory: join(directory, "data"), logPath: join(directory, "log") });
+  await node.ready(START_MS_MAX);
+  return { url: `http://127.0.0.1:${ports.pico}`, [Symbol.asyncDispose]: async () => void (await node.kill()) };
+}
+
+test("the guide leads from kcat to PyIceberg", async () => {
+  await using folder = await makeTemporaryFolder();
+  const kafka = `127.0.0.1:${await freePort()}`;
+  await using node = await startNode(folder.path, ["--kafka-listen", kafka]);
+  const blockOf = (language: string): string =>
+    (GUIDE.split(`\`\`\`${language}\n`)[1]?.split("```")[0] ?? "")
+      .replace("127.0.0.1:9092", kafka)
+      .replace("http://127.0.0.1:4437", node.url);
+  // The rest needs DuckDB's shell.
+  const [commands = ""] = blockOf("sh").split(/^duckdb/m);
+  writeFileSync(join(folder.path, "pico"), `#!/bin/sh\nexec "${program.join('" "')}" "$@"\n`, { mode: 0o755 });
+  const env = { ...cleanEnvironment(), PATH: `${folder.path}:${process.env.PATH}`, PICO_ENDPOINT: node.url };
+  const output = await Bun.spawn(["bash", "-ec", `exec 2>&1\n${commands}`], { env }).stdout.text();
+  const linesOf = (text: string): string[] => text.replaceAll(/\/[0-9a-f]{8}-\d+$/gm, "/ID").split("\n");
+  const shown = linesOf(commands).flatMap((line) => (line.startsWith("#> ") ? [line.slice("#> ".length)] : []));
+  expect(shown).toHaveLength(2);
+  expect(linesOf(output.replaceAll(folder.path, "/srv/pico"))).toEqual(expect.arrayContaining(shown));
+  expect(await run([await installPyIceberg(), "-c", blockOf("python")])).toContain('value: [["{"page":"/pricing","user":{"id":7}');
+});
+
+describeOnMinio("with a token, after a kill", (minio) => {
+  test.each(["bucket", "directory"])("a table in a %s has every record once", async (root) => {
+    await using folder = await makeTemporaryFolder();
+    const token = formatToken(generateToken("root", systemRandom));
+    const flags = ["--auth", "required", "--auth-bootstrap-token", token, ...(root === "bucket" ? ["--storage", minio().uri()] : [])];
+    const topicAt = (url: string) => new PicoClient({ url, token }).topic("/shop/Orders");
+    let count = 0;
+    const append = (url: string) =>
+      topicAt(url).append(Array.from({ length: BATCH_RECORDS }, (_, at) => ({ key: `k${at}`, body: bodyOf(count++) })));
+    {
+      await using killed = await startNode(folder.path, flags);
+      await topicAt(killed.url).create({ partitions: 2 });
+      await topicAt(killed.url).updateSettings({ files: "iceberg", columns: readColumns(COLUMNS) });
+      await append(killed.url);
+      await topicAt(killed.url).flushFiles();
+      await append(killed.url);
+    }
+    await using node = await startNode(folder.path, flags);
+    const topic = topicAt(node.url);
+    await topic.flushFiles();
+    const [addedFrom, addedAtMs] = [count, Date.now()];
+    await topic.updateSettings({ columns: readColumns(ADDED_COLUMNS) });
+    await topic.flushFiles();
+    await append(node.url);
+    await topic.flushFiles();
+
+    const { filters, results } = expectationsOf(count, addedFrom, addedAtMs);
+    const source = {
+      catalog: `${node.url}/_sys/iceberg`,
+      table: "shop.Orders",
+      endpoint: root === "bucket" ? minio().endpoint : "",
+      token,
+    };
+    for (const reader of READERS) expect([reader, await readTable(reader, source, filters)]).toEqual([reader, results]);
+  });
+});
