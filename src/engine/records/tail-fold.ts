@@ -98,6 +98,10 @@ export class TailFold {
     return this.#transactions;
   }
 
+  get finishedProducerIds(): Iterable<bigint> {
+    return this.#finished?.keys() ?? [];
+  }
+
   finishedTransaction(producerId: bigint): FinishedTransaction | undefined {
     return this.#finished?.get(producerId);
   }

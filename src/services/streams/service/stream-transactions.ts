@@ -1,5 +1,6 @@
 /** Implements `PartitionTransactions` on top of the sessions. */
 import type { Engine } from "../../../engine/engine.ts";
+import type { KafkaProducer } from "../../../engine/records/kafka-producers.ts";
 import { type OpenTransaction, openTransactionOf, type TransactionMarker } from "../../../engine/records/transactions.ts";
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
 import { requireFeature } from "../../../metadata/commands/features.ts";
@@ -10,6 +11,9 @@ import { SEQUENCE_SPACE } from "../sessions/kafka-append.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
 import type { SessionAccess } from "./session-access.ts";
+
+/** Stands for a producer of which a stream has only a marker. */
+const NOTHING_WRITTEN: KafkaProducer = { producerEpoch: 0, lastUsedMs: 0, batches: [] };
 
 export interface StreamTransactionsDeps {
   readonly metadata: Metadata;
@@ -77,7 +81,8 @@ export class StreamTransactions implements PartitionTransactions {
 }
 
 function producersOf({ streamId, tail }: StreamSession): KafkaProducerInfo[] {
-  return [...tail.kafkaProducers].map(([producerId, written]) => {
+  return Array.from(new Set([...tail.kafkaProducers.keys(), ...tail.finishedProducerIds]), (producerId) => {
+    const written = tail.kafkaProducers.get(producerId) ?? NOTHING_WRITTEN;
     const finished = tail.finishedTransaction(producerId);
     const producerEpoch = Math.max(written.producerEpoch, finished?.producerEpoch ?? 0);
     const last = producerEpoch === written.producerEpoch ? written.batches.at(-1) : undefined;

@@ -279,6 +279,13 @@ describe("a marker", () => {
     ]);
   });
 
+  test("makes its producer known, even if no batch has arrived", async () => {
+    await run(() => first.mark(1, true));
+    expect(await run(() => node.streams.transactions.describeProducers("/s"))).toMatchObject([
+      { producerId: 1n, producerEpoch: 0, lastSequence: -1, open: null },
+    ]);
+  });
+
   test("of a later transaction never commits one whose own marker was lost", async () => {
     await steps(
       () => first.send("x"),
