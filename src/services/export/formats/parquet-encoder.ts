@@ -3,6 +3,7 @@ import { ByteWriter, type ColumnSource, ParquetWriter, type SchemaElement } from
 import type { RecordHeader } from "../../../engine/records/record.ts";
 import { EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
 import { MIB } from "../../../lib/limits.ts";
+import { systemHeap } from "../../../lib/memory-governor.ts";
 import type { ColumnType } from "../../../lib/typed-column.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { ColumnExtractor, type FileColumn } from "./column-extractor.ts";
@@ -130,7 +131,10 @@ export class ParquetEncoder implements FileEncoder {
     for await (const group of readRowGroups(file)) {
       this.#copiedGroups.push(group);
       this.#bufferedBytes += group.sizeBytes + group.rowCount * (RECORD_OVERHEAD_BYTES + this.#typed.length * TYPED_VALUE_BYTES);
-      if (this.#bufferedBytes >= ROW_GROUP_BYTES) chunks.push(this.flush());
+      if (this.#bufferedBytes < ROW_GROUP_BYTES) continue;
+      chunks.push(this.flush());
+      // Decoding leaves hundreds of MiB of garbage otherwise. A node merges on a thread with a small heap, so this takes little time.
+      systemHeap.collect(true);
     }
     return chunks;
   }
