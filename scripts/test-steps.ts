@@ -272,6 +272,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("loss of the bucket, by one node and by all", "test/e2e/cluster/store-loss.ts", [], 6, 6)],
     [program("the same with the WAL in Postgres", "test/e2e/cluster/store-loss.ts", ["--postgres-wal"], 6, 6)],
     [bunTests("Kafka Streams and MirrorMaker", kafkaPrograms("streams", "mirror-maker"), 2, 15)],
+    [bunTests("transactions of Connect and franz-go", kafkaPrograms("connect-exactly-once", "franz-go"), 3, 20)],
     // Four per seed, two checks of the list of differences, and one of the versions.
     [program("differences from Kafka, 100 seeds", "test/e2e/kafka/differential/run.ts", [], 403, 20)],
     ...["copier", "confluent", "streams", "flink"].map((name) => [

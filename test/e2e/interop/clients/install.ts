@@ -32,11 +32,20 @@ export async function installPythonDriver(source = join(import.meta.dir, "python
 
 /** Go checks the client against `go.sum` and keeps its own build cache. */
 export async function installGoDriver(source = join(import.meta.dir, "go"), name = "go-driver"): Promise<readonly string[]> {
+  return [await buildWithGo(["build"], source, ".", name)];
+}
+
+/** Builds the tests of a package that the module in `source` depends on, and returns the program's path. */
+export function installGoTests(source: string, packagePath: string, name: string): Promise<string> {
+  return buildWithGo(["test", "-c", "-vet=off"], source, packagePath, name);
+}
+
+async function buildWithGo(command: readonly string[], source: string, packagePath: string, name: string): Promise<string> {
   const go = GO_PLACES.find((path) => Bun.which(path) !== null);
-  if (go === undefined) throw new Error("cannot build the Go driver: install Go 1.26 or later (https://go.dev/dl/)");
+  if (go === undefined) throw new Error(`cannot build ${name}: install Go 1.26 or later (https://go.dev/dl/)`);
   const program = join(FOLDER, name);
-  await runTool([go, "build", "-C", source, "-buildvcs=false", ...GO_QUICK_BUILD_FLAGS, "-o", program, "."]);
-  return [program];
+  await runTool([go, "-C", source, ...command, "-buildvcs=false", ...GO_QUICK_BUILD_FLAGS, "-o", program, packagePath]);
+  return program;
 }
 
 export async function runTool(words: readonly string[]): Promise<void> {

@@ -13,7 +13,8 @@ const FLINK = ["flink-clients:2.0.0", "flink-connector-base:2.0.0", "flink-conne
 type CommandOf = (address: string, output: string, directory: string) => Promise<readonly string[]>;
 
 function java(jars: string, directory: string, ...args: string[]): string[] {
-  return ["java", ...QUICK_START_FLAGS, `-Djava.io.tmpdir=${directory}`, "-cp", join(jars, "*"), ...args];
+  const properties = [`-Djava.io.tmpdir=${directory}`, "-Dorg.slf4j.simpleLogger.showDateTime=true"];
+  return ["java", ...QUICK_START_FLAGS, ...properties, "-cp", join(jars, "*"), ...args];
 }
 
 export const COPIERS: Readonly<Record<string, CommandOf>> = {
