@@ -21,6 +21,15 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
   const query = element("div");
   const root = panel("Files", [facts, problem, warning, columns, query], "files-panel");
   const showSettings = makeSettingsPanel(container);
+  let shown = null;
+  let isPollingCluster = false;
+  // The queries are rebuilt separately, so that a selection survives a change of the lag.
+  const showQueries = () => {
+    const queries = queriesOf(shown, feed);
+    renderWhenChanged(query, queries, () =>
+      queries.flatMap(([engine, text]) => [element("p", { class: "hint" }, `Query in ${engine}`), makeCommandBox(text)]),
+    );
+  };
   const show = (config) => {
     showSettings(config);
     const { filesStatus } = config;
@@ -33,11 +42,12 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
         ? []
         : (config.columns ?? []).map((column) => ({ ...column, misfits: filesStatus.misfits[column.name] }));
     renderWhenChanged(columns, typed, () => (typed.length === 0 ? [] : [columnsTable(typed)]));
-    // The queries are rebuilt separately, so that a selection survives a change of the lag.
-    const queries = queriesOf(config, feed.cluster?.advertisedAddress ?? "http://127.0.0.1:4437");
-    renderWhenChanged(query, queries, () =>
-      queries.flatMap(([engine, text]) => [element("p", { class: "hint" }, `Query in ${engine}`), makeCommandBox(text)]),
-    );
+    shown = config;
+    if (filesStatus.table && !isPollingCluster) {
+      isPollingCluster = true;
+      feed.listenToAll(showQueries, signal);
+    }
+    showQueries();
     if (root.parentNode === null) container.prepend(root);
   };
   let isReading = false;
@@ -56,11 +66,12 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
 }
 
 /** Returns none if the files are in the node's memory, where no engine can reach them. */
-function queriesOf({ files, filesStatus: { location, table } }, listenerUrl) {
+function queriesOf({ files, filesStatus: { location, table } }, { cluster, denials }) {
   if (location.startsWith("mem://") || table === null) return [];
-  return table === undefined
-    ? [["DuckDB", duckDbQuery(files, location)]]
-    : tableQueries({ table, location }, listenerUrl, session.token !== null);
+  if (table === undefined) return [["DuckDB", duckDbQuery(files, location)]];
+  // A table's queries wait for the listener's address, unless the token may not read it.
+  if (cluster === null && !denials.has("cluster")) return [];
+  return tableQueries({ table, location }, cluster?.advertisedAddress ?? "http://127.0.0.1:4437", session.token !== null);
 }
 
 function columnsTable(columns) {

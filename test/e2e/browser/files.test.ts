@@ -56,6 +56,7 @@ describeInBrowser("files", () => {
       await client.topic("/clicks").flushFiles();
       await panel.getByRole("cell", { name: "1", exact: true }).waitFor();
       expect(await panel.locator("td").allTextContents()).toEqual(["n", "long", "<b>", "1"]);
+      await panel.getByText("Query in Spark").waitFor();
       const queries = await panel.locator("pre").allTextContents();
       expect(queries.map((query) => query.includes(`${dashboard.picoUrl}/_sys/iceberg`))).toEqual([true, true, true]);
       expect(queries[0]).toEndWith('select * from pico."default"."clicks" limit 100;');
