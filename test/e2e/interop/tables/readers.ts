@@ -51,7 +51,14 @@ export async function readTable(
   { catalog = "", table, endpoint = "", token = "" }: TableSource,
   filters: readonly Filter[],
 ): Promise<number[][]> {
-  return JSON.parse(
-    await run([...(await commandOf(reader)), catalog, table, endpoint, token, ...filters.map((filter) => JSON.stringify(filter))]),
-  );
+  const output = await run([
+    ...(await commandOf(reader)),
+    catalog,
+    table,
+    endpoint,
+    token,
+    ...filters.map((filter) => JSON.stringify(filter)),
+  ]);
+  // Spark's JVM prints warnings before it.
+  return JSON.parse(output.trimEnd().split("\n").at(-1) ?? "");
 }
