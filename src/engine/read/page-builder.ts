@@ -10,6 +10,12 @@ import { firstRangeAbove, type OffsetRanges } from "../records/offset-ranges.ts"
 import type { RecordBatchView } from "../records/record-batch-view.ts";
 
 /**
+ * A slice is found by walking its batch from the start, here and again by whoever encodes the page. Aborted records can cut a batch into
+ * thousands of slices, so a page ends once it has walked past this many records.
+ */
+const PASSED_RECORDS_MAX = 1_000_000;
+
+/**
  * The records `[from, to)` of one batch. It has records at `from` and at `to - 1`, but may have gaps between them. The batch is wrapped
  * only if the reader asked for that, and then the slice is all of it.
  */
@@ -33,6 +39,7 @@ export class PageBuilder {
   #recordsLeft: number;
   #bytesLeft: number;
   #framingLeft = PAGE_FRAMING_BYTES_MAX;
+  #passesLeft = PASSED_RECORDS_MAX;
 
   constructor(
     from: number,
@@ -98,6 +105,7 @@ export class PageBuilder {
     assert(batch.baseOffset <= this.next && this.next < batch.endOffset, "the batch holds the next record of the page");
     const last = Math.min(limit, this.end, batch.endOffset);
     const fit = batch.fit(this.next, this.#recordsLeft, this.#bytesLeft, this.#framingLeft, this.slices.length === 0, last);
+    this.#passesLeft -= Math.min(this.next - batch.baseOffset, batch.recordCount);
     this.next = fit.nextOffset;
     if (fit.recordCount > 0) {
       this.slices.push({ batch, from: fit.firstOffset, to: fit.endOffset });
@@ -107,7 +115,8 @@ export class PageBuilder {
       this.sizeBytes += fit.sizeBytes;
       this.#framingLeft -= fit.framingBytes;
     }
-    const hasCapacity = this.#recordsLeft > 0 && this.#bytesLeft > 0 && this.#framingLeft > 0;
+    const hasCapacity =
+      this.#recordsLeft > 0 && this.#bytesLeft > 0 && this.#framingLeft > 0 && (this.#passesLeft > 0 || this.slices.length === 0);
     this.isFull = this.next < last || this.next >= this.end || !hasCapacity;
   }
 }

@@ -73,3 +73,21 @@ test.each([
   expect(page.next).toBeGreaterThan(recordsMax / 4);
   expect(page.next).toBeLessThanOrEqual(recordsMax);
 });
+
+test("a page ends early if many gaps make it search the same batch over and over", () => {
+  const count = 5000;
+  const batch = batchOf(0, count);
+  const everyOther = Array.from({ length: count }, (_, offset) => offset + 1);
+  const pages: number[][] = [];
+  for (let from = 0; from < count; ) {
+    const page = new PageBuilder(from, count, 0, PAGE_BYTES_MAX);
+    while (!page.isFull) {
+      const limit = page.skip(everyOther, count);
+      if (!page.isFull) page.take(batch, limit);
+    }
+    pages.push(page.slices.map((slice) => slice.from));
+    from = page.next;
+  }
+  expect(pages.length).toBeWithin(2, 10);
+  expect(pages.flat()).toEqual(Array.from({ length: count / 2 }, (_, at) => 2 * at));
+});
