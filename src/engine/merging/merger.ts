@@ -17,7 +17,7 @@ import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { type Command, DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
+import { type Command, DEDICATED_LEVEL, type ObjectSummary } from "../../metadata/commands/command.ts";
 import { CompressionGate } from "../../metadata/log/compression-gate.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
@@ -120,6 +120,8 @@ export class Merger {
       this.#assertMayContinue(objects, signal);
       const remaining = objects.summaries.filter(({ level }) => level === plan.inputs[0]?.summary?.level);
       if (plan.reason === "small" && remaining.length >= plan.inputs.length) throw new NoGain();
+      // The check of each draft leaves out its footer, so without this a tiny object could be rewritten for ever.
+      if (plan.reason === "dead" && sizeOf(objects.summaries) >= bytesOf(plan.inputs)) throw new NoGain();
       const inputs = plan.inputs.map(({ objectId }) => objectId);
       const command: Command = { type: "merge_objects", inputs, outputs: objects.forCommit() };
       const outcome = await (needsLease ? metadata.proposeUnderLease(command) : metadata.propose(command)).outcome;
@@ -215,7 +217,7 @@ export class Merger {
 
   #noteDone(plan: MergePlan, objects: ObjectBatch): void {
     const before = bytesOf(plan.inputs);
-    const after = objects.summaries.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+    const after = sizeOf(objects.summaries);
     this.planCount += 1;
     this.bytesDropped += Math.max(0, before - after);
     this.#deps.log.info("merge completed", {
@@ -239,4 +241,8 @@ export function toUnusable(error: unknown): unknown {
 
 function bytesOf(inputs: readonly ObjectEntry[]): number {
   return inputs.reduce((sum, { summary }) => sum + (summary?.sizeBytes ?? 0), 0);
+}
+
+function sizeOf(summaries: readonly ObjectSummary[]): number {
+  return summaries.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 }

@@ -489,6 +489,19 @@ describe("dead objects", () => {
     await loop.stop();
   });
 
+  test("that only seem dead are not replaced if they are little more than a footer", async () => {
+    const bench = new MergeBench({ ...NO_MERGES, blockBytesTarget: 4000 });
+    bench.codec = NO_GAIN_CODEC;
+    const [whole = 0, ...others] = await bench.createMany(3);
+    for (const id of others) await bench.trim(id, 48);
+    await bench.upload([namedStream(whole, 0, 8), ...others.map((id) => ({ ...namedStream(id, 0, 49), fromOffset: 48 }))]);
+    const before = bench.live();
+    const loop = await started(bench);
+    expect(bench.store.reads.length).toBeGreaterThan(0);
+    expect(bench.live()).toEqual(before);
+    await loop.stop();
+  });
+
   test("are found after an earlier rewrite gained nothing, if a large stream is then deleted", async () => {
     const recheckAfterMs = 100_000;
     const bench = new MergeBench({ ...NO_MERGES, blockBytesTarget: 4000, recheckAfterMs });
