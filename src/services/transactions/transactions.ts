@@ -10,7 +10,6 @@ import { TRANSACTION_COORDINATORS, TRANSACTIONAL_IDS_MAX } from "../../lib/limit
 import type { Random } from "../../lib/random.ts";
 import { requireFeature } from "../../metadata/commands/features.ts";
 import { CompressionGate } from "../../metadata/log/compression-gate.ts";
-import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { TransactionalOffsets } from "../groups/transactional-offsets.ts";
 import { defineOwnerCall, type OwnerCall } from "../queues/owner-calls.ts";
 import type { OpenTransactionInfo } from "../streams/partition-transactions.ts";
@@ -184,7 +183,8 @@ export class Transactions {
 
   async #streamIdOf(streamName: string): Promise<number | null> {
     const { metadata } = this.deps;
-    if (metadata.view.streamByName(streamName) === null) await requireCurrentView(metadata);
+    // A node that is cut off from the database may not even know that it has peers. Denying a producer would imply an abort.
+    if (metadata.view.streamByName(streamName) === null) await metadata.catchUp();
     return metadata.view.streamByName(streamName)?.streamId ?? null;
   }
 

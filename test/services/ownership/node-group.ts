@@ -26,6 +26,8 @@ export class NodeGroup {
   readonly database = new MemoryDatabase(this.clock);
   readonly store: ObjectStore;
   readonly nodes: NodeCore[] = [];
+  /** The database connection of each of `nodes`. */
+  readonly connections: MemorySqlStore[] = [];
   /** Applies to nodes opened from now on. */
   log = silentLog;
   readonly #reachable = new Map<number, NodeCore>();
@@ -65,12 +67,13 @@ export class NodeGroup {
     store = this.store,
     incarnationLock = EXCLUSIVE_INCARNATION_LOCK,
   ): Promise<NodeCore> {
+    const sql = new MemorySqlStore(this.database);
     const core = await settled(
       NodeCore.open({
         clock: this.clock,
         random: new SeededRandom(nodeId * 1000 + this.nodes.length),
         log: this.log,
-        sql: new MemorySqlStore(this.database),
+        sql,
         store,
         wal,
         settings: coreSettings({ nodeId, ...changes }),
@@ -82,6 +85,7 @@ export class NodeGroup {
       }),
     );
     this.nodes.push(core);
+    this.connections.push(sql);
     return core;
   }
 

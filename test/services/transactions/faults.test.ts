@@ -143,6 +143,14 @@ test("a coordinator whose stream has moved decides nothing", async () => {
   expect(await settled((await coordinatorOn(target)).describe("t", {}))).toMatchObject({ status: "open" });
 });
 
+test("a node that lost the database before its first peer joined does not deny a producer", async () => {
+  using group = new NodeGroup();
+  const cutOff = await group.start(1);
+  spyOn(group.connections[0] ?? expect.unreachable(), "readLog").mockImplementation(() => Promise.reject(unavailable("cut off")));
+  await init(await group.start(2));
+  await expect(settled(cutOff.transactions.find(STREAM))).rejects.toMatchObject({ code: "unavailable" });
+});
+
 test("a decision that is not durable is neither acknowledged nor sent", async () => {
   using nodes = new NodeGroup();
   const node = await nodes.start(1);
