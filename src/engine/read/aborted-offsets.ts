@@ -67,20 +67,31 @@ export class AbortedOffsets {
 
   /** Returns null if the offset has just been trimmed or compacted, and its page deleted. */
   async #loadPage(streamId: number, offset: number): Promise<AbortedSpan | null> {
-    const { metadata, readFirstBody } = this.deps;
+    const { metadata } = this.deps;
     const isNeeded = (): boolean => offset >= (retainedRangeOf(metadata.view, streamId)?.start ?? Number.POSITIVE_INFINITY);
-    const [entry] = metadata.view.listStreams(abortedPagesPrefixOf(streamId), abortedPageName(streamId, offset), 1);
     try {
-      if (entry !== undefined) {
-        const page = this.#pages.get(entry.streamId) ?? decodeAbortedPage(entry.name, await readFirstBody(entry));
-        this.#pages.set(entry.streamId, page);
-        if (page.from <= offset) return page;
-      }
+      const page = await this.#firstPageAbove(streamId, offset);
+      if (page !== null && page.from <= offset) return page;
     } catch (error) {
       if (isNeeded()) throw error;
     }
     if (!isNeeded()) return null;
     const where = `stream ${streamId}, offset ${offset}`;
     throw new PicoError("corrupt", `${where} cannot be read: the page that tells whether it is aborted is missing`, { where });
+  }
+
+  /** Skips the pages that were never uploaded, as after a crash. A later attempt has written their offsets to another page. */
+  async #firstPageAbove(streamId: number, offset: number): Promise<AbortedSpan | null> {
+    const { metadata, readTailState, readFirstBody } = this.deps;
+    const pageAfter = (name: string) => metadata.view.listStreams(abortedPagesPrefixOf(streamId), name, 1)[0];
+    for (let entry = pageAfter(abortedPageName(streamId, offset)); entry !== undefined; entry = pageAfter(entry.name)) {
+      const cached = this.#pages.get(entry.streamId);
+      if (cached !== undefined) return cached;
+      if (((await readTailState(entry.streamId))?.nextOffset ?? 0) === 0) continue;
+      const page = decodeAbortedPage(entry.name, await readFirstBody(entry));
+      this.#pages.set(entry.streamId, page);
+      return page;
+    }
+    return null;
   }
 }

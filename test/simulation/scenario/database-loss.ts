@@ -3,6 +3,7 @@
  * database is lost, and a new one is restored from the bucket, possibly in several attempts. No acknowledged record may be
  * missing, and no id may be reused.
  */
+import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import { restoreDatabase } from "../../../src/node/ops/restore/restore.ts";
 import { ServiceLink } from "../backends/service-link.ts";
 import { SimObjectStore } from "../backends/sim-object-store.ts";
@@ -79,16 +80,23 @@ export function loseDatabase(deps: DatabaseLossDeps): void {
   world.spawn(settle());
   world.runUntil(() => isQuiet, STEP_LIMIT_MS, "requests in flight from dead nodes");
   cluster.bucket.rejectedPrefix = null;
+  // A page of aborted offsets may have been created while the mirror lagged. No reader depends on it until it is mirrored.
+  const pageIds = new Set(checker.state.listStreams(ABORTED_PAGES_PREFIX, null, 10_000).map(({ streamId }) => streamId));
   for (const node of cluster.nodes) {
-    for (let cuts = 0; cuts < CUTS_MAX && prng.chance(0.5); cuts++) attempt(deps, node, Math.ceil(prng.magnitude(1, 200)));
-    attempt(deps, node, null);
+    for (let cuts = 0; cuts < CUTS_MAX && prng.chance(0.5); cuts++) attempt(deps, node, pageIds, Math.ceil(prng.magnitude(1, 200)));
+    attempt(deps, node, pageIds, null);
   }
   const { nextStreamId, nextObjectId } = checker.state.counters;
   world.check(nextStreamId > lost.nextStreamId && nextObjectId > lost.nextObjectId, () => "ids that were already allocated will be reused");
 }
 
 /** Runs one restore attempt. If `points` is set, the process is killed at that breakpoint. */
-function attempt({ cluster, checker, stage, options }: DatabaseLossDeps, node: SimNode, points: number | null): void {
+function attempt(
+  { cluster, checker, stage, options }: DatabaseLossDeps,
+  node: SimNode,
+  pageIds: ReadonlySet<number>,
+  points: number | null,
+): void {
   const { world } = stage;
   if (world.failure !== null) return;
   const process = new SimProcess(`restore on node ${node.nodeId}`, world.scheduler);
@@ -116,7 +124,11 @@ function attempt({ cluster, checker, stage, options }: DatabaseLossDeps, node: S
     const settings = { clusterId: CLUSTER_ID, nodeId: node.nodeId, isForced: false };
     const report = await restoreDatabase({ store, wal, openDatabase, ...settings, clock, random, log, onProgress });
     world.check(report.problems.length === 0, () => `the restore skipped ${report.problems.join()}`);
-    world.check(report.orphanCount >= 0 && report.lostStreamCount === 0, () => "the restore lost streams that were in the mirror");
+    const lostPages = report.lostStreams.filter(({ streamId }) => pageIds.has(streamId));
+    world.check(
+      report.orphanCount >= 0 && report.lostStreamCount === lostPages.length,
+      () => "the restore lost streams that were in the mirror",
+    );
     checker.checkSum("the restored state", report.mirroredIndex, report.stateHash);
     world.trace.count("restore");
     if (report.snapshotIndex > 0) world.trace.count("restore from a snapshot");

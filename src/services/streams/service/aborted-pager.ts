@@ -102,7 +102,9 @@ export class AbortedPager {
       await this.#whenUploaded(streamId, page.end);
       const name = abortedPageName(streamId, page.end);
       const records = [{ key: null, headers: [], body: encodeAbortedPage(page) }];
-      // An earlier attempt, perhaps on another node, may have written the page.
+      // An earlier attempt, perhaps on another node, may have written the page, or have crashed before its record was stored.
+      const earlier = metadata.view.streamByName(name);
+      if (earlier !== null && !(await this.#isUploaded(earlier.streamId, records.length))) await streams.delete(name);
       const written =
         metadata.view.streamByName(name) ?? (await streams.create({ ...STATE_STREAM, contentType: OCTET_STREAM, name, records })).info;
       await this.#whenUploaded(written.streamId, records.length);
@@ -112,14 +114,14 @@ export class AbortedPager {
   }
 
   async #whenUploaded(streamId: number, end: number): Promise<void> {
-    const { engine } = this.deps;
-    const isUploaded = async (): Promise<boolean> => {
-      const state = await engine.committedTailState(streamId);
-      return stableOffsetOf(state?.transactions, state?.nextOffset ?? 0) >= end;
-    };
-    if (await isUploaded()) return;
-    await engine.uploadNow();
-    if (!(await isUploaded())) throw unavailable(`stream ${streamId} is not uploaded up to offset ${end}`);
+    if (await this.#isUploaded(streamId, end)) return;
+    await this.deps.engine.uploadNow();
+    if (!(await this.#isUploaded(streamId, end))) throw unavailable(`stream ${streamId} is not uploaded up to offset ${end}`);
+  }
+
+  async #isUploaded(streamId: number, end: number): Promise<boolean> {
+    const state = await this.deps.engine.committedTailState(streamId);
+    return stableOffsetOf(state?.transactions, state?.nextOffset ?? 0) >= end;
   }
 
   /** Whether the stream, its forks or its export still need any offset below `end`. */

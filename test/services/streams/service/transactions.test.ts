@@ -1,6 +1,6 @@
 /** A stream's part in transactions: batches, markers, the stable offset, and what survives uploads, crashes and moves. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { ABORTED_PAGES_PREFIX } from "../../../../src/engine/read/aborted-pages.ts";
+import { ABORTED_PAGES_PREFIX, abortedPageName } from "../../../../src/engine/read/aborted-pages.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import type { ReadRequest } from "../../../../src/services/streams/stream-service.ts";
 import { codeOf } from "../../../support/code-of.ts";
@@ -434,6 +434,23 @@ describe("older aborted offsets", () => {
     expect(await read()).toBe("e f");
     await run(() => node.streams.delete("/s"));
     await group.until("no page is left", () => pages().length === 0);
+  });
+
+  test("are read past a page that a crash has left without its record", async () => {
+    await create(node, abortedPageName(entryOf(node, "/s").streamId, 4));
+    expect(await read()).toBe("a b c d e f");
+  });
+
+  test("replace a page that a crash has left without its record", async () => {
+    await create(node, abortedPageName(entryOf(node, "/s").streamId, 18));
+    for (const body of "ghi")
+      await steps(
+        () => append(node, "/s", body),
+        () => first.send("x"),
+        () => first.abort(),
+      );
+    await group.until("the page is written", () => pagedOffset() === 18);
+    expect(await read()).toBe("a b c d e f g h i");
   });
 
   test("make a read fail if their page is missing", async () => {
