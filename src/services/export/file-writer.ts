@@ -40,6 +40,9 @@ const PAGE_BYTES = 512 * 1024;
 const PAGE_RECORDS = 5000;
 /** Only one file at a time may grow beyond this size. */
 const SMALL_FILE_BYTES = 8 * MIB;
+/** Typed columns repeat much of each body, and take more memory to encode. So a file with them ends sooner. */
+const TYPED_FILE_BYTES = 32 * MIB;
+const UNLIMITED = Number.POSITIVE_INFINITY;
 
 export interface FileWriterDeps {
   readonly clusterId: string;
@@ -92,7 +95,10 @@ export class FileWriter {
     const { format, from, end, firstTimestampMs } = range;
     const { streamId } = entry;
     const key = this.#keyOf(entry, range);
-    return this.#encode(entry, from, end, { format, endMs: dayEndMs(firstTimestampMs), bytesMax: this.fileBytes }, async (file) => {
+    const isTyped = format !== "jsonl" && this.#columnsOf(entry).length > 0;
+    const bytesMax = isTyped ? Math.min(this.fileBytes, TYPED_FILE_BYTES) : this.fileBytes;
+    const limits = { format, endMs: dayEndMs(firstTimestampMs), bytesMax, recordBytesMax: this.fileBytes };
+    return this.#encode(entry, from, end, limits, async (file) => {
       const plan = { to: file.to, key, format, sizeBytes: format === "iceberg" ? FILE_SIZE_UNKNOWN : await this.#sizeToPlan(key, file) };
       await this.propose({ type: "plan_file", streamId, from, plan });
       await this.#create(plan, file);
@@ -120,7 +126,7 @@ export class FileWriter {
 
   /** Makes sure that the file of an earlier plan exists. */
   async resume(entry: StreamEntry, from: number, plan: FilePlan): Promise<WrittenFile> {
-    const unlimited = { format: plan.format, endMs: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY };
+    const unlimited = { format: plan.format, endMs: UNLIMITED, bytesMax: UNLIMITED, recordBytesMax: UNLIMITED };
     const foundBytes = await this.deps.store.size(plan.key);
     const isWritten = foundBytes !== null && hasPlannedSize(plan, foundBytes);
     // With typed columns it is encoded again, to count the values that do not fit.
@@ -170,7 +176,7 @@ export class FileWriter {
     entry: StreamEntry,
     from: number,
     end: number,
-    limits: Pick<FileOptions, "format" | "endMs" | "bytesMax">,
+    { recordBytesMax, ...limits }: Pick<FileOptions, "format" | "endMs" | "bytesMax"> & { readonly recordBytesMax: number },
     use: (file: EncodedFile) => Promise<void>,
   ): Promise<WrittenFile> {
     const { clusterId, engine, openBuilder, stopping } = this.deps;
@@ -186,10 +192,10 @@ export class FileWriter {
     let isLarge = false;
     try {
       let to = from;
-      for (let recordBytes = 0; to < end && recordBytes < limits.bytesMax; ) {
+      for (let recordBytes = 0; to < end && recordBytes < recordBytesMax; ) {
         if (!isLarge && sizeOf(chunks) > SMALL_FILE_BYTES) isLarge = await this.#largeFile.acquire(stopping);
         if (stopping.aborted) throw new Superseded();
-        const bytesMax = Math.min(PAGE_BYTES, limits.bytesMax - recordBytes);
+        const bytesMax = Math.min(PAGE_BYTES, recordBytesMax - recordBytes);
         const page = await engine.read(entry, { from: to, end, recordsMax: PAGE_RECORDS, bytesMax });
         recordBytes += bytesMax - page.bytesLeft;
         const added = await builder.add(packPage(page.slices, page.next));
