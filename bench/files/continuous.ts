@@ -5,7 +5,7 @@
  *
  * The nodes run one after the other, with their defaults. Records are JSON of 100 B with random content, sent in keyed batches of 100 on
  * a fixed schedule, so a slow response does not lower the load. A file is full after about 25 s. With `--small-caches`, a node's
- * other memory varies little, so that the export's shows. With `--columns`, records have ten fields in 250 B, and each is a
+ * other memory varies little, so that the export's shows. With `--columns`, records have ten fields in 230 B, and each is a
  * typed column. `--format iceberg` keeps a table. The last flush shows that the export has kept up.
  */
 import { parseArgs } from "node:util";
