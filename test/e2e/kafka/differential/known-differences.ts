@@ -28,6 +28,7 @@ const MISSING_TOPIC_ERRORS = ["UNKNOWN_TOPIC_OR_PARTITION", "INVALID_TOPIC_EXCEP
 /** If a request has a fault of each kind, we report the first kind and Kafka the second. */
 const ERROR_ORDER: readonly (readonly [RegExp, ours: readonly string[], kafka: readonly string[]])[] = [
   [/^Produce$/, ["INVALID_REQUIRED_ACKS"], ["UNKNOWN_TOPIC_OR_PARTITION", "UNSUPPORTED_COMPRESSION_TYPE"]],
+  [/^Produce$/, ["INVALID_RECORD"], ["TRANSACTIONAL_ID_AUTHORIZATION_FAILED"]],
   [/^CreateTopics$/, ["INVALID_PARTITIONS", "INVALID_REPLICATION_FACTOR"], ["INVALID_CONFIG"]],
   [/^IncrementalAlterConfigs$/, ["INVALID_CONFIG"], ["INVALID_REQUEST"]],
   [/AlterConfigs$/, MISSING_TOPIC_ERRORS, ["INVALID_CONFIG", "INVALID_REQUEST"]],
