@@ -32,6 +32,8 @@ export class FileChecker {
   readonly #exports = new Map<number, Export>();
   /** The key of each record's file, by stream id and offset. */
   readonly #keys = new Map<number, string[]>();
+  /** By scope id. The state may lack a stream that is deleted in the same log row as its table's commit. */
+  readonly #names = new Map<number, string>();
 
   constructor(
     private readonly deps: TopicScenarioDeps,
@@ -42,12 +44,12 @@ export class FileChecker {
 
   /** Call it for each applied command, in log order. */
   noteApplied(command: Command): void {
-    if (command.type === "commit_table") {
-      const { state } = this.deps.checker;
-      this.tables?.checkCommit(command, (state.topics.byId(command.scopeId) ?? state.streamById(command.scopeId))?.name ?? "");
-    }
+    if (command.type === "commit_table") this.tables?.checkCommit(command, this.#names.get(command.scopeId) ?? "");
     if (command.type !== "set_files" || command.change.format === undefined) return;
     const { scopeId, change } = command;
+    const { state } = this.deps.checker;
+    const scope = state.topics.byId(scopeId) ?? state.streamById(scopeId);
+    if (scope !== null) this.#names.set(scopeId, scope.name);
     const known = this.#exports.get(scopeId);
     const isTable = change.format === "iceberg";
     if (change.format === null) {
