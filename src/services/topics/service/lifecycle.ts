@@ -10,7 +10,7 @@ import { sameRetention } from "../../../metadata/commands/retention.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Placement, Scaling } from "../../../metadata/commands/topic-commands.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
-import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import { type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { byName } from "../../../wire/setting.ts";
@@ -165,7 +165,8 @@ export class TopicLifecycle {
 
   async #mark(name: string, mark: "close" | "delete", isDone: (topicId: number) => boolean): Promise<TopicEntry> {
     const { metadata, watch, stopping } = this.deps;
-    await refreshView(metadata);
+    // In an outdated view, an earlier topic of this name may already be closed or on its way out, and nothing would be proposed.
+    await requireCurrentView(metadata);
     const topic = metadata.view.topics.byName(name) ?? requireTopic(metadata.view, name);
     const { topicId, status } = topic;
     if (status === "open" || (mark === "delete" && status !== "deleting")) {

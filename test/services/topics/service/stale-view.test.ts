@@ -25,3 +25,15 @@ test.each<[string, (core: NodeCore) => unknown]>([
   spyOn(metadata, "catchUp").mockImplementation(() => Promise.reject(unavailable("the metadata log has stopped")));
   expect(await codeOf()).toBe("unavailable");
 });
+
+test("a topic is reported as closed only if the view is current, because its name may belong to a new topic", async () => {
+  const core = await startMemoryCore(new ManualClock());
+  const { metadata } = core;
+  await settled(core.topics.create({ name: "/orders", contentType: "text/plain", retention: undefined, shape: { partitions: 2 } }));
+  await settled(core.topics.close("/orders"));
+
+  const [own] = metadata.view.unendedRegistrations();
+  spyOn(metadata.view, "unendedRegistrations").mockReturnValue([own, { ...own, name: { nodeId: 2, nodeEpoch: 1 } }] as never);
+  spyOn(metadata, "catchUp").mockImplementation(() => Promise.reject(unavailable("the metadata log has stopped")));
+  await expect(settled(core.topics.close("/orders"))).rejects.toMatchObject({ code: "unavailable" });
+});
