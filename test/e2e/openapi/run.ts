@@ -156,6 +156,8 @@ async function runTarget(target: Target, { program, directory, seed }: Tool): Pr
   const output = ["--no-color", "--continue-on-failure", "--generation-database", "none", "--report-junit-path", reportPath];
   const child = Bun.spawn([...command, ...bounds, ...output], {
     cwd: directory,
+    // Python's order of sets would otherwise differ between runs with the same seed.
+    env: { ...process.env, PYTHONHASHSEED: seed },
     stdio: ["ignore", "inherit", "inherit"],
     timeout: target.seconds * 1000 + GRACE_MS,
   });

@@ -20,7 +20,7 @@ export function isCommittedRead({ headers, method }: Pick<Exchange, "headers" | 
   }
   if (method === "GET" || method === "HEAD") return true;
   // An unsupported method gets 405, with or without this header.
-  if (method !== "PUT" && method !== "POST" && method !== "PATCH" && method !== "DELETE") return false;
+  if (method !== "PUT" && method !== "POST" && method !== "DELETE") return false;
   throw new PicoError("bad_request", `header pico-read is allowed only on GET and HEAD, not on ${method}`, { what: COMMITTED_READ_HEADER });
 }
 

@@ -120,7 +120,7 @@ describe("a committed read", () => {
   test("does not hide that a method is unsupported", async () => {
     for (const base of [listeners.pico, listeners.durableStreams]) {
       route = { kind: "here" };
-      expect((await get(`${base}/a`, { method: "TRACE" })).response.status).toBe(405);
+      for (const method of ["TRACE", "PATCH"]) expect((await get(`${base}/a`, { method })).response.status).toBe(405);
     }
   });
 
