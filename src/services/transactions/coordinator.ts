@@ -5,11 +5,13 @@
  * The state in memory runs ahead of the stream. So every response, and every marker, waits until the state behind it is durable, and a
  * coordinator whose write fails ends. Its successor starts from what is stored, and sends the markers again.
  */
+import type { Matcher } from "../../lib/auth/scope.ts";
 import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
-import { isPicoError, unavailable } from "../../lib/errors.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { TRANSACTIONAL_ID_IDLE_MS } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import { matches } from "../auth/scope-rules.ts";
 import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
 import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import {
@@ -20,6 +22,9 @@ import {
   type TransactionRecord,
 } from "./record-format.ts";
 import * as rules from "./rules.ts";
+
+/** The `what` of `permission_denied`. */
+export const NOT_COVERED = "sources";
 
 const TICK_MS = 500;
 /** How long a request waits for the markers of the id's previous transaction, before the client is told to try again. */
@@ -49,8 +54,8 @@ export interface CoordinatorDeps extends StateLogDeps {
 
 /** The client behind a request. */
 export interface Caller {
-  /** Throws to reject a request for an id that writes to these streams and topics. */
-  readonly guard?: ((sources: readonly string[]) => void) | undefined;
+  /** The streams that its token covers, unless that is all of them. It may use only ids that write to no others. */
+  readonly scope?: readonly Matcher[] | undefined;
   /** Higher for each later connection to this node. */
   readonly connectionNumber?: number;
 }
@@ -133,8 +138,8 @@ export class Coordinator {
   }
 
   /** Like `add`, for participants that must have been added before. */
-  verify(request: rules.ProducerRequest & Participants): Promise<number> {
-    return this.#respond(() => rules.verifyParticipants(this.entries.get(request.id), request).number);
+  verify(request: rules.ProducerRequest & Participants, caller: Caller): Promise<number> {
+    return this.#respond(() => rules.verifyParticipants(this.#guarded(request.id, caller), request).number);
   }
 
   /**
@@ -179,10 +184,12 @@ export class Coordinator {
     return { nowMs: Math.floor(this.deps.metadata.databaseNowMs()), newProducerId: this.deps.newProducerId };
   }
 
-  #guarded(id: string, { guard }: Caller): TransactionEntry | undefined {
+  #guarded(id: string, { scope }: Caller): TransactionEntry | undefined {
     const entry = this.entries.get(id);
-    if (entry !== undefined) guard?.(sourcesOf(this.deps.metadata, entry));
-    return entry;
+    if (entry === undefined || scope === undefined || sourcesOf(this.deps.metadata, entry).every((name) => matches(scope, name)))
+      return entry;
+    const message = "the token does not cover all streams of this transactional id; use another id";
+    throw new PicoError("permission_denied", message, { what: NOT_COVERED });
   }
 
   /** Runs a request now, and holds its result or rejection until the state that it saw is durable and known to be current. */

@@ -15,7 +15,7 @@ import { defineOwnerCall, type OwnerCall } from "../queues/owner-calls.ts";
 import type { OpenTransactionInfo } from "../streams/partition-transactions.ts";
 import { STATE_STREAM } from "../streams/state-log.ts";
 import type { StreamService } from "../streams/stream-service.ts";
-import { type Coordinator, type Outcome, sourcesOf, type TransactionCounts, type TransactionName } from "./coordinator.ts";
+import { type Caller, type Coordinator, type Outcome, sourcesOf, type TransactionCounts, type TransactionName } from "./coordinator.ts";
 import { COORDINATOR_STREAMS, CoordinatorTable, type CoordinatorTableDeps, coordinatorStreamOf } from "./coordinator-table.ts";
 import { Markers, type MarkersDeps } from "./markers.ts";
 import type { Participants, TransactionEntry } from "./record-format.ts";
@@ -33,7 +33,7 @@ export interface TransactionsDeps extends MarkersDeps, Pick<CoordinatorTableDeps
   readonly offsets: Pick<TransactionalOffsets, "end" | "listPending">;
 }
 
-export interface Enlistment extends ProducerRequest, Participants {
+export interface Enlistment extends ProducerRequest, Participants, Pick<Caller, "scope"> {
   /** False if the producer must have added the participants itself, as in version 1 of the protocol. */
   readonly adds: boolean;
 }
@@ -94,9 +94,9 @@ export class Transactions {
       deliver: (entry, signal) => this.#markers.deliver(entry, signal),
     });
     this.#table = table;
-    this.#enlist = defineOwnerCall(deps, "transaction enlist", async ({ name }, request: Enlistment) => {
+    this.#enlist = defineOwnerCall(deps, "transaction enlist", async ({ name }, { scope, ...request }: Enlistment) => {
       const coordinator = await table.get(name);
-      return request.adds ? coordinator.add(request, {}) : coordinator.verify(request);
+      return request.adds ? coordinator.add(request, { scope }) : coordinator.verify(request, { scope });
     });
     this.#ask = defineOwnerCall(deps, "transaction outcome", async ({ name }, question: Question) =>
       (await table.get(name)).outcomeOf(question, question.abortsOpen),

@@ -5,7 +5,7 @@ import { unavailable } from "../../../src/lib/errors.ts";
 import { TRANSACTIONAL_ID_IDLE_MS } from "../../../src/lib/limits.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { STATE_STREAM } from "../../../src/services/streams/state-log.ts";
-import { Coordinator } from "../../../src/services/transactions/coordinator.ts";
+import { Coordinator, NOT_COVERED } from "../../../src/services/transactions/coordinator.ts";
 import { coordinatorStreamOf } from "../../../src/services/transactions/coordinator-table.ts";
 import type { ProducerRequest } from "../../../src/services/transactions/rules.ts";
 import { quiet, settled } from "../../support/manual-clock.ts";
@@ -244,6 +244,17 @@ test("with --routing local, a transaction reaches a partition on another node", 
   await end(first, producer, true);
   await nodes.until("the commit is complete", () => first.transactions.stats.committed === 1);
   expect(await bodies(second, "/a")).toEqual(["x"]);
+});
+
+test("a coordinator checks the token of a batch that arrives on another node", async () => {
+  using nodes = new NodeGroup();
+  const [first, second] = [await nodes.startReachable(1, { routing: "local" }), await nodes.startReachable(2, { routing: "local" })];
+  const producer = await begin(first);
+  await nodes.clock.advance(2000);
+  const enlist = (prefix: string) =>
+    settled(second.transactions.enlist({ ...producer, streamIds: [], groups: ["g"], adds: true, scope: [{ prefix }] }));
+  await expect(enlist("/a")).rejects.toMatchObject({ code: "permission_denied", details: { what: NOT_COVERED } });
+  expect(await enlist("/")).toBeNumber();
 });
 
 test("a node without a Kafka listener hands a coordinator to one that producers can reach", async () => {

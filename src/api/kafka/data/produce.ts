@@ -242,7 +242,7 @@ export class Producing {
     };
     return {
       transactionalId,
-      enlist: (streamId) => enlist({ transactionalId, producerId, producerEpoch, streamId, addsPartition }).catch(fail),
+      enlist: (streamId) => enlist({ transactionalId, producerId, producerEpoch, streamId, addsPartition }, call.grant).catch(fail),
     };
   }
 

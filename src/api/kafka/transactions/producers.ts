@@ -1,14 +1,15 @@
 /** The requests with which a producer begins and ends its transactions, in both versions of the protocol (KIP-890). */
 import { isPicoError } from "../../../lib/errors.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
 import { isGroupName } from "../../../services/groups/group-access.ts";
-import type { EnlistRequest } from "../../../services/streams/partition-transactions.ts";
 import type { Producer } from "../../../services/transactions/record-format.ts";
 import { type Enlistment, newProducerId, type Transactions } from "../../../services/transactions/transactions.ts";
 import { GroupCall } from "../groups/group-call.ts";
 import { resolvePartitions, type Topic } from "../groups/offsets.ts";
+import type { KafkaContext } from "../handler.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
-import { rejectionOf, type TransactionCall } from "./transaction-call.ts";
+import { rejectionOf, scopeOf, type TransactionCall } from "./transaction-call.ts";
 
 const { NONE, OPERATION_NOT_ATTEMPTED } = ERROR_CODES;
 const END_RAISES_EPOCH_VERSION_MIN = 5;
@@ -104,14 +105,14 @@ function toResponse({ producerId, epoch }: Producer): { readonly producerId: big
 }
 
 /** Implements `KafkaContext.enlist`. */
-export function partitionEnlister(transactions: Transactions): (request: EnlistRequest) => Promise<number> {
-  return ({ transactionalId: id, producerId, producerEpoch: epoch, streamId, addsPartition: adds }) =>
-    enlist(transactions, { id, producerId: String(producerId), epoch, streamIds: [streamId], groups: [], adds });
+export function partitionEnlister(transactions: Transactions): KafkaContext["enlist"] {
+  return ({ transactionalId: id, producerId, producerEpoch: epoch, streamId, addsPartition: adds }, grant) =>
+    enlist(transactions, { id, producerId: String(producerId), epoch, streamIds: [streamId], groups: [], adds }, grant);
 }
 
 /** Rejects with a `KafkaError` only if a retry cannot succeed. */
-export function enlist(transactions: Transactions, request: Enlistment): Promise<number> {
-  return transactions.enlist(request).catch((error: unknown) => {
+export function enlist(transactions: Transactions, request: Enlistment, grant: Grant | null): Promise<number> {
+  return transactions.enlist({ ...request, scope: scopeOf(grant) }).catch((error: unknown) => {
     throw isPicoError(error, "unavailable") ? error : (rejectionOf(error) ?? error);
   });
 }

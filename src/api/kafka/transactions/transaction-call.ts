@@ -2,8 +2,9 @@
 import { isPicoError } from "../../../lib/errors.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
 import { TRANSACTION_STATE } from "../../../services/streams/sessions/transaction-rule.ts";
-import type { Caller, Coordinator } from "../../../services/transactions/coordinator.ts";
+import { type Caller, type Coordinator, NOT_COVERED } from "../../../services/transactions/coordinator.ts";
 import { coordinatorStreamOf } from "../../../services/transactions/coordinator-table.ts";
 import {
   INVALID_TIMEOUT,
@@ -23,6 +24,7 @@ const REJECTIONS: Readonly<Record<string, KafkaErrorName>> = {
   [UNKNOWN_PRODUCER]: "INVALID_PRODUCER_ID_MAPPING",
   [INVALID_TIMEOUT]: "INVALID_TRANSACTION_TIMEOUT",
   [STILL_ENDING]: "CONCURRENT_TRANSACTIONS",
+  [NOT_COVERED]: "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
 };
 
 /** Returns null unless the coordinator has refused the request, which then did nothing. */
@@ -35,6 +37,10 @@ export function rejectionOf(error: unknown): KafkaError | null {
   return name === undefined ? null : new KafkaError(name, error.message, error);
 }
 
+export function scopeOf(grant: Grant | null): Caller["scope"] {
+  return grant === null || grant.coversAllStreams ? undefined : grant.scope.streams;
+}
+
 export class TransactionCall {
   readonly caller: Caller;
 
@@ -43,10 +49,7 @@ export class TransactionCall {
     readonly client: Call,
   ) {
     const { grant, connectionNumber } = client;
-    const guard = (sources: readonly string[]) => {
-      if (!this.covers(sources)) throw grant?.refusal("does not cover all streams of this transactional id; use another id");
-    };
-    this.caller = { connectionNumber, guard: grant === null || grant.coversAllStreams ? undefined : guard };
+    this.caller = { connectionNumber, scope: scopeOf(grant) };
   }
 
   covers(sources: readonly string[]): boolean {

@@ -69,6 +69,24 @@ test("a token for other streams can neither fence an id nor see it, and an abort
   expect(await new RawProducer(stranger, 2, "shared").init()).toBe(DENIED);
 });
 
+test.each([1, 2] as const)("in version %i, a token for other streams cannot write with an id whose epoch it knows", async (protocol) => {
+  const [client, stranger] = [await clientWith("/acme/"), await clientWith("/other/")];
+  const producer = new RawProducer(client, protocol, `known ${protocol}`);
+  await producer.init();
+  const intrude = async () => {
+    const intruder = Object.assign(new RawProducer(stranger, protocol), producer.identity);
+    const body = { ...intruder.identity, groupId: "theirs" };
+    const topics = [{ name: "other.orders", partitions: [{ partitionIndex: 0, committedOffset: 0 }] }];
+    const response = await stranger.request("TxnOffsetCommit", protocol === 2 ? 5 : 3, { ...body, topics });
+    return [await intruder.produce("b", 0, stranger, "other.orders"), errorNameOf(response.topics[0]?.partitions[0]?.errorCode)];
+  };
+  expect(await producer.send("a", 0, client, "acme.orders")).toBe("NONE");
+  expect(await intrude()).toEqual([DENIED, DENIED]);
+  expect(await producer.end("abort")).toBe("NONE");
+  expect(await intrude()).toEqual([DENIED, DENIED]);
+  expect(await producer.init()).toBe("NONE");
+});
+
 test("tokens with automatic prefixes have ids of their own", async () => {
   const producers: RawProducer[] = [];
   for (const prefix of ["/acme/", "/other/"]) {
