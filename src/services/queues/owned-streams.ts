@@ -23,7 +23,7 @@ export async function ownsDeadLetters(context: QueueContext): Promise<boolean> {
   const { source, deadLetters } = context.state.config.settings;
   const [first] = streamsOf(context.view, deadLetters);
   if (first === undefined || deadLetters !== defaultDeadLetters(source)) return false;
-  const tails = await context.reader.requireTails(deadLetters);
+  const tails = await context.reader.requireTails(deadLetters, { isUncommitted: true });
   return tails.values().reduce((sum, tail) => sum + tail, 0) <= appendedTo(context, first.streamId);
 }
 

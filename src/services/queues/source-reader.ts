@@ -20,6 +20,11 @@ export interface SourcePage {
   readonly isEnd: boolean;
 }
 
+interface TailOptions {
+  /** Also counts the records in and behind an open transaction. @default false */
+  readonly isUncommitted?: boolean;
+}
+
 /** Returns the plain stream of this name, or all segments of the topic with parents first. Empty if there is neither. */
 export function streamsOf(view: View, name: string): StreamEntry[] {
   const topic = view.topics.byName(name);
@@ -77,11 +82,11 @@ export class SourceReader {
     await this.dispatcher.send("wait", { parts, timeoutMs }, this.#listenerOf(parts));
   }
 
-  /** Returns each stream's durable tail, or the reason why it is not known. */
-  async tails(entries: readonly SegmentPart[]): Promise<Map<number, number | PicoError>> {
+  /** Returns where each stream ends for readers, or why that is not known. */
+  async tails(entries: readonly SegmentPart[], { isUncommitted = false }: TailOptions = {}): Promise<Map<number, number | PicoError>> {
     const tails = new Map<number, number | PicoError>();
     const locate = async (parts: readonly SegmentPart[]): Promise<void> => {
-      const results = await this.dispatcher.send("locate", { parts, sinceMs: null }, this.#listenerOf(parts));
+      const results = await this.dispatcher.send("locate", { parts, sinceMs: null, isUncommitted }, this.#listenerOf(parts));
       for (const [at, { streamId }] of parts.entries()) {
         const result = results[at];
         tails.set(streamId, result?.kind === "done" ? result.value.offset : result?.kind === "failed" ? result.error : hasChanged());
@@ -92,11 +97,11 @@ export class SourceReader {
   }
 
   /** Returns the tails of all streams of a stream or topic, or throws. */
-  async requireTails(name: string): Promise<Map<number, number>> {
+  async requireTails(name: string, options: TailOptions = {}): Promise<Map<number, number>> {
     const tails = new Map<number, number>();
     // The response of a sealed segment's owner may add its children to the view.
     for (let missing = streamsOf(this.view, name); missing.length > 0; ) {
-      for (const [streamId, tail] of await this.tails(missing)) {
+      for (const [streamId, tail] of await this.tails(missing, options)) {
         if (tail instanceof PicoError) throw tail;
         tails.set(streamId, tail);
       }

@@ -1,5 +1,7 @@
 /** What a queue may trim and delete. */
 import { expect, test } from "bun:test";
+import { settled } from "../../support/manual-clock.ts";
+import { TransactionWriter } from "../../support/transaction-writer.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { bodiesOf, QueueRequests } from "./queue-requests.ts";
 
@@ -37,6 +39,16 @@ test("a delete spares a user's stream that has the default name of the dead lett
   await queue.node.appendBatch("/jobs/dead", [{ body: "the user's" }]);
   await queue.fetch("DELETE", "");
   expect(await queue.node.records("/jobs/dead")).toHaveLength(1);
+});
+
+test("a delete spares the stream of dead letters while an open transaction hides a user's records in it", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster);
+  await sendAndReject(queue, "own");
+  await settled(new TransactionWriter(queue.node.core.streams, "/jobs/dead").send("x"));
+  await queue.node.appendBatch("/jobs/dead", [{ body: "the user's" }]);
+  await queue.fetch("DELETE", "");
+  expect([entryOf(queue, "/jobs"), entryOf(queue, "/jobs/dead")?.name]).toEqual([null, "/jobs/dead"]);
 });
 
 test("a delete spares a stream that someone else has created in place of the source", async () => {
