@@ -47,7 +47,7 @@ import { isStepDown, type StoreWatch } from "../../services/ownership/step-down/
 import { Transfers } from "../../services/ownership/transfers.ts";
 import { ViewRouter } from "../../services/ownership/view-router.ts";
 import { Payloads } from "../../services/payloads/payloads.ts";
-import { Queues } from "../../services/queues/queues.ts";
+import { Queues } from "../../services/queues/service/queues.ts";
 import { Cleaner } from "../../services/streams/cleaning/cleaner.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
 import { CommittedReads } from "../../services/streams/service/committed-reads.ts";

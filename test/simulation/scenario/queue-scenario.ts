@@ -1,5 +1,5 @@
 /** The part of a run that concerns a queue: its actors, and the checks after the faults have ended. */
-import { Coordinator } from "../../../src/services/queues/coordinator.ts";
+import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import { defaultDeadLetters } from "../../../src/wire/queue-settings.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";

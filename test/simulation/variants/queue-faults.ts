@@ -1,5 +1,5 @@
 /** Variants of the coordinator of a queue. */
-import { EntryTable } from "../../../src/services/queues/entries.ts";
+import { EntryTable } from "../../../src/services/queues/state/entries.ts";
 import { StreamWriter } from "../../../src/services/queues/stream-writer.ts";
 import { StateLog } from "../../../src/services/streams/state-log.ts";
 import { patchMethod } from "./patch-method.ts";

@@ -4,22 +4,22 @@
  *
  * A segment is read once its parents have been taken to their ends, settled or not. The chains of keys keep the order from there.
  */
-import type { StoredRecord } from "../../engine/records/record.ts";
-import { settlesWithin, sleep } from "../../lib/clock.ts";
-import { PicoError } from "../../lib/errors.ts";
-import { hashKey } from "../../lib/key-hash.ts";
-import { MIB } from "../../lib/limits.ts";
-import { toRejection } from "../../wire/error-table.ts";
-import { QUEUE_BLOCKS_MAX, QUEUE_ENTRIES_MAX, QUEUE_LOOKAHEAD } from "../../wire/queue-settings.ts";
-import { unitsOf } from "../groups/units.ts";
-import { liveEntry } from "../topics/live-entry.ts";
-import { sizeOf } from "../topics/segments/merge-runs.ts";
-import type { ReadPart } from "../topics/segments/messages.ts";
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import { settlesWithin, sleep } from "../../../lib/clock.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { hashKey } from "../../../lib/key-hash.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { toRejection } from "../../../wire/error-table.ts";
+import { QUEUE_BLOCKS_MAX, QUEUE_ENTRIES_MAX, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
+import { unitsOf } from "../../groups/units.ts";
+import { liveEntry } from "../../topics/live-entry.ts";
+import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import type { ReadPart } from "../../topics/segments/messages.ts";
+import { dueTimeOf, isDeadLetterOf, messageIdOf } from "../message-format.ts";
+import { type SourcePage, streamsOf } from "../source-reader.ts";
+import { type Block, offsetsOf } from "../state/delayed-blocks.ts";
+import { Entry } from "../state/entries.ts";
 import { noteMissing, type QueueContext } from "./context.ts";
-import { type Block, offsetsOf } from "./delayed-blocks.ts";
-import { Entry } from "./entries.ts";
-import { dueTimeOf, isDeadLetterOf, messageIdOf } from "./message-format.ts";
-import { type SourcePage, streamsOf } from "./source-reader.ts";
 
 const PAGE_RECORDS = 1000;
 const BLOCKS_PER_ROUND = 32;

@@ -1,10 +1,10 @@
 /** Finds the records of a queue's entries. Those that have just been taken are still in memory, and the others are read again. */
-import type { StoredRecord } from "../../engine/records/record.ts";
-import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
-import { isPicoError, type PicoError } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
-import { sizeOf } from "../topics/segments/merge-runs.ts";
-import type { SourceReader } from "./source-reader.ts";
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { isPicoError, type PicoError } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import type { SourceReader } from "../source-reader.ts";
 
 const CACHE_BYTES = 4 * MIB;
 /** What a cached record costs beyond its bytes. */

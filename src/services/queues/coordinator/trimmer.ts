@@ -1,11 +1,11 @@
 /** Trims the settled messages from a queue's source, and the redriven or purged ones from its own stream of dead letters. */
-import type { Metadata } from "../../metadata/log/metadata.ts";
-import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
+import { queuesOf } from "../directory.ts";
+import { streamsOf } from "../source-reader.ts";
+import type { StreamWriter } from "../stream-writer.ts";
 import type { QueueContext } from "./context.ts";
-import { queuesOf } from "./directory.ts";
 import { ownsDeadLetters } from "./owned-streams.ts";
-import { streamsOf } from "./source-reader.ts";
-import type { StreamWriter } from "./stream-writer.ts";
 
 /** For each stream that a queue reads, the lowest offset that it has not durably settled. */
 export type Floors = readonly (readonly [streamId: number, offset: number])[];

@@ -7,20 +7,20 @@
  * A redrive appends nothing to the source, which other readers may share. The queue instead takes the dead letters as it takes the
  * source's records, up to the tail at the time of the redrive.
  */
-import { settlesWithin, sleep } from "../../lib/clock.ts";
-import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { BATCH_PAYLOADS_MAX, MIB } from "../../lib/limits.ts";
-import { toRejection } from "../../wire/error-table.ts";
-import { invalidField } from "../../wire/schema-check.ts";
-import { sizeOf } from "../topics/segments/merge-runs.ts";
+import { settlesWithin, sleep } from "../../../lib/clock.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { BATCH_PAYLOADS_MAX, MIB } from "../../../lib/limits.ts";
+import { toRejection } from "../../../wire/error-table.ts";
+import { invalidField } from "../../../wire/schema-check.ts";
+import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { fromDeadLetter, isDeadLetterOf, toDeadLetter } from "../message-format.ts";
+import type { DeadLetter, DeadLetterPage } from "../queue-service.ts";
+import { streamsOf } from "../source-reader.ts";
+import type { Entry } from "../state/entries.ts";
+import type { StreamWriter } from "../stream-writer.ts";
 import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
-import type { Entry } from "./entries.ts";
-import { fromDeadLetter, isDeadLetterOf, toDeadLetter } from "./message-format.ts";
 import { noteDeadLetters } from "./owned-streams.ts";
-import type { DeadLetter, DeadLetterPage } from "./queue-service.ts";
 import type { Found } from "./records.ts";
-import { streamsOf } from "./source-reader.ts";
-import type { StreamWriter } from "./stream-writer.ts";
 
 const BATCH_BYTES = MIB;
 const RETRY_MS = 2000;

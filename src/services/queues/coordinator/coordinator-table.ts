@@ -1,8 +1,8 @@
 /** The coordinators that run on this node. Loads them on first use, and ends them when their streams leave. */
-import { unavailable } from "../../lib/errors.ts";
-import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
-import type { StreamEntry } from "../../metadata/state/entries.ts";
-import { changed } from "../streams/state-log.ts";
+import { unavailable } from "../../../lib/errors.ts";
+import { onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { changed } from "../../streams/state-log.ts";
 import { Coordinator, type CoordinatorDeps } from "./coordinator.ts";
 
 export interface CoordinatorTableDeps extends Omit<CoordinatorDeps, "onEnded"> {

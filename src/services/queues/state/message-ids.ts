@@ -1,5 +1,5 @@
 /** The ids of recent messages, for deduplication. It compares the times at which messages were sent, so a backlog does not defeat it. */
-import { QUEUE_IDS_MAX } from "../../wire/queue-settings.ts";
+import { QUEUE_IDS_MAX } from "../../../wire/queue-settings.ts";
 import type { StoredId } from "./record-format.ts";
 
 const DIGEST_BYTES = 12;

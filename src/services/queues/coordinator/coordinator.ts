@@ -5,22 +5,17 @@
  * write fails ends. The next request then starts a new one from what is stored. A lease is durable before its message is delivered, so
  * attempts and the order of keys survive a failover.
  */
-import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
-import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
-import type { Random } from "../../lib/random.ts";
-import type { Logger } from "../../lib/telemetry/log.ts";
-import type { Metadata } from "../../metadata/log/metadata.ts";
-import { refreshView } from "../../metadata/log/refresh-view.ts";
-import { QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../wire/queue-settings.ts";
-import { findRewinds, type RestoreCheckDeps } from "../groups/restore-check.ts";
-import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
-import { sizeOf } from "../topics/segments/merge-runs.ts";
-import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
-import { DeadLetters } from "./dead-letters.ts";
-import type { Entry } from "./entries.ts";
-import { Intake } from "./intake.ts";
-import { hasCreatedSource, ownedStreams } from "./owned-streams.ts";
+import { type Clock, settlesWithin, type Timer } from "../../../lib/clock.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/limits.ts";
+import type { Random } from "../../../lib/random.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import { QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import { findRewinds, type RestoreCheckDeps } from "../../groups/restore-check.ts";
+import { changed, StateLog, type StateLogDeps } from "../../streams/state-log.ts";
+import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import {
   type DeadLetterPage,
   type Message,
@@ -30,16 +25,21 @@ import {
   type Received,
   type ReceiveRequest,
   type Settlement,
-} from "./queue-service.ts";
-import { formatReceipt } from "./receipt.ts";
+} from "../queue-service.ts";
+import { formatReceipt } from "../receipt.ts";
+import { changedSettings } from "../settings.ts";
+import type { SourceReader } from "../source-reader.ts";
+import type { Entry } from "../state/entries.ts";
+import { QUEUE_RECORD_VERSION, type QueueRecord } from "../state/record-format.ts";
+import { advance, applySettlement, releaseLease } from "../state/settlement.ts";
+import { QueueState } from "../state/state.ts";
+import type { StreamWriter } from "../stream-writer.ts";
+import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
+import { DeadLetters } from "./dead-letters.ts";
+import { Intake } from "./intake.ts";
+import { hasCreatedSource, ownedStreams } from "./owned-streams.ts";
 import { Receivers } from "./receivers.ts";
-import { QUEUE_RECORD_VERSION, type QueueRecord } from "./record-format.ts";
 import { Records } from "./records.ts";
-import { changedSettings } from "./settings.ts";
-import { advance, applySettlement, releaseLease } from "./settlement.ts";
-import type { SourceReader } from "./source-reader.ts";
-import { QueueState } from "./state.ts";
-import type { StreamWriter } from "./stream-writer.ts";
 import { durableFloors, type Floors, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
 /** A coordinator without leases leaves memory after this long without a request. */

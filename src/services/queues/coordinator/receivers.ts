@@ -1,8 +1,8 @@
 /** The receives that wait for messages, longest waiting first. */
-import type { Clock } from "../../lib/clock.ts";
-import { LruMap } from "../../lib/collections/lru-map.ts";
-import type { Entry, EntryTable } from "./entries.ts";
-import type { ReceiveRequest } from "./queue-service.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { LruMap } from "../../../lib/collections/lru-map.ts";
+import type { ReceiveRequest } from "../queue-service.ts";
+import type { Entry, EntryTable } from "../state/entries.ts";
 
 /** An interrupt may overtake its receive, so the latest ones are remembered. */
 const INTERRUPTS_MAX = 1000;

@@ -2,10 +2,10 @@
  * Tells which streams are a queue's own. A name is not enough: someone else may have created a stream of that name, and another queue
  * may send its dead letters to it.
  */
-import { defaultDeadLetters } from "../../wire/queue-settings.ts";
+import { defaultDeadLetters } from "../../../wire/queue-settings.ts";
+import { queuesOf } from "../directory.ts";
+import { streamsOf } from "../source-reader.ts";
 import type { QueueContext } from "./context.ts";
-import { queuesOf } from "./directory.ts";
-import { streamsOf } from "./source-reader.ts";
 
 export function hasCreatedSource({ state: { config }, view }: QueueContext): boolean {
   const [first] = streamsOf(view, config.settings.source);

@@ -1,14 +1,14 @@
 /** What the parts of one queue's coordinator share. */
-import type { StoredRecord } from "../../engine/records/record.ts";
-import type { Clock } from "../../lib/clock.ts";
-import type { View } from "../../metadata/state/view.ts";
-import { liveEntry } from "../topics/live-entry.ts";
-import type { Entry } from "./entries.ts";
-import { fromDeadLetter } from "./message-format.ts";
-import type { SentMessage } from "./queue-service.ts";
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import { liveEntry } from "../../topics/live-entry.ts";
+import { fromDeadLetter } from "../message-format.ts";
+import type { SentMessage } from "../queue-service.ts";
+import type { SourceReader } from "../source-reader.ts";
+import type { Entry } from "../state/entries.ts";
+import type { QueueState } from "../state/state.ts";
 import type { Records } from "./records.ts";
-import type { SourceReader } from "./source-reader.ts";
-import type { QueueState } from "./state.ts";
 
 export interface QueueContext {
   readonly queue: string;

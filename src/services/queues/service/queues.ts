@@ -1,17 +1,16 @@
 /** Implements `QueueService` for one node. It checks the token, creates and deletes queues, and passes the rest on to their coordinators. */
-import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
-import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import { requireFeature, supports } from "../../metadata/commands/features.ts";
-import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
-import type { StreamEntry } from "../../metadata/state/entries.ts";
-import { defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../wire/queue-settings.ts";
-import type { Grant } from "../auth/grant.ts";
-import { settle } from "../streams/sessions/session-table.ts";
-import { encodeStateRecord, STATE_STREAM } from "../streams/state-log.ts";
-import { type ArgumentsOf, ClusterQueues, type ClusterQueuesDeps, type Method, type ResultOf } from "./cluster-queues.ts";
-import { queueStreamType, sourceOfQueue } from "./directory.ts";
-import { textHeader } from "./message-format.ts";
-import { QueueAccess, type QueueAction } from "./queue-access.ts";
+import type { NewRecord, RecordHeader } from "../../../engine/records/record.ts";
+import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
+import { requireFeature, supports } from "../../../metadata/commands/features.ts";
+import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import type { Grant } from "../../auth/grant.ts";
+import { settle } from "../../streams/sessions/session-table.ts";
+import { encodeStateRecord, STATE_STREAM } from "../../streams/state-log.ts";
+import { queueStreamType, sourceOfQueue } from "../directory.ts";
+import { textHeader } from "../message-format.ts";
+import { QueueAccess, type QueueAction } from "../queue-access.ts";
 import {
   type DeadLetterPage,
   type QueueDescription,
@@ -23,10 +22,11 @@ import {
   type ReceiveRequest,
   type Sent,
   type Settlement,
-} from "./queue-service.ts";
-import { QUEUE_RECORD_VERSION, type QueueRecord } from "./record-format.ts";
-import { changedSettings, checkSameSettings, newSettings } from "./settings.ts";
-import { streamsOf } from "./source-reader.ts";
+} from "../queue-service.ts";
+import { changedSettings, checkSameSettings, newSettings } from "../settings.ts";
+import { streamsOf } from "../source-reader.ts";
+import { QUEUE_RECORD_VERSION, type QueueRecord } from "../state/record-format.ts";
+import { type ArgumentsOf, ClusterQueues, type ClusterQueuesDeps, type Method, type ResultOf } from "./cluster-queues.ts";
 
 export class Queues implements QueueService {
   constructor(

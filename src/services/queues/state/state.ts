@@ -4,7 +4,7 @@
  * For each stream there is a cursor, which is the first offset that the queue has not taken. A message below the cursor is either an
  * entry, or a bit in a delayed block, or settled. So a backlog costs nothing, and a message that is stuck costs one entry.
  */
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import { countOf, DelayedBlocks, offsetsOf, storedBlock } from "./delayed-blocks.ts";
 import { Entry, EntryTable } from "./entries.ts";
 import { MessageIds } from "./message-ids.ts";

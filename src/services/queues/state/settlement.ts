@@ -1,10 +1,10 @@
 /** The rules for settling messages, and for leases that expire. Pure. */
-import { PicoError } from "../../lib/errors.ts";
-import { QUEUE_ERROR_CHARACTERS_MAX, type QueueSettings } from "../../wire/queue-settings.ts";
-import { quoteInput } from "../../wire/quote-input.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { QUEUE_ERROR_CHARACTERS_MAX, type QueueSettings } from "../../../wire/queue-settings.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+import type { Settlement } from "../queue-service.ts";
+import { parseReceipt } from "../receipt.ts";
 import type { Entry } from "./entries.ts";
-import type { Settlement } from "./queue-service.ts";
-import { parseReceipt } from "./receipt.ts";
 import type { QueueState } from "./state.ts";
 
 /** A backoff is longer than its nominal length by up to this share, so that messages that failed together do not return together. */

@@ -3,7 +3,7 @@
  * snapshot is a series of such records that lists everything. Other records may come between them, and one that a crash has cut short
  * is harmless too.
  */
-import type { QueueSettings } from "../../wire/queue-settings.ts";
+import type { QueueSettings } from "../../../wire/queue-settings.ts";
 
 export const QUEUE_RECORD_VERSION = 1;
 

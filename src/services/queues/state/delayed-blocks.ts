@@ -2,7 +2,7 @@
  * The delayed messages that have no entry yet. A block has one bit for each of 32 consecutive offsets, and the earliest of their due
  * times. The records are read again when that time comes, so a message costs a few bytes however long it waits. Pure.
  */
-import { IndexedHeap } from "../../lib/collections/indexed-heap.ts";
+import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 import type { StoredBlock } from "./record-format.ts";
 
 const BLOCK_OFFSETS = 32;

@@ -5,7 +5,7 @@
  * - Only the head of a chain can be ready, and only while no entry of the chain is reserved or leased.
  * - The entries that are reserved or have ever been leased form a prefix of the chain. It is no longer than one receive.
  */
-import { IndexedHeap } from "../../lib/collections/indexed-heap.ts";
+import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 
 /**
  * - `blocked`: due, but waits for an earlier message of its key.
