@@ -13,17 +13,13 @@ import type { Outcome, StreamSettings } from "../../../metadata/commands/command
 import type { RetentionChange } from "../../../metadata/commands/retention.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
-import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import { scopeIdOf } from "../../../metadata/state/payload-scope.ts";
 import { StreamLister } from "../listing/list.ts";
 import { OPEN_GATE, type OwnershipGate } from "../ownership-gate.ts";
 import { type RetentionStats, RetentionTrimmer } from "../retention/trimmer.ts";
-import { checkPrecondition, decideAppend } from "../sessions/append-decision.ts";
-import type { StreamSession } from "../sessions/session.ts";
+import { checkPrecondition } from "../sessions/append-decision.ts";
 import { notFound, SESSION_BYTES, SessionTable, type SessionTableEvents, settle } from "../sessions/session-table.ts";
-import { needsEnlisting } from "../sessions/transaction-rule.ts";
-import { measureRecords, type RecordsSize, StreamStats } from "../stats/stream-stats.ts";
+import { measureRecords, StreamStats } from "../stats/stream-stats.ts";
 import type {
   AppendRequest,
   AppendResult,
@@ -43,6 +39,7 @@ import type {
   WaitOutcome,
 } from "../stream-service.ts";
 import { AbortedPager, PAGE_RANGES_MIN } from "./aborted-pager.ts";
+import { StreamAppends } from "./appends.ts";
 import { StreamCreator } from "./create.ts";
 import { StreamDeadlines } from "./deadlines.ts";
 import { StreamExpirer } from "./expirer.ts";
@@ -114,6 +111,7 @@ export class Streams implements StreamService {
   readonly #retention: RetentionTrimmer;
   readonly #changes: SessionChanges;
   readonly #lister: StreamLister;
+  readonly #appends: StreamAppends;
   readonly #creator: StreamCreator;
   readonly #releaser: StreamReleaser;
   readonly #sweeps: LoopStatsRecorder;
@@ -166,6 +164,16 @@ export class Streams implements StreamService {
     this.#lister = new StreamLister({ clock, metadata, table, gate, isExpired: (entry) => this.#deadlines.isExpired(entry) });
     this.#deadlines = new StreamDeadlines({ clock, log, metadata, table, isOurs, expire: (streamId) => expirer.expireById(streamId) });
     this.#retention = new RetentionTrimmer({ clock, log, metadata, engine, table, isOurs });
+    this.#appends = new StreamAppends({
+      clock,
+      metadata,
+      engine,
+      access: this.#access,
+      deadlines: this.#deadlines,
+      retention: this.#retention,
+      transactions: this.transactions,
+      stats: this.stats,
+    });
     this.#sweeps = new LoopStatsRecorder("session_sweep", SWEEP_MS, clock);
     this.#creator = new StreamCreator({ clock, metadata, engine, table, ids, gated: (operation) => this.#access.gated(operation) });
     this.#releaser = new StreamReleaser({
@@ -317,55 +325,11 @@ export class Streams implements StreamService {
   }
 
   append(request: AppendRequest): Promise<AppendResult> {
-    const startedMs = this.#clock.monotonicMs();
-    return this.#useForAppend(request, (session) => this.#append(session, request, startedMs));
+    return this.#appends.append(request);
   }
 
   submit(request: AppendRequest): MaybePromise<SubmittedAppend> {
-    const startedMs = this.#clock.monotonicMs();
-    const { kafka } = request;
-    const submit = (session: StreamSession, ready = request): SubmittedAppend => ({ result: this.#append(session, ready, startedMs) });
-    if (kafka?.transaction === undefined) return this.#useForAppend(request, submit);
-    const { transaction } = kafka;
-    this.transactions.requireFormats();
-    return this.#access.use(request.name, (session): MaybePromise<SubmittedAppend> => {
-      // A duplicate is acknowledged even after its transaction has ended.
-      if (!needsEnlisting(session.tail, kafka) || decideAppend(session, request).kind !== "write") return submit(session);
-      const { streamId } = session;
-      return transaction.enlist(streamId).then((transactionNumber) =>
-        this.#access.use(request.name, (current) => {
-          if (current.streamId !== streamId) throw notFound(request.name);
-          return submit(current, { ...request, kafka: { ...kafka, transaction: { ...transaction, transactionNumber } } });
-        }),
-      );
-    });
-  }
-
-  /** Catches up first if the topic may have got the type of the append on another node. */
-  #useForAppend<T>(request: AppendRequest, use: (session: StreamSession) => T): T | Promise<Awaited<T>>;
-  #useForAppend<T>({ name, mimeType }: AppendRequest, use: (session: StreamSession) => T): unknown {
-    return this.#access.use(name, (session) => {
-      const refreshed = session.mayHaveNewType(mimeType) ? refreshView(this.#metadata) : null;
-      return refreshed === null ? use(session) : refreshed.then(() => this.#access.use(name, use));
-    });
-  }
-
-  #append(session: StreamSession, request: AppendRequest, startedMs: number): Promise<AppendResult> {
-    if (request.routed !== undefined && request.routed.streamId !== session.streamId) throw notFound(request.name);
-    // A rejected append renews the TTL too.
-    this.#deadlines.touch(session);
-    // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
-    if (!this.#engine.isStarted) throw unavailable("this node cannot accept appends yet");
-    const scope = request.payloads === undefined ? null : this.#metadata.view.payloadScope(scopeIdOf(session.entry));
-    const size = measureRecords(request.records);
-    const ack = session.append(request, scope?.closedBelow ?? 0, this.#appendCounter(session, size, startedMs));
-    if (session.entry.settings.retention !== undefined) this.#retention.noteAppend(session.entry, size, ack);
-    return this.#deadlines.touchUntilAcked(session, ack);
-  }
-
-  /** The callback must not share a scope with the request, or the records would stay in memory. */
-  #appendCounter(session: StreamSession, size: RecordsSize, startedMs: number): () => void {
-    return () => this.stats.countAppend(session.entry.name, size, this.#clock.monotonicMs() - startedMs);
+    return this.#appends.submit(request);
   }
 
   async trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }> {

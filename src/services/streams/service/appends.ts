@@ -1,0 +1,85 @@
+/** Takes an append to its stream's session, enlists it in its transaction if it has one, and counts it. */
+import type { Engine } from "../../../engine/engine.ts";
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { unavailable } from "../../../lib/errors.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import { scopeIdOf } from "../../../metadata/state/payload-scope.ts";
+import type { RetentionTrimmer } from "../retention/trimmer.ts";
+import { decideAppend } from "../sessions/append-decision.ts";
+import type { StreamSession } from "../sessions/session.ts";
+import { notFound } from "../sessions/session-table.ts";
+import { needsEnlisting } from "../sessions/transaction-rule.ts";
+import { measureRecords, type RecordsSize, type StreamStats } from "../stats/stream-stats.ts";
+import type { AppendRequest, AppendResult, SubmittedAppend } from "../stream-service.ts";
+import type { StreamDeadlines } from "./deadlines.ts";
+import type { SessionAccess } from "./session-access.ts";
+import type { StreamTransactions } from "./stream-transactions.ts";
+
+export interface StreamAppendsDeps {
+  readonly clock: Clock;
+  readonly metadata: Metadata;
+  readonly engine: Engine;
+  readonly access: SessionAccess;
+  readonly deadlines: StreamDeadlines;
+  readonly retention: RetentionTrimmer;
+  readonly transactions: StreamTransactions;
+  readonly stats: StreamStats;
+}
+
+export class StreamAppends {
+  constructor(private readonly deps: StreamAppendsDeps) {}
+
+  append(request: AppendRequest): Promise<AppendResult> {
+    const startedMs = this.deps.clock.monotonicMs();
+    return this.#useForAppend(request, (session) => this.#append(session, request, startedMs));
+  }
+
+  submit(request: AppendRequest): MaybePromise<SubmittedAppend> {
+    const startedMs = this.deps.clock.monotonicMs();
+    const { kafka } = request;
+    const submit = (session: StreamSession, ready = request): SubmittedAppend => ({ result: this.#append(session, ready, startedMs) });
+    if (kafka?.transaction === undefined) return this.#useForAppend(request, submit);
+    const { transaction } = kafka;
+    this.deps.transactions.requireFormats();
+    return this.deps.access.use(request.name, (session): MaybePromise<SubmittedAppend> => {
+      // A duplicate is acknowledged even after its transaction has ended.
+      if (!needsEnlisting(session.tail, kafka) || decideAppend(session, request).kind !== "write") return submit(session);
+      const { streamId } = session;
+      return transaction.enlist(streamId).then((transactionNumber) =>
+        this.deps.access.use(request.name, (current) => {
+          if (current.streamId !== streamId) throw notFound(request.name);
+          return submit(current, { ...request, kafka: { ...kafka, transaction: { ...transaction, transactionNumber } } });
+        }),
+      );
+    });
+  }
+
+  /** Catches up first if the topic may have got the type of the append on another node. */
+  #useForAppend<T>(request: AppendRequest, use: (session: StreamSession) => T): T | Promise<Awaited<T>>;
+  #useForAppend<T>({ name, mimeType }: AppendRequest, use: (session: StreamSession) => T): unknown {
+    return this.deps.access.use(name, (session) => {
+      const refreshed = session.mayHaveNewType(mimeType) ? refreshView(this.deps.metadata) : null;
+      return refreshed === null ? use(session) : refreshed.then(() => this.deps.access.use(name, use));
+    });
+  }
+
+  #append(session: StreamSession, request: AppendRequest, startedMs: number): Promise<AppendResult> {
+    if (request.routed !== undefined && request.routed.streamId !== session.streamId) throw notFound(request.name);
+    // A rejected append renews the TTL too.
+    this.deps.deadlines.touch(session);
+    // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
+    if (!this.deps.engine.isStarted) throw unavailable("this node cannot accept appends yet");
+    const scope = request.payloads === undefined ? null : this.deps.metadata.view.payloadScope(scopeIdOf(session.entry));
+    const size = measureRecords(request.records);
+    const ack = session.append(request, scope?.closedBelow ?? 0, this.#appendCounter(session, size, startedMs));
+    if (session.entry.settings.retention !== undefined) this.deps.retention.noteAppend(session.entry, size, ack);
+    return this.deps.deadlines.touchUntilAcked(session, ack);
+  }
+
+  /** The callback must not share a scope with the request, or the records would stay in memory. */
+  #appendCounter(session: StreamSession, size: RecordsSize, startedMs: number): () => void {
+    return () => this.deps.stats.countAppend(session.entry.name, size, this.deps.clock.monotonicMs() - startedMs);
+  }
+}
