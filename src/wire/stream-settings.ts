@@ -284,9 +284,12 @@ export function toStored(values: Readonly<Record<string, SettingValue>>): Stored
   };
 }
 
-/** Returns words such as `compact=true` for the options in which `existing` differs from a create. Only those with a header count. */
+/**
+ * Returns words such as `compact=false` for the options that a create asks for and `existing` lacks. An option that it leaves at the
+ * default does not count, so that a program that does not know the option can still create the stream if it is missing.
+ */
 export function differingOptions(requested: Partial<StoredSections>, existing: Partial<StoredSections>): string[] {
   return settingsWith("header", OPTION_SETTINGS)
-    .filter((setting) => storedValue(setting, requested) !== storedValue(setting, existing))
+    .filter((setting) => ![setting.default, storedValue(setting, existing)].includes(storedValue(setting, requested)))
     .map((setting) => `${setting.name}=${storedValue(setting, existing)}`);
 }

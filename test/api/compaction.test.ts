@@ -55,14 +55,17 @@ test("a stream that is compacted over HTTP shows delete only with a limit, and a
   expect(await alter("bare", "set", "1000", "retention.ms")).toBe("compact");
 });
 
-test.each([1, 2])("a PUT with %i partitions matches only if it agrees on compaction", async (partitions) => {
+test.each([1, 2])("a PUT with %i partitions conflicts only if it asks for compaction that is off", async (partitions) => {
   const name = `repeated${partitions}`;
   const shape = { "pico-partitions": String(partitions) };
   await createStream(node, name, { ...shape, ...COMPACT });
   await patch(name, { compactMinLagMs: 5 });
   expect((await send("PUT", name, { ...shape, ...COMPACT })).status).toBe(200);
-  const conflict = await send("PUT", name, shape);
-  expect([conflict.status, await conflict.text()]).toEqual([409, expect.stringContaining("compact=true")]);
+  const silent = await send("PUT", name, shape);
+  expect([silent.status, silent.headers.get("pico-compact")]).toEqual([200, "true"]);
+  await patch(name, { compact: false });
+  const conflict = await send("PUT", name, { ...shape, ...COMPACT });
+  expect([conflict.status, await conflict.text()]).toEqual([409, expect.stringContaining("compact=false")]);
 });
 
 test("a header that is invalid or misspelled creates nothing", async () => {

@@ -42,6 +42,8 @@ export function readFilesSettings(document: SettingsDocument): FilesSettings {
   return {
     ...columns,
     ...byName(FILES_SETTINGS, (setting) => readSetting(document, setting) ?? setting.default),
+    // The server reports a table as Parquet files, for the clients that know no tables.
+    ...(status.table === undefined ? {} : { files: "iceberg" }),
     filesStatus: {
       location: status.location,
       fileCount: readInteger(status, "fileCount"),

@@ -53,11 +53,12 @@ export async function patchSettings(
   changes: SettingsChanges,
   signal: AbortSignal | undefined,
 ): Promise<SettingsDocument> {
-  // Settings that were read can be sent back, with their status.
-  const { contentType: _type, filesStatus: _status, columns: _columns, ...checked }: SettingsDocument = { ...changes };
+  // Settings that were read can be sent back. Their status is left out, because with it `files: "parquet"` would not end a table.
+  const { filesStatus: _status, ...sent }: SettingsDocument = { ...changes };
+  const { contentType: _type, columns: _columns, ...checked } = sent;
   for (const [name, value] of Object.entries(checked)) checkSetting(name, value);
   const headers = { "content-type": "application/json" };
-  const body = utf8Encoder.encode(JSON.stringify(changes));
+  const body = utf8Encoder.encode(JSON.stringify(sent));
   const response = await requestSettings(transport, { method: "PATCH", path, headers, body, isRepeatable: true, signal });
   return readOutcome(() => readDocument(response));
 }

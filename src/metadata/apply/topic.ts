@@ -153,7 +153,7 @@ export function newDetails(topicId: number, segmentId: number, { lo, hi }: HashR
 }
 
 export function addSegment(context: ApplyContext, topic: TopicEntry, { streamId, owner }: Placement, segment: SegmentDetails): void {
-  const { files, otherFiles } = context.state.streamById(topic.active[0] ?? 0) ?? {};
+  const { files, otherFiles, isRetyped } = context.state.streamById(topic.active[0] ?? 0) ?? {};
   context.state.putStream({
     streamId,
     name: segmentName(topic, segment.segmentId),
@@ -171,6 +171,7 @@ export function addSegment(context: ApplyContext, topic: TopicEntry, { streamId,
     segment,
     ...(files && { files: newFileExport(files.format, files.intervalMs) }),
     ...(otherFiles && { otherFiles: { ...otherFiles, ...NO_PROGRESS } }),
+    ...(isRetyped && { isRetyped }),
   });
 }
 

@@ -39,7 +39,7 @@ export interface StreamEntry extends TableExport {
   readonly files?: FileExport;
   /** Absent unless the format has ever been `iceberg`. */
   readonly otherFiles?: OtherFiles;
-  /** Present if the content type has changed, so that readers may hold the same records in another form. */
+  /** Present if the content type has changed, or its topic's has. Readers may then hold the same records in another form. */
   readonly isRetyped?: true;
   /** Absent until the stream is first compacted. It stays if compaction is turned off. */
   readonly base?: CompactedBase;

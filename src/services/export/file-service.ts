@@ -33,7 +33,9 @@ export interface FilesStatus {
 export interface FileService {
   /** Throws `unavailable` if an export cannot be turned on now. */
   checkAvailable(format: ExportFormat): void;
-  /** Turns the export on, unless it already has this format. Throws `conflict` if it has another. */
+  /** Returns null if the export is off or the name is unknown. */
+  formatOf(name: string): Promise<ExportFormat | null>;
+  /** Turns the export on, unless it already has this format. A table counts as Parquet too. Throws `conflict` if it has another. */
   enable(name: string, format: ExportFormat): Promise<void>;
   configure(name: string, change: FilesChange): Promise<void>;
   /** Replaces the typed columns. Throws `conflict` if that would change the type of one. */

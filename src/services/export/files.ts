@@ -52,11 +52,15 @@ export class Files implements FileService {
     requireFeature(this.deps.metadata.view, format === "iceberg" ? "tables" : "files");
   }
 
-  async enable(name: string, format: ExportFormat): Promise<void> {
+  async formatOf(name: string): Promise<ExportFormat | null> {
     await requireCurrentView(this.deps.metadata);
-    const current = this.#streamsOf(name)[0]?.files?.format ?? null;
+    return this.#streamsOf(name)[0]?.files?.format ?? null;
+  }
+
+  async enable(name: string, format: ExportFormat): Promise<void> {
+    const current = await this.formatOf(name);
     if (current === null) await this.configure(name, { format });
-    else if (current !== format) {
+    else if (current !== format && !(current === "iceberg" && format === "parquet")) {
       throw new PicoError("conflict", `${name} is already exported as ${current}; use PATCH /_streams${name} to change that`);
     }
   }

@@ -2,9 +2,10 @@
 
 import { Type as t } from "@sinclair/typebox";
 import { COLUMN_TYPES, TYPED_COLUMNS_MAX } from "../../../lib/typed-column.ts";
+import { FILE_FORMATS } from "../../../metadata/commands/file-commands.ts";
 import type { FilesStatus } from "../../../services/export/file-service.ts";
 import { settingSchema, valueSchema } from "../../../wire/schemas/settings.ts";
-import { byName, storedValue } from "../../../wire/setting.ts";
+import { byName } from "../../../wire/setting.ts";
 import { COMMON_SETTINGS, FILES_SETTINGS, SCALING_SETTINGS, STREAM_SETTINGS } from "../../../wire/stream-settings.ts";
 
 const { contentType, partitions, files } = STREAM_SETTINGS;
@@ -34,7 +35,12 @@ const FILES_MEMBERS = {
   ...byName(FILES_SETTINGS, ({ type, description }) =>
     t.Optional(valueSchema(type, { description: `${description}. Only while files are on` })),
   ),
-  files: t.Optional(valueSchema(files.type, { description: "Only while files are on: their format" })),
+  files: t.Optional(
+    t.Union(
+      FILE_FORMATS.map((format) => t.Literal(format)),
+      { description: "Only while files are on: their format. That of a table is `parquet`, and its `filesStatus` has `table`" },
+    ),
+  ),
   filesStatus: t.Optional(
     t.Object(
       {
@@ -67,7 +73,9 @@ const FILES_PATCH_MEMBERS = {
   columns: t.Union([Columns, t.String(), t.Null()], {
     description: "Replaces the typed columns, given as a list or as in `page:string,user.id:long`; null drops them all",
   }),
-  filesStatus: t.Unknown({ description: "Ignored, so that a configuration can be sent back as it is" }),
+  filesStatus: t.Unknown({
+    description: "Lets a configuration be sent back as it is: with this member, `files: parquet` leaves a table on",
+  }),
 };
 
 export const FlushedFiles = t.Object(FILES_MEMBERS, { $id: "FlushedFiles" });
@@ -85,8 +93,10 @@ export const CONFIG_EXAMPLE = {
   retentionMs: 86_400_000,
 };
 
+/** A table is reported with the format of its files, because released clients reject the settings of a stream with any other. */
 export function filesMembers(status: FilesStatus | null): object {
   if (status === null) return {};
   const state = Object.entries(status).filter(([field]) => !FILES_SETTINGS.some(({ key }) => key === field));
-  return { ...byName(FILES_SETTINGS, (setting) => storedValue(setting, { files: status })), filesStatus: Object.fromEntries(state) };
+  const files = status.format === "iceberg" ? "parquet" : status.format;
+  return { files, filesIntervalMs: status.intervalMs, filesStatus: Object.fromEntries(state) };
 }

@@ -219,6 +219,8 @@ async function readPatch(
     if (setting === undefined) throw unknownField(field);
     values[field] = readValue(setting, value);
   }
+  // A table is reported as Parquet files, so a configuration that is sent back as it is must not end it.
+  if (values.files === "parquet" && "filesStatus" in fields && (await context.files.formatOf(name)) === "iceberg") delete values.files;
   return { values, columns: columns === undefined ? null : readColumns(columns) };
 }
 

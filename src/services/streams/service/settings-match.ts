@@ -4,7 +4,7 @@
  * origin.
  */
 
-import { mimeOf } from "../../../lib/mime.ts";
+import { isDefaultType, mimeOf } from "../../../lib/mime.ts";
 import type { ForkOrigin, StreamSettings } from "../../../metadata/commands/command.ts";
 import { sameRetention } from "../../../metadata/commands/retention.ts";
 import { differingOptions } from "../../../wire/stream-settings.ts";
@@ -31,7 +31,12 @@ export function forkLifetime(request: CreateRequest, source: Lifetime): Lifetime
 
 function matchesContentType(request: CreateRequest, existing: StreamInfo): boolean {
   if (request.contentType === null) return request.fork !== null;
-  return mimeOf(request.contentType) === mimeOf(existing.settings.contentType);
+  return matchesType(request.contentType, existing.settings.contentType, existing.isRetyped === true);
+}
+
+/** A stream whose type was changed still matches the default type, with which its producers have always created it. */
+export function matchesType(requested: string, existing: string, isRetyped: boolean): boolean {
+  return mimeOf(requested) === mimeOf(existing) || (isRetyped && isDefaultType(requested));
 }
 
 function matchesLifetime(requested: Lifetime, existing: Lifetime): boolean {

@@ -20,6 +20,7 @@ import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import { describeRetention } from "../../streams/service/create.ts";
 import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
 import type { SegmentChanges } from "../../streams/service/segment-changes.ts";
+import { matchesType } from "../../streams/service/settings-match.ts";
 import { notFound, settle } from "../../streams/sessions/session-table.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
 import type { TopicChange, TopicCreateRequest, TopicShape } from "../topic-service.ts";
@@ -65,7 +66,10 @@ export class TopicLifecycle {
       if (topic !== null) return { isNew: true, topic };
     }
     const topic = view.topics.byName(name);
-    if (topic !== null && topic.status !== "deleting") return { isNew: false, topic: checkSettings(topic, request) };
+    if (topic !== null && topic.status !== "deleting") {
+      const isRetyped = view.streamById(topic.active[0] ?? 0)?.isRetyped === true;
+      return { isNew: false, topic: checkSettings(topic, request, isRetyped) };
+    }
     if (view.streamByName(name) === null || (scaling === null && count === 1))
       throw unavailable(`${name} changed while it was being created`);
     const remedy = scaling === null ? `use PATCH /_streams${name} to give it partitions` : "delete it, or choose another name";
@@ -215,12 +219,14 @@ function elasticNotCompacted(): PicoError {
   return invalid("compact", "an elastic topic cannot be compacted; use a topic with partitions");
 }
 
-function checkSettings(topic: TopicEntry, request: TopicCreateRequest): TopicEntry {
+function checkSettings(topic: TopicEntry, request: TopicCreateRequest, isRetyped: boolean): TopicEntry {
   const { contentType, retention, shape } = request;
   const { name, settings, scaling, active, status } = topic;
   const shown = describeShape(scaling ?? { partitions: active.length });
   const isSame =
-    shown === describeShape(shape) && mimeOf(contentType) === mimeOf(settings.contentType) && sameRetention(retention, settings.retention);
+    shown === describeShape(shape) &&
+    matchesType(contentType, settings.contentType, isRetyped) &&
+    sameRetention(retention, settings.retention);
   const options = differingOptions(request, settings);
   if (isSame && options.length === 0 && status === "open") return topic;
   const described = [

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
 import { runProgram } from "../../../../src/cli/program.ts";
+import { PicoClient } from "../../../../src/client/index.ts";
 import { formatToken, generateToken } from "../../../../src/lib/auth/token-format.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
 import { FakeProcess } from "../../../cli/fake-process.ts";
@@ -87,6 +88,21 @@ test("the command line proposes, adds and drops columns, and the catalog has the
   const { metadata } = await request("namespaces/default/tables/events");
   expect(metadata.schemas.at(-1).fields.slice(-2)).toMatchObject([{ name: "user_id" }, { name: "when", type: "timestamptz" }]);
   expect(metadata.snapshots.at(-1).summary["total-records"]).toBe("2");
+});
+
+test("a table is reported as Parquet files, and ends only if they are asked for without its status", async () => {
+  const stream = new PicoClient({ url: node.picoUrl, token: ROOT_TOKEN }).stream("/reported");
+  await stream.create({ files: "iceberg" });
+  const patch = async (body: object) => {
+    const init = { method: "PATCH", headers: { authorization: `Bearer ${ROOT_TOKEN}` }, body: JSON.stringify(body) };
+    return (await fetch(`${node.picoUrl}/_streams/reported`, init)).json();
+  };
+  expect(await patch(await patch({}))).toMatchObject({ files: "parquet", filesStatus: { table: ["default", "reported"] } });
+  await expect(stream.create({ files: "jsonl" })).rejects.toMatchObject({ code: "conflict" });
+  const settings = await stream.updateSettings(await stream.settings());
+  expect(settings.files).toBe("iceberg");
+  expect(await stream.updateSettings({ ...settings, files: "parquet" })).toMatchObject({ files: "parquet" });
+  await expect(stream.create({ files: "iceberg" })).rejects.toMatchObject({ code: "conflict" });
 });
 
 test("plain Parquet files get typed columns too, and an import gives their records back", async () => {

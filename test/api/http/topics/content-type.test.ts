@@ -42,6 +42,27 @@ test("only the default type changes, to a media type, and settings can be sent b
   expect(await stream.settings()).toMatchObject({ contentType: "text/plain", retentionMs: null });
 });
 
+test("a create with the default type matches only a stream or topic that had it, also after a split", async () => {
+  const client = new PicoClient({ url: node.pico });
+  const stream = await untyped("/retyped", "a");
+  await stream.updateSettings({ contentType: JSON_TYPE });
+  expect(await stream.create()).toMatchObject({ isNew: false, contentType: JSON_TYPE });
+  await expect(stream.create({ contentType: "text/plain" })).rejects.toMatchObject({ code: "conflict" });
+
+  const shape = { segments: { min: 1, max: 4 } };
+  const topic = client.topic("/retyped-topic");
+  await topic.create(shape);
+  await topic.updateSettings({ contentType: JSON_TYPE });
+  await topic.split(0);
+  expect(await topic.create(shape)).toMatchObject({ isNew: false, contentType: JSON_TYPE });
+
+  for (const options of [shape, { partitions: 1 }]) {
+    const typed = client.topic(`/typed-${Object.keys(options)}`);
+    await typed.create({ ...options, contentType: JSON_TYPE });
+    await expect(typed.create(options)).rejects.toMatchObject({ code: "conflict" });
+  }
+});
+
 test("a cached page is stale if its form follows from the type, and a reader's stream tag stays valid", async () => {
   const stream = await untyped("/cached", "1", "2");
   const urls = [`${node.durableStreams}/cached?offset=-1`, `${node.pico}/cached?format=raw`, `${node.pico}/cached?format=json`];

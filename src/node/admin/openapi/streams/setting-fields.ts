@@ -10,7 +10,7 @@ export function filesParameter(prefix: "Pico" | "Stream"): ParameterSpec {
     name: `${prefix}-Files`,
     in: "header",
     description:
-      "Exports the records continuously as `parquet` or `jsonl` files or as an `iceberg` table, also if the name exists without files. Gets 409 if it has another format.",
+      "Exports the records continuously as `parquet` or `jsonl` files or as an `iceberg` table, also if the name exists without files. Gets 409 if it has another format, but a table also counts as `parquet`.",
     // An empty value counts as absent.
     schema: t.String({ pattern: `^(${EXPORT_FORMATS.join("|")})?$` }),
   };
