@@ -79,6 +79,8 @@ export class Coordinator {
   readonly #endings = new Map<string, Promise<void>>();
   /** By id, the newest connection that has added to its open transaction. */
   readonly #connections = new Map<string, number>();
+  /** By id, the newest connection that has committed in version 1. Whatever it or a newer one adds was sent after that commit. */
+  readonly #commitConnections = new Map<string, number>();
   readonly #ended = new AbortController();
   #timer: Timer | null = null;
 
@@ -127,10 +129,11 @@ export class Coordinator {
   }
 
   /** Returns the transaction's number. */
-  async add(request: rules.ProducerRequest & Participants, caller: Caller): Promise<number> {
+  async add(request: Omit<rules.AddRequest, "mayBeStray">, caller: Caller): Promise<number> {
     const { id } = request;
     const { number } = await this.#change(id, caller, (entry, context) => {
-      const next = rules.addParticipants(entry, request, context);
+      const mayBeStray = (caller.connectionNumber ?? 0) < (this.#commitConnections.get(id) ?? Number.POSITIVE_INFINITY);
+      const next = rules.addParticipants(entry, { ...request, mayBeStray }, context);
       if (next.status === "open") this.#connections.set(id, Math.max(this.#connections.get(id) ?? 0, caller.connectionNumber ?? 0));
       return next;
     });
@@ -152,7 +155,10 @@ export class Coordinator {
     const entry = await this.#change(id, caller, (known, context) => {
       const next = rules.endTransaction(known, request, context);
       isDelayed = !raisesEpoch && (caller.connectionNumber ?? Number.POSITIVE_INFINITY) < (this.#connections.get(id) ?? 0);
-      return isDelayed ? (known ?? next) : next;
+      if (isDelayed) return known ?? next;
+      if (request.isCommit && !raisesEpoch)
+        this.#commitConnections.set(id, Math.max(this.#commitConnections.get(id) ?? 0, caller.connectionNumber ?? 0));
+      return next;
     });
     return isDelayed ? null : rules.identityOf(entry);
   }
@@ -238,6 +244,7 @@ export class Coordinator {
   #write(record: TransactionRecord): void {
     const { log, entries } = this;
     apply(entries, record);
+    for (const id of record.removed ?? []) this.#commitConnections.delete(id);
     log.write(record);
     if (log.isSnapshotDue) log.writeSnapshot(snapshotOf([...entries.values()]));
     log.whenDurable().catch(() => this.end());
@@ -278,7 +285,7 @@ export class Coordinator {
       if (entry === undefined) continue;
       log.info("aborting a transaction that has timed out", { transactionalId: id, timeoutMs: entry.timeoutMs });
       counts.timedOut += 1;
-      this.#store(rules.interrupt(entry, context));
+      this.#store(rules.timeOut(entry, context));
     }
     const removed: string[] = [];
     for (const entry of this.entries.values()) {

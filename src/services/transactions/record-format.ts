@@ -22,9 +22,12 @@ export interface Participants {
   readonly groups: readonly string[];
 }
 
-/** Whoever made the last change, and may not have learned of it. `interrupt` is an abort that the producer did not ask for. */
+/**
+ * Whoever made the last change, and may not have learned of it. `interrupt` is an abort that the producer did not ask for. `timeout` is
+ * such an abort too, after which the producer is told to ask for its next epoch instead of being fenced.
+ */
 export interface PreviousProducer extends Producer {
-  readonly cause: "commit" | "abort" | "interrupt" | "init";
+  readonly cause: "commit" | "abort" | "interrupt" | "timeout" | "init";
 }
 
 /** The producer is the one that the participants know. The epoch is the lowest that they accept afterwards. */
@@ -32,7 +35,15 @@ export interface Decision extends Producer {
   readonly isCommit: boolean;
 }
 
-export interface TransactionEntry extends Producer, Participants {
+/** What the request that began the latest transaction has shown. It matters only after a timeout. */
+export interface Beginning {
+  /** The client cannot recover from being fenced, but does from an error that asks for its next epoch. */
+  readonly resumesAfterTimeout?: boolean | undefined;
+  /** The request may be a delayed one of the committed transaction before, whose producer may still be repeating that commit. */
+  readonly mayBeStray?: boolean | undefined;
+}
+
+export interface TransactionEntry extends Producer, Participants, Beginning {
   readonly id: string;
   readonly timeoutMs: number;
   /** `ending` lasts from the decision until every participant has its marker. Only then and while `open` are there participants. */

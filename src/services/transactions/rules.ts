@@ -5,14 +5,17 @@
  * - A transaction gets one decision, which is never changed.
  * - The id's next transaction begins only after every participant of the previous one has its marker.
  * - An abort that the producer did not ask for raises the epoch. Otherwise it could commit the rest of its records on their own.
+ * - A commit is refused with `TIMED_OUT`, which reports an abort, only if it cannot be the repetition of one that succeeded.
  */
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { TRANSACTION_PARTICIPANTS_MAX, TRANSACTION_TIMEOUT_MS_MAX } from "../../lib/limits.ts";
 import { TRANSACTION_STATE } from "../streams/sessions/transaction-rule.ts";
-import type { Participants, PreviousProducer, Producer, TransactionEntry } from "./record-format.ts";
+import type { Beginning, Participants, PreviousProducer, Producer, TransactionEntry } from "./record-format.ts";
 
 /** The `what` of a `conflict`: the id is unknown, or belongs to another producer id. */
 export const UNKNOWN_PRODUCER = "producer";
+/** The `what` of a `conflict`: the transaction is aborted, and its producer may go on with the next epoch. */
+export const TIMED_OUT = "timed out";
 /** The `what` of `unavailable` while the previous transaction's markers are being written. */
 export const STILL_ENDING = "markers";
 /** The `what` of a `bad_request`. */
@@ -38,6 +41,8 @@ export interface InitRequest {
 export interface ProducerRequest extends Producer {
   readonly id: string;
 }
+
+export interface AddRequest extends ProducerRequest, Participants, Beginning {}
 
 export interface EndRequest extends ProducerRequest {
   readonly isCommit: boolean;
@@ -71,11 +76,7 @@ export function initProducer(entry: TransactionEntry | undefined, request: InitR
 }
 
 /** Begins a transaction unless one is open. Participants that are new come last in their lists. */
-export function addParticipants(
-  known: TransactionEntry | undefined,
-  request: ProducerRequest & Participants,
-  { nowMs }: RuleContext,
-): TransactionEntry {
+export function addParticipants(known: TransactionEntry | undefined, request: AddRequest, { nowMs }: RuleContext): TransactionEntry {
   const entry = requireCurrent(known, request);
   if (entry.status === "ending") throw stillEnding(entry);
   const streamIds = union(entry.streamIds, request.streamIds);
@@ -88,7 +89,10 @@ export function addParticipants(
   if (entry.status === "open") return { ...entry, streamIds, groups };
   // The time keeps the numbers rising after a restore that has set this entry back.
   const number = Math.max(entry.number + 1, Math.floor(nowMs));
-  return { ...entry, status: "open", number, streamIds, groups, decision: null, previous: null, startedMs: nowMs, updatedMs: nowMs };
+  const { resumesAfterTimeout } = request;
+  const mayBeStray = resumesAfterTimeout && request.mayBeStray && entry.previous?.cause === "commit";
+  const begun = { number, resumesAfterTimeout, mayBeStray, startedMs: nowMs, updatedMs: nowMs };
+  return { ...entry, ...begun, status: "open", streamIds, groups, decision: null, previous: null };
 }
 
 /** Throws unless they are all part of the open transaction. */
@@ -105,7 +109,9 @@ export function endTransaction(known: TransactionEntry | undefined, request: End
   if (known !== undefined && isSame(known.previous, request)) {
     const earlier = known.previous?.cause;
     if (earlier === cause || (earlier === "interrupt" && raisesEpoch && !isCommit)) return known;
+    // librdkafka also aborts after a commit whose response it has lost, so this must not pass for the abort of a later, empty transaction.
     if (earlier === "commit" || earlier === "abort") throw invalidState(`the transaction has already ended with its ${earlier}`);
+    if (earlier === "timeout" && isCommit && known.mayBeStray === true) throw fenced(known, request);
   }
   const entry = requireCurrent(known, request);
   if (entry.status === "open") return decide(entry, cause, raisesEpoch, context);
@@ -127,6 +133,17 @@ export function interrupt(entry: TransactionEntry, context: RuleContext): Transa
   return decide(entry, "interrupt", true, context);
 }
 
+/**
+ * The markers for a producer that may resume keep its epoch, so that a partition asks the coordinator about its next batch instead of
+ * fencing it. The transaction's number keeps out a batch that has enlisted already.
+ */
+export function timeOut(entry: TransactionEntry, context: RuleContext): TransactionEntry {
+  const interrupted = interrupt(entry, context);
+  if (entry.resumesAfterTimeout !== true) return interrupted;
+  const producer = identityOf(entry);
+  return { ...interrupted, decision: { ...producer, isCommit: false }, previous: { ...producer, cause: "timeout" } };
+}
+
 function decide(entry: TransactionEntry, cause: PreviousProducer["cause"], raisesEpoch: boolean, context: RuleContext): TransactionEntry {
   return {
     ...entry,
@@ -145,8 +162,8 @@ function nextProducer({ producerId, epoch }: Producer, { newProducerId }: RuleCo
 function requireCurrent(entry: TransactionEntry | undefined, producer: Producer): TransactionEntry {
   if (entry === undefined || (entry.producerId !== producer.producerId && entry.previous?.producerId !== producer.producerId))
     throw unknownProducer(producer);
-  if (!isSame(entry, producer)) throw fenced(entry, producer);
-  return entry;
+  if (isSame(entry, producer)) return entry;
+  throw entry.previous?.cause === "timeout" && isSame(entry.previous, producer) ? timedOut(entry) : fenced(entry, producer);
 }
 
 export function identityOf({ producerId, epoch }: Producer): Producer {
@@ -170,6 +187,11 @@ export function unknownProducer({ producerId }: Producer): PicoError {
 function fenced(entry: Producer, { epoch }: Producer): PicoError {
   const message = `epoch ${epoch} has ended, because its transaction timed out or another producer has the same transactional id`;
   return new PicoError("fenced", message, { producerEpoch: entry.epoch });
+}
+
+function timedOut({ timeoutMs }: TransactionEntry): PicoError {
+  const message = `the transaction was aborted after ${timeoutMs} ms; commit sooner, or raise transaction.timeout.ms`;
+  return new PicoError("conflict", message, { what: TIMED_OUT });
 }
 
 function invalidState(message: string): PicoError {

@@ -7,7 +7,7 @@ import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { STATE_STREAM } from "../../../src/services/streams/state-log.ts";
 import { Coordinator, NOT_COVERED } from "../../../src/services/transactions/coordinator.ts";
 import { coordinatorStreamOf } from "../../../src/services/transactions/coordinator-table.ts";
-import type { ProducerRequest } from "../../../src/services/transactions/rules.ts";
+import { type ProducerRequest, TIMED_OUT } from "../../../src/services/transactions/rules.ts";
 import { quiet, settled } from "../../support/manual-clock.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { record } from "../../support/test-node.ts";
@@ -126,6 +126,57 @@ test("a transaction times out on a successor that gets no request", async () => 
   await nodes.until("the transaction is aborted", () => survivor.transactions.stats.aborted === 1);
   expect(await outcomeOn(survivor)).toEqual([["behind"], [], undefined]);
   expect(survivor.transactions.stats).toMatchObject({ timedOut: 1, openCount: 0, oldestAgeMs: 0 });
+});
+
+/** Begins a transaction of version 1 for librdkafka. */
+async function addOn(node: NodeCore, producer: ProducerRequest, connectionNumber: number): Promise<void> {
+  const request = { ...producer, streamIds: [entryOf(node, "/a").streamId], groups: [], resumesAfterTimeout: true };
+  await settled((await coordinatorOn(node)).add(request, { connectionNumber }));
+}
+
+async function commitOn(node: NodeCore, producer: ProducerRequest, connectionNumber: number): Promise<void> {
+  await settled((await coordinatorOn(node)).endTransaction({ ...producer, isCommit: true, raisesEpoch: false }, { connectionNumber }));
+}
+
+const TIMEOUT = { code: "conflict", details: { what: TIMED_OUT } };
+
+test.each(["before", "after"])("a producer resumes from a timeout %s a failover, and its enlisted batch stays out", async (when) => {
+  using nodes = new NodeGroup();
+  const node = await nodes.start(1);
+  for (const name of ["/a", "/b"]) await create(node, name);
+  const producer = await init(node, 20_000);
+  await addOn(node, producer, 1);
+  await send(node, producer, "/a", "x");
+  const number = await settled(enlister(node, producer)(entryOf(node, "/b").streamId));
+  if (when === "before") await nodes.until("the transaction is aborted", () => node.transactions.stats.aborted === 1);
+  const survivor = await failOver(nodes, node);
+  if (when === "after") await nodes.until("the transaction is aborted", () => survivor.transactions.stats.aborted === 1);
+  await expect(commitOn(survivor, producer, 1)).rejects.toMatchObject(TIMEOUT);
+  const next = { ...producer, ...(await settled((await coordinatorOn(survivor)).init({ id: "t", timeoutMs: 20_000, producer }, {}))) };
+  await addOn(survivor, next, 1);
+  await send(survivor, next, "/a", "y");
+  await expect(send(survivor, producer, "/b", "late", async () => number)).rejects.toMatchObject({ code: "conflict" });
+  await commitOn(survivor, next, 1);
+  await quiet();
+  expect([await bodies(survivor, "/a"), await bodies(survivor, "/b")]).toEqual([["y"], []]);
+});
+
+test.each([
+  { began: "on the connection of the last commit", connectionNumber: 2, failsOver: false, error: TIMEOUT },
+  { began: "on an older connection", connectionNumber: 1, failsOver: false, error: { code: "fenced" } },
+  { began: "on another coordinator", connectionNumber: 3, failsOver: true, error: { code: "fenced" } },
+])("a commit that may be a repeated one is not reported as aborted: the timed-out transaction began $began", async (options) => {
+  using nodes = new NodeGroup();
+  const first = await nodes.start(1);
+  await create(first, "/a");
+  const producer = await init(first, 20_000);
+  await addOn(first, producer, 2);
+  await commitOn(first, producer, 2);
+  const node = options.failsOver ? await failOver(nodes, first) : first;
+  await addOn(node, producer, options.connectionNumber);
+  await nodes.until("the transaction is aborted", () => node.transactions.stats.aborted === 1);
+  await expect(commitOn(node, producer, 4)).rejects.toMatchObject(options.error);
+  await expect(addOn(node, producer, 4)).rejects.toMatchObject(TIMEOUT);
 });
 
 test("a coordinator whose stream has moved decides nothing", async () => {

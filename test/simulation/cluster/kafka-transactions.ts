@@ -38,10 +38,12 @@ export interface Connection {
 export interface Sender extends ProducerIdentity {
   readonly transactionalId: string;
   readonly isSecondVersion: boolean;
+  readonly isLibrdkafka: boolean;
 }
 
 export interface TransactionCalls {
-  init(transactionalId: string, timeoutMs: number): Promise<Reply>;
+  /** `current` is null for a new instance. */
+  init(transactionalId: string, timeoutMs: number, current: ProducerIdentity | null): Promise<Reply>;
   addPartition(sender: Sender, topic: string, connection: Connection): Promise<Result>;
   addGroup(sender: Sender, group: string, connection: Connection): Promise<Result>;
   commitOffset(sender: Sender, key: OffsetKey, offset: number): Promise<Result>;
@@ -77,22 +79,24 @@ export function connectTransactions(core: NodeCore, clock: Clock, world: World):
   const context = { ...kafkaContextOf(core, clock, world), groups: core.groups, brokers } as unknown as KafkaContext;
   const callOn = (connection?: Connection) => new TransactionCall(context, clientOn(connection));
   return {
-    async init(transactionalId, transactionTimeoutMs) {
-      const body = { transactionalId, transactionTimeoutMs, producerId: -1, producerEpoch: -1 };
+    async init(transactionalId, transactionTimeoutMs, current) {
+      const body = { transactionalId, transactionTimeoutMs, producerId: -1, producerEpoch: -1, ...current };
       return replyOf(await initProducerId(requestOf<"InitProducerId">(4, body), callOn()));
     },
-    async addPartition({ transactionalId, producerId, producerEpoch }, name, connection) {
+    async addPartition({ transactionalId, producerId, producerEpoch, isLibrdkafka }, name, connection) {
       const body = {
         v3AndBelowTransactionalId: transactionalId,
         v3AndBelowProducerId: producerId,
         v3AndBelowProducerEpoch: producerEpoch,
         v3AndBelowTopics: [{ name, partitions: [0] }],
       };
-      const response = await addPartitionsToTxn(requestOf<"AddPartitionsToTxn">(3, body), callOn(connection));
+      const response = await addPartitionsToTxn(requestOf<"AddPartitionsToTxn">(isLibrdkafka ? 0 : 3, body), callOn(connection));
       return { errorCode: response.resultsByTopicV3AndBelow?.[0]?.resultsByPartition?.[0]?.partitionErrorCode ?? 0 };
     },
     async addGroup(sender, groupId, connection) {
-      return replyOf(await addOffsetsToTxn(requestOf<"AddOffsetsToTxn">(3, { ...sender, groupId }), callOn(connection)));
+      return replyOf(
+        await addOffsetsToTxn(requestOf<"AddOffsetsToTxn">(sender.isLibrdkafka ? 0 : 3, { ...sender, groupId }), callOn(connection)),
+      );
     },
     async commitOffset(sender, { group: groupId, topic: name }, committedOffset) {
       const partitions = [{ partitionIndex: 0, committedOffset, committedLeaderEpoch: -1, committedMetadata: null }];
@@ -122,7 +126,7 @@ export function connectTransactions(core: NodeCore, clock: Clock, world: World):
 }
 
 function clientOn(connection?: Connection): Call {
-  return { grant: null, connectionNumber: connection?.number ?? 0, reserveResponse: (_bytes) => {} } as Call;
+  return { grant: null, clientSoftware: "simulator", connectionNumber: connection?.number ?? 0, reserveResponse: (_bytes) => {} } as Call;
 }
 
 function requestOf<Api extends ApiName>(version: number, body: Partial<KafkaRequest<Api>["body"]>): KafkaRequest<Api> {

@@ -3,6 +3,7 @@ import { isPicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { isGroupName } from "../../../services/groups/group-access.ts";
 import type { Producer } from "../../../services/transactions/record-format.ts";
+import { TIMED_OUT } from "../../../services/transactions/rules.ts";
 import { type Enlistment, newProducerId, type Transactions } from "../../../services/transactions/transactions.ts";
 import { GroupCall } from "../groups/group-call.ts";
 import { resolvePartitions, type Topic } from "../groups/offsets.ts";
@@ -56,7 +57,8 @@ export async function addPartitionsToTxn(
     const topics = await resolvePartitions(asked, call, "append");
     const partitions = topics.flatMap((topic) => topic.partitions);
     if (partitions.some(({ errorCode }) => errorCode !== NONE)) return respond(topics, OPERATION_NOT_ATTEMPTED);
-    await coordinator.add({ ...request, streamIds: partitions.map(({ streamId }) => streamId), groups: [] }, call.caller);
+    const streamIds = partitions.map(({ streamId }) => streamId);
+    await coordinator.add({ ...request, streamIds, groups: [], resumesAfterTimeout: isLibrdkafka(version, call) }, call.caller);
     return respond(asked, NONE);
   } catch (error) {
     return respond(asked, call.errorCodeOf(error, version >= 2));
@@ -69,11 +71,22 @@ export async function addOffsetsToTxn(
 ): Promise<ResponseBody<"AddOffsetsToTxn">> {
   try {
     const [coordinator, request] = await call.open(body.transactionalId, body.producerId, body.producerEpoch);
-    await coordinator.add({ ...request, streamIds: [], groups: [storedGroupOf(body.groupId, call)] }, call.caller);
+    const groups = [storedGroupOf(body.groupId, call)];
+    await coordinator.add({ ...request, streamIds: [], groups, resumesAfterTimeout: isLibrdkafka(version, call) }, call.caller);
     return {};
   } catch (error) {
+    // After an error here, librdkafka may abort without an EndTxn, and so keep its old epoch for ever. Its TxnOffsetCommit is refused instead.
+    if (isPicoError(error, "conflict") && error.details.what === TIMED_OUT) return {};
     return { errorCode: call.errorCodeOf(error, version >= 2) };
   }
+}
+
+/**
+ * librdkafka goes by many names, but no other client gives a name and still adds with version 0. The others must be fenced by a timeout,
+ * as in Kafka: Streams and Flink recover from exactly that error.
+ */
+function isLibrdkafka(addVersion: number, { client }: TransactionCall): boolean {
+  return addVersion === 0 && client.clientSoftware !== "";
 }
 
 function storedGroupOf(groupId: string, { context, client }: TransactionCall): string {

@@ -10,6 +10,7 @@ import {
   INVALID_TIMEOUT,
   type ProducerRequest,
   STILL_ENDING,
+  TIMED_OUT,
   UNKNOWN_PRODUCER,
   unknownProducer,
 } from "../../../services/transactions/rules.ts";
@@ -22,6 +23,8 @@ import { ERROR_CODES, KafkaError, type KafkaErrorName } from "../wire/errors.ts"
 const REJECTIONS: Readonly<Record<string, KafkaErrorName>> = {
   [TRANSACTION_STATE]: "INVALID_TXN_STATE",
   [UNKNOWN_PRODUCER]: "INVALID_PRODUCER_ID_MAPPING",
+  // The only error that librdkafka survives in every request. It aborts, and asks for its next epoch (KIP-360).
+  [TIMED_OUT]: "UNKNOWN_PRODUCER_ID",
   [INVALID_TIMEOUT]: "INVALID_TRANSACTION_TIMEOUT",
   [STILL_ENDING]: "CONCURRENT_TRANSACTIONS",
   [NOT_COVERED]: "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",

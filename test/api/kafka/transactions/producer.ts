@@ -16,6 +16,8 @@ export class RawProducer {
   producerEpoch = -1;
   /** By partition. */
   #sequences = new Map<number, number>();
+  /** Of AddPartitionsToTxn and AddOffsetsToTxn. */
+  addVersion = 3;
 
   constructor(
     public coordinator: RawKafkaClient,
@@ -27,6 +29,7 @@ export class RawProducer {
   copy(): RawProducer {
     const copy = new RawProducer(this.coordinator, this.protocol, this.transactionalId);
     copy.#adopt(this);
+    copy.addVersion = this.addVersion;
     copy.#sequences = new Map(this.#sequences);
     return copy;
   }
@@ -48,7 +51,7 @@ export class RawProducer {
   }
 
   async add(partitions: readonly number[], name = TOPIC): Promise<KafkaErrorName[]> {
-    const { resultsByTopicV3AndBelow } = await this.coordinator.request("AddPartitionsToTxn", 3, {
+    const { resultsByTopicV3AndBelow } = await this.coordinator.request("AddPartitionsToTxn", this.addVersion, {
       v3AndBelowTransactionalId: this.transactionalId,
       v3AndBelowProducerId: this.producerId,
       v3AndBelowProducerEpoch: this.producerEpoch,
@@ -77,7 +80,7 @@ export class RawProducer {
 
   async sendOffset(committedOffset: number, member: object = {}, groupCoordinator = this.coordinator): Promise<KafkaErrorName> {
     const body = { ...this.identity, groupId: GROUP };
-    const added = this.protocol === 1 ? (await this.coordinator.request("AddOffsetsToTxn", 3, body)).errorCode : 0;
+    const added = this.protocol === 1 ? (await this.coordinator.request("AddOffsetsToTxn", this.addVersion, body)).errorCode : 0;
     if (added !== 0) return errorNameOf(added);
     const topics = [{ name: TOPIC, partitions: [{ partitionIndex: 0, committedOffset }] }];
     const response = await groupCoordinator.request("TxnOffsetCommit", this.protocol === 2 ? 5 : 3, { ...body, ...member, topics });

@@ -4,6 +4,8 @@
  *
  * In version 1, a late EndTxn arrives on a connection that the producer has given up. A late TxnOffsetCommit would join the next
  * transaction, and no broker can tell. So that producer repeats none, and starts a new epoch if one may still be on its way.
+ *
+ * Some producers of version 1 act as librdkafka: told that their transaction has timed out, they ask for their next epoch.
  */
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
@@ -54,6 +56,9 @@ export class TransactionalProducer extends ClientActor {
   /** By topic. */
   readonly #sequences = new Map<string, number>();
   #isSecondVersion = false;
+  #isLibrdkafka = false;
+  /** Set from the news of a timeout until the next InitProducerId. */
+  #timedOut: ProducerIdentity | null = null;
   /** The requests that got no response, by kind. */
   readonly #lost = new Set<string>();
   #connection: Connection = { number: 1, isAbandoned: false, coordinator: null };
@@ -107,9 +112,19 @@ export class TransactionalProducer extends ClientActor {
   async #init(): Promise<ProducerIdentity | null> {
     const { prng, name } = this;
     const timeoutMs = prng.pick([1000, 5000, TIMEOUT_MS_MAX]);
-    const isSecondVersion = prng.chance(0.5);
-    const result = await this.#ask(this.#toCoordinator("init producer", (calls) => calls.init(name, timeoutMs)));
-    if (result?.errorCode !== 0) return null;
+    const { world } = this.stage;
+    const current = this.#timedOut;
+    this.#timedOut = null;
+    const isSecondVersion = current === null && prng.chance(0.5);
+    const result = await this.#ask(this.#toCoordinator("init producer", (calls) => calls.init(name, timeoutMs, current)));
+    if (result === null) return null;
+    world.check(
+      result.errorCode === 0 || this.#lost.has("init producer"),
+      () => `${name} got error ${result.errorCode} for its next epoch`,
+    );
+    if (result.errorCode !== 0) return null;
+    if (current !== null) world.trace.count("producer resumed after a timeout");
+    this.#isLibrdkafka = current !== null || (!isSecondVersion && prng.chance(0.7));
     this.#timeoutMs = timeoutMs;
     this.#isSecondVersion = isSecondVersion;
     this.#sequences.clear();
@@ -122,7 +137,13 @@ export class TransactionalProducer extends ClientActor {
   }
 
   #senderOf({ producerId, producerEpoch }: ProducerIdentity): Sender {
-    return { transactionalId: this.name, producerId, producerEpoch, isSecondVersion: this.#isSecondVersion };
+    return {
+      transactionalId: this.name,
+      producerId,
+      producerEpoch,
+      isSecondVersion: this.#isSecondVersion,
+      isLibrdkafka: this.#isLibrdkafka,
+    };
   }
 
   /** Returns whether it was acknowledged. */
@@ -197,6 +218,13 @@ export class TransactionalProducer extends ClientActor {
     if (isSecondVersion) this.#remember(request);
     else if (this.prng.chance(0.5)) this.#leaveBehind(request);
     if (result === null) return null;
+    if (result.errorCode === ERROR_CODES.UNKNOWN_PRODUCER_ID) {
+      stage.world.check(sender.isLibrdkafka, () => `${this.name} was not fenced by its timeout`);
+      // The client reports this as an abort, so no late request excuses it.
+      checker.noteOutcome(transaction, "aborted");
+      this.#timedOut = identity;
+      return null;
+    }
     if (result.errorCode !== 0) {
       stage.world.trace.count("transaction refused at its end");
       // A late InitProducerId fences the producer as a successor would, whatever the outcome was. So does the timeout of a transaction

@@ -2,7 +2,7 @@
 import itertools
 import sys
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer
 
 address, source, target, transactional_id = sys.argv[1:]
 consumer = Consumer({"bootstrap.servers": address, "group.id": target, "auto.offset.reset": "earliest", "enable.auto.commit": False})
@@ -14,13 +14,18 @@ def retrying(call):
         try:
             return call()
         except KafkaException as error:
-            if not error.args[0].retriable():
+            # The consumer's timeout is not marked as retriable.
+            if not error.args[0].retriable() and not (call is committed and error.args[0].code() == KafkaError._TIMED_OUT):
                 raise
+
+
+def committed():
+    return consumer.committed(consumer.assignment())
 
 
 def abort():
     retrying(producer.abort_transaction)
-    for partition in consumer.committed(consumer.assignment()):
+    for partition in retrying(committed):
         if partition.offset < 0:
             partition.offset = OFFSET_BEGINNING
         consumer.seek(partition)
@@ -46,6 +51,7 @@ while True:
         else:
             retrying(producer.commit_transaction)
     except KafkaException as error:
-        if not error.args[0].txn_requires_abort():
+        # Once the transaction has failed, produce() raises _STATE.
+        if not error.args[0].txn_requires_abort() and error.args[0].code() != KafkaError._STATE:
             raise
         abort()
