@@ -19,6 +19,7 @@ import type { BlockCache } from "../../engine/read/block-cache.ts";
 import type { RecoveryProgress } from "../../engine/recovery/self-recovery.ts";
 import { MemoryObjectStore } from "../../io/storage/memory-object-store.ts";
 import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
+import { Semaphore } from "../../lib/async/semaphore.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
@@ -273,8 +274,9 @@ export class NodeCore {
     const { fileStore: store = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
     const { clusterId, fileBytes, tableUpkeep } = settings;
     this.files = new Files({ ...shared, store });
-    this.exporter = new Exporter({ ...shared, clusterId, fileBytes, engine, store, openBuilder, router, isOwn, onFatal });
-    this.tableCommitter = new TableCommitter({ ...shared, store, tableUpkeep, openBuilder, isOwn, onFatal });
+    const writing = { ...shared, store, openBuilder, largeFile: new Semaphore(1), isOwn, onFatal };
+    this.exporter = new Exporter({ ...writing, clusterId, fileBytes, engine, router });
+    this.tableCommitter = new TableCommitter({ ...writing, tableUpkeep });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);
     this.#loops = [
       this.failover,

@@ -13,7 +13,7 @@
  */
 import type { Engine } from "../../engine/engine.ts";
 import type { PageSlice } from "../../engine/read/page-builder.ts";
-import { Semaphore } from "../../lib/async/semaphore.ts";
+import type { Semaphore } from "../../lib/async/semaphore.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
@@ -30,7 +30,7 @@ import type { StoredColumn } from "../../metadata/state/table-export.ts";
 import { sourceName } from "../topics/live-entry.ts";
 import type { FileStore } from "./file-service.ts";
 import { FILE_BYTES_TARGET } from "./formats/encoder.ts";
-import { type BatchPage, drain, type FileOptions, type OpenFileBuilder, sizeOf } from "./formats/file-builder.ts";
+import { type BatchPage, createFile, type FileOptions, type OpenFileBuilder, sizeOf } from "./formats/file-builder.ts";
 import { dayEndMs, filePath, IDENTITY_DIGITS } from "./formats/paths.ts";
 import { dataFileKey } from "./iceberg/table-paths.ts";
 import { findTable } from "./table-lookup.ts";
@@ -51,6 +51,8 @@ export interface FileWriterDeps {
   readonly random: Random;
   readonly store: FileStore;
   readonly openBuilder: OpenFileBuilder;
+  /** Held by the node's one large file in memory, which may also be that of a table's merge. */
+  readonly largeFile: Semaphore;
   /** A file ends at this size, of its records or of itself. @default FILE_BYTES_TARGET */
   readonly fileBytes?: number | undefined;
   /** Aborts when the node stops. */
@@ -84,7 +86,6 @@ export class FileWriter {
   /** Since the node started. */
   readonly counts = { files: 0, bytes: 0, misfits: 0 };
   readonly fileBytes: number;
-  readonly #largeFile = new Semaphore(1);
 
   constructor(private readonly deps: FileWriterDeps) {
     this.fileBytes = deps.fileBytes ?? FILE_BYTES_TARGET;
@@ -155,10 +156,9 @@ export class FileWriter {
 
   async #create(plan: FilePlan, file: EncodedFile): Promise<void> {
     const { store } = this.deps;
-    const { chunks, sizeBytes, sha256 } = file;
-    if ((await store.createStreamed(plan.key, drain(chunks), { sizeBytes, sha256 })) === "created") {
+    if ((await createFile(store, plan.key, file)) === "created") {
       this.counts.files += 1;
-      this.counts.bytes += sizeBytes;
+      this.counts.bytes += file.sizeBytes;
     } else this.#checkFound(plan, file, await store.size(plan.key));
   }
 
@@ -179,7 +179,7 @@ export class FileWriter {
     { recordBytesMax, ...limits }: Pick<FileOptions, "format" | "endMs" | "bytesMax"> & { readonly recordBytesMax: number },
     use: (file: EncodedFile) => Promise<void>,
   ): Promise<WrittenFile> {
-    const { clusterId, engine, openBuilder, stopping } = this.deps;
+    const { clusterId, engine, openBuilder, largeFile, stopping } = this.deps;
     const segment = entry.segment?.segmentId ?? 0;
     const builder = await openBuilder({
       ...limits,
@@ -193,7 +193,7 @@ export class FileWriter {
     try {
       let to = from;
       for (let recordBytes = 0; to < end && recordBytes < recordBytesMax; ) {
-        if (!isLarge && sizeOf(chunks) > SMALL_FILE_BYTES) isLarge = await this.#largeFile.acquire(stopping);
+        if (!isLarge && sizeOf(chunks) > SMALL_FILE_BYTES) isLarge = await largeFile.acquire(stopping);
         if (stopping.aborted) throw new Superseded();
         const bytesMax = Math.min(PAGE_BYTES, recordBytesMax - recordBytes);
         const page = await engine.read(entry, { from: to, end, recordsMax: PAGE_RECORDS, bytesMax });
@@ -209,7 +209,7 @@ export class FileWriter {
       return { to, misfits };
     } finally {
       builder.close();
-      if (isLarge) this.#largeFile.release();
+      if (isLarge) largeFile.release();
     }
   }
 }

@@ -41,7 +41,12 @@ export class BuilderThread {
     });
     return {
       add: (page) => this.#call({ fileId, call: { method: "add", page } }, [page.bytes.buffer]) as Promise<AddedPage>,
-      addFile: (file) => this.#call({ fileId, call: { method: "addFile", file } }) as Promise<Pick<AddedPage, "chunks">>,
+      addFile: (bytes) => {
+        const file = bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes);
+        return this.#call({ fileId, call: { method: "addFile", file } }, [file.buffer as ArrayBuffer]) as Promise<
+          Pick<AddedPage, "chunks">
+        >;
+      },
       finish: () => this.#call({ fileId, call: { method: "finish" } }) as Promise<FileEnd>,
       close,
     };

@@ -1,7 +1,9 @@
 /** Builds one file from stored batches. It is given only plain data, so that it can run on another thread. */
 import { RecordBatchView } from "../../../engine/records/record-batch-view.ts";
+import type { ObjectStore } from "../../../io/storage/object-store.ts";
 import { assert } from "../../../lib/assert.ts";
 import { decodeClaimCheck, pathOfClaimCheck } from "../../../lib/claim-check.ts";
+import { freeBuffer } from "../../../lib/memory.ts";
 import type { ExportFormat } from "../../../metadata/commands/file-commands.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import type { FilePayload } from "./columns.ts";
@@ -40,7 +42,7 @@ export interface FileEnd {
   readonly misfits: readonly Misfits[];
 }
 
-/** The file is the concatenation of all chunks. Calls must not overlap, and the caller gives up the bytes of each page. */
+/** The file is the concatenation of all chunks. Calls must not overlap, and the caller gives up the bytes that it adds. */
 export interface FileBuilder {
   add(page: BatchPage): Promise<AddedPage>;
   /** Adds the rows of one of a table's files, instead of pages. */
@@ -116,7 +118,17 @@ export function sizeOf(chunks: readonly Uint8Array[]): number {
   return chunks.reduce((sum, { length }) => sum + length, 0);
 }
 
-/** Releases each chunk once it is passed on. */
-export async function* drain(chunks: Uint8Array[]): AsyncGenerator<Uint8Array> {
-  for (let chunk = chunks.shift(); chunk !== undefined; chunk = chunks.shift()) yield chunk;
+/** Frees the chunks once the file is created. Left to the garbage collector, they would still be in memory beside the next file. */
+export async function createFile(
+  store: Pick<ObjectStore, "createStreamed">,
+  key: string,
+  { chunks, sha256 }: Pick<FileEnd, "chunks" | "sha256">,
+): Promise<"created" | "exists"> {
+  const outcome = await store.createStreamed(key, iterate(chunks), { sizeBytes: sizeOf(chunks), sha256 });
+  if (outcome === "created") for (const chunk of chunks) freeBuffer(chunk);
+  return outcome;
+}
+
+async function* iterate(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
+  yield* chunks;
 }

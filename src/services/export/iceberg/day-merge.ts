@@ -1,8 +1,9 @@
 /** Rewrites small files of a finished day as one, with the same rows. A commit then swaps them. */
+import type { Semaphore } from "../../../lib/async/semaphore.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { FileColumn } from "../formats/column-extractor.ts";
-import { drain, type OpenFileBuilder, sizeOf } from "../formats/file-builder.ts";
+import { createFile, type OpenFileBuilder } from "../formats/file-builder.ts";
 import { DAY_MS } from "../formats/paths.ts";
 import type { DataFile } from "./manifest.ts";
 import type { ManifestFile } from "./manifest-list.ts";
@@ -17,6 +18,8 @@ const UNLIMITED = { endMs: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_I
 export interface MergeDeps {
   readonly random: Random;
   readonly openBuilder: OpenFileBuilder;
+  /** Shared with the export, so that the node holds one large file in memory at a time. */
+  readonly largeFile: Semaphore;
   readonly stopping: AbortSignal;
 }
 
@@ -56,19 +59,36 @@ export async function planMerge(directory: TableDirectory, table: TableVersion, 
 
 /** `columns` must be at least as new as the files. */
 export async function mergeFiles(
-  { random, openBuilder, stopping }: MergeDeps,
+  deps: MergeDeps,
   directory: TableDirectory,
   plan: MergePlan,
   columns: readonly FileColumn[],
 ): Promise<DayMerge> {
-  const { day, inputs } = plan;
-  if (inputs.length < 2) return { ...plan, output: null };
+  if (plan.inputs.length < 2) return { ...plan, output: null };
+  const isLarge = bytesOf(plan.inputs) > SMALL_FILE_BYTES && (await deps.largeFile.acquire(deps.stopping));
+  try {
+    return { ...plan, output: await writeMergedFile(deps, directory, plan, columns) };
+  } finally {
+    if (isLarge) deps.largeFile.release();
+  }
+}
+
+async function writeMergedFile(
+  { random, openBuilder, stopping }: MergeDeps,
+  directory: TableDirectory,
+  { day, inputs }: MergePlan,
+  columns: readonly FileColumn[],
+): Promise<DataFile> {
   const key = dataFileKey(directory.key, day * DAY_MS, "merged", random);
   const builder = await openBuilder({ format: "iceberg", columns, contentType: "", segment: 0, payloadPrefix: "", ...UNLIMITED });
   try {
     const chunks: Uint8Array[] = [];
-    for (let at = 0; at < inputs.length; at += CONCURRENT_READS) {
-      const files = await Promise.all(inputs.slice(at, at + CONCURRENT_READS).map(({ url }) => directory.read(url)));
+    for (let at = 0; at < inputs.length; ) {
+      const next = inputs.slice(at, at + CONCURRENT_READS);
+      // This leaves at least one, because each input is smaller.
+      while (bytesOf(next) > SMALL_FILE_BYTES) next.pop();
+      at += next.length;
+      const files = await Promise.all(next.map(({ url }) => directory.read(url)));
       for (const file of files) {
         if (stopping.aborted) throw new PicoError("unavailable", "the node is stopping");
         chunks.push(...(await builder.addFile(file)).chunks);
@@ -76,10 +96,10 @@ export async function mergeFiles(
     }
     const { chunks: rest, sha256 } = await builder.finish();
     chunks.push(...rest);
-    await directory.store.createStreamed(key, drain(chunks), { sizeBytes: sizeOf(chunks), sha256 });
+    await createFile(directory.store, key, { chunks, sha256 });
     const output = await directory.describeDataFile(key);
     const recordCount = inputs.reduce((sum, input) => sum + input.recordCount, 0);
-    if (output.recordCount === recordCount) return { ...plan, output };
+    if (output.recordCount === recordCount) return output;
     throw new PicoError("corrupt", `${output.url} has ${output.recordCount} records instead of ${recordCount}`, { where: output.url });
   } catch (error) {
     await directory.delete([directory.urlOf(key)]).catch((failure: unknown) => {
@@ -89,4 +109,8 @@ export async function mergeFiles(
   } finally {
     builder.close();
   }
+}
+
+function bytesOf(files: MergePlan["inputs"]): number {
+  return files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 }
