@@ -1,4 +1,4 @@
-/** Formats Parquet's scalar types as JSON, with every digit. See docs/guides/files.md#parquet. */
+/** Formats Parquet's scalar types as JSON, with every digit. See docs/guides/import.md#parquet. */
 import type { SchemaElement, TimeUnit } from "hyparquet";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { isJson, toJsonLine } from "../../../services/export/formats/json-text.ts";
