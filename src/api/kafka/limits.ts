@@ -1,4 +1,4 @@
-/** The limits of the Kafka listener that clients can observe. `docs/guides/kafka.md` lists them. */
+/** The limits of the Kafka listener that clients can observe. `docs/reference/kafka.md` lists them. */
 import { KIB, MIB } from "../../lib/limits.ts";
 
 export const CONNECTIONS_MAX = 10_000;

@@ -24,7 +24,7 @@ import { type Pair, Session, SessionEnded, show } from "./session.ts";
 import { playTopics } from "./topics.ts";
 import { playTransactions } from "./transactions.ts";
 
-const DOCUMENT = "docs/guides/kafka.md";
+const DOCUMENT = "docs/reference/kafka.md";
 /** The default seeds are known to meet every listed difference and every version. */
 const DEFAULT_FROM = 1;
 const DEFAULT_SEEDS = 100;
