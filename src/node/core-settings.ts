@@ -2,7 +2,8 @@
 import type { Settings } from "./config/settings.ts";
 import type { NodeCoreSettings } from "./core/options.ts";
 
-const UPLOAD_SEGMENTS_DEFAULT = 1000;
+/** An upload starts after this many WAL segments, which bounds the reads of a takeover. Rows are much quicker to read than objects. */
+const UPLOAD_SEGMENTS: Readonly<Record<Settings["wal"]["kind"], number>> = { local: 0, memory: 1000, s3: 1000, postgres: 5000 };
 
 export function coreSettings(settings: Settings): NodeCoreSettings {
   const { parameters } = settings.wal;
@@ -19,7 +20,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     lingerMs: parameters.lingerMs,
     walWritesPerSecond: settings.walWritesPerSecond,
     uploadBytes: settings.uploadBytes,
-    uploadSegments: settings.wal.kind === "local" ? 0 : UPLOAD_SEGMENTS_DEFAULT,
+    uploadSegments: UPLOAD_SEGMENTS[settings.wal.kind],
     uploadIntervalMs: settings.uploadIntervalMs ?? 0,
     logCacheBytes: settings.logCacheBytes,
     blockCacheBytes: settings.blockCacheBytes,

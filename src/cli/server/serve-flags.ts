@@ -34,7 +34,7 @@ const BACKEND_FLAGS: readonly FlagDefinition[] = [
   defineFlag(
     "--wal",
     "URI",
-    "write-ahead log: ID@file://DIR, s3://BUCKET/PREFIX, postgres://… or ID@mem://LABEL",
+    "write-ahead log: meta (the Postgres of --meta-url), ID@file://DIR, s3://BUCKET/PREFIX, postgres://… or ID@mem://LABEL",
     "a wal directory next to --storage, or the same bucket",
   ),
   defineFlag("--cluster-id", "NAME", "cluster name, used as the prefix of all object keys", "picomq"),

@@ -29,7 +29,7 @@ import {
   UPLOAD_INTERVAL_MS_DEFAULT,
 } from "../../node/config/limits.ts";
 import { AUTOMATIC_NODE_ID_MIN, assertReplaceable } from "../../node/config/node-id.ts";
-import { isPostgresUrl, postgresConfigFromUrl, postgresWalFromUri } from "../../node/config/postgres-uri.ts";
+import { isPostgresUrl, metadataWalFromUri, postgresConfigFromUrl, postgresWalFromUri } from "../../node/config/postgres-uri.ts";
 import {
   assertDirectoriesDisjoint,
   defaultWalFor,
@@ -168,12 +168,9 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
 /** Returns the locations of a node's state. Throws `settings`. */
 export function readStorageLocations(values: FlagValues, workingDirectory: string): StateLocations {
   const dataDirectory = resolve(workingDirectory, values.text("--data-dir")?.text ?? "data");
-  return {
-    clusterId: readClusterId(values),
-    dataDirectory,
-    metadata: readMetadata(values, dataDirectory, workingDirectory),
-    ...readBuckets(values, dataDirectory, workingDirectory),
-  };
+  const clusterId = readClusterId(values);
+  const metadata = readMetadata(values, dataDirectory, workingDirectory);
+  return { clusterId, dataDirectory, metadata, ...readBuckets(values, metadata, dataDirectory, workingDirectory) };
 }
 
 /** Whether a store is usually lost with the machine, in which case a mirror in it adds no safety. */
@@ -253,12 +250,17 @@ function readMetadata(values: FlagValues, dataDirectory: string, workingDirector
   return path === ":memory:" ? { kind: "sqlite-memory" } : { kind: "sqlite-file", path: resolve(workingDirectory, path) };
 }
 
-function readBuckets(values: FlagValues, dataDirectory: string, workingDirectory: string): Pick<Settings, "storage" | "wal"> {
+function readBuckets(
+  values: FlagValues,
+  metadata: MetadataSettings,
+  dataDirectory: string,
+  workingDirectory: string,
+): Pick<Settings, "storage" | "wal"> {
   const toAbsolute = (path: string) => resolve(workingDirectory, path);
   const objects: BucketUri = { id: STORAGE_ID_DEFAULT, scheme: "file", path: join(dataDirectory, "objects"), parameters: new Map() };
   const given = readBucket(values, "--storage", STORAGE_ID_DEFAULT) ?? { uri: objects, origin: "--storage" };
   const storage = storageFromUri(given.uri, toAbsolute, given.origin);
-  const wal = readWal(values, given, toAbsolute);
+  const wal = readWal(values, metadata, given, toAbsolute);
   assertDirectoriesDisjoint(storage, wal);
   return { storage, wal };
 }
@@ -273,11 +275,13 @@ function readFilesRoot(values: FlagValues, workingDirectory: string): Settings["
   return storageFromUri(parseBucketUri(given.text, given.origin), toAbsolute, given.origin);
 }
 
-function readWal(values: FlagValues, storage: GivenBucket, toAbsolute: (path: string) => string): WalSettings {
+function readWal(values: FlagValues, metadata: MetadataSettings, storage: GivenBucket, toAbsolute: (path: string) => string): WalSettings {
   const idDefault = defaultWalId(storage.uri);
   const text = values.text("--wal");
   if (text === null) return defaultWalFor(storage.uri, toAbsolute, storage.origin);
-  const inPostgres = postgresWalFromUri(text.text, idDefault, text.origin, toAbsolute, values.processEnvironment);
+  const inPostgres =
+    metadataWalFromUri(text.text, idDefault, text.origin, metadata) ??
+    postgresWalFromUri(text.text, idDefault, text.origin, toAbsolute, values.processEnvironment);
   return inPostgres ?? walFromUri(parseBucketUri(text.text, text.origin, idDefault), toAbsolute, text.origin);
 }
 

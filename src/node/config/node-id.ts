@@ -32,7 +32,7 @@ function whyNotReplaceable({ nodeEpoch, metadata, storage, wal }: Parameters<typ
   }
   if (wal.kind === "s3" || wal.kind === "postgres") return null;
   const location = wal.kind === "local" ? `on this machine's disk (${wal.directory})` : "in memory";
-  return `needs a write-ahead log that other nodes can recover, but it is ${location}; use --wal s3://… or --wal postgres://…, ${alternative}`;
+  return `needs a write-ahead log that other nodes can recover, but it is ${location}; use --wal s3://… or --wal meta, ${alternative}`;
 }
 
 /** Returns a warning if the node was given a number from the automatic range, or null otherwise. */

@@ -19,7 +19,7 @@ import { POSTGRES_CONNECTIONS_MAX } from "./limits.ts";
 import { type PostgresEnvironment, PostgresParameters } from "./postgres-parameters.ts";
 import { type ErrorFactory, isKeywordString, type Pair, removeBackslashes, splitConnectionString } from "./postgres-syntax.ts";
 import { readPostgresTls } from "./postgres-tls.ts";
-import type { WalSettings } from "./settings.ts";
+import type { MetadataSettings, WalSettings } from "./settings.ts";
 
 /** The time allowed for a new connection to become usable. */
 const CONNECT_SECONDS_DEFAULT = 5;
@@ -87,10 +87,31 @@ export function postgresWalFromUri(
   const split = splitConnectionString(url, invalid);
   const config = readConfig(new PostgresParameters(split, environment, invalid, WAL_PARAMETERS), resolvePath, environment);
   const own = new Map(split.parameters.filter(([name]) => WAL_PARAMETERS.includes(name)));
+  return postgresWal(assertBucketId(Number(idText), flag), config, own, flag);
+}
+
+/** Parses `meta[?name=value&…]`, a WAL in the database of `--meta-url`. Returns null for any other text. Throws `settings`. */
+export function metadataWalFromUri(text: string, id: number, flag: string, metadata: MetadataSettings): WalSettings | null {
+  if (text !== "meta" && !text.startsWith("meta?")) return null;
+  const invalid = (why: string) => new PicoError("settings", `cannot use ${flag} meta: ${why}`, { flag, isStartup: true });
+  if (metadata.kind !== "postgres") throw invalid(`the metadata is in SQLite; set --meta-url to a Postgres database, or omit ${flag}`);
+  const own = new Map(new URLSearchParams(text.slice("meta".length)));
+  if (own.keys().some((name) => !WAL_PARAMETERS.includes(name))) {
+    throw invalid(`it takes only the parameters ${WAL_PARAMETERS.join(", ")}; put those of the connection in --meta-url`);
+  }
+  return postgresWal(id, metadata.config, own, flag);
+}
+
+function postgresWal(
+  id: number,
+  config: PostgresConfig,
+  own: ReadonlyMap<string, string>,
+  flag: string,
+): Extract<WalSettings, { kind: "postgres" }> {
   const parameters = readWalParameters({ parameters: own }, "postgres", flag);
   return {
     kind: "postgres",
-    id: assertBucketId(Number(idText), flag),
+    id,
     config: { ...config, connectionsMax: Math.max(config.connectionsMax, parameters.inFlightMax + WAL_EXTRA_CONNECTIONS) },
     isUnsafeAllowed: own.get("allowUnsafe") === "true",
     parameters,

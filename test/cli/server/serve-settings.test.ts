@@ -270,6 +270,14 @@ test("--wal accepts Postgres, with smaller batches, but --storage does not", () 
   expect(() => read({ "--storage": "1@postgres://u:secret@h/d" })).toThrow(/^(?!.*secret)--storage .*file, s3 or mem/);
 });
 
+test("--wal meta is the same as repeating --meta-url, and takes the WAL's parameters", () => {
+  const url = "postgres://u:secret@one,two/d?sslmode=require";
+  expect(read({ "--meta-url": url }, { PICO_WAL: "meta" }).wal).toEqual(read({ "--wal": url }).wal);
+  expect(read({ "--meta-url": url, "--wal": "meta?maxInflight=8" }).wal).toEqual(read({ "--wal": `${url}&maxInflight=8` }).wal);
+  expect(() => read({ "--meta-url": url, "--wal": "meta?password=secret" })).toThrow(/^(?!.*secret).*only the parameters/);
+  expect(() => read({ "--wal": "meta" })).toThrow("set --meta-url to a Postgres database");
+});
+
 test("an upload starts before the backlog is full", () => {
   expect(read({ "--storage": "1@mem://d", "--wal": "2@mem://w?maxUnflushedBytes=1000" }).uploadBytes).toBe(400);
   expect(read({ "--wal-upload-threshold": "1" }).uploadBytes).toBe(1);
