@@ -66,6 +66,8 @@ const FOLDER_ORDER: readonly string[] = [
   "services/export/formats",
   "services/export/iceberg",
   "services/export",
+  "services/cluster",
+  "services/coordination",
   "services/groups/classic",
   "services/groups",
   "services/queues",

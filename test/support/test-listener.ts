@@ -2,7 +2,6 @@
  * Serves a stream service through the real listeners of both protocols, on loopback. Options set the other dependencies, such
  * as the clock and the live-read limits.
  */
-
 import { createDurableStreamsListener } from "../../src/api/http/durable-streams/listener.ts";
 import { createPicoListener } from "../../src/api/http/pico/listener.ts";
 import type { ProtocolContext, ProtocolSettings } from "../../src/api/http/pipeline/context.ts";
@@ -13,8 +12,8 @@ import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import type { OwnershipGate } from "../../src/services/streams/ownership-gate.ts";
-import { notFound } from "../../src/services/streams/sessions/session-table.ts";
 import type { StreamService } from "../../src/services/streams/stream-service.ts";
+import { notFound } from "../../src/services/streams/stream-service.ts";
 import { fakeService } from "./fake-service.ts";
 import { silentLog } from "./silent-log.ts";
 

@@ -1,18 +1,17 @@
 /** Finds the streams behind Kafka's topics and partitions, and checks that the client may use them and that this node leads them. */
-
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Permission } from "../../lib/auth/scope.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { unavailable } from "../../lib/errors.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
 import { supports } from "../../metadata/commands/features.ts";
+import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import type { Router } from "../../services/ownership/router.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
-import { settle } from "../../services/streams/sessions/session-table.ts";
 import { streamNameOf } from "./topic-names.ts";
 import { KafkaError } from "./wire/errors.ts";
 
@@ -145,7 +144,7 @@ export class Partitions {
   enableFormats(name: string): Promise<unknown> | null {
     const { clock, metadata } = this.deps;
     if (supports(metadata.view, "kafka")) return null;
-    this.#enabling ??= settle(clock, metadata.propose({ type: "enable_kafka" }), name)
+    this.#enabling ??= awaitOutcome(clock, metadata.propose({ type: "enable_kafka" }), name)
       .then(({ applied }) => {
         if (!applied) throw unavailable("this node cannot accept Kafka records now");
       })

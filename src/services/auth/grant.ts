@@ -1,5 +1,4 @@
 /** What one credential may do: the result of authentication, against which a request is authorized. A check reads only memory. */
-
 import { hasExpired, type Permission, type Scope } from "../../lib/auth/scope.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
@@ -126,4 +125,11 @@ export class Grant {
     if (this.kind === "anonymous") return "anonymous access";
     return this.kind === "stored" ? `token ${JSON.stringify(this.token?.id)}` : "the signed token";
   }
+}
+
+/** A reader that consumes moves a shared position. A token meant for web pages may do that only if it may also create streams. */
+export function requireConsume(grant: Grant): void {
+  grant.require("read");
+  if (grant.kind !== "stored" && !grant.allows("create"))
+    throw grant.refusal("may use groups and subscriptions only if it also allows create");
 }

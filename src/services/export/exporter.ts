@@ -17,6 +17,7 @@ import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import type { ExportFormat } from "../../metadata/commands/file-commands.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
@@ -24,7 +25,6 @@ import { type FileExport, scopeIdOf } from "../../metadata/state/file-export.ts"
 import { LISTENER_KINDS, type Router } from "../ownership/router.ts";
 import type { FeedPosition, TailFeed } from "../streams/service/tail-feed.ts";
 import type { StreamService } from "../streams/stream-service.ts";
-import { liveEntry } from "../topics/live-entry.ts";
 import { FileWriter, type FileWriterDeps, Superseded, type WrittenFile } from "./file-writer.ts";
 import { dayEndMs } from "./formats/paths.ts";
 

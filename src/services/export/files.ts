@@ -1,5 +1,4 @@
 /** Implements `FileService` for one node. */
-
 import { decodeUtf8 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
@@ -11,13 +10,14 @@ import type { Outcome } from "../../metadata/commands/command.ts";
 import { requireFeature } from "../../metadata/commands/features.ts";
 import type { ExportFormat, FileCommand, FilesChange } from "../../metadata/commands/file-commands.ts";
 import type { TableCommand } from "../../metadata/commands/table-commands.ts";
+import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { FileExport } from "../../metadata/state/file-export.ts";
 import type { StoredColumn } from "../../metadata/state/table-export.ts";
 import type { ListenerKind } from "../ownership/router.ts";
-import { notFound, settle } from "../streams/sessions/session-table.ts";
+import { notFound } from "../streams/stream-service.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
 import type { FileService, FileStore, FilesStatus } from "./file-service.ts";
@@ -200,7 +200,7 @@ export class Files implements FileService {
 
   async #propose(name: string, commandOf: (scopeId: number) => FileCommand | TableCommand): Promise<Outcome> {
     const { clock, metadata } = this.deps;
-    const outcome = await settle(clock, metadata.propose(commandOf(this.#scopeIdOf(name))), name);
+    const outcome = await awaitOutcome(clock, metadata.propose(commandOf(this.#scopeIdOf(name))), name);
     if (outcome.applied) return outcome;
     throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`the files of ${name} cannot be changed now`);
   }

@@ -2,8 +2,8 @@
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { requireFeature } from "../../metadata/commands/features.ts";
+import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import { unknownMember } from "./classic/admission.ts";
 import type { Reply } from "./classic/membership.ts";
 import type { ClassicClaim, ClassicJoin, ClassicSync, JoinResult, Leaver, SyncResult } from "./classic/protocol.ts";

@@ -10,10 +10,12 @@ import { PicoError, unavailable } from "../../lib/errors.ts";
 import { GROUP_UNITS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { hasFeature, requireFeature } from "../../metadata/commands/features.ts";
+import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { isSegment } from "../../metadata/tables/topic-table.ts";
-import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
-import { liveEntry, sourceName } from "../topics/live-entry.ts";
+import { unitName, unitsOf } from "../cluster/units.ts";
+import { findRewinds, type RestoreCheckDeps } from "../coordination/restore-check.ts";
+import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import { ClassicMembership, emptyClassicGroup, withoutMembers } from "./classic/membership.ts";
 import type {
   AssignedUnit,
@@ -36,9 +38,7 @@ import {
   type StoredMembership,
   type StoredTotal,
 } from "./record-format.ts";
-import { findRewinds, type RestoreCheckDeps } from "./restore-check.ts";
 import { TrimmedSegments } from "./trimmed-segments.ts";
-import { unitName, unitsOf } from "./units.ts";
 
 /** A coordinator without members leaves memory after this long without a request. */
 const IDLE_MS = 60_000;

@@ -1,11 +1,11 @@
 /** Describes a group for operators: its members, and how far it has come in each unit. */
+import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import { unitName, unitsOf } from "../cluster/units.ts";
 import type { ListenerKind } from "../ownership/router.ts";
-import { liveEntry } from "../topics/live-entry.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { DescribeOptions, GroupDescription, GroupSummary, UnitDescription } from "./group-service.ts";
-import { unitName, unitsOf } from "./units.ts";
 
 /** A lag in time may cost a read from the store, so only the units with the most unread records get one. */
 const TIMED_UNITS_MAX = 256;

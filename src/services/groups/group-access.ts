@@ -18,13 +18,6 @@ export function isIdentifier(value: unknown): value is string {
   return isText(value, GROUP_NAME_BYTES_MAX);
 }
 
-/** A reader that consumes moves a shared position. A token meant for web pages may do that only if it may also create streams. */
-export function requireConsume(grant: Grant): void {
-  grant.require("read");
-  if (grant.kind !== "stored" && !grant.allows("create"))
-    throw grant.refusal("may use groups and subscriptions only if it also allows create");
-}
-
 export class GroupAccess {
   /** `grant` is null if auth is off. */
   constructor(private readonly grant: Grant | null) {}

@@ -1,11 +1,12 @@
 /** Implements `GroupService` for one node. */
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import { findUnit, unitName } from "../cluster/units.ts";
 import type { ListenerKind } from "../ownership/router.ts";
 import type { StreamService } from "../streams/stream-service.ts";
-import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { ClassicGroups } from "./classic-groups.ts";
 import type { Coordinator } from "./coordinator.ts";
@@ -29,7 +30,6 @@ import {
 import { GroupLookup, newMemberId } from "./lookup.ts";
 import { resolveCommits } from "./offsets.ts";
 import { TransactionalOffsets } from "./transactional-offsets.ts";
-import { findUnit, unitName } from "./units.ts";
 
 export interface GroupsDeps extends CoordinatorTableDeps {
   readonly random: Random;

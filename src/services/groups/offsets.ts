@@ -1,11 +1,11 @@
 /** A group's committed offsets, by stream id. They are kept for as long as their stream exists. */
 import { PicoError } from "../../lib/errors.ts";
 import { GROUP_METADATA_BYTES_MAX, GROUP_OFFSETS_MAX } from "../../lib/limits.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { liveEntry } from "../topics/live-entry.ts";
+import { findUnit } from "../cluster/units.ts";
 import type { CommittedOffset, UnitCommit } from "./group-service.ts";
 import type { StoredOffset } from "./record-format.ts";
-import { findUnit } from "./units.ts";
 
 export class GroupOffsets {
   readonly #byStreamId = new Map<number, CommittedOffset>();

@@ -10,12 +10,13 @@ import { invalidBody, isPicoError, PicoError, unavailable } from "../../lib/erro
 import { BATCH_PAYLOADS_MAX, PAYLOAD_TRANSFERS_MAX } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { scopeExists } from "../../metadata/apply/payload.ts";
+import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { type PayloadName, parsePayloadPath, payloadKey, payloadPath } from "../../metadata/state/payload-key.ts";
 import { periodAt, TICKET_VALID_MS } from "../../metadata/state/payload-scope.ts";
 import { expiredTicket } from "../streams/sessions/payload-rule.ts";
-import { gone, notFound, settle } from "../streams/sessions/session-table.ts";
+import { gone, notFound } from "../streams/stream-service.ts";
 import type {
   CheckedRecords,
   PayloadService,
@@ -107,7 +108,7 @@ export class Payloads implements PayloadService {
       throw unavailable(`the database's clock has gone back to an hour in which ${name} accepts no more payloads`);
     }
     if (scope !== null && period <= scope.lastPeriod) return;
-    const outcome = await settle(clock, metadata.propose({ type: "note_payloads", scopeId, period }), name);
+    const outcome = await awaitOutcome(clock, metadata.propose({ type: "note_payloads", scopeId, period }), name);
     if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`${name} cannot take payloads now`);
   }
 

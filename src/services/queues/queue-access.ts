@@ -6,7 +6,7 @@
 import type { Permission } from "../../lib/auth/scope.ts";
 import { defaultDeadLetters, type QueueSettings } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
-import { requireConsume } from "../groups/group-access.ts";
+import { requireConsume } from "../auth/grant.ts";
 
 /** A sender may `inspect` the queue, because it needs the name of the source. */
 export type QueueAction = "consume" | "inspect" | "send" | keyof typeof ALSO_NEEDED;

@@ -7,6 +7,7 @@
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
+import type { Sent } from "../cluster/stream-writer.ts";
 
 const STREAM_PREFIX = "queue ";
 
@@ -107,12 +108,6 @@ export interface DeadLetterPage {
   readonly messages: readonly DeadLetter[];
   /** The cursor of the next page, or null on the last. */
   readonly next: string | null;
-}
-
-export interface Sent {
-  /** Of the first record. The others follow it if the source is a plain stream, or if all have the same key. */
-  readonly offset: number;
-  readonly timestampMs: number;
 }
 
 export interface QueueService {

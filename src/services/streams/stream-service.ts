@@ -9,7 +9,6 @@
  *   `not_found`, `gone` or `unavailable`.
  * - A `MaybePromise` is a plain value if it is available without waiting.
  */
-
 import type { PageSlice } from "../../engine/read/page-builder.ts";
 import type { PageBounds } from "../../engine/read/stream-reader.ts";
 import type { KafkaStamp } from "../../engine/records/kafka-producers.ts";
@@ -18,7 +17,7 @@ import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { CreateTimePosition, CreateTimeQuery } from "../../engine/search/create-time-search.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { ClaimCheck } from "../../lib/claim-check.ts";
-import type { PicoError } from "../../lib/errors.ts";
+import { PicoError } from "../../lib/errors.ts";
 import type { ForkOrigin, StreamSettings } from "../../metadata/commands/command.ts";
 import type { Retention, RetentionChange } from "../../metadata/commands/retention.ts";
 import type { StreamOptions } from "../../metadata/commands/stream-options.ts";
@@ -298,4 +297,15 @@ export interface StreamService {
    * database is unreachable, it uses this node's current view.
    */
   list(request: ListRequest): MaybePromise<ListResult>;
+}
+
+/** The settings of a hidden stream. */
+export const STATE_STREAM = { contentType: "application/json", ttlSeconds: null, expiresAtMs: null, isClosed: false, fork: null };
+
+export function notFound(name: string): PicoError {
+  return new PicoError("not_found", `there is no stream ${name}`, { name });
+}
+
+export function gone(name: string): PicoError {
+  return new PicoError("gone", `stream ${name} is deleted; forks still need its records`, { name });
 }

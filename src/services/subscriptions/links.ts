@@ -2,12 +2,11 @@
  * How far a subscription has got in each stream, and which streams have more. Streams are known by id, so a new stream of the same name
  * does not inherit a cursor. A stream without a cursor counts from its start.
  */
-
 import { SUBSCRIPTION_WAKE_STREAMS_MAX } from "../../lib/limits.ts";
+import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { findUnit, unitName, unitsOf } from "../groups/units.ts";
-import { liveEntry, sourceName } from "../topics/live-entry.ts";
+import { findUnit, unitName, unitsOf } from "../cluster/units.ts";
 import type { StoredCursor, SubscriptionRecord } from "./record-format.ts";
 import { type Selection, streamIdsOfName } from "./selection.ts";
 import { type Ack, type Link, rejection } from "./subscription-service.ts";

@@ -2,16 +2,15 @@
  * The subscriptions that run on this node. A subscription must run even if no request names it, so a loop loads those whose streams
  * this node owns, and acquires the unowned ones. The table passes each runner the appends and events that concern it.
  */
-
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
+import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { TailChanges } from "../streams/service/tail-feed.ts";
-import { liveEntry, sourceName } from "../topics/live-entry.ts";
 import { Runner, type RunnerDeps } from "./runner.ts";
 import { RunnerIndex } from "./runner-index.ts";
 import { SUBSCRIPTION_STREAM_PREFIX } from "./subscription-service.ts";

@@ -12,17 +12,16 @@
  * The state in memory runs ahead of the stream. So nothing leaves the node until it is durable, and a runner whose write fails ends.
  * Its successor starts from what is stored, and gives a lease its full length again.
  */
-
 import { assert } from "../../lib/assert.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { SUBSCRIPTION_EXPLICIT_STREAMS_MAX } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { findRewinds, type RestoreCheckDeps } from "../groups/restore-check.ts";
-import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
-import { liveEntry } from "../topics/live-entry.ts";
+import { findRewinds, type RestoreCheckDeps } from "../coordination/restore-check.ts";
+import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import type { SubscriptionKeys } from "./keys.ts";
 import { Links, type StreamLink } from "./links.ts";

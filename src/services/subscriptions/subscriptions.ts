@@ -1,14 +1,14 @@
 /** Implements `SubscriptionService` for one node. */
-
 import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { SUBSCRIPTION_INITIAL_STREAMS_MAX, SUBSCRIPTIONS_PER_NODE_MAX } from "../../lib/limits.ts";
 import { requireFeature } from "../../metadata/commands/features.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import { encodeStateRecord } from "../coordination/state-log.ts";
 import type { Streams } from "../streams/service/streams.ts";
-import { encodeStateRecord, STATE_STREAM } from "../streams/state-log.ts";
-import { liveEntry } from "../topics/live-entry.ts";
+import { STATE_STREAM } from "../streams/stream-service.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { SubscriptionKeys } from "./keys.ts";
 import { Notifier } from "./notifier.ts";

@@ -2,7 +2,7 @@
 import { PicoError } from "../../lib/errors.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { notFound } from "../streams/sessions/session-table.ts";
+import { notFound } from "../streams/stream-service.ts";
 
 /** Throws `not_found` from the moment a topic is marked as deleted, and `unavailable` if the name has gone to a plain stream. */
 export function requireTopic(view: View, name: string): TopicEntry {

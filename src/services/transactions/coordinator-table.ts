@@ -9,9 +9,9 @@ import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { TRANSACTION_COORDINATORS, TRANSFER_TIMEOUT_MS } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
+import { changed } from "../coordination/state-log.ts";
 import type { OwnerLiveness } from "../ownership/owner-liveness.ts";
 import type { Router } from "../ownership/router.ts";
-import { changed } from "../streams/state-log.ts";
 import { Coordinator, type CoordinatorDeps } from "./coordinator.ts";
 
 const LOOP_INTERVAL_MS = 1000;

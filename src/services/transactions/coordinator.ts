@@ -10,10 +10,10 @@ import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { TRANSACTIONAL_ID_IDLE_MS } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { matches } from "../auth/scope-rules.ts";
-import { changed, StateLog, type StateLogDeps } from "../streams/state-log.ts";
-import { liveEntry, sourceName } from "../topics/live-entry.ts";
+import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import {
   type Participants,
   type Producer,

@@ -1,5 +1,4 @@
 /** Carries a transaction's decision to its participants, on whichever nodes they are. */
-
 import { assert } from "../../lib/assert.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { sleep } from "../../lib/clock.ts";
@@ -7,9 +6,9 @@ import { isPicoError, unavailable } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../cluster/owner-calls.ts";
 import { groupOfStream, groupStreamName } from "../groups/group-service.ts";
 import type { TransactionalOffsets } from "../groups/transactional-offsets.ts";
-import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../queues/owner-calls.ts";
 import type { PartitionTransactions } from "../streams/partition-transactions.ts";
 import type { Decision, TransactionEntry } from "./record-format.ts";
 

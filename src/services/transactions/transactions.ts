@@ -10,11 +10,11 @@ import { TRANSACTION_COORDINATORS, TRANSACTIONAL_IDS_MAX } from "../../lib/limit
 import type { Random } from "../../lib/random.ts";
 import { requireFeature } from "../../metadata/commands/features.ts";
 import { CompressionGate } from "../../metadata/log/compression-gate.ts";
+import { defineOwnerCall, type OwnerCall } from "../cluster/owner-calls.ts";
 import type { TransactionalOffsets } from "../groups/transactional-offsets.ts";
-import { defineOwnerCall, type OwnerCall } from "../queues/owner-calls.ts";
 import type { OpenTransactionInfo } from "../streams/partition-transactions.ts";
-import { STATE_STREAM } from "../streams/state-log.ts";
 import type { StreamService } from "../streams/stream-service.ts";
+import { STATE_STREAM } from "../streams/stream-service.ts";
 import { type Caller, type Coordinator, type Outcome, sourcesOf, type TransactionCounts, type TransactionName } from "./coordinator.ts";
 import { COORDINATOR_STREAMS, CoordinatorTable, type CoordinatorTableDeps, coordinatorStreamOf } from "./coordinator-table.ts";
 import { Markers, type MarkersDeps } from "./markers.ts";

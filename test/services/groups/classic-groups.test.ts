@@ -4,7 +4,7 @@ import type { PicoError } from "../../../src/lib/errors.ts";
 import { versionOf } from "../../../src/metadata/commands/features.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { ClassicClaim } from "../../../src/services/groups/classic/protocol.ts";
-import { STATE_STREAM } from "../../../src/services/streams/state-log.ts";
+import { STATE_STREAM } from "../../../src/services/streams/stream-service.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { NodeGroup, ownerOf, startTransfer } from "../ownership/node-group.ts";
 import { joinRequest } from "./classic/requests.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { decodeStateRecord, encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
 import { GROUP_RECORD_VERSION, type GroupRecord, groupRecordVersion } from "../../../src/services/groups/record-format.ts";
-import { decodeStateRecord, encodeStateRecord } from "../../../src/services/streams/state-log.ts";
 
 test.each<[string, GroupRecord]>([
   ['{"version":1,"offsets":[[7,5,null]]}', { offsets: [[7, 5, null]] }],

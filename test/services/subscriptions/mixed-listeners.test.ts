@@ -4,7 +4,7 @@ import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { NO_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { PeerTransport } from "../../../src/services/ownership/peer-channel.ts";
-import { STATE_STREAM } from "../../../src/services/streams/state-log.ts";
+import { STATE_STREAM } from "../../../src/services/streams/stream-service.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
 import { coreSettings } from "../../support/core-settings.ts";
 import { CountingStore } from "../../support/counting-store.ts";

@@ -4,7 +4,7 @@ import { sleep } from "../../../src/lib/clock.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
 import { TRANSACTIONAL_ID_IDLE_MS } from "../../../src/lib/limits.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
-import { STATE_STREAM } from "../../../src/services/streams/state-log.ts";
+import { STATE_STREAM } from "../../../src/services/streams/stream-service.ts";
 import { Coordinator, NOT_COVERED } from "../../../src/services/transactions/coordinator.ts";
 import { coordinatorStreamOf } from "../../../src/services/transactions/coordinator-table.ts";
 import { type ProducerRequest, TIMED_OUT } from "../../../src/services/transactions/rules.ts";

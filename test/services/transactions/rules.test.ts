@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { TRANSACTION_PARTICIPANTS_MAX } from "../../../src/lib/limits.ts";
-import { encodeStateRecord } from "../../../src/services/streams/state-log.ts";
+import { encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
 import { coordinatorStreamOf } from "../../../src/services/transactions/coordinator-table.ts";
 import { TRANSACTION_RECORD_VERSION, type TransactionEntry } from "../../../src/services/transactions/record-format.ts";
 import { addParticipants, endTransaction, initProducer, interrupt, PRODUCER_EPOCH_MAX } from "../../../src/services/transactions/rules.ts";

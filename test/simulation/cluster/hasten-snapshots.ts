@@ -3,7 +3,7 @@
  * of commands, and the server normally takes a snapshot every thousand.
  */
 import { SNAPSHOT_EVERY_COMMANDS, Snapshotter } from "../../../src/metadata/log/snapshotter.ts";
-import { StateLog } from "../../../src/services/streams/state-log.ts";
+import { StateLog } from "../../../src/services/coordination/state-log.ts";
 
 const { noteApplied } = Snapshotter.prototype;
 const { open } = StateLog;

@@ -1,7 +1,7 @@
 /** Variants of the coordinator of a queue. */
+import { StreamWriter } from "../../../src/services/cluster/stream-writer.ts";
+import { StateLog } from "../../../src/services/coordination/state-log.ts";
 import { EntryTable } from "../../../src/services/queues/state/entries.ts";
-import { StreamWriter } from "../../../src/services/queues/stream-writer.ts";
-import { StateLog } from "../../../src/services/streams/state-log.ts";
 import { patchMethod } from "./patch-method.ts";
 
 /** A request gets its response as soon as its write has started. */

@@ -1,5 +1,5 @@
 /** Variants of the runner of a subscription. */
-import { StateLog } from "../../../src/services/streams/state-log.ts";
+import { StateLog } from "../../../src/services/coordination/state-log.ts";
 import { TailLookup } from "../../../src/services/subscriptions/tail-lookup.ts";
 import { patchMethod } from "./patch-method.ts";
 

@@ -2,7 +2,8 @@
 import { Type as t } from "@sinclair/typebox";
 import { PicoError } from "../../../lib/errors.ts";
 import { GROUP_NAME_BYTES_MAX, MIB } from "../../../lib/limits.ts";
-import { GroupAccess, requireConsume } from "../../../services/groups/group-access.ts";
+import { requireConsume } from "../../../services/auth/grant.ts";
+import { GroupAccess } from "../../../services/groups/group-access.ts";
 import { type GroupService, groupStreamName } from "../../../services/groups/group-service.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { invalidField } from "../../../wire/schema-check.ts";

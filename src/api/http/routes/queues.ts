@@ -1,7 +1,8 @@
 /** The routes under `/_sys/queues`. Any node serves them, because the service passes a call on to the queue's coordinator. */
 import { type Static, Type as t } from "@sinclair/typebox";
 import { MIB } from "../../../lib/limits.ts";
-import { GroupAccess, requireConsume } from "../../../services/groups/group-access.ts";
+import { requireConsume } from "../../../services/auth/grant.ts";
+import { GroupAccess } from "../../../services/groups/group-access.ts";
 import { requireAction } from "../../../services/queues/queue-access.ts";
 import type { QueueDescription, QueueService, SentMessage, Settlement } from "../../../services/queues/queue-service.ts";
 import { QUEUE_NAME_BYTES_MAX, QUEUE_RECEIVE_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";

@@ -3,7 +3,7 @@ import { Type as t } from "@sinclair/typebox";
 import type { Permission } from "../../../lib/auth/scope.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import { requireConsume } from "../../../services/groups/group-access.ts";
+import { requireConsume } from "../../../services/auth/grant.ts";
 import {
   type SubscriptionDescription,
   type SubscriptionName,

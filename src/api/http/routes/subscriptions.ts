@@ -4,7 +4,7 @@ import type { Permission } from "../../../lib/auth/scope.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { MIB, SUBSCRIPTION_ID_BYTES_MAX } from "../../../lib/limits.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import { requireConsume } from "../../../services/groups/group-access.ts";
+import { requireConsume } from "../../../services/auth/grant.ts";
 import { linkDocument } from "../../../services/subscriptions/documents.ts";
 import {
   foreignToken,

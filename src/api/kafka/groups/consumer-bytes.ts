@@ -1,11 +1,10 @@
 /** Reads which streams a consumer's opaque bytes name, for tokens and operators, and writes such bytes for HTTP members. */
-
 import { PicoError } from "../../../lib/errors.ts";
 import { GROUP_UNITS_MAX } from "../../../lib/limits.ts";
+import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { ClassicMember, Opaque } from "../../../services/groups/classic/protocol.ts";
-import { liveEntry, sourceName } from "../../../services/topics/live-entry.ts";
 import { streamNameOf, topicNameOf } from "../topic-names.ts";
 import { decodeConsumerMessage, encodeConsumerMessage } from "../wire/consumer-protocol.ts";
 import { KafkaError } from "../wire/errors.ts";

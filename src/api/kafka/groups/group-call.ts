@@ -1,10 +1,10 @@
 /** What every request about a group goes through: its name, the client's token, the check for the coordinator, and its errors. */
-
 import { isPicoError } from "../../../lib/errors.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { GROUP_NAME_BYTES_MAX } from "../../../lib/limits.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
-import { GroupAccess, isGroupName, requireConsume } from "../../../services/groups/group-access.ts";
+import { requireConsume } from "../../../services/auth/grant.ts";
+import { GroupAccess, isGroupName } from "../../../services/groups/group-access.ts";
 import { type GroupService, groupStreamName } from "../../../services/groups/group-service.ts";
 import { kafkaRootOf } from "../../../wire/kafka-name.ts";
 import type { Broker } from "../brokers.ts";

@@ -1,11 +1,11 @@
 /** What the parts of one queue's coordinator share. */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { View } from "../../../metadata/state/view.ts";
-import { liveEntry } from "../../topics/live-entry.ts";
+import type { SourceReader } from "../../cluster/source-reader.ts";
 import { fromDeadLetter } from "../message-format.ts";
 import type { SentMessage } from "../queue-service.ts";
-import type { SourceReader } from "../source-reader.ts";
 import type { Entry } from "../state/entries.ts";
 import type { QueueState } from "../state/state.ts";
 import type { Records } from "./records.ts";

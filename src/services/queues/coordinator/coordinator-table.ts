@@ -2,7 +2,7 @@
 import { unavailable } from "../../../lib/errors.ts";
 import { onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import { changed } from "../../streams/state-log.ts";
+import { changed } from "../../coordination/state-log.ts";
 import { Coordinator, type CoordinatorDeps } from "./coordinator.ts";
 
 export interface CoordinatorTableDeps extends Omit<CoordinatorDeps, "onEnded"> {

@@ -13,8 +13,10 @@ import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
-import { findRewinds, type RestoreCheckDeps } from "../../groups/restore-check.ts";
-import { changed, StateLog, type StateLogDeps } from "../../streams/state-log.ts";
+import type { SourceReader } from "../../cluster/source-reader.ts";
+import type { StreamWriter } from "../../cluster/stream-writer.ts";
+import { findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
+import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import {
   type DeadLetterPage,
@@ -28,12 +30,10 @@ import {
 } from "../queue-service.ts";
 import { formatReceipt } from "../receipt.ts";
 import { changedSettings } from "../settings.ts";
-import type { SourceReader } from "../source-reader.ts";
 import type { Entry } from "../state/entries.ts";
 import { QUEUE_RECORD_VERSION, type QueueRecord } from "../state/record-format.ts";
 import { advance, applySettlement, releaseLease } from "../state/settlement.ts";
 import { QueueState } from "../state/state.ts";
-import type { StreamWriter } from "../stream-writer.ts";
 import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
 import { DeadLetters } from "./dead-letters.ts";
 import { Intake } from "./intake.ts";

@@ -3,8 +3,8 @@
  * may send its dead letters to it.
  */
 import { defaultDeadLetters } from "../../../wire/queue-settings.ts";
+import { streamsOf } from "../../cluster/source-reader.ts";
 import { queuesOf } from "../directory.ts";
-import { streamsOf } from "../source-reader.ts";
 import type { QueueContext } from "./context.ts";
 
 export function hasCreatedSource({ state: { config }, view }: QueueContext): boolean {

@@ -3,8 +3,8 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
+import type { SourceReader } from "../../cluster/source-reader.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import type { SourceReader } from "../source-reader.ts";
 
 const CACHE_BYTES = 4 * MIB;
 /** What a cached record costs beyond its bytes. */

@@ -1,9 +1,9 @@
 /** Trims the settled messages from a queue's source, and the redriven or purged ones from its own stream of dead letters. */
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
+import { streamsOf } from "../../cluster/source-reader.ts";
+import type { StreamWriter } from "../../cluster/stream-writer.ts";
 import { queuesOf } from "../directory.ts";
-import { streamsOf } from "../source-reader.ts";
-import type { StreamWriter } from "../stream-writer.ts";
 import type { QueueContext } from "./context.ts";
 import { ownsDeadLetters } from "./owned-streams.ts";
 

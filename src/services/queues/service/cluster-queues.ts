@@ -1,11 +1,11 @@
 /** Calls the coordinator of any queue, on this node or another. */
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { defineOwnerCall, type OwnerCall } from "../../cluster/owner-calls.ts";
+import { SourceReader } from "../../cluster/source-reader.ts";
+import { StreamWriter, type StreamWriterDeps } from "../../cluster/stream-writer.ts";
 import type { Dispatcher } from "../../topics/segments/dispatcher.ts";
 import type { Coordinator } from "../coordinator/coordinator.ts";
 import { CoordinatorTable, type CoordinatorTableDeps } from "../coordinator/coordinator-table.ts";
-import { defineOwnerCall, type OwnerCall } from "../owner-calls.ts";
-import { SourceReader } from "../source-reader.ts";
-import { StreamWriter, type StreamWriterDeps } from "../stream-writer.ts";
 
 export type ClusterQueuesDeps = Omit<CoordinatorTableDeps, "reader" | "writer" | "floorsOf"> &
   StreamWriterDeps & { readonly topics: { readonly dispatcher: Pick<Dispatcher, "send"> } };

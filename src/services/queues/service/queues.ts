@@ -2,12 +2,15 @@
 import type { NewRecord, RecordHeader } from "../../../engine/records/record.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { requireFeature, supports } from "../../../metadata/commands/features.ts";
+import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { Grant } from "../../auth/grant.ts";
-import { settle } from "../../streams/sessions/session-table.ts";
-import { encodeStateRecord, STATE_STREAM } from "../../streams/state-log.ts";
+import { streamsOf } from "../../cluster/source-reader.ts";
+import type { Sent } from "../../cluster/stream-writer.ts";
+import { encodeStateRecord } from "../../coordination/state-log.ts";
+import { STATE_STREAM } from "../../streams/stream-service.ts";
 import { queueStreamType, sourceOfQueue } from "../directory.ts";
 import { textHeader } from "../message-format.ts";
 import { QueueAccess, type QueueAction } from "../queue-access.ts";
@@ -20,11 +23,9 @@ import {
   queueStreamName,
   type Received,
   type ReceiveRequest,
-  type Sent,
   type Settlement,
 } from "../queue-service.ts";
 import { changedSettings, checkSameSettings, newSettings } from "../settings.ts";
-import { streamsOf } from "../source-reader.ts";
 import { QUEUE_RECORD_VERSION, type QueueRecord } from "../state/record-format.ts";
 import { type ArgumentsOf, ClusterQueues, type ClusterQueuesDeps, type Method, type ResultOf } from "./cluster-queues.ts";
 
@@ -84,7 +85,7 @@ export class Queues implements QueueService {
     const { clock, metadata } = this.deps;
     requireFeature(metadata.view, "queues");
     if (supports(metadata.view, "queues")) return;
-    const { applied } = await settle(clock, metadata.propose({ type: "enable_queues" }), name);
+    const { applied } = await awaitOutcome(clock, metadata.propose({ type: "enable_queues" }), name);
     if (!applied) throw unavailable("this node cannot create queues now");
   }
 

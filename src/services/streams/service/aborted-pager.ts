@@ -25,8 +25,8 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
-import { STATE_STREAM } from "../state-log.ts";
 import type { StreamService } from "../stream-service.ts";
+import { STATE_STREAM } from "../stream-service.ts";
 
 /** A page is written once a tail state has this many aborted ranges below its stable offset. */
 export const PAGE_RANGES_MIN = 1000;

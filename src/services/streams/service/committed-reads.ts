@@ -12,8 +12,8 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { isSincePosition } from "../read-position.ts";
 import { resolvePosition } from "../sessions/read-position.ts";
-import { gone, notFound } from "../sessions/session-table.ts";
 import type { CommittedService, ReadPage, ReadRequest, StreamInfo } from "../stream-service.ts";
+import { gone, notFound } from "../stream-service.ts";
 
 /** The end of the part of a stream that is in data objects, and not in or behind an open transaction. */
 interface CommittedTail {

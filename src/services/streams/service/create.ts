@@ -6,7 +6,6 @@
  * A fork shares its source's records below the fork offset. If a byte sub-offset points inside a record, the prefix of that
  * record becomes the fork's own first record.
  */
-
 import type { Engine } from "../../../engine/engine.ts";
 import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { TailState } from "../../../engine/records/tail-state.ts";
@@ -21,11 +20,12 @@ import { isForkable } from "../../../metadata/apply/stream.ts";
 import type { ForkOrigin, Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
 import { type Retention, sameRetention, withRetention } from "../../../metadata/commands/retention.ts";
 import { isCompacted, withOptions } from "../../../metadata/commands/stream-options.ts";
+import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { differingOptions } from "../../../wire/stream-settings.ts";
 import { checkKeys } from "../sessions/key-rule.ts";
 import { StreamSession } from "../sessions/session.ts";
-import { forkTailState, type SessionTable, settle } from "../sessions/session-table.ts";
+import { forkTailState, type SessionTable } from "../sessions/session-table.ts";
 import type { CreateRequest, CreateResult, StreamInfo } from "../stream-service.ts";
 import { writeFirstEntry } from "./first-entry.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
@@ -227,7 +227,7 @@ export class StreamCreator {
   #execute(plan: Plan): Promise<Outcome> {
     const { streamId, name, settings, isClosed, fork } = plan;
     const propose = () => this.#metadata.propose({ type: "create_stream", streamId, name, settings, isClosed, fork });
-    if (plan.records.length === 0 && !isClosed) return settle(this.#clock, propose(), name);
+    if (plan.records.length === 0 && !isClosed) return awaitOutcome(this.#clock, propose(), name);
     if (this.#metadata.isProposalOverdue) throw unavailable("the database is not responding");
     // The upload of this entry waits until the create is decided, even if the request is gone.
     const sent = writeFirstEntry(this.#engine, plan).then(propose);
@@ -235,7 +235,7 @@ export class StreamCreator {
       streamId,
       sent.then((proposal) => proposal.outcome),
     );
-    return sent.then((proposal) => settle(this.#clock, proposal, name));
+    return sent.then((proposal) => awaitOutcome(this.#clock, proposal, name));
   }
 }
 

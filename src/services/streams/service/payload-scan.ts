@@ -15,8 +15,8 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { scopeIdOf, windowOf } from "../../../metadata/state/payload-scope.ts";
 import type { View } from "../../../metadata/state/view.ts";
-import { notFound } from "../sessions/session-table.ts";
 import type { PayloadScanPage, PayloadScanRequest } from "../stream-service.ts";
+import { notFound } from "../stream-service.ts";
 
 const SCAN_PAGE_BYTES = MIB;
 

@@ -29,11 +29,12 @@ import { TRANSFERS_PROPOSED_MAX } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { supports } from "../../../metadata/commands/features.ts";
+import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { deadlineAfter } from "../sessions/expiry.ts";
 import type { StreamSession } from "../sessions/session.ts";
-import { type SessionTable, settle } from "../sessions/session-table.ts";
+import type { SessionTable } from "../sessions/session-table.ts";
 
 /** How long the owner waits for the WAL upload before a release. After that it checks the transfer deadlines again. */
 export const TRANSFER_CUT_MS = 10_000;
@@ -198,7 +199,7 @@ export class StreamReleaser {
       if (session !== undefined) return void (await change(session, command));
       const proposal = metadata.propose(command);
       table.withhold(streamId, proposal.outcome);
-      await settle(clock, proposal, entry.name);
+      await awaitOutcome(clock, proposal, entry.name);
     } catch (error) {
       log.debug("failed to release a stream; will retry", { stream: entry.name, error });
     }

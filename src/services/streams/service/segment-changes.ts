@@ -17,11 +17,12 @@ import { PRODUCERS_MAX } from "../../../lib/limits.ts";
 import { whyNotGrowable } from "../../../metadata/apply/topic.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import type { Placement } from "../../../metadata/commands/topic-commands.ts";
+import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import { inheritProducers } from "../sessions/keyed-append.ts";
 import type { StreamSession } from "../sessions/session.ts";
-import { type SessionTable, settle } from "../sessions/session-table.ts";
+import type { SessionTable } from "../sessions/session-table.ts";
 import type { AppendRequest } from "../stream-service.ts";
 import { writeFirstEntry } from "./first-entry.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
@@ -88,7 +89,7 @@ export class SegmentChanges {
     const sent = changes.changeWhenSettled(sessions, command, written);
     const decided = sent.then((proposal) => proposal.outcome);
     for (const { streamId } of children) engine.holdUpload(streamId, decided);
-    return settle(clock, await sent, name);
+    return awaitOutcome(clock, await sent, name);
   }
 
   /** Turns a plain stream into partition 0 of a topic with the added partitions. */
@@ -103,7 +104,7 @@ export class SegmentChanges {
         new PicoError("bad_request", `stream ${name} cannot get partitions, because ${obstacle}`, { what: "partitions" }),
       );
     });
-    return settle(clock, proposal, name);
+    return awaitOutcome(clock, proposal, name);
   }
 
   /** Closes a segment of a closing topic, and confirms that in the command log. */
@@ -112,7 +113,7 @@ export class SegmentChanges {
     const result = await use(name, (session) =>
       session.streamId === streamId && engine.isStarted ? session.append({ ...CLOSE, name }) : null,
     );
-    if (result !== null) await settle(clock, metadata.propose({ type: "close_segment", streamId }), name);
+    if (result !== null) await awaitOutcome(clock, metadata.propose({ type: "close_segment", streamId }), name);
   }
 
   /** Removes a segment that this node or no node owns, without opening it. Does nothing while another change of it is in progress. */
@@ -124,7 +125,7 @@ export class SegmentChanges {
     else if (!table.isNeeded(streamId) && !table.isWithheld(streamId)) {
       const proposal = metadata.propose(command);
       table.withhold(streamId, proposal.outcome);
-      await settle(clock, proposal, name);
+      await awaitOutcome(clock, proposal, name);
     }
   }
 }

@@ -10,10 +10,11 @@ import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
+import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata, Proposal } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { StreamSession } from "../sessions/session.ts";
-import { type SessionTable, settle } from "../sessions/session-table.ts";
+import type { SessionTable } from "../sessions/session-table.ts";
 
 export interface SessionChangesDeps {
   readonly clock: Clock;
@@ -32,7 +33,7 @@ export class SessionChanges {
   change(session: StreamSession, command: Command): Promise<Outcome> {
     const proposal = this.deps.metadata.propose(command);
     this.#freeze([session], this.#whenDecided([session], proposal));
-    return settle(this.deps.clock, proposal, session.entry.name);
+    return awaitOutcome(this.deps.clock, proposal, session.entry.name);
   }
 
   /**

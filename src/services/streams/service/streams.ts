@@ -1,5 +1,4 @@
 /** Implements `StreamService` for one node, on top of the sessions, the engine and the command log. */
-
 import type { Engine } from "../../../engine/engine.ts";
 import type { ProducerState } from "../../../engine/records/tail-state.ts";
 import type { CreateTimePosition, CreateTimeQuery } from "../../../engine/search/create-time-search.ts";
@@ -12,13 +11,14 @@ import { type LoopStats, LoopStatsRecorder } from "../../../lib/telemetry/loop-s
 import type { Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
 import type { RetentionChange } from "../../../metadata/commands/retention.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
+import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { StreamLister } from "../listing/list.ts";
 import { OPEN_GATE, type OwnershipGate } from "../ownership-gate.ts";
 import { type RetentionStats, RetentionTrimmer } from "../retention/trimmer.ts";
 import { checkPrecondition } from "../sessions/append-decision.ts";
-import { notFound, SESSION_BYTES, SessionTable, type SessionTableEvents, settle } from "../sessions/session-table.ts";
+import { SESSION_BYTES, SessionTable, type SessionTableEvents } from "../sessions/session-table.ts";
 import { measureRecords, StreamStats } from "../stats/stream-stats.ts";
 import type {
   AppendRequest,
@@ -38,6 +38,7 @@ import type {
   Waiter,
   WaitOutcome,
 } from "../stream-service.ts";
+import { notFound } from "../stream-service.ts";
 import { AbortedPager, PAGE_RANGES_MIN } from "./aborted-pager.ts";
 import { StreamAppends } from "./appends.ts";
 import { StreamCreator } from "./create.ts";
@@ -361,7 +362,7 @@ export class Streams implements StreamService {
   async setRetention(name: string, change: RetentionChange): Promise<StreamSettings> {
     const { streamId, outcome } = await this.#access.use(name, async ({ streamId }) => {
       const proposal = this.#metadata.propose({ type: "set_retention", streamId, change });
-      return { streamId, outcome: await settle(this.#clock, proposal, name) };
+      return { streamId, outcome: await awaitOutcome(this.#clock, proposal, name) };
     });
     const entry = this.#metadata.view.streamById(streamId);
     if (entry === null || entry.isDeleted) throw notFound(name);
@@ -392,7 +393,7 @@ export class Streams implements StreamService {
     if (this.#table.isNeeded(entry.streamId)) throw unavailable(`stream ${name} cannot be deleted now`);
     const proposal = this.#metadata.propose({ type: "delete_stream", streamId: entry.streamId });
     this.#table.withhold(entry.streamId, proposal.outcome);
-    return settle(this.#clock, proposal, name);
+    return awaitOutcome(this.#clock, proposal, name);
   }
 
   head(name: string): MaybePromise<StreamInfo> {

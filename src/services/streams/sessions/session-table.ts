@@ -18,14 +18,15 @@ import { emptyTailState, withKafkaState } from "../../../engine/records/tail-sta
 import { NO_TRANSACTIONS } from "../../../engine/records/transactions.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
-import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
+import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import { PROPOSAL_WAIT_MS } from "../../../lib/limits.ts";
-import type { Outcome } from "../../../metadata/commands/command.ts";
-import type { Metadata, Proposal } from "../../../metadata/log/metadata.ts";
+import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
+import { gone, notFound } from "../stream-service.ts";
 import { type SessionEvents, StreamSession } from "./session.ts";
 
 /** A session is dropped after this long without requests, once its last entry is uploaded. */
@@ -250,7 +251,7 @@ export class SessionTable {
   async #acquire(entry: StreamEntry): Promise<void> {
     this.assertMayOwn();
     const proposal = this.metadata.propose({ type: "acquire_stream", streamId: entry.streamId });
-    const outcome = await settle(this.clock, proposal, entry.name).catch((error: unknown) => {
+    const outcome = await awaitOutcome(this.clock, proposal, entry.name).catch((error: unknown) => {
       // The request that waits for the stream has not changed it, so it is safe to retry.
       throw isPicoError(error, "unknown_outcome") ? unavailable(`stream ${entry.name} is waiting for the database`) : error;
     });
@@ -415,30 +416,6 @@ export async function forkTailState(engine: Engine, entry: StreamEntry, offset: 
     if (isPicoError(error, "corrupt") || isPicoError(error, "offset_gone")) return tail;
     throw error;
   }
-}
-
-/**
- * Waits a bounded time for the outcome of a proposal. On timeout, an unsent proposal is withdrawn and this throws
- * `unavailable`: nothing was changed. A sent one may still take effect, so this throws `unknown_outcome`.
- */
-export async function settle(clock: Clock, proposal: Proposal, name: string): Promise<Outcome> {
-  const { promise, resolve, reject } = Promise.withResolvers<Outcome | null>();
-  const timer = clock.schedule(PROPOSAL_WAIT_MS, () => resolve(null));
-  proposal.outcome.then(resolve, reject);
-  const outcome = await promise.finally(() => timer.cancel());
-  if (outcome !== null) return outcome;
-  if (proposal.withdraw()) throw unavailable(`stream ${name} is waiting for the database; nothing was changed`);
-  throw new PicoError("unknown_outcome", `stream ${name} is waiting for the database; the change may or may not take effect`, {
-    name,
-  });
-}
-
-export function notFound(name: string): PicoError {
-  return new PicoError("not_found", `there is no stream ${name}`, { name });
-}
-
-export function gone(name: string): PicoError {
-  return new PicoError("gone", `stream ${name} is deleted; forks still need its records`, { name });
 }
 
 /** The error for a request that had no effect and belongs on another node. The `ownedElsewhere` detail names the stream. */

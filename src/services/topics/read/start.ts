@@ -1,13 +1,13 @@
 /** Finds where a topic-wide read starts. */
-
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { Reroutes } from "../../ownership/reroutes.ts";
 import type { ListenerKind } from "../../ownership/router.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
-import { type Dispatcher, keepsMoving, Reroutes } from "../segments/dispatcher.ts";
+import { type Dispatcher, keepsMoving } from "../segments/dispatcher.ts";
 import type { TopicReadRequest } from "../topic-service.ts";
 import { decodePosition } from "./position-format.ts";
 import { ReadProgress } from "./progress.ts";

@@ -4,7 +4,7 @@
  * Both directions carry the sender's position in the command log. If the two nodes disagree about a segment, the one that is behind
  * catches up. So when a part comes back as outdated, this node's view already shows why. A message is never passed on a second time.
  */
-import { type Clock, sleep } from "../../../lib/clock.ts";
+import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { PeerChannel, PeerSender } from "../../ownership/peer-channel.ts";
@@ -19,10 +19,6 @@ import {
   type SegmentRequests,
   type SegmentValues,
 } from "./messages.ts";
-
-/** How long a request follows segments that keep moving or being replaced. */
-const REROUTE_MS_MAX = 15_000;
-const REROUTE_PAUSE_MS_MAX = 200;
 
 export interface DispatcherDeps {
   readonly clock: Clock;
@@ -150,23 +146,6 @@ export class Dispatcher {
     if (index > metadata.view.appliedIndex && !request.parts.every(({ streamId }) => isInUse(streamId))) await metadata.catchUp();
     const results = await this.send(operation, request, listener, signal);
     return { results, index: metadata.view.appliedIndex };
-  }
-}
-
-/** Paces the attempts of one request whose parts came back as outdated. */
-export class Reroutes {
-  #count = 0;
-  #giveUpAtMs = 0;
-
-  constructor(private readonly clock: Clock) {}
-
-  /** Resolves when the next attempt may start: the first time at once. Returns false if the request has tried for too long. */
-  async next(): Promise<boolean> {
-    const { clock } = this;
-    if (this.#count === 0) this.#giveUpAtMs = clock.monotonicMs() + REROUTE_MS_MAX;
-    else await sleep(clock, Math.min(2 ** this.#count, REROUTE_PAUSE_MS_MAX));
-    this.#count += 1;
-    return clock.monotonicMs() < this.#giveUpAtMs;
   }
 }
 

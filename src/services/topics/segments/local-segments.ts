@@ -11,8 +11,8 @@ import type { SegmentEntry, StreamEntry } from "../../../metadata/state/entries.
 import type { View } from "../../../metadata/state/view.ts";
 import { isSegment } from "../../../metadata/tables/topic-table.ts";
 import type { Streams } from "../../streams/service/streams.ts";
-import { notFound } from "../../streams/sessions/session-table.ts";
 import type { AppendResult, ReadPage, StreamInfo } from "../../streams/stream-service.ts";
+import { notFound } from "../../streams/stream-service.ts";
 import { type Cut, LoadSample } from "./load-sample.ts";
 import { type MergeLimits, mergeRuns } from "./merge-runs.ts";
 import {

@@ -7,7 +7,6 @@
  * Once a part is stored, a client without a producer cannot retry the request. So from then on this node retries the parts whose
  * owners are unavailable, and it finishes its appends before it stops.
  */
-
 import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
@@ -19,10 +18,11 @@ import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import type { SegmentDetails, TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { Reroutes } from "../../ownership/reroutes.ts";
 import type { RouteElsewhere, Router } from "../../ownership/router.ts";
 import { checkKeys } from "../../streams/sessions/key-rule.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
-import { type Dispatcher, keepsMoving, Reroutes } from "../segments/dispatcher.ts";
+import { type Dispatcher, keepsMoving } from "../segments/dispatcher.ts";
 import type { AppendPart } from "../segments/messages.ts";
 import type { StoredPart, TopicAppendRequest, TopicAppendResult } from "../topic-service.ts";
 

@@ -2,9 +2,10 @@
 import type { Clock } from "../../../lib/clock.ts";
 import type { ImportProducer } from "../../../lib/import-producer.ts";
 import type { View } from "../../../metadata/state/view.ts";
+import { Reroutes } from "../../ownership/reroutes.ts";
 import type { ListenerKind } from "../../ownership/router.ts";
 import { requireTopic } from "../find-topic.ts";
-import { type Dispatcher, keepsMoving, Reroutes } from "../segments/dispatcher.ts";
+import { type Dispatcher, keepsMoving } from "../segments/dispatcher.ts";
 
 export interface ImportProducersDeps {
   readonly clock: Clock;

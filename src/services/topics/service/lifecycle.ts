@@ -1,5 +1,4 @@
 /** Creates, changes, closes and deletes topics. Any node can, because each of these starts with one command that needs no owner. */
-
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
@@ -9,6 +8,7 @@ import { hasFeature } from "../../../metadata/commands/features.ts";
 import { sameRetention } from "../../../metadata/commands/retention.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Placement, Scaling } from "../../../metadata/commands/topic-commands.ts";
+import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import { type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
@@ -21,7 +21,7 @@ import { describeRetention } from "../../streams/service/create.ts";
 import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
 import type { SegmentChanges } from "../../streams/service/segment-changes.ts";
 import { matchesType } from "../../streams/service/settings-match.ts";
-import { notFound, settle } from "../../streams/sessions/session-table.ts";
+import { notFound } from "../../streams/stream-service.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
 import type { TopicChange, TopicCreateRequest, TopicShape } from "../topic-service.ts";
 import type { ViewWatch } from "../view-watch.ts";
@@ -185,7 +185,7 @@ export class TopicLifecycle {
   }
 
   #propose(command: Command, name: string): Promise<Outcome> {
-    return settle(this.deps.clock, this.deps.metadata.propose(command), name);
+    return awaitOutcome(this.deps.clock, this.deps.metadata.propose(command), name);
   }
 
   /** This node takes the segments if no node takes streams. */

@@ -1,12 +1,12 @@
 /** Splits or merges segments at an operator's request: asks their owner through the command log, and waits for the result. */
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import { pendingRequestOf, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
-import { settle } from "../../streams/sessions/session-table.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
 import type { ViewWatch } from "../view-watch.ts";
 import { layoutHeld } from "./lifecycle.ts";
@@ -37,7 +37,7 @@ export async function reshapeByHand(deps: ManualReshapeDeps, name: string, segme
   await watch.until(isIdle, RESHAPE_TIMEOUT_MS, stopping);
   const deadlineMs = Math.ceil(metadata.databaseNowMs() + RESHAPE_TIMEOUT_MS);
   const request = metadata.propose({ type: "request_reshape", streamIds, reason: "requested by an operator", isManual: true, deadlineMs });
-  const outcome = await settle(clock, request, name);
+  const outcome = await awaitOutcome(clock, request, name);
   if (!outcome.applied) {
     checkParents(view, currentTopic(view, topic), segmentIds);
     throw outcome.code === "gc_held" ? layoutHeld(name) : unavailable(`another split or merge of these segments of ${name} is in progress`);

@@ -1,5 +1,4 @@
 /** Implements `TopicService` for one node, on top of its streams, the router and the command log. */
-
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
@@ -19,8 +18,8 @@ import type { ListenerKind, Router, RoutingMode } from "../../ownership/router.t
 import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
 import type { TailSummary } from "../../streams/service/peek.ts";
 import type { Streams } from "../../streams/service/streams.ts";
-import { gone } from "../../streams/sessions/session-table.ts";
 import type { PayloadScanPage, PayloadScanRequest } from "../../streams/stream-service.ts";
+import { gone } from "../../streams/stream-service.ts";
 import { requireTopic } from "../find-topic.ts";
 import { TopicReader } from "../read/reader.ts";
 import { TopicWaits } from "../read/waits.ts";

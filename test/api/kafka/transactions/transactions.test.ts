@@ -2,7 +2,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { TRANSACTION_TIMEOUT_MS_MAX } from "../../../../src/lib/limits.ts";
-import { StateLog } from "../../../../src/services/streams/state-log.ts";
+import { StateLog } from "../../../../src/services/coordination/state-log.ts";
 import { type KafkaNode, startKafkaCluster, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
 import { errorNameOf, fetchOffset, GROUP, RawProducer, readSettled, settledOffset, TOPIC } from "./producer.ts";

@@ -7,7 +7,6 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { segmentNoun } from "../../metadata/state/topic-entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { isSegment } from "../../metadata/tables/topic-table.ts";
-import type { CommittedOffset } from "./group-service.ts";
 
 const SEGMENT_UNIT = /^(.+)\?(?:partition|segment)=(0|[1-9]\d{0,14})$/s;
 
@@ -38,7 +37,7 @@ export function findUnit(view: View, unit: string): StreamEntry | "removed" | nu
  * Returns the unfinished units of a stream or topic. A segment is finished if it is removed, or if it is sealed, committed or trimmed
  * to its end, and its parents are finished.
  */
-export function unitsOf(view: View, name: string, offsets: ReadonlyMap<number, Pick<CommittedOffset, "position">>): Unit[] {
+export function unitsOf(view: View, name: string, offsets: ReadonlyMap<number, { readonly position: number }>): Unit[] {
   const topic = view.topics.byName(name);
   if (topic === null) {
     const entry = plainStream(view, name);

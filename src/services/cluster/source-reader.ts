@@ -2,10 +2,10 @@
 import type { StoredRecord } from "../../engine/records/record.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { ListenerKind } from "../ownership/router.ts";
-import { liveEntry } from "../topics/live-entry.ts";
 import type { Dispatcher } from "../topics/segments/dispatcher.ts";
 import type { ReadPart, SegmentPart } from "../topics/segments/messages.ts";
 

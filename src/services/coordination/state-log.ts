@@ -9,7 +9,7 @@ import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { KIB, PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import type { Precondition, ReadPage, StreamService } from "./stream-service.ts";
+import type { Precondition, ReadPage, StreamService } from "../streams/stream-service.ts";
 
 const SNAPSHOT_AFTER_BYTES = 256 * KIB;
 
@@ -17,9 +17,6 @@ export interface StateLogDeps {
   readonly streams: Pick<StreamService, "append" | "head" | "read" | "trimWithoutPause">;
   readonly log: Pick<Logger, "debug">;
 }
-
-/** The settings of a hidden stream. */
-export const STATE_STREAM = { contentType: "application/json", ttlSeconds: null, expiresAtMs: null, isClosed: false, fork: null };
 
 export class StateLog<Change extends object> {
   /** A snapshot is due once the records after the last one exceed both this size and twice that snapshot's. */

@@ -10,9 +10,9 @@
  */
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { RegistrationEntry, StreamEntry } from "../../metadata/state/entries.ts";
-import { liveEntry } from "../topics/live-entry.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 
 /** Timestamps come from each node's estimate of the database's clock. The estimates differ by less than this, and a restore takes longer. */

@@ -9,12 +9,10 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { PayloadService, SentRecord } from "../payloads/payload-service.ts";
-import { notFound } from "../streams/sessions/session-table.ts";
-import { STATE_STREAM } from "../streams/state-log.ts";
 import type { AppendResult, PayloadTerms, StreamService } from "../streams/stream-service.ts";
+import { notFound, STATE_STREAM } from "../streams/stream-service.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "./owner-calls.ts";
-import type { Sent } from "./queue-service.ts";
 import { listenerOf, streamsOf } from "./source-reader.ts";
 
 export interface StreamWriterDeps extends OwnerCallsDeps {
@@ -22,6 +20,12 @@ export interface StreamWriterDeps extends OwnerCallsDeps {
   readonly streams: Pick<StreamService, "create" | "append" | "trimWithoutPause">;
   readonly topics: Pick<TopicService, "append" | "delete" | "changeStream">;
   readonly payloads: Pick<PayloadService, "locate" | "reserve" | "upload" | "check">;
+}
+
+export interface Sent {
+  /** Of the first record. The others follow it if the source is a plain stream, or if all have the same key. */
+  readonly offset: number;
+  readonly timestampMs: number;
 }
 
 /** Sends one request in each epoch. */

@@ -1,8 +1,8 @@
 /** Looks at a stream's entry in the same way whether it is a plain stream or a segment of a topic. */
-import { topicOf } from "../../metadata/apply/topic.ts";
-import type { StreamEntry } from "../../metadata/state/entries.ts";
-import type { View } from "../../metadata/state/view.ts";
-import { isSegment } from "../../metadata/tables/topic-table.ts";
+import { topicOf } from "./apply/topic.ts";
+import type { StreamEntry } from "./state/entries.ts";
+import type { View } from "./state/view.ts";
+import { isSegment } from "./tables/topic-table.ts";
 
 /** Returns null if the stream or its topic is deleted. */
 export function liveEntry(view: View, streamId: number): StreamEntry | null {

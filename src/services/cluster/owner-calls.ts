@@ -2,12 +2,12 @@
 import type { NewRecord } from "../../engine/records/record.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, type PicoError, unavailable } from "../../lib/errors.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { PeerChannel } from "../ownership/peer-channel.ts";
+import { Reroutes } from "../ownership/reroutes.ts";
 import type { Router } from "../ownership/router.ts";
-import { liveEntry } from "../topics/live-entry.ts";
-import { Reroutes } from "../topics/segments/dispatcher.ts";
 import { listenerOf } from "./source-reader.ts";
 
 export interface OwnerCallsDeps {
