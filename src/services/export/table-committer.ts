@@ -11,11 +11,13 @@ import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { TableCommand } from "../../metadata/commands/table-commands.ts";
+import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type DayMerge, type MergeDeps, mergeFiles, planMerge } from "./iceberg/day-merge.ts";
+import { discardVersions, findLaterVersions } from "./iceberg/later-versions.ts";
 import type { DataFile } from "./iceberg/manifest.ts";
 import { writeNextVersion } from "./iceberg/next-version.ts";
-import { REBUILD_REMEDY, type TableDirectory, type TableStore } from "./iceberg/table-directory.ts";
+import type { TableDirectory, TableStore } from "./iceberg/table-directory.ts";
 import type { TableVersion } from "./iceberg/table-metadata.ts";
 import { expiryAtMs, nextDayToMerge, UPKEEP_LIMITS, type UpkeepLimits } from "./iceberg/upkeep.ts";
 import { findTable, type Table, tableScopeIds } from "./table-lookup.ts";
@@ -58,8 +60,8 @@ interface Watch {
   /** Database times. */
   expiryAtMs: number;
   nextDay: { readonly day: number; readonly atMs: number } | null;
-  /** What that version has expired is not all deleted. It gets another attempt before the next commit. */
-  hasLeftovers: boolean;
+  /** The first version whose expired files a failure or a GC hold has left, or null. They get another attempt before the next commit. */
+  leftoversFrom: number | null;
   /** A merge that waits for its commit. */
   merge: DayMerge | null;
   isRunning: boolean;
@@ -164,9 +166,24 @@ export class TableCommitter {
   async #step(table: Table, watch: Watch): Promise<void> {
     const { scopeId, pointer, directory } = table;
     const base = pointer.version === 0 ? null : await directory.readVersion(pointer.version);
-    if (watch.version !== pointer.version || watch.hasLeftovers) await this.#settle(directory, watch, pointer.version, base, null);
+    if (watch.version === null && !(await this.#discardLaterVersions(table))) return;
+    if (watch.version !== pointer.version || watch.leftoversFrom !== null)
+      await this.#settle(directory, watch, pointer.version, base, null);
     if (this.#isCommitDue(table, watch)) await this.#commit(table, watch, base);
     else if (pointer.error !== null) await this.#propose({ type: "fail_table", scopeId, reason: null });
+  }
+
+  /** Returns false if the table has changed meanwhile, and must be checked again. */
+  async #discardLaterVersions({ scopeId, name, pointer, directory }: Table): Promise<boolean> {
+    const last = await findLaterVersions(directory, pointer);
+    if (last === null) return true;
+    await this.deps.metadata.catchUp();
+    // Another committer may have written them, for files that this node had not seen yet.
+    if (!Bun.deepEquals(this.#ownTable(scopeId)?.pointer, pointer)) return false;
+    const fields = { stream: name, from: last, to: pointer.version };
+    this.deps.log.warn("moving a table back, because it has versions that the restored database does not know", fields);
+    await discardVersions(directory, pointer.version, last);
+    return true;
   }
 
   async #commit({ scopeId, pointer, columns, directory }: Table, watch: Watch, base: TableVersion | null): Promise<void> {
@@ -191,8 +208,8 @@ export class TableCommitter {
     if (now?.tableId !== tableId) return;
     // Another node was ahead, maybe by more versions than the directory keeps.
     if (now.version > pointer.version) return directory.writeHint(now.version);
-    const problem = `${directory.metadataUrl(version)} has files that the cluster does not know, as after a restore from a backup`;
-    throw new PicoError("conflict", `${problem}; ${REBUILD_REMEDY}`);
+    const problem = `${directory.metadataUrl(version)} has files that this cluster does not know`;
+    throw new PicoError("conflict", `${problem}; stop any restored copy of the cluster that has the same --files, and restart this node`);
   }
 
   /** Notes the upkeep that a committed version needs, and deletes what it has expired. Its committer may have crashed before that. */
@@ -207,12 +224,17 @@ export class TableCommitter {
     if (table === null) return;
     watch.expiryAtMs = expiryAtMs(table);
     watch.nextDay = nextDayToMerge(table, this.#limits);
+    watch.leftoversFrom ??= Math.max(2, version);
+    // A backup that is being copied needs the files of the version in its database.
+    if (isGcHeld(this.deps.metadata)) return;
     try {
-      if (version > 1)
-        await directory.deleteExpired(version, table, previous ?? (await directory.readVersion(version - 1)), this.#limits.snapshotsMax);
-      watch.hasLeftovers = false;
+      for (let at = watch.leftoversFrom; at <= version; watch.leftoversFrom = ++at) {
+        if (at < version && !(await directory.hasVersion(at - 1))) continue;
+        const [after, before] = at === version ? [table, previous] : [await directory.readVersion(at), null];
+        await directory.deleteExpired(at, after, before ?? (await directory.readVersion(at - 1)), this.#limits.snapshotsMax);
+      }
+      watch.leftoversFrom = null;
     } catch (error) {
-      watch.hasLeftovers = true;
       this.#noteUpkeepFailure("failed to delete a table's expired files", directory, error);
     }
   }
@@ -268,7 +290,7 @@ export class TableCommitter {
 
 function newWatch(tableId: number): Watch {
   const upkeep = { version: null, expiryAtMs: Number.POSITIVE_INFINITY, nextDay: null, merge: null, mergeAtMs: 0 };
-  return { tableId, ...upkeep, hasLeftovers: false, isRunning: false, failures: 0, retryAtMs: 0 };
+  return { tableId, ...upkeep, leftoversFrom: null, isRunning: false, failures: 0, retryAtMs: 0 };
 }
 
 async function describeFiles(directory: TableDirectory, keys: readonly string[]): Promise<DataFile[]> {

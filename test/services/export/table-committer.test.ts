@@ -42,6 +42,7 @@ test.each([
   const { directory, pointer } = stage.table();
   expect(new TextDecoder().decode(await directory.read(`${directory.location}/metadata/version-hint.text`))).toBe(`${pointer.version}`);
   expect(stage.store.count(/manifest-/)).toBeLessThanOrEqual(2);
+  expect(stage.store.count(/discarded$/)).toBe(0);
 });
 
 test("a table and plain files each get every record once, however the format changes", async () => {
@@ -156,7 +157,7 @@ test("expired files that could not be deleted are deleted before the next commit
   expect([/metadata\.json$/, /snap-/].map((pattern) => stage.store.count(pattern))).toEqual([2, 2]);
 });
 
-test("a later version with files that the log does not know, as after a restore, is not adopted", async () => {
+test("a later version with files that the log does not know is not adopted, and a restart discards it", async () => {
   using stage = await startTableStage();
   await stage.append("a");
   await stage.flush();
@@ -166,8 +167,49 @@ test("a later version with files that the log does not know, as after a restore,
     await directory.read(directory.metadataUrl(pointer.version)),
   );
   await stage.append("b");
-  expect(await stage.flush().catch(String)).toContain("as after a restore from a backup");
+  expect(await stage.flush().catch(String)).toContain("has files that this cluster does not know");
   expect(stage.table().pointer.version).toBe(pointer.version);
+  await stage.restart();
+  await stage.clock.advance(3000);
+  await stage.flush();
+  expect(await stage.files(VALUE)).toEqual([["a"], ["b"]]);
+});
+
+test.each([
+  ["three later versions", 3, 2],
+  ["only the hint of a later version", 0, 1],
+])("a restored directory with %s goes back to the log's version before any new record", async (_, versionCount, hintLead) => {
+  using stage = await startTableStage();
+  await stage.append("a");
+  await stage.flush();
+  const { directory, pointer } = stage.table();
+  const bytes = await directory.read(directory.metadataUrl(pointer.version));
+  const hintKey = `${directory.key}/metadata/version-hint.text`;
+  for (let at = 1; at <= versionCount; at++)
+    await stage.store.create(`${directory.key}/metadata/v${pointer.version + at}.metadata.json`, bytes);
+  await stage.store.replace(hintKey, Buffer.from(`${pointer.version + hintLead}`));
+  await stage.restart();
+  await stage.clock.advance(3000);
+  expect(Buffer.from((await stage.store.read(hintKey)) ?? []).toString()).toBe(`${pointer.version}`);
+  expect([/metadata\.json$/, /discarded$/].map((pattern) => stage.store.count(pattern))).toEqual([pointer.version, versionCount]);
+  await stage.append("b");
+  await stage.flush();
+  expect(await stage.files(VALUE)).toEqual([["a"], ["b"]]);
+});
+
+test("a GC hold keeps expired files, and the first commit after it deletes them", async () => {
+  using stage = await startTableStage({ snapshotsMax: 2 });
+  const hold = (untilMs: number | null) => settled(stage.core.metadata.propose({ type: "hold_removal", untilMs }).outcome);
+  await hold(stage.clock.nowMs() + 3_600_000);
+  for (const body of "abcde") {
+    await stage.append(body);
+    await stage.flush();
+  }
+  expect(stage.store.count(/metadata\.json$/)).toBe(stage.table().pointer.version);
+  await hold(null);
+  await stage.append("f");
+  await stage.flush();
+  expect([/metadata\.json$/, /snap-/].map((pattern) => stage.store.count(pattern))).toEqual([2, 2]);
 });
 
 test("tables and typed columns are unavailable while a node of the last release is live", async () => {

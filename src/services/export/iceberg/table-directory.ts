@@ -15,7 +15,7 @@ export type TableStore = Pick<ReplacingStore, "description" | "create" | "create
 const TAIL_BYTES = 64 * KIB;
 /** A Parquet file ends with the length of its footer and four more bytes. */
 const TRAILER_BYTES = 8;
-export const REBUILD_REMEDY = "move the table's directory away, and turn files off and on again to rebuild it from the retained records";
+const REBUILD_REMEDY = "move the table's directory away, and turn files off and on again to rebuild it from the retained records";
 
 export class TableDirectory {
   readonly location: string;

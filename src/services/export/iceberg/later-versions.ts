@@ -1,0 +1,59 @@
+/**
+ * Takes a table's directory back to the version in the command log, if a restore has left it ahead. The records of the later versions are
+ * above the restored watermarks, so they are exported again.
+ *
+ * A committer that crashed also leaves a later version. But it leaves only one, which adds exactly the first waiting files.
+ */
+import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import type { TablePointer } from "../../../metadata/state/table-export.ts";
+import type { TableDirectory } from "./table-directory.ts";
+import { keyOfUrl, metadataKey, versionHintKey } from "./table-paths.ts";
+
+/** Returns the last version that must be discarded, or null if there is none. The result holds only if `pointer` is still current then. */
+export async function findLaterVersions(directory: TableDirectory, pointer: TablePointer): Promise<number | null> {
+  const hint = await directory.store.read(versionHintKey(directory.key));
+  // A copy can have the hint of a version without that version.
+  let last = Math.max(pointer.version, Number(/^\d{1,9}$/.exec(decodeUtf8(hint ?? new Uint8Array()) ?? "")?.[0] ?? 0));
+  while (await directory.hasVersion(last + 1)) last += 1;
+  if (last === pointer.version) return null;
+  if (last > pointer.version + 1) return last;
+  try {
+    return (await isNextVersion(directory, pointer)) ? null : last;
+  } catch (error) {
+    if (isPicoError(error, "conflict")) return last;
+    throw error;
+  }
+}
+
+/** Throws `conflict` if a file of that version is missing. */
+async function isNextVersion(directory: TableDirectory, { version, waiting }: TablePointer): Promise<boolean> {
+  const { lastKey, snapshots } = await directory.readVersion(version + 1);
+  const taken = waiting.slice(0, waiting.findIndex(({ key }) => key === lastKey) + 1).map(({ key }) => key);
+  if (lastKey !== null && taken.length === 0) return false;
+  const added = new Set<string>();
+  for (const manifest of await directory.readManifests(snapshots.at(-1))) {
+    for (const { status, sequenceNumber, file } of await directory.readEntries(manifest)) {
+      if (status === "added" && sequenceNumber > version) added.add(keyOfUrl(directory.key, file.url));
+    }
+  }
+  // A merge takes no waiting file, and adds only its own output.
+  const expected = new Set<string>();
+  for (const key of lastKey === null ? added : taken) if ((await directory.describeDataFile(key)).recordCount > 0) expected.add(key);
+  return expected.symmetricDifference(added).size === 0;
+}
+
+/**
+ * Renames the metadata files instead of deleting them, because they may list the only copy of records that the backup lacks. The hint and
+ * the lowest version go last, so that another attempt finds what is left.
+ */
+export async function discardVersions(directory: TableDirectory, kept: number, last: number): Promise<void> {
+  for (let version = last; version > kept; version--) {
+    const key = metadataKey(directory.key, version);
+    const bytes = await directory.store.read(key);
+    if (bytes === null) continue;
+    await directory.store.replace(`${key}.discarded`, bytes);
+    await directory.delete([directory.metadataUrl(version)]);
+  }
+  if (kept > 0) await directory.writeHint(kept);
+}
