@@ -32,6 +32,8 @@ export interface QueueInfo {
 /** `wire/schemas/queues.ts` explains the fields. */
 export interface QueueCounts {
   readonly ready: number;
+  /** Absent if the coordinator runs an older release. */
+  readonly blocked?: number;
   readonly leased: number;
   readonly delayed: number;
   readonly dead: number;
@@ -71,6 +73,11 @@ export interface ReceiveRequest {
   readonly leaseMs: number | null;
   /** An ordered queue may return several consecutive messages of a key. The key is blocked while any of them is leased. @default false */
   readonly keyRuns?: boolean;
+  /**
+   * Returns no suspect (see `state/entries.ts`) while another is leased, because the same worker may have that one. This does not suit SQS,
+   * whose workers fail a message by letting its lease expire. @default false
+   */
+  readonly isolatesSuspects?: boolean;
   /** Lets `Settlement.interrupt` end the wait. */
   readonly receiverId?: string;
   /** Applied first, and stored in the same write as the new leases unless the call has to wait. */
@@ -90,6 +97,10 @@ export interface Message extends SentMessage {
   readonly attempt: number;
   readonly leaseMs: number;
   readonly firstReceivedAtMs: number;
+  /** The message is a suspect, so the worker should run no other next to it. */
+  readonly isAlone?: boolean;
+  /** The later messages of its key wait for it. */
+  readonly isOrdered?: boolean;
 }
 
 export interface Received {
@@ -130,7 +141,7 @@ export interface QueueService {
   send(queue: string, records: readonly NewRecord[]): Promise<Sent>;
   /** Sees every message that was sent before the call. Once `signal` aborts, it leases nothing and returns no messages. */
   receive(queue: string, request: ReceiveRequest, signal: AbortSignal): Promise<Received>;
-  /** Returns the receipts that had no effect. Throws `bad_request`, and does nothing, if one is malformed or of another queue. */
+  /** Returns the receipts that had no effect. Throws `bad_request`, and does nothing, if one is malformed or of another existing queue. */
   settle(queue: string, settlement: Settlement): Promise<readonly string[]>;
   /** Lists the dead letters that a redrive would bring back, oldest first. */
   deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage>;

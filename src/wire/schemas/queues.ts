@@ -106,6 +106,8 @@ export const Received = t.Object(
           receipt: Text("Settles this delivery"),
           attempt: Count("1 for the first attempt"),
           leaseMs: Count("The length of the lease"),
+          alone: t.Optional(t.Boolean({ description: "This is the last attempt after an expired lease; run no other message next to it" })),
+          ordered: t.Optional(t.Boolean({ description: "The later messages of its key wait for this one" })),
           ...recordFields,
         },
         AS_IN_A_READ,
@@ -137,6 +139,7 @@ export const DeadLetters = t.Object(
 const statusFields = {
   queue: Text("The queue's name"),
   ready: Count("Messages that wait for a worker, or for an earlier message of their key"),
+  blocked: Count("Those of `ready` that wait for an earlier message of their key"),
   leased: Count("Messages that workers have"),
   delayed: Count("Messages that wait for their delay or backoff"),
   dead: Count("Dead letters that have not been redriven or purged"),

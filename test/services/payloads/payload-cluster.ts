@@ -133,6 +133,8 @@ export class PayloadCluster {
   readonly unreachable = new Set<number>();
   /** While it is true, every call of the database fails. */
   isDatabaseDown = false;
+  /** Set it before a node starts. */
+  log = silentLog;
   readonly #database = new MemoryDatabase(this.clock);
   readonly #cores = new Map<number, NodeCore>();
   readonly #listeners: HttpListener[] = [];
@@ -147,7 +149,7 @@ export class PayloadCluster {
     const core = await NodeCore.open({
       clock,
       random: new SeededRandom(this.#listeners.length + 1),
-      log: silentLog,
+      log: this.log,
       sql,
       store,
       wal: new ObjectWal(store, "c"),

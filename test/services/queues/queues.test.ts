@@ -62,7 +62,7 @@ describe("settings", () => {
     await queue.fetch("DELETE", "");
     expect(queue.node.core.metadata.view.streamCount).toBe(0);
     expect(await queue.call("PUT", "")).toMatchObject({ ready: 0, dead: 0, trim: true });
-    expect(await queue.errorOf("POST", "/settle", { ack: [receipt] })).toContain("belongs to another queue");
+    expect(await queue.settle({ ack: [receipt] })).toEqual([receipt]);
   });
 });
 

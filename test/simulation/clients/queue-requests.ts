@@ -35,7 +35,7 @@ export class QueueRequests {
   /** Settles the verdicts in the same request. */
   async receive(max: number, waitMs: number, verdicts: readonly Verdict[] = []): Promise<Delivery[]> {
     const requestedMs = this.world.nowMs;
-    const request = { max, waitMs, leaseMs: null, settle: this.#settlementOf(verdicts) };
+    const request = { max, waitMs, leaseMs: null, isolatesSuspects: true, settle: this.#settlementOf(verdicts) };
     const response = await this.ask("receive", detailOf(verdicts), (queues, signal) => queues.receive(QUEUE, request, signal));
     if (response.kind !== "value") return [];
     this.#noteAcks(verdicts, response.value.stale);

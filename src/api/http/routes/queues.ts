@@ -4,7 +4,7 @@ import { MIB } from "../../../lib/limits.ts";
 import { requireConsume } from "../../../services/auth/grant.ts";
 import { GroupAccess } from "../../../services/groups/group-access.ts";
 import { requireAction } from "../../../services/queues/queue-access.ts";
-import type { QueueDescription, QueueService, SentMessage, Settlement } from "../../../services/queues/queue-service.ts";
+import type { Message, QueueDescription, QueueService, SentMessage, Settlement } from "../../../services/queues/queue-service.ts";
 import { QUEUE_NAME_BYTES_MAX, QUEUE_RECEIVE_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { Document } from "../../../wire/schemas/parts.ts";
 import {
@@ -39,6 +39,7 @@ const RECORD = { seq: 0, timestamp: SENT_AT_MS, body: "hello" };
 const QUEUE = {
   queue: "emails",
   ready: 3,
+  blocked: 0,
   leased: 1,
   delayed: 0,
   dead: 0,
@@ -114,9 +115,9 @@ function withAbsoluteNames({ exchange: { grant } }: AnyCall, input: QueueSetting
 
 function queueDocument({ exchange }: AnyCall, queue: string, description: QueueDescription): Document<typeof Queue> {
   const access = new GroupAccess(exchange.grant);
-  const { settings, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId, createdAtMs, updatedAtMs } = description;
+  const { settings, ready, blocked = 0, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId, createdAtMs, updatedAtMs } = description;
   const names = { source: access.shown(settings.source), deadLetters: access.shown(settings.deadLetters) };
-  const counts = { ready, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId };
+  const counts = { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId };
   return { queue: access.listedName(queue), ...counts, createdAtMs, updatedAtMs, ...settings, ...names };
 }
 
@@ -141,6 +142,11 @@ function messagesResponse<Item extends SentMessage>(
   const rest = JSON.stringify(others).slice(1);
   const body = `{"messages":[${items.join(",")}]${rest === "}" ? "" : ","}${rest}`;
   return protocol.respond(exchange, 200, body, { "content-type": "application/json", "cache-control": NO_STORE });
+}
+
+function deliveryMembers({ receipt, attempt, leaseMs, isAlone, isOrdered }: Message): string {
+  const flags = `${isAlone ? ',"alone":true' : ""}${isOrdered ? ',"ordered":true' : ""}`;
+  return `"receipt":"${receipt}","attempt":${attempt},"leaseMs":${leaseMs}${flags}`;
 }
 
 const list = route({
@@ -251,14 +257,9 @@ const receive = route({
     const { receiverId } = body;
     const settle = settlementOf(body);
     const limits = { max: body.max ?? 1, waitMs: body.waitMs ?? 0, leaseMs: body.leaseMs ?? null };
-    const request = { ...limits, ...(receiverId && { receiverId }), ...(settle && { settle }) };
+    const request = { ...limits, isolatesSuspects: true, ...(receiverId && { receiverId }), ...(settle && { settle }) };
     const { messages, stale } = await call.holdOpen((signal) => queuesOf(call).receive(call.params.queue, request, signal));
-    return messagesResponse(
-      call,
-      messages,
-      ({ receipt, attempt, leaseMs }) => `"receipt":"${receipt}","attempt":${attempt},"leaseMs":${leaseMs}`,
-      settle === null ? {} : { stale },
-    );
+    return messagesResponse(call, messages, deliveryMembers, settle === null ? {} : { stale });
   },
 });
 

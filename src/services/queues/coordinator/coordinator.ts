@@ -10,6 +10,7 @@ import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
+import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
@@ -30,9 +31,9 @@ import {
 } from "../queue-service.ts";
 import { formatReceipt } from "../receipt.ts";
 import { changedSettings } from "../settings.ts";
-import type { Entry } from "../state/entries.ts";
+import { type Entry, isSuspect } from "../state/entries.ts";
 import { QUEUE_RECORD_VERSION, type QueueRecord } from "../state/record-format.ts";
-import { advance, applySettlement, releaseLease } from "../state/settlement.ts";
+import { advance, applySettlement, extendedEntries, releaseLease } from "../state/settlement.ts";
 import { QueueState } from "../state/state.ts";
 import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
 import { DeadLetters } from "./dead-letters.ts";
@@ -86,6 +87,7 @@ export class Coordinator {
   #isFilling = false;
   #isTrimming = false;
   #lastStall: string | null = null;
+  #loggedLost: number;
 
   private constructor(
     private readonly deps: CoordinatorDeps,
@@ -110,6 +112,7 @@ export class Coordinator {
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);
     this.#deadLetters = new DeadLetters(this.#context, deps.writer);
+    this.#loggedLost = state.totals.lost;
     this.#lastUsedMs = clock.monotonicMs();
     this.#upkeepAtMs = this.#lastUsedMs + UPKEEP_MS;
   }
@@ -192,7 +195,7 @@ export class Coordinator {
       const tail = end ?? sealedEndOf(streamId) ?? tails.get(streamId);
       if (typeof tail === "number") untaken += Math.max(0, tail - position);
     }
-    const counts = state.count(nowMs());
+    const counts = { ...state.count(nowMs()), blocked: state.entries.counts.blocked };
     const stalled = this.#intake.stall ?? this.#deadLetters.failure ?? this.#intake.failure;
     const nodeId = this.deps.metadata.registration?.nodeId ?? 0;
     return this.#stored({ ...this.#info(), ...counts, ready: counts.ready + untaken, dead, lost: state.totals.lost, stalled, nodeId });
@@ -200,28 +203,31 @@ export class Coordinator {
 
   async settle(settlement: Settlement): Promise<readonly string[]> {
     this.#begin();
-    return this.#stored(this.#settle(settlement));
+    const stale = this.#settle(settlement);
+    await this.#storeLeases(extendedEntries(this.state, settlement));
+    return stale;
   }
 
   async receive(request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
     const { clock, state } = this.#context;
-    const { counts } = state.entries;
     this.#begin();
     const stale = request.settle === undefined ? [] : this.#settle(request.settle);
     const startedMs = clock.monotonicMs();
     const untilMs = startedMs + Math.min(request.waitMs, QUEUE_WAIT_MS_MAX);
     const isOver = () => signal.aborted || this.#ended.signal.aborted || this.#receivers.isInterrupted(request);
     const isSearchOver = () => isOver() || clock.monotonicMs() >= Math.max(untilMs, startedMs + SEARCH_MS_MAX);
-    let leased: Map<Entry, Message> = new Map();
+    // The worker that has settled one suspect is idle, so it gets the next before those that wait.
+    const suspect = state.entries.reserveSuspect(request);
+    let leased = suspect === null ? new Map<Entry, Message>() : await this.#lease(suspect, request.leaseMs, isOver);
     while (leased.size === 0 && !isSearchOver()) {
       // If others wait, the source is being watched for them, and they come first.
       const mayWait = untilMs - clock.monotonicMs() >= 1;
       if (state.entries.isShort(request.max) && !(mayWait && this.#receivers.size > 0)) {
-        await this.#intake.fill(() => counts.ready > 0 || isSearchOver());
+        await this.#intake.fill(() => state.entries.availableTo(request) > 0 || isSearchOver());
       }
       if (isOver()) break;
       this.react();
-      let reserved = state.entries.reserve(request.max, request.keyRuns === true);
+      let reserved = state.entries.reserve(request);
       const waitMs = untilMs - clock.monotonicMs();
       if (reserved.length === 0 && waitMs >= 1) {
         this.#write();
@@ -232,7 +238,7 @@ export class Coordinator {
       if (reserved.length === 0) break;
       leased = await this.#lease(reserved, request.leaseMs, isOver);
     }
-    await this.#store();
+    await this.#storeLeases([...leased.keys(), ...extendedEntries(state, request.settle)]);
     if (!signal.aborted) return { messages: [...leased.values()], stale };
     // The client has left during the write.
     for (const [entry, { receipt }] of leased) {
@@ -269,7 +275,17 @@ export class Coordinator {
         roomBytes -= sizeOf(record);
         const { attempts: attempt, firstReceivedAtMs } = entry;
         const { record: sent, segmentId } = messageOfEntry(this.#context, entry, record);
-        leased.set(entry, { record: sent, segmentId, receipt: this.#receiptOf(entry), attempt, leaseMs, firstReceivedAtMs });
+        const [isAlone, isOrdered] = [isSuspect(entry), entry.keyHash !== 0];
+        leased.set(entry, {
+          record: sent,
+          segmentId,
+          receipt: this.#receiptOf(entry),
+          attempt,
+          leaseMs,
+          firstReceivedAtMs,
+          isAlone,
+          isOrdered,
+        });
       }
     }
     this.#write();
@@ -396,7 +412,9 @@ export class Coordinator {
   }
 
   #settle(settlement: Settlement): string[] {
-    const stale = applySettlement(this.state, this.log.streamId, settlement, this.#context.nowMs(), () => this.deps.random.fraction());
+    const { queueId, view, nowMs } = this.#context;
+    const isDeleted = (otherId: number) => otherId < queueId && liveEntry(view, otherId) === null;
+    const stale = applySettlement(this.state, { queueId, isDeleted }, settlement, nowMs(), () => this.deps.random.fraction());
     if (settlement.interrupt !== undefined) this.#receivers.interrupt(settlement.interrupt);
     return stale;
   }
@@ -412,8 +430,25 @@ export class Coordinator {
     const change = this.#ended.signal.aborted ? null : state.takeChange();
     if (change === null) return;
     log.write(change);
+    this.#logLost();
     if (log.isSnapshotDue) log.writeSnapshotInParts(state.snapshot(), () => this.#write(), this.#ended.signal);
     log.whenDurable().catch(() => this.end());
+  }
+
+  #logLost(): void {
+    const count = this.state.totals.lost - this.#loggedLost;
+    if (count <= 0) return;
+    this.#loggedLost += count;
+    const fields = { queue: this.#context.queue, source: this.state.config.settings.source, count };
+    this.deps.log.warn("a queue lost unfinished messages to retention, a trim or a delete of its source", fields);
+  }
+
+  /** A worker cannot use or extend a lease before it has the response, so a slow write must not use the lease up. */
+  async #storeLeases(entries: readonly Entry[]): Promise<void> {
+    const { state, nowMs } = this.#context;
+    const resume = state.entries.pauseLeases(entries, nowMs());
+    await this.#store().finally(() => resume(nowMs()));
+    this.react();
   }
 
   #store(): Promise<void> {

@@ -53,8 +53,8 @@ export class Receivers {
     const { entries } = this;
     for (const { request, finish } of this.#waiters) {
       if (entries.counts.ready === 0) return;
-      const share = Math.ceil(entries.counts.ready / this.#waiters.size);
-      finish(entries.reserve(request.keyRuns === true ? request.max : Math.min(request.max, share), request.keyRuns === true));
+      const share = Math.ceil(entries.availableTo(request) / this.#waiters.size);
+      if (share > 0) finish(entries.reserve(request.keyRuns === true ? request : { ...request, max: Math.min(request.max, share) }));
     }
   }
 

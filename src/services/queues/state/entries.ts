@@ -4,8 +4,17 @@
  * In an ordered queue, the entries of one key form a chain, oldest first:
  * - Only the head of a chain can be ready, and only while no entry of the chain is reserved or leased.
  * - The entries that are reserved or have ever been leased form a prefix of the chain. It is no longer than one receive.
+ *
+ * A *suspect* is an entry whose lease has expired, and which has one attempt left. It may have crashed its worker, or only have run next
+ * to a message that did. So it is reserved alone.
  */
 import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
+import type { ReceiveRequest } from "../queue-service.ts";
+
+/** A suspect whose lease has been extended by this much no longer holds up the others, because its handler may hang. */
+const ISOLATION_MS_MAX = 600_000;
+
+type Demand = Pick<ReceiveRequest, "max" | "keyRuns" | "isolatesSuspects">;
 
 /**
  * - `blocked`: due, but waits for an earlier message of its key.
@@ -22,8 +31,10 @@ export class Entry {
   /** The end of the delay or of the lease. For a dead entry, the number of its batch of dead letters, or 0 if it has none yet. */
   dueAtMs = 0;
   firstReceivedAtMs = 0;
-  /** Only for a dead entry. */
+  /** Only for a dead entry and for a suspect. */
   error: string | null = null;
+  /** The number of responses with its lease that wait for a write. The lease does not run meanwhile. */
+  pauseCount = 0;
   /** Ready entries are delivered in this order. */
   rank = 0;
   heapIndex = -1;
@@ -49,6 +60,10 @@ export class EntryTable {
   /** The ready entries that have had no attempt, and those that have. */
   readonly #fresh = new IndexedHeap<Entry>((entry) => entry.rank);
   readonly #retries = new IndexedHeap<Entry>((entry) => entry.rank);
+  readonly #suspects = new IndexedHeap<Entry>((entry) => entry.rank);
+  /** The suspect that was last reserved, until its lease ends or is extended beyond `#isolatedUntilMs`. */
+  #isolated: Entry | null = null;
+  #isolatedUntilMs = 0;
   /** Retries normally come first. After they have filled a whole receive they come last in the next, so that they cannot starve the others. */
   #isFreshTurn = false;
   /** The delayed and the leased entries. */
@@ -72,7 +87,16 @@ export class EntryTable {
 
   /** Whether a receive of `max` messages should first look for more in the source. */
   isShort(max: number): boolean {
-    return (this.#isFreshTurn ? this.#fresh.size : this.counts.ready) < max;
+    return (this.#isFreshTurn ? this.#fresh.size : this.#fresh.size + this.#retries.size) < max;
+  }
+
+  /** The number of ready entries, without the suspects that must wait for their turn. */
+  availableTo(demand: Demand): number {
+    return this.#fresh.size + this.#retries.size + (this.#nextSuspect(demand) === undefined ? 0 : 1);
+  }
+
+  #nextSuspect({ isolatesSuspects }: Demand): Entry | undefined {
+    return isolatesSuspects === true && this.#isolated !== null ? undefined : this.#suspects.peek();
   }
 
   find(streamId: number, offset: number): Entry | undefined {
@@ -116,8 +140,19 @@ export class EntryTable {
     }
   }
 
-  /** Reserves up to `max` ready entries. With `keyRuns`, each is followed by the due entries of its key. */
-  reserve(max: number, keyRuns: boolean): Entry[] {
+  /** Returns null unless it is the turn of a suspect. */
+  reserveSuspect(demand: Demand): [Entry] | null {
+    const suspect = this.#nextSuspect(demand);
+    if (suspect === undefined) return null;
+    this.#move(suspect, "reserved");
+    return [suspect];
+  }
+
+  /** Reserves one suspect, or up to `max` other ready entries. With `keyRuns`, each is followed by the due entries of its key. */
+  reserve(demand: Demand): Entry[] {
+    const { max, keyRuns = false } = demand;
+    const suspect = this.reserveSuspect(demand);
+    if (suspect !== null) return suspect;
     const reserved: Entry[] = [];
     const [first, second] = this.#isFreshTurn ? [this.#fresh, this.#retries] : [this.#retries, this.#fresh];
     const nextHead = () => first.peek() ?? second.peek();
@@ -127,7 +162,7 @@ export class EntryTable {
         this.#move(entry, "reserved");
         reserved.push(entry);
         entry = entry.next;
-      } while (keyRuns && entry?.state === "blocked" && reserved.length < max);
+      } while (keyRuns && entry?.state === "blocked" && !isSuspect(entry) && reserved.length < max);
     }
     if (reserved.length > 0) this.#isFreshTurn = reserved.length === max && reserved.every(isRetry);
     return reserved;
@@ -145,6 +180,21 @@ export class EntryTable {
     this.#noteChange(entry);
   }
 
+  /** Stops the time of these leases until the returned function is called. The later ends are not worth a write of their own. */
+  pauseLeases(entries: readonly Entry[], fromMs: number): (nowMs: number) => void {
+    const paused = entries.filter(({ state }) => state === "leased");
+    for (const entry of paused) {
+      entry.pauseCount += 1;
+      this.#timers.remove(entry);
+    }
+    return (nowMs) => {
+      for (const entry of paused) {
+        entry.pauseCount -= 1;
+        if (entry.state === "leased") this.#move(entry, "leased", entry.dueAtMs + Math.max(0, nowMs - fromMs));
+      }
+    };
+  }
+
   /** Ends a reservation or a lease. */
   putBack(entry: Entry, nowMs: number, delayMs: number): void {
     if (entry.state === "leased") this.#noteChange(entry);
@@ -153,8 +203,8 @@ export class EntryTable {
   }
 
   kill(entry: Entry, error: string): void {
-    entry.error = error;
     this.#leave(entry, "dead");
+    entry.error = error;
   }
 
   assignBatch(entry: Entry, batch: number): void {
@@ -216,16 +266,26 @@ export class EntryTable {
   #move(entry: Entry, state: EntryState, dueAtMs: number = entry.dueAtMs): void {
     if (entry.state === "dead") this.dead.delete(entry);
     else (entry.state === "ready" ? this.#readyHeapOf(entry) : this.#timers).remove(entry);
+    this.#trackIsolation(entry, state, dueAtMs);
     this.counts[entry.state] -= 1;
     this.counts[state] += 1;
     entry.state = state;
     entry.dueAtMs = dueAtMs;
     if (state === "ready") this.#readyHeapOf(entry).push(entry);
-    else if (state === "delayed" || state === "leased") this.#timers.push(entry);
+    else if (state === "delayed" || (state === "leased" && entry.pauseCount === 0)) this.#timers.push(entry);
     else if (state === "dead") this.dead.add(entry);
   }
 
+  /** Call it before the entry changes to `state`. */
+  #trackIsolation(entry: Entry, state: EntryState, dueAtMs: number): void {
+    if (isSuspect(entry) && entry.state !== "leased" && isOut({ state })) {
+      this.#isolated = entry;
+      this.#isolatedUntilMs = dueAtMs + ISOLATION_MS_MAX;
+    } else if (entry === this.#isolated && (state !== "leased" || dueAtMs > this.#isolatedUntilMs)) this.#isolated = null;
+  }
+
   #readyHeapOf(entry: Entry): IndexedHeap<Entry> {
+    if (isSuspect(entry)) return this.#suspects;
     return isRetry(entry) ? this.#retries : this.#fresh;
   }
 
@@ -235,11 +295,16 @@ export class EntryTable {
   }
 }
 
+/** The entry must not be dead. */
+export function isSuspect({ error }: Entry): boolean {
+  return error !== null;
+}
+
 function isRetry({ attempts }: Entry): boolean {
   return attempts > 0;
 }
 
-function isOut({ state }: Entry): boolean {
+function isOut({ state }: Pick<Entry, "state">): boolean {
   return state === "reserved" || state === "leased";
 }
 
@@ -247,7 +312,7 @@ function isOut({ state }: Entry): boolean {
 function firstExpiredOfKey(expired: Entry, nowMs: number): Entry {
   let first = expired;
   for (let entry = expired.previous; entry !== null; entry = entry.previous) {
-    if (entry.state === "leased" && entry.dueAtMs <= nowMs) first = entry;
+    if (entry.state === "leased" && entry.pauseCount === 0 && entry.dueAtMs <= nowMs) first = entry;
   }
   return first;
 }

@@ -9,11 +9,18 @@ import type { QueueState } from "./state.ts";
 
 /** A backoff is longer than its nominal length by up to this share, so that messages that failed together do not return together. */
 const JITTER = 0.25;
+const LEASE_EXPIRED = "the lease expired";
+
+export interface SettledQueue {
+  readonly queueId: number;
+  /** A worker may outlive its queue, and then sends the old receipts to a new queue of the same name. */
+  readonly isDeleted: (queueId: number) => boolean;
+}
 
 /** `fraction` returns a random number in [0, 1). Returns the receipts that had no effect. Changes nothing if it throws. */
 export function applySettlement(
   state: QueueState,
-  queueId: number,
+  { queueId, isDeleted }: SettledQueue,
   { ack = [], retry = [], reject = [], release = [], extend = [], acceptsOldReceipts = false }: Settlement,
   nowMs: number,
   fraction: () => number,
@@ -27,8 +34,8 @@ export function applySettlement(
     apply: (entry: Entry, leaseId: number) => void,
   ): void => {
     const receipt = parseReceipt(text);
-    if (receipt?.queueId !== queueId) throw unknownReceipt(text, receipt !== null);
-    const entry = entries.find(receipt.streamId, receipt.offset);
+    if (receipt === null || (receipt.queueId !== queueId && !isDeleted(receipt.queueId))) throw unknownReceipt(text, receipt !== null);
+    const entry = receipt.queueId === queueId ? entries.find(receipt.streamId, receipt.offset) : undefined;
     steps.push(() => (entry !== undefined && isValid(entry, receipt.leaseId) ? apply(entry, receipt.leaseId) : stale.push(text)));
   };
   const isLeased = (entry: Entry, leaseId: number) => entry.state === "leased" && entry.leaseId === leaseId;
@@ -60,6 +67,15 @@ export function applySettlement(
   return stale;
 }
 
+/** Returns the entries whose current leases the settlement extends. */
+export function extendedEntries({ entries }: QueueState, { extend = [] }: Settlement = {}): Entry[] {
+  return extend.flatMap(({ receipt: text }) => {
+    const receipt = parseReceipt(text);
+    const entry = receipt === null ? undefined : entries.find(receipt.streamId, receipt.offset);
+    return entry !== undefined && entry.leaseId === receipt?.leaseId ? [entry] : [];
+  });
+}
+
 /** Whether a worker whose lease has ended can have it back. It must be next in its key, or follow a message of the same receive. */
 function keepsKeyOrder({ keyHash, leaseId: latest, state, previous }: Entry, leaseId: number): boolean {
   if (keyHash === 0) return true;
@@ -68,7 +84,7 @@ function keepsKeyOrder({ keyHash, leaseId: latest, state, previous }: Entry, lea
 
 /** Ends the delays and leases that are over. A message whose lease expired has waited already, so it gets no backoff. */
 export function advance(state: QueueState, nowMs: number): void {
-  if (state.entries.nextDueAtMs <= nowMs) state.entries.advance(nowMs, (entry) => fail(state, entry, "the lease expired", nowMs, 0));
+  if (state.entries.nextDueAtMs <= nowMs) state.entries.advance(nowMs, (entry) => fail(state, entry, LEASE_EXPIRED, nowMs, 0));
 }
 
 /** Ends a lease without counting its attempt. */
@@ -79,6 +95,8 @@ export function releaseLease({ entries }: QueueState, entry: Entry, nowMs: numbe
 
 function fail({ entries, config }: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number): void {
   const { attemptsMax } = config.settings;
+  // This makes the entry a suspect.
+  entry.error = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax ? error : null;
   if (attemptsMax !== null && entry.attempts >= attemptsMax) entries.kill(entry, cut(error));
   else entries.putBack(entry, nowMs, delayMs);
 }
@@ -93,7 +111,7 @@ function cut(error: string): string {
 }
 
 function unknownReceipt(text: string, isWellFormed: boolean): PicoError {
-  const problem = isWellFormed ? "belongs to another queue, or to an earlier one of this name" : "is malformed";
+  const problem = isWellFormed ? "belongs to another queue" : "is malformed";
   const message = `receipt ${quoteInput(text)} ${problem}, so nothing was settled; send receipts as a receive returned them`;
   return new PicoError("bad_request", message, { what: "receipt" });
 }

@@ -1,0 +1,107 @@
+/** What keeps a good message from using up its attempts, and what a queue reports about the messages that it cannot deliver. */
+import { describe, expect, test } from "bun:test";
+import { noted } from "../../support/noted-log.ts";
+import { PayloadCluster } from "../payloads/payload-cluster.ts";
+import { bodiesOf, QueueRequests, receiptsOf } from "./queue-requests.ts";
+
+describe("the last attempt after an expired lease", () => {
+  async function afterCrash(cluster: PayloadCluster): Promise<QueueRequests> {
+    const queue = await QueueRequests.create(cluster, { attemptsMax: 2, leaseMs: 1000 });
+    await queue.sendAll(["a", "poison", "b"]);
+    await queue.receive();
+    await cluster.clock.advance(1100);
+    return queue;
+  }
+
+  test("is given to one message at a time, also after a restart, and holds up no new message", async () => {
+    await using cluster = new PayloadCluster();
+    const first = await afterCrash(cluster);
+    await first.send("new");
+    const alone = await first.receive({ leaseMs: 60_000 });
+    expect(alone).toMatchObject([{ body: "a", attempt: 2, alone: true }]);
+    const queue = await first.restart();
+    const others = await queue.receive();
+    expect(bodiesOf(others)).toEqual(["new"]);
+    expect(bodiesOf(await queue.receive({ ack: receiptsOf([...alone, ...others]) }))).toEqual(["poison"]);
+    expect(await queue.receive()).toEqual([]);
+    expect(bodiesOf(await cluster.during(queue.receive({ waitMs: 30_000, leaseMs: 3_600_000 })))).toEqual(["b"]);
+    expect(bodiesOf(await queue.dead())).toEqual(["poison"]);
+  });
+
+  test("stays alone after a release, and stops holding up the others if its handler hangs", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await afterCrash(cluster);
+    const { receipt, body } = await queue.receiveOne({ release: receiptsOf(await queue.receive()) });
+    expect([body, await queue.receive({ extend: [{ receipt, leaseMs: 500_000 }] })]).toEqual(["a", []]);
+    expect(bodiesOf(await queue.receive({ extend: [{ receipt, leaseMs: 700_000 }] }))).toEqual(["poison"]);
+  });
+
+  test("has an SQS receive to itself, but does not wait for the others", async () => {
+    await using cluster = new PayloadCluster();
+    const { queues } = (await afterCrash(cluster)).node.core;
+    for (const offset of [0, 1, 2]) {
+      const { messages } = await queues.receive("jobs", { max: 10, waitMs: 0, leaseMs: null }, new AbortController().signal);
+      expect(messages).toMatchObject([{ record: { offset } }]);
+    }
+  });
+});
+
+test("a lease does not run while its receive or its extension waits for a slow write", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, { attemptsMax: 1, leaseMs: 1000 });
+  await queue.send("a");
+  const withSlowWrite = async <Result>(request: () => Promise<Result>): Promise<Result> => {
+    const [started, finished] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    cluster.store.onCreate = () => {
+      started.resolve();
+      return finished.promise;
+    };
+    const response = request();
+    await started.promise;
+    await cluster.clock.advance(1500);
+    finished.resolve();
+    return response;
+  };
+  const { receipt } = await withSlowWrite(() => queue.receiveOne());
+  await cluster.clock.advance(900);
+  expect(await withSlowWrite(() => queue.settle({ extend: [{ receipt, leaseMs: 1000 }] }))).toEqual([]);
+  await cluster.clock.advance(900);
+  expect(await queue.describe()).toMatchObject({ leased: 1, dead: 0 });
+  await cluster.clock.advance(200);
+  expect(await queue.describe()).toMatchObject({ leased: 0, dead: 1 });
+});
+
+test("a message behind a delayed one of its key counts as ready and as blocked", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, { ordered: true });
+  await queue.send("tomorrow", { "pico-key": "a", "pico-delay-ms": "86400000" });
+  for (const key of ["a", "b"]) await queue.send("today", { "pico-key": key });
+  expect(await queue.describe()).toMatchObject({ ready: 2, blocked: 1, delayed: 1 });
+  expect(await queue.receive()).toMatchObject([{ key: "b", ordered: true }]);
+});
+
+test("the receipt of another queue is an error until that queue is deleted, and never settles anything", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster);
+  const other = new QueueRequests(cluster, queue.node, "other");
+  await other.call("PUT", "", { source: "/jobs" });
+  await queue.send("a");
+  const ack = receiptsOf(await queue.receive());
+  await other.receiveOne();
+  expect(await other.errorOf("POST", "/settle", { ack })).toContain("belongs to another queue");
+  await queue.fetch("DELETE", "");
+  expect(await other.settle({ ack })).toEqual(ack);
+  expect(await other.describe()).toMatchObject({ leased: 1 });
+});
+
+test("messages that are removed from the source are logged once", async () => {
+  await using cluster = new PayloadCluster();
+  const { log, lines } = noted();
+  cluster.log = log;
+  const queue = await QueueRequests.create(cluster);
+  await queue.sendAll(["a", "b", "c"]);
+  await queue.node.trim("/jobs", 2);
+  await queue.describe();
+  await (await queue.restart()).receive();
+  expect(lines.filter(({ text }) => text.startsWith("warn: a queue lost"))).toMatchObject([{ fields: { queue: "jobs", count: 2 } }]);
+});
