@@ -8,7 +8,6 @@
  *   longer than its outputs may stay prepared.
  * - Merging uses the event loop for at most half of the time.
  */
-
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
@@ -18,7 +17,7 @@ import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { type Command, DEDICATED_LEVEL, type ObjectSummary } from "../../metadata/commands/command.ts";
-import { CompressionGate } from "../../metadata/log/compression-gate.ts";
+import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { type BlockCodec, inlineCodec } from "../objects/block-codec.ts";
@@ -167,13 +166,12 @@ export class Merger {
     };
     const scans = await this.#openScans(plan, pace, check);
     const bytesExpected = bytesOf(plan.inputs);
-    const gate = new CompressionGate(metadata);
-    const compressor = await pace.idle(compressorFor(gate, bytesExpected, codec));
+    const compressor = await pace.idle(compressorFor(metadata, bytesExpected, codec));
     const options = { clusterId, allocate: this.#storer.allocate, compressor, objectBytesTarget, blockBytesTarget, leafBytes };
     const shared = new DataObjectWriter({ ...options, level: plan.outputLevel, bytesExpected });
     // An older node would reject a command with outputs of two levels.
     const dedicatedWriterFor = (bytes: number): DataObjectWriter | null =>
-      gate.isOpen && bytes >= settings.dedicatedBytesMin
+      supports(metadata.view, "compression") && bytes >= settings.dedicatedBytesMin
         ? new DataObjectWriter({ ...options, level: DEDICATED_LEVEL, bytesExpected: bytes + plan.inputs.length * blockBytesTarget })
         : null;
     const drain = async (writer: DataObjectWriter) => {

@@ -13,7 +13,6 @@
  * - A large object is stored before building continues, so that few bytes are in memory twice.
  * - The objects of a failed attempt are abandoned, unless its commit may have been applied.
  */
-
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
@@ -27,7 +26,7 @@ import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
 import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
-import { CompressionGate } from "../../metadata/log/compression-gate.ts";
+import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type CachedSegment, nextSegmentIndex } from "../log-cache/cached-segment.ts";
 import type { StreamChanges } from "../log-cache/stream-log.ts";
@@ -214,15 +213,14 @@ export class Uploader {
     const { metadata, clusterId, clock, codec, dedicatedBytesMin = DEDICATED_BYTES_MIN } = this.#deps;
     const { streams } = source;
     const sourceBytes = bytesOf(source);
-    const gate = new CompressionGate(metadata);
-    const compressor = await compressorFor(gate, sourceBytes, codec);
+    const compressor = await compressorFor(metadata, sourceBytes, codec);
     const writerOf = (level: number, bytesExpected: number): DataObjectWriter =>
       new DataObjectWriter({ clusterId, level, bytesExpected, allocate: this.#storer.allocate, compressor });
     // Appends and reads run between slices.
     const shared: Attempt = { source, writer: writerOf(0, sourceBytes), slices: new TimeSlicer(clock, null, true), objects };
     const busyBytesMin = dedicatedBytesMin / this.#storedShare;
     // An older node would merge dedicated objects like any others.
-    const mayDedicate = gate.isOpen && sourceBytes >= busyBytesMin;
+    const mayDedicate = supports(metadata.view, "compression") && sourceBytes >= busyBytesMin;
     const closedStreams: number[] = [];
     for (const streamId of Float64Array.from(streams.keys()).sort()) {
       const changes = streams.get(streamId);

@@ -9,7 +9,6 @@
  * - Commands from an unknown, fenced or ended registration change nothing.
  * - Each batch of a registration takes effect once, even if the log contains it twice.
  */
-
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
@@ -43,6 +42,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   enable_kafka: () => done(),
   enable_compression: () => done(),
   enable_queues: () => done(),
+  enable_version_10: () => done(),
   hold_removal: applyGcHold,
   raise_ids: applyRaiseIds,
   create_stream: applyCreate,

@@ -6,7 +6,6 @@
  * Every command has a proposer: the registration that wrote its log row. Once the proposer is fenced or ended, its commands are
  * rejected with `proposer_dead`.
  */
-
 import type { CommandDefinitions, CommandIn } from "./definition.ts";
 import {
   byte,
@@ -160,6 +159,8 @@ export const COMMANDS = {
   enable_compression: { number: 10, feature: "compression", fields: {} },
   /** Likewise keeps out the nodes that could be given a queue's stream, and would not coordinate it. */
   enable_queues: { number: 132, feature: "queues", fields: {} },
+  /** Likewise for every feature of its version. */
+  enable_version_10: { number: 160, feature: "version10", fields: {} },
 
   // Streams.
   create_stream: {

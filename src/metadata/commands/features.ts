@@ -3,7 +3,7 @@
  * feature in the table below, and is not used until every live node supports it.
  *
  * A node states its command version when it registers. Once the log contains a command of some version, nodes with a lower one can no
- * longer register. A feature that stores data outside the log therefore has a command too, as `kafka` has `enable_kafka`.
+ * longer register. A feature that stores data outside the log therefore needs a command too, which `enableFeature` proposes.
  */
 import { PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
@@ -38,6 +38,7 @@ const FEATURES = {
   tokenLimits: { version: 9, label: "limits and subjects of tokens" },
   transactions: { version: 9, label: "Kafka transactions" },
   tables: { version: 9, label: "Iceberg tables and typed columns" },
+  version10: { version: 10, label: "the features of command version 10" },
 } as const satisfies Record<string, { version: number; label: string }>;
 
 export type Feature = keyof typeof FEATURES;
@@ -61,6 +62,10 @@ interface Cluster {
 
 export function versionOf(feature: Feature): number {
   return FEATURES[feature].version;
+}
+
+export function labelOf(feature: Feature): string {
+  return FEATURES[feature].label;
 }
 
 /** Whether one registration supports the feature. Given the view, whether the log already keeps out the nodes that do not. */
@@ -88,6 +93,6 @@ export function requireFeature(view: Cluster, feature: Feature): void {
 }
 
 export function olderNodeError(feature: Feature, nodeId: number, retryAfterSeconds: number = UPGRADE_WAIT_SECONDS): PicoError {
-  const message = `${FEATURES[feature].label} cannot be used yet: node ${nodeId} runs an older version; upgrade it first`;
+  const message = `${labelOf(feature)} cannot be used yet: node ${nodeId} runs an older version; upgrade it first`;
   return new PicoError("unavailable", message, { retryAfterSeconds });
 }

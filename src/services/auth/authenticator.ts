@@ -2,19 +2,18 @@
  * Turns credentials into grants, from this node's view. A credential is verified once; after that a check is two lookups in memory.
  * No check sends the database a request, not even for an unknown token.
  */
-
 import { type Audience, ROOT_SCOPE, type Scope } from "../../lib/auth/scope.ts";
 import { parseToken } from "../../lib/auth/token-format.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
+import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { hasPeers } from "../../metadata/log/refresh-view.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import { Accounts } from "./accounts.ts";
 import { Grant, type GrantSource } from "./grant.ts";
 import { GrantWatch } from "./grant-watch.ts";
-import { enableTokenLimits } from "./limits-gate.ts";
 import { ANONYMOUS_ID } from "./scope-input.ts";
 import { claimedSignerOf, isSignedToken, type ScopeClaims, verifyToken } from "./signed-token.ts";
 import { isSecretOf } from "./verifier.ts";
@@ -58,9 +57,9 @@ export class Authenticator {
     return secret;
   }
 
-  /** Call before signing a token with limits or a subject. */
-  enableLimits(): Promise<void> {
-    return enableTokenLimits(this.deps.metadata);
+  /** Call before signing a token with limits or a subject. An older node would ignore both, and store a subject that a client forged. */
+  async enableLimits(): Promise<void> {
+    await enableFeature(this.deps.metadata, "tokenLimits");
   }
 
   /** The grant of requests without a credential, or null if they are not allowed. */

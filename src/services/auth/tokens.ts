@@ -1,5 +1,4 @@
 /** Issues, lists and revokes stored tokens, and removes expired ones. Any node can. A null `caller` means that auth is off. */
-
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { hasExpired, type ScopeInput } from "../../lib/auth/scope.ts";
 import { formatToken, generateToken } from "../../lib/auth/token-format.ts";
@@ -8,11 +7,11 @@ import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { TOKENS_MAX } from "../../metadata/commands/token-commands.ts";
+import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { Grant } from "./grant.ts";
-import { enableTokenLimits } from "./limits-gate.ts";
 import { checkTokenId, completeScope, withLimits } from "./scope-input.ts";
 import { findWidening, matches } from "./scope-rules.ts";
 import { verifierOf } from "./verifier.ts";
@@ -74,7 +73,7 @@ export class Tokens {
       const widening = findWidening(caller.scope, scope);
       if (widening !== null) throw caller.refusal(`cannot issue a scope that is wider than its own: ${widening}`);
     }
-    if (scope.limits !== undefined) await enableTokenLimits(metadata);
+    if (scope.limits !== undefined) await enableFeature(metadata, "tokenLimits");
     const token = generateToken(id, random);
     const issuedBy = caller?.token?.id ?? "";
     const outcome = await metadata.propose({ type: "issue_token", token: { id, verifier: verifierOf(token.secret), scope, issuedBy } })

@@ -8,8 +8,7 @@ import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
 import { TRANSACTION_COORDINATORS, TRANSACTIONAL_IDS_MAX } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
-import { requireFeature } from "../../metadata/commands/features.ts";
-import { CompressionGate } from "../../metadata/log/compression-gate.ts";
+import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import { defineOwnerCall, type OwnerCall } from "../cluster/owner-calls.ts";
 import type { TransactionalOffsets } from "../groups/transactional-offsets.ts";
 import type { OpenTransactionInfo } from "../streams/partition-transactions.ts";
@@ -24,7 +23,6 @@ import { type ProducerRequest, unknownProducer } from "./rules.ts";
 /** A participant asks the coordinator about each transaction that it has open in two consecutive rounds. */
 const OVERDUE_INTERVAL_MS = 5000;
 const CONCURRENT_QUESTIONS_MAX = 16;
-const GATE_WAIT_MS = 5000;
 const LIST_WAIT_MS = 5000;
 
 export interface TransactionsDeps extends MarkersDeps, Pick<CoordinatorTableDeps, "isOwn" | "isBroker" | "liveness" | "onFatal"> {
@@ -75,16 +73,13 @@ export class Transactions {
   readonly #counts: TransactionCounts = { committed: 0, aborted: 0, timedOut: 0 };
   readonly #table: CoordinatorTable;
   readonly #markers: Markers;
-  /** Transactions came with the same command version as compression, so the same command keeps older nodes out. */
-  readonly #gate: CompressionGate;
   readonly #enlist: OwnerCall<Enlistment, number>;
   readonly #ask: OwnerCall<Question, Outcome>;
   readonly #listUnfinished: OwnerCall<null, UnfinishedTransaction[]>;
   #heldBefore = new Set<string>();
 
   constructor(private readonly deps: TransactionsDeps) {
-    const { clock, log: logger, random, metadata, onFatal } = deps;
-    this.#gate = new CompressionGate(metadata);
+    const { clock, log: logger, random, onFatal } = deps;
     this.#markers = new Markers(deps);
     const table = new CoordinatorTable({
       ...deps,
@@ -118,10 +113,7 @@ export class Transactions {
     const { clock, metadata, streams } = this.deps;
     const known = await this.find(streamName);
     if (known !== null) return known;
-    requireFeature(metadata.view, "transactions");
-    const opening = this.#gate.open();
-    if (opening !== null) await settlesWithin(clock, opening, GATE_WAIT_MS);
-    if (!this.#gate.isOpen) throw unavailable("transactions are being enabled");
+    await enableFeature(metadata, "transactions", clock);
     await streams.create({ ...STATE_STREAM, records: [], name: streamName });
     return this.#table.get(streamName);
   }

@@ -1,8 +1,8 @@
 /** Implements `QueueService` for one node. It checks the token, creates and deletes queues, and passes the rest on to their coordinators. */
 import type { NewRecord, RecordHeader } from "../../../engine/records/record.ts";
-import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
-import { requireFeature, supports } from "../../../metadata/commands/features.ts";
-import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { requireFeature } from "../../../metadata/commands/features.ts";
+import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
@@ -56,14 +56,16 @@ export class Queues implements QueueService {
 
   /** Returns false if another request has created the queue first. */
   async #createStream(queue: string, input: QueueSettingsInput): Promise<boolean> {
-    const { metadata, streams } = this.deps;
+    const { clock, metadata, streams } = this.deps;
     const { reader, writer } = this.cluster;
     const source = input.source ?? defaultSource(queue);
     const hasCreatedSource = !writer.exists(source);
     const settings = newSettings(source, hasCreatedSource, input);
     this.access.checkSettings(null, settings, (name) => writer.exists(name));
     const name = queueStreamName(queue);
-    await this.#enable(name);
+    // An older node could be given the queue's stream, and would not coordinate it.
+    requireFeature(metadata.view, "queues");
+    await enableFeature(metadata, "queues", clock);
     const starts = streamsOf(metadata.view, source).map(({ streamId, startOffset }) => [streamId, startOffset] as const);
     const positions = settings.start === "now" ? [...(await reader.requireTails(source))] : starts;
     const nowMs = Math.floor(metadata.databaseNowMs());
@@ -78,15 +80,6 @@ export class Queues implements QueueService {
       if (isPicoError(error) && error.code !== "unknown_outcome" && this.#entryOf(queue) !== null) return false;
       throw error;
     }
-  }
-
-  /** Keeps out the nodes that could be given a queue's stream, and would not coordinate it. */
-  async #enable(name: string): Promise<void> {
-    const { clock, metadata } = this.deps;
-    requireFeature(metadata.view, "queues");
-    if (supports(metadata.view, "queues")) return;
-    const { applied } = await awaitOutcome(clock, metadata.propose({ type: "enable_queues" }), name);
-    if (!applied) throw unavailable("this node cannot create queues now");
   }
 
   async update(queue: string, input: QueueSettingsInput): Promise<QueueInfo> {

@@ -3,8 +3,8 @@ import type { Engine } from "../../../engine/engine.ts";
 import type { KafkaProducer } from "../../../engine/records/kafka-producers.ts";
 import { type OpenTransaction, openTransactionOf, type TransactionMarker } from "../../../engine/records/transactions.ts";
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
-import { requireFeature } from "../../../metadata/commands/features.ts";
-import { CompressionGate } from "../../../metadata/log/compression-gate.ts";
+import { requireFeature, supports } from "../../../metadata/commands/features.ts";
+import { tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { KafkaProducerInfo, OpenTransactionInfo, PartitionTransactions } from "../partition-transactions.ts";
 import { SEQUENCE_SPACE } from "../sessions/kafka-append.ts";
@@ -23,18 +23,14 @@ export interface StreamTransactionsDeps {
 }
 
 export class StreamTransactions implements PartitionTransactions {
-  /** Transactions came with the same command version as compression, so the same command keeps older nodes out. */
-  readonly #gate: CompressionGate;
-
-  constructor(private readonly deps: StreamTransactionsDeps) {
-    this.#gate = new CompressionGate(deps.metadata);
-  }
+  constructor(private readonly deps: StreamTransactionsDeps) {}
 
   /** Throws `unavailable` until no node that would misread a transaction can join the cluster. */
   requireFormats(): void {
-    if (this.#gate.isOpen) return;
-    requireFeature(this.deps.metadata.view, "transactions");
-    void this.#gate.open();
+    const { metadata } = this.deps;
+    if (supports(metadata.view, "transactions")) return;
+    requireFeature(metadata.view, "transactions");
+    void tryEnableFeature(metadata, "transactions");
     throw unavailable("transactions are being enabled");
   }
 

@@ -1,0 +1,60 @@
+import { describe, expect, spyOn, test } from "bun:test";
+import { PROPOSAL_WAIT_MS } from "../../../src/lib/limits.ts";
+import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
+import { type Feature, labelOf, supports, versionOf } from "../../../src/metadata/commands/features.ts";
+import type { CommandOf } from "../../../src/metadata/commands/outcome.ts";
+import { enableFeature, tryEnableFeature } from "../../../src/metadata/log/enable-feature.ts";
+import type { Proposal } from "../../../src/metadata/log/metadata.ts";
+import { NO_ADDRESSES } from "../../support/core-settings.ts";
+import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
+
+const OLDER_NODE: Omit<CommandOf<"register">, "commandVersion"> = {
+  type: "register",
+  node: { nodeId: 2, nodeEpoch: 1 },
+  addresses: NO_ADDRESSES,
+  wal: { kind: "object", description: "older" },
+  slots: 1,
+  failoverTimeoutMs: 5000,
+  replaces: null,
+};
+
+async function start(feature: Feature) {
+  const clock = new ManualClock();
+  const backends = memoryBackends(clock);
+  const { metadata } = await startMemoryCore(clock, backends);
+  const registerOlderNode = async () => {
+    const payload = encodeBatch([encodeCommand({ ...OLDER_NODE, commandVersion: versionOf(feature) - 1 })]);
+    await settled(backends.sql.insertBatch({ rowId: "1".repeat(32), proposer: OLDER_NODE.node, batch: 0, payload, fences: [] }));
+    await settled(metadata.catchUp());
+    return metadata.view.registration(OLDER_NODE.node)?.state;
+  };
+  return { clock, metadata, registerOlderNode };
+}
+
+describe.each<Feature>(["kafka", "compression", "queues", "tokenLimits", "transactions", "version10"])("%s", (feature) => {
+  test("stays off while an older node is live", async () => {
+    const { metadata, registerOlderNode } = await start(feature);
+    expect(await registerOlderNode()).toBe("live");
+    await expect(enableFeature(metadata, feature)).rejects.toThrow(`${labelOf(feature)} cannot be used yet: node 2 runs an older version`);
+    expect(tryEnableFeature(metadata, feature)).toBeNull();
+    expect(supports(metadata.view, feature)).toBe(false);
+  });
+
+  test("is enabled by one command for all callers, which keeps older nodes out", async () => {
+    const { metadata, registerOlderNode } = await start(feature);
+    const propose = spyOn(metadata, "propose");
+    await settled(Promise.all([enableFeature(metadata, feature), tryEnableFeature(metadata, feature)]));
+    expect(propose).toHaveBeenCalledTimes(1);
+    expect(enableFeature(metadata, feature)).toBeNull();
+    expect(await registerOlderNode()).toBeUndefined();
+  });
+});
+
+test("a caller with a clock does not wait out a database outage", async () => {
+  const { clock, metadata } = await start("queues");
+  const propose = (): Proposal => ({ outcome: new Promise(() => {}), isSent: true, withdraw: () => false });
+  const failure = enableFeature({ view: metadata.view, propose }, "queues", clock)?.catch((error: unknown) => error);
+  await clock.advance(PROPOSAL_WAIT_MS);
+  expect(await failure).toMatchObject({ code: "unavailable" });
+});
