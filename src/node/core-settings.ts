@@ -13,6 +13,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     isNodeIdAutomatic: settings.isNodeIdAutomatic === true,
     nodeEpoch: settings.nodeEpoch,
     slots: settings.slots,
+    zone: settings.zone,
     failoverTimeoutMs: settings.failoverTimeoutMs,
     isWalPrivate: settings.wal.kind === "memory",
     backlogBytesMax: parameters.backlogBytesMax,

@@ -14,4 +14,5 @@ export const UNHEARD_NODE = {
   appendRecordsPerSec: null,
   appendBytesPerSec: null,
   kafkaAddress: null,
+  zone: null,
 };

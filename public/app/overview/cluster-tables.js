@@ -46,6 +46,7 @@ function nodeRow([node, { state, label }, heartbeat]) {
       { scope: "row", class: "number" },
       String(node.nodeId),
       node.local ? element("span", { class: "tag" }, "this node") : null,
+      node.zone ? element("span", { class: "tag", title: "Zone" }, node.zone) : null,
     ),
     element("td", { class: "mono", "data-cell": "address" }, node.advertisedAddress ?? NO_VALUE),
     element("td", { "data-cell": "state" }, element("span", { class: "tag", "data-state": state }, label)),

@@ -26,6 +26,8 @@ const PREDECESSOR_SILENT_MS = 5 * OWNER_SILENCE_MS;
 export interface Broker extends KafkaAddress {
   /** The id that Kafka clients see. */
   readonly nodeId: number;
+  /** The node's zone. */
+  readonly rack: string | null;
   readonly registration: RegistrationName;
 }
 
@@ -33,7 +35,7 @@ export interface BrokersDeps {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly metadata: Pick<Metadata, "view" | "registration" | "databaseNowMs">;
   readonly router: Pick<Router, "isLost">;
-  readonly liveness: Pick<OwnerLiveness, "takesStreams" | "isServing">;
+  readonly liveness: Pick<OwnerLiveness, "takesStreams" | "isServing" | "zoneOf">;
   readonly notices: Notices;
   /** Null if the node has no Kafka listener, or has not reported it yet. */
   readonly addressOf: (node: RegistrationName) => KafkaAddress | null;
@@ -53,12 +55,18 @@ export class Brokers {
 
   /** The responsive brokers, by ascending id. Leaves out a node with this node's address, as when each host has the loopback default. */
   list(): Broker[] {
-    const { metadata, router, addressOf } = this.deps;
+    const { metadata, router, liveness, addressOf } = this.deps;
     const brokers: Broker[] = [];
     for (const { name } of metadata.view.unendedRegistrations()) {
       const address = router.isLost(name) ? null : addressOf(name);
       if (address === null || this.#isTakenBySelf(name, address)) continue;
-      brokers.push({ nodeId: brokerIdOf(name.nodeId), host: address.host, port: address.port, registration: name });
+      brokers.push({
+        nodeId: brokerIdOf(name.nodeId),
+        host: address.host,
+        port: address.port,
+        rack: liveness.zoneOf(name),
+        registration: name,
+      });
     }
     return brokers.sort((left, right) => left.nodeId - right.nodeId);
   }

@@ -130,6 +130,7 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
   ...flagGroup("Cluster:", [
     NODE_ID_FLAG,
     defineFlag("--slots", "NUMBER", "capacity weight, which sets this node's share of the streams; 0 means none", 1),
+    defineFlag("--zone", "NAME", "availability zone; topics are spread over zones, and Kafka clients see it as the rack", null),
     defineFlag(
       "--routing",
       "MODE",

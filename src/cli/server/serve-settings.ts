@@ -129,6 +129,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     nodeId: readNodeId(values),
     nodeEpoch: values.number("--node-epoch", 0, NODE_EPOCH_MAX),
     slots: values.number("--slots", 0, SLOTS_MAX) ?? 1,
+    zone: readZone(values),
     failoverTimeoutMs:
       values.number("--failover-timeout-ms", FAILOVER_TIMEOUT_MS_MIN, FAILOVER_TIMEOUT_MS_MAX) ?? FAILOVER_TIMEOUT_MS_DEFAULT,
     ...locations,
@@ -189,6 +190,13 @@ function readPayloadEndpoint(values: FlagValues): string | null {
   const url = URL.parse(given.text);
   if (url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`) return url.origin;
   throw invalidFlagAddress(given, "is not a URL without a path, such as https://s3.example.com, or the word node");
+}
+
+function readZone(values: FlagValues): string | undefined {
+  // Kubernetes passes a label that the pod does not have as an empty variable.
+  const given = values.text("--zone", values.processEnvironment.PICO_ZONE === "" ? [] : undefined);
+  if (given === null || /^[\w./:-]{1,64}$/.test(given.text)) return given?.text;
+  throw invalidFlagValue(given, "is not a zone such as eu-west-1a; use up to 64 letters, digits and the characters . _ - : /");
 }
 
 /** Returns the first automatic id for `auto`. Throws `settings`. */

@@ -38,9 +38,9 @@ async function* batchesOf<Item extends { readonly seq: number }>(member: Member<
 }
 
 async function join<Item>({ transport, routes }: MemberDeps<Item>, settings: ConsumerSettings, instanceId: string): Promise<Joined> {
-  const { names, clientId, sessionTimeoutMs, rebalanceTimeoutMs, retry, signal } = settings;
+  const { names, clientId, zone, sessionTimeoutMs, rebalanceTimeoutMs, retry, signal } = settings;
   const { clock } = transport.seams;
-  const request = { subscription: names, instanceId, clientId, sessionTimeoutMs, rebalanceTimeoutMs };
+  const request = { subscription: names, instanceId, clientId, zone, sessionTimeoutMs, rebalanceTimeoutMs };
   const deadline = new Deadline(clock, undefined);
   const startGrace = () => deadline.set(JOIN_GRACE_MS);
   signal?.addEventListener("abort", startGrace);

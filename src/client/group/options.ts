@@ -32,6 +32,8 @@ export interface ConsumerOptions extends CallOptions {
   readonly readsMax?: number;
   /** The start of the member's id, which the group's description shows. @default "pico" */
   readonly clientId?: string;
+  /** The member gets the units of nodes with this `--zone`, as far as even shares allow. @default none */
+  readonly zone?: string | undefined;
   /** The member loses its units after this many milliseconds without a heartbeat, 1,000 to 300,000. @default 30000 */
   readonly sessionTimeoutMs?: number;
   /**
@@ -51,7 +53,7 @@ export type ConsumerSettings = Required<Omit<ConsumerOptions, "signal">> & {
 
 /** Throws `bad_request`. */
 export function toConsumerSettings(names: readonly string[], options: ConsumerOptions, clientRetry: RetryOptions): ConsumerSettings {
-  const { from = "start", autoCommit = true, live = "long-poll", clientId = "pico", signal } = options;
+  const { from = "start", autoCommit = true, live = "long-poll", clientId = "pico", zone, signal } = options;
   const { readsMax = READS_MAX_DEFAULT, sessionTimeoutMs = 30_000, rebalanceTimeoutMs = Number.MAX_SAFE_INTEGER } = options;
   if (names.length === 0) throw new StreamError("bad_request", 'a consumer needs at least one stream or topic, such as ["/orders"]');
   if (live !== "long-poll" && live !== "off") {
@@ -62,7 +64,7 @@ export function toConsumerSettings(names: readonly string[], options: ConsumerOp
   checkInteger("sessionTimeoutMs", sessionTimeoutMs, GROUP_SESSION_MS_MIN, GROUP_SESSION_MS_MAX);
   checkInteger("rebalanceTimeoutMs", rebalanceTimeoutMs, GROUP_SESSION_MS_MIN);
   const retry = { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMax: RETRY_PAUSE_MS_MAX, ...clientRetry, ...options.retry };
-  return { names, from, autoCommit, live, readsMax, clientId, sessionTimeoutMs, rebalanceTimeoutMs, retry, signal };
+  return { names, from, autoCommit, live, readsMax, clientId, zone, sessionTimeoutMs, rebalanceTimeoutMs, retry, signal };
 }
 
 /** Throws `bad_request`. */

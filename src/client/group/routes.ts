@@ -28,6 +28,7 @@ export interface JoinRequest {
   /** Makes the join safe to retry: it replaces the member that an attempt with a lost response has created. */
   readonly instanceId: string;
   readonly clientId: string;
+  readonly zone?: string | undefined;
   readonly sessionTimeoutMs: number;
   readonly rebalanceTimeoutMs: number;
 }

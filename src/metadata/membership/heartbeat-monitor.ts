@@ -58,6 +58,8 @@ export class HeartbeatMonitor {
   #seen = new Map<string, ObservedNode>();
   /** The latest report for each fenced registration. */
   #recoveries = new Map<string, RecoveryReport>();
+  /** The zones of fenced registrations, which decide their successors. */
+  #fencedZones = new Map<string, string | null>();
   /** When the last poll ended. Null before the first poll and while there are no peers. */
   #polledMs: number | null = null;
   /** The longest failed poll since the last successful one. */
@@ -104,6 +106,11 @@ export class HeartbeatMonitor {
   traffic(name: RegistrationName): TrafficReport | null {
     const seen = this.node(name);
     return seen !== null && this.#options.clock.monotonicMs() - seen.changedMs < TRAFFIC_STALE_MS ? seen.reported.traffic : null;
+  }
+
+  /** The zone of a live or fenced node, or null if it has reported none. */
+  zone(name: RegistrationName): string | null {
+    return this.node(name)?.reported.zone ?? this.#fencedZones.get(formatRegistration(name)) ?? null;
   }
 
   /** Returns the latest report that another node is recovering `victim`, or null if there is none. */
@@ -165,11 +172,13 @@ export class HeartbeatMonitor {
     const byName = new Map(beats.map((beat) => [formatRegistration(beat.registration), beat]));
     const seen = new Map<string, ObservedNode>();
     const recoveries = new Map<string, RecoveryReport>();
+    const fencedZones = new Map<string, string | null>();
     for (const { name, state, failoverTimeoutMs } of this.#others()) {
       const key = formatRegistration(name);
       const known = this.#recoveries.get(key);
       if (state !== "live") {
         if (known !== undefined) recoveries.set(key, known);
+        fencedZones.set(key, decodeLoad(byName.get(key)?.load ?? "").zone);
         continue;
       }
       const beat = byName.get(key);
@@ -180,6 +189,7 @@ export class HeartbeatMonitor {
       seen.set(key, { ...observation, registration: name, appliedIndex, recovering, load, reported });
     }
     this.#seen = seen;
+    this.#fencedZones = fencedZones;
     for (const { changedMs, recovering, registration } of seen.values()) {
       // Only a heartbeat that is new in this poll shows that the recovery is still running.
       if (recovering === null || changedMs !== timing.receivedMs) continue;

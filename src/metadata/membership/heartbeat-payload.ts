@@ -33,6 +33,8 @@ export interface NodeLoad {
   readonly traffic?: TrafficReport;
   /** Absent during startup, and without a Kafka listener. Not in the registration, because older versions could not read that. */
   readonly kafka?: KafkaAddress | undefined;
+  /** Absent during startup, and without `--zone`. */
+  readonly zone?: string | undefined;
 }
 
 export interface ReportedLoad {
@@ -46,11 +48,12 @@ export interface ReportedLoad {
   /** Null means unknown, not idle. */
   readonly traffic: TrafficReport | null;
   readonly kafka: KafkaAddress | null;
+  readonly zone: string | null;
   readonly state: StateMark | null;
 }
 
 export function encodeLoad(
-  { isServing, takesStreams, openStreams, backlogBytes, durableNumber, isStoreFailing, storeWriteCount, traffic, kafka }: NodeLoad,
+  { isServing, takesStreams, openStreams, backlogBytes, durableNumber, isStoreFailing, storeWriteCount, traffic, kafka, zone }: NodeLoad,
   state: StateMark | null,
 ): string {
   return JSON.stringify({
@@ -62,6 +65,7 @@ export function encodeLoad(
     isStoreFailing,
     storeWriteCount,
     kafka,
+    zone,
     ...(state === null ? {} : { stateIndex: state.index, stateHash: state.hash }),
     ...(traffic === undefined ? {} : { traffic: encodeTraffic(traffic) }),
   });
@@ -82,6 +86,7 @@ export function decodeLoad(text: string): ReportedLoad {
     storeWriteCount: toCount(fields.storeWriteCount),
     traffic: decodeTraffic(fields.traffic),
     kafka: toKafkaAddress(fields.kafka),
+    zone: typeof fields.zone === "string" ? fields.zone : null,
     state: index === null || typeof hash !== "string" ? null : { index, hash },
   };
 }

@@ -89,6 +89,8 @@ export interface Settings {
    * value that an operator set at run time overrides it until the node starts with a different one. @default 1
    */
   readonly slots: number;
+  /** The availability zone, which Kafka clients see as the rack. @default none */
+  readonly zone?: string | undefined;
   /**
    * Peers consider this node dead after this long without a heartbeat. A lower value shortens the outage for a dead node's clients;
    * a higher one tolerates longer pauses of the host, the database or the network. @default 5000

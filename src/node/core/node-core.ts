@@ -150,6 +150,7 @@ export class NodeCore {
       isServing: (name) => (isSelf(name) ? this.#isServing : isResponsive(name) && metadata.heartbeatMonitor?.isServing(name) === true),
       takesStreams: (name) =>
         isSelf(name) ? this.#takesStreams : isResponsive(name) && metadata.heartbeatMonitor?.takesStreams(name) === true,
+      zoneOf: (name) => (isSelf(name) ? settings.zone : metadata.heartbeatMonitor?.zone(name)) ?? null,
     };
     this.#context = context;
     this.#stopping = stopping;
@@ -175,7 +176,7 @@ export class NodeCore {
     );
     this.gate = createOwnershipGate(context);
     this.#storeWatch = createStoreWatch(context);
-    this.failover = createFailover(context, () => this.#storeWatch.isFailing);
+    this.failover = createFailover(context, () => this.#storeWatch.isFailing, this.liveness);
     this.history = new ClusterHistory(metadata);
     const awaitMirror = mirror === null ? undefined : (index: number) => whenMirrored(mirror, index);
     this.streams = new Streams({
@@ -347,6 +348,7 @@ export class NodeCore {
       storeWriteCount: this.#storeWatch.writeCount,
       traffic: this.traffic,
       kafka: this.kafkaAddress ?? undefined,
+      zone: this.#context.settings.zone,
     };
   }
 

@@ -26,6 +26,7 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly nodeEpoch: number | null;
   /** The capacity weight. A value that an operator set at run time overrides it until the node starts with a different one. */
   readonly slots: number;
+  readonly zone?: string | undefined;
   readonly failoverTimeoutMs: number;
   /** The WAL is visible only to this process and is lost when it exits. @default false */
   readonly isWalPrivate?: boolean;

@@ -18,6 +18,7 @@ import { isTransientError } from "../../lib/transient-error.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
 import { Failover } from "../../services/ownership/failover.ts";
 import { canTakeOver } from "../../services/ownership/failover-plan.ts";
+import type { OwnerLiveness } from "../../services/ownership/owner-liveness.ts";
 import { OwnershipCheck } from "../../services/ownership/ownership-check.ts";
 import { withProgressTimeout } from "../../services/ownership/recovery-attempt.ts";
 import { isStepDown } from "../../services/ownership/step-down/store-watch.ts";
@@ -180,7 +181,7 @@ function unrecovered(registration: string, error: unknown): PicoError {
 }
 
 /** Creates the loop that detects failed peers and takes over from them. `isStoreFailing` returns true while this node cannot write. */
-export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean): Failover {
+export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean, { zoneOf }: OwnerLiveness): Failover {
   const { clock, random, wal, log, metadata, settings, onFatal } = deps;
   const { isWalPrivate = false } = settings;
   const readAhead = new WalPrefetcher({ store: wal, clock, random }, onFatal);
@@ -192,6 +193,7 @@ export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean
     self: () => (isWalPrivate ? null : metadata.registration),
     monitor: () => metadata.heartbeatMonitor,
     isStoreFailing,
+    zoneOf,
     catchUp: () => metadata.catchUp(),
     fence: (victim, counter) => metadata.propose({ type: "fence", victim }, [{ victim, counter }]).outcome,
     prepareFor: (suspect) => readAhead.setTarget(suspect),

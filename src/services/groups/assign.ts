@@ -1,8 +1,9 @@
-/** Shares units among members. Pure. The result is balanced, and moves as few units as that allows. */
+/** Shares units among members. Pure. Balance comes first, then reading within a zone, and then moving few units. */
 
 export interface Subscriber {
   readonly memberId: string;
   readonly subscription: readonly string[];
+  readonly zone?: string | undefined;
 }
 
 /** The stream ids of the units to assign, by the name of their stream or topic. */
@@ -10,20 +11,32 @@ export type UnitsByName = ReadonlyMap<string, readonly number[]>;
 
 interface Share {
   readonly memberId: string;
+  readonly zone: string | undefined;
   readonly units: Map<string, number[]>;
   count: number;
 }
 
-/** Returns the member of each unit that has a subscriber. `previous` has the same form. */
+interface PlacedUnit {
+  readonly streamId: number;
+  readonly zone: string | undefined;
+  /** Its subscribers, by member id. */
+  readonly candidates: ReadonlyMap<string, Share>;
+  /** The subscriber that had it in the previous assignment. */
+  readonly before: Share | undefined;
+  share: Share;
+}
+
+/** Returns the member of each unit that has a subscriber. `previous` has the same form. `zones` has the zones of the units' owners. */
 export function assignUnits(
   members: readonly Subscriber[],
   units: UnitsByName,
   previous: ReadonlyMap<number, string>,
+  zones: ReadonlyMap<number, string> = new Map(),
 ): Map<number, string> {
   const shares: Share[] = [];
   const subscribers = new Map<string, Map<string, Share>>();
-  for (const { memberId, subscription } of members.toSorted((left, right) => (left.memberId < right.memberId ? -1 : 1))) {
-    const share: Share = { memberId, units: new Map(), count: 0 };
+  for (const { memberId, subscription, zone } of members.toSorted((left, right) => (left.memberId < right.memberId ? -1 : 1))) {
+    const share: Share = { memberId, zone, units: new Map(), count: 0 };
     shares.push(share);
     for (const name of subscription) subscribers.set(name, (subscribers.get(name) ?? new Map<string, Share>()).set(memberId, share));
   }
@@ -44,7 +57,69 @@ export function assignUnits(
     if (share !== null) add(share, name, streamId);
   }
   while (moveOne(shares, emptiest));
-  return new Map(shares.flatMap(({ memberId, units }) => [...units.values()].flat().map((streamId) => [streamId, memberId] as const)));
+  const placed = shares.flatMap((share) =>
+    [...share.units].flatMap(([name, streamIds]) => {
+      const candidates = subscribers.get(name) ?? new Map<string, Share>();
+      return streamIds.map(
+        (streamId): PlacedUnit => ({
+          streamId,
+          zone: zones.get(streamId),
+          candidates,
+          before: candidates.get(previous.get(streamId) ?? ""),
+          share,
+        }),
+      );
+    }),
+  );
+  while (zones.size > 0 && localize(placed, shares));
+  return new Map(placed.map(({ streamId, share }) => [streamId, share.memberId]));
+}
+
+/**
+ * Moves units to members in their zone. A member that would then have too few gets another unit in exchange, one that is read across
+ * zones anyway or stays within its zone. So members at most trade their counts. Returns false if nothing moved.
+ */
+function localize(units: readonly PlacedUnit[], shares: readonly Share[]): boolean {
+  const sharesByZone = Map.groupBy(shares, ({ zone }) => zone);
+  const isRemote = ({ zone, share }: PlacedUnit): boolean => zone === undefined || zone !== share.zone;
+  // Units that are moving anyway go first.
+  const remote = units.filter(isRemote).sort((left, right) => Number(left.share === left.before) - Number(right.share === right.before));
+  const spares = new Map(shares.map((share) => [share, new Set<PlacedUnit>()]));
+  for (const unit of remote) spares.get(unit.share)?.add(unit);
+  const move = (unit: PlacedUnit, to: Share): void => {
+    spares.get(unit.share)?.delete(unit);
+    unit.share.count -= 1;
+    unit.share = to;
+    to.count += 1;
+    if (isRemote(unit)) spares.get(to)?.add(unit);
+  };
+  const surplusNear = ({ zone, count, memberId }: Share): PlacedUnit | undefined => {
+    const fuller = sharesByZone.get(zone)?.find((share) => share.count > count);
+    return fuller && units.find(({ share, candidates }) => share === fuller && candidates.has(memberId));
+  };
+  for (const unit of remote) {
+    const { zone, share: from, before, candidates } = unit;
+    if (zone === undefined || !isRemote(unit)) continue;
+    const spareOf = (share: Share): PlacedUnit | undefined =>
+      spares
+        .get(share)
+        ?.values()
+        .find((spare) => spare.candidates.has(from.memberId));
+    const near = (sharesByZone.get(zone) ?? []).filter(({ memberId }) => candidates.has(memberId));
+    if (before?.zone === zone) near.unshift(before);
+    const direct = near.find((share) => share.count < from.count || spareOf(share) !== undefined);
+    // Otherwise a member in the zone may take one more unit, in place of a fuller member elsewhere.
+    const to = direct ?? near.find(({ count }) => count === from.count);
+    if (to === undefined) continue;
+    if (to.count >= from.count) {
+      const giver = direct ?? shares.find((share) => share.count > to.count && spareOf(share) !== undefined);
+      const replacement = giver === undefined ? surplusNear(from) : spareOf(giver);
+      if (replacement === undefined) continue;
+      move(replacement, from);
+    }
+    move(unit, to);
+  }
+  return !remote.every(isRemote);
 }
 
 /** Moves a unit from the fullest member that has at least two more than another subscriber of it. Returns false if there is none. */

@@ -37,6 +37,8 @@ export interface JoinRequest {
   /** A new member replaces the one that has the same instance id. */
   readonly instanceId: string | null;
   readonly clientId: string;
+  /** The member prefers units whose owner is in this zone. */
+  readonly zone?: string | undefined;
   readonly sessionTimeoutMs: number;
   readonly rebalanceTimeoutMs: number;
   /** The member gets changes in its heartbeats, and does not rejoin for a rebalance. */

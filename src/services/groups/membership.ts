@@ -14,6 +14,9 @@ import { unknownMember } from "./classic/admission.ts";
 import type { GroupState, HeldUnits, JoinRequest, MemberClaim } from "./group-service.ts";
 import type { StoredMember, StoredMembership } from "./record-format.ts";
 
+/** How often the units' zones are looked up. They come with the nodes' heartbeats, so no event announces them. */
+const ZONE_CHECK_MS = 5000;
+
 export interface Member {
   /** Replaced on every change that must be durable. Its generation is 0 until the member's first join completes. */
   stored: StoredMember;
@@ -34,12 +37,19 @@ export class Membership {
   /** The last target, for stickiness. */
   readonly #previous = new Map<number, string>();
   #units: UnitsByName = new Map();
+  /** The last known zone of each unit. Empty unless a member has a zone. */
+  #zones = new Map<number, string>();
+  #zonesDueMs = Number.POSITIVE_INFINITY;
   #hasUnsavedChange = false;
   /** That of the member that was removed last. */
   #lastSubscription: readonly string[];
 
   /** The members' timers start again, because their last heartbeats went to another coordinator. */
-  constructor({ generation, members, lastSubscription = [] }: StoredMembership, nowMs: number) {
+  constructor(
+    { generation, members, lastSubscription = [] }: StoredMembership,
+    nowMs: number,
+    private readonly zoneOfUnit: (streamId: number) => string | null = () => null,
+  ) {
     this.#lastSubscription = lastSubscription;
     this.generation = generation;
     for (const stored of members) {
@@ -110,6 +120,7 @@ export class Membership {
         memberId,
         instanceId: known?.stored.instanceId ?? instanceId,
         clientId,
+        zone: request.zone,
         subscription,
         sessionTimeoutMs,
         rebalanceTimeoutMs,
@@ -184,7 +195,7 @@ export class Membership {
   /** When `reconcile` may next have something to do by itself. Infinite if never. */
   get dueAtMs(): number {
     const rebalanceEndMs = this.#rebalanceEndMs();
-    return this.members.values().reduce((dueMs, member) => Math.min(dueMs, expiryOf(member, rebalanceEndMs)), Number.POSITIVE_INFINITY);
+    return this.members.values().reduce((dueMs, member) => Math.min(dueMs, expiryOf(member, rebalanceEndMs)), this.#zonesDueMs);
   }
 
   #rebalanceEndMs(): number {
@@ -198,6 +209,7 @@ export class Membership {
     for (const member of this.members.values()) if (nowMs >= expiryOf(member, rebalanceEndMs)) this.leave(member, nowMs);
     const members = [...this.members.values()];
     const rejoining = members.filter(({ stored }) => !stored.isIncremental);
+    if (this.#target === null || nowMs >= this.#zonesDueMs) this.#refreshZones(nowMs);
     const grants = this.#grants();
     const hasNews = ({ stored }: Member) => stored.assigned.join() !== (grants.get(stored.memberId) ?? []).join();
     for (const member of members) if (member.stored.isIncremental && hasNews(member)) this.#assign(member, grants, nowMs);
@@ -214,11 +226,23 @@ export class Membership {
     }
   }
 
+  #refreshZones(nowMs: number): void {
+    const hasZones = this.members.values().some(({ stored }) => stored.zone !== undefined);
+    const zones = new Map<number, string>();
+    for (const streamId of hasZones ? [...this.#units.values()].flat() : []) {
+      const zone = this.zoneOfUnit(streamId) ?? this.#zones.get(streamId);
+      if (zone !== undefined) zones.set(streamId, zone);
+      if (zone !== this.#zones.get(streamId)) this.#target = null;
+    }
+    this.#zones = zones;
+    this.#zonesDueMs = hasZones ? nowMs + ZONE_CHECK_MS : Number.POSITIVE_INFINITY;
+  }
+
   /** Returns, by member, the units of its target that no other member holds, ascending. */
   #grants(): Map<string, number[]> {
     const members = Array.from(this.members.values(), ({ stored }) => stored);
     if (this.#target === null) {
-      this.#target = assignUnits(members, this.#units, this.#previous);
+      this.#target = assignUnits(members, this.#units, this.#previous, this.#zones);
       this.#previous.clear();
       for (const [streamId, memberId] of this.#target) this.#previous.set(streamId, memberId);
     }

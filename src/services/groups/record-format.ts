@@ -31,6 +31,8 @@ export interface StoredMember {
   readonly memberId: string;
   readonly instanceId: string | null;
   readonly clientId: string;
+  /** Only a preference, so it needs no version: a node that does not know it keeps it, and assigns without it. */
+  readonly zone?: string | undefined;
   readonly subscription: readonly string[];
   readonly sessionTimeoutMs: number;
   readonly rebalanceTimeoutMs: number;

@@ -24,6 +24,7 @@ export interface FailoverKnowledge {
   observation(name: RegistrationName): HeartbeatObservation | null;
   /** Whether the node, which may be this one, currently fails to write to the store. */
   isStoreFailing(name: RegistrationName): boolean;
+  zone(name: RegistrationName): string | null;
   /** When this node first saw the fence, or last saw more of the victim's WAL committed. */
   progressMs(victim: RegistrationName): number;
   /** The latest heartbeat report that another node is recovering the victim, or null if there is none. */
@@ -154,7 +155,7 @@ function rankOf(name: RegistrationName, candidates: readonly RegistrationEntry[]
 /**
  * Ranks the live, responsive nodes that can reach the victim's WAL. First comes a later incarnation of the victim's node, which
  * recovers it anyway; then nodes that have slots and serve all of the victim's protocols; then the rest; and last those that
- * cannot write to the store. Ties go to the lowest node id.
+ * cannot write to the store. Ties go to a node in the victim's zone, and then to the lowest node id.
  */
 function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf, knowledge }: FailoverInput): RegistrationEntry[] {
   const priority = (entry: RegistrationEntry) => {
@@ -162,10 +163,12 @@ function candidatesFor(victim: RegistrationEntry, { registrations, slotsOf, know
     if (entry.name.nodeId === victim.name.nodeId) return 2;
     return slotsOf(entry.name.nodeId) > 0 && servesClientsOf(victim, entry) ? 1 : 0;
   };
+  const zone = knowledge.zone(victim.name);
+  const nearness = ({ name }: RegistrationEntry): number => (zone !== null && knowledge.zone(name) === zone ? 1 : 0);
   return registrations
     .filter((entry) => entry.state === "live" && canTakeOver(entry, victim))
     .filter(({ name }) => (knowledge.observation(name)?.stalledMs ?? 0) < OWNER_SILENCE_MS)
-    .sort((left, right) => priority(right) - priority(left) || byName(left, right));
+    .sort((left, right) => priority(right) - priority(left) || nearness(right) - nearness(left) || byName(left, right));
 }
 
 /** Whether `successor` has a listener for every protocol that the first registration serves. */

@@ -31,6 +31,7 @@ export interface FailoverOptions {
   readonly monitor: () => Pick<HeartbeatMonitor, "node" | "recovery"> | null;
   /** Whether this node currently fails to write to the store. */
   readonly isStoreFailing: () => boolean;
+  readonly zoneOf: (name: RegistrationName) => string | null;
   /** Applies other nodes' latest commands to the view. */
   readonly catchUp: () => Promise<void>;
   readonly fence: (victim: RegistrationName, counter: number) => Promise<Outcome>;
@@ -125,6 +126,7 @@ export class Failover {
       registrations,
       slotsOf: (nodeId) => view.node(nodeId)?.slots ?? 0,
       knowledge: {
+        zone: this.#options.zoneOf,
         observation: (name) => monitor?.node(name) ?? null,
         isStoreFailing: (name) =>
           sameRegistration(name, self.name) ? this.#options.isStoreFailing() : monitor?.node(name)?.reported.isStoreFailing === true,

@@ -11,4 +11,6 @@ export interface OwnerLiveness {
   isServing(registration: RegistrationName): boolean;
   /** Whether a live node can accept streams: it is serving and can write. If not, streams released to it stay unowned. */
   takesStreams(registration: RegistrationName): boolean;
+  /** The `--zone` of a live or fenced node. Null if it has none, or has not reported it yet. */
+  zoneOf(registration: RegistrationName): string | null;
 }

@@ -28,7 +28,7 @@ function leadersAt(self: number, { owner = null, lost = 0, portOf = (nodeId) => 
     clock,
     metadata: { view, registration: nameOf(self) } as unknown as BrokersDeps["metadata"],
     router: { isLost: ({ nodeId }) => nodeId === lost },
-    liveness: { takesStreams: () => true, isServing: () => true },
+    liveness: { takesStreams: () => true, isServing: () => true, zoneOf: () => null },
     notices: new Notices(clock, { warn: (message) => void warnings.push(message) }),
     addressOf: ({ nodeId }) => {
       const port = portOf(nodeId);

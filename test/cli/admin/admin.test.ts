@@ -149,6 +149,7 @@ test("--long adds node status, failovers and stream moves", async () => {
     appendRecordsPerSec: 12.5,
     appendBytesPerSec: 800,
     kafkaAddress: null,
+    zone: null,
     nodeId: 2,
     slots: 1,
     state: "live" as const,
@@ -215,7 +216,7 @@ test("the responses of an earlier version, which lack the newer fields, are acce
   await using node = await MemoryNode.start();
   await fetch(`${node.pico}/a`, { method: "PUT" });
   const added = ["appendRecordsPerSec", "appendBytesPerSec", "busiestStreams", "retentionMs", "retentionBytes"];
-  added.push("kafkaAddress", "topic", "topicCount", "segmentCount");
+  added.push("kafkaAddress", "zone", "topic", "topicCount", "segmentCount");
   for (const [words, path, expected] of [
     [["nodes"], "nodes", " recordsPerSec=- bytesPerSec=- (this node)\n"],
     [["cluster"], "cluster", "streams=1 "],

@@ -303,3 +303,9 @@ test("--mirror controls the mirror, which defaults to on only with S3 and a SQLi
   expect(read({ ...bucket, "--meta-url": "sqlite::memory:" }).isMirrored).toBeFalse();
   expect(rejectedOrigin({ "--mirror": "yes" })).toBe("--mirror");
 });
+
+test("--zone takes a short name, and an empty variable means no zone", () => {
+  expect(read({}, { PICO_ZONE: "eu-west-1a" }).zone).toBe("eu-west-1a");
+  expect([read({}, { PICO_ZONE: "" }).zone, read({ "--zone": "a" }, { PICO_ZONE: "" }).zone]).toEqual([undefined, "a"]);
+  for (const zone of ["", "a b", "$(ZONE)", "a".repeat(65)]) expect(rejectedOrigin({ "--zone": zone })).toBe("--zone");
+});

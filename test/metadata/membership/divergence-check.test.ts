@@ -75,7 +75,14 @@ test("the heartbeat payload round-trips, and missing or malformed fields decode 
   const state = { index: 64, hash: "ff-3" };
   const load = { isServing: false, takesStreams: false, openStreams: 3, backlogBytes: 7, durableNumber: 9 };
   const probes = { isStoreFailing: true, storeWriteCount: 4 };
-  expect(decodeLoad(encodeLoad({ ...load, ...probes }, state))).toEqual({ ...load, ...probes, traffic: null, kafka: null, state });
+  expect(decodeLoad(encodeLoad({ ...load, ...probes }, state))).toEqual({
+    ...load,
+    ...probes,
+    traffic: null,
+    kafka: null,
+    zone: null,
+    state,
+  });
   const nothing = {
     isServing: null,
     takesStreams: null,
@@ -86,6 +93,7 @@ test("the heartbeat payload round-trips, and missing or malformed fields decode 
     storeWriteCount: null,
     traffic: null,
     kafka: null,
+    zone: null,
     state: null,
   };
   for (const text of ["", "{}", "null", "7", '{"isServing":1}', '{"openStreams":-1,"stateIndex":3}', '{"stateHash":"a"}']) {

@@ -34,3 +34,39 @@ test("a unit goes only to a subscriber, and the others make up for that", () => 
   const units = new Map(Object.entries({ "/a": [1, 2], "/b": [3, 4], "/unwanted": [5] }));
   expect(Object.fromEntries(assignUnits(members, units, new Map([[3, "one"]])))).toEqual({ 1: "one", 2: "one", 3: "both", 4: "both" });
 });
+
+test("with zones, shares stay even, no unit is read across zones if even shares allow that, and the result is stable", () => {
+  const random = new SeededRandom(2);
+  const names = ["a", "b", "c"];
+  let before = new Map<number, string>();
+  for (let step = 0; step < 1000; step++) {
+    const ids = range(1 + random.below(8)).map(String);
+    const members = membersOf(ids).map((member) => ({ ...member, zone: names[random.below(4)] }));
+    const zones = new Map(range(random.below(30)).map((unit) => [unit, random.pick(names)]));
+    const units = new Map([["/t", [...zones.keys()]]]);
+    const after = assignUnits(members, units, before, zones);
+    const counts = countsOf(after, ids);
+    expect([after.size, Math.max(...counts) - Math.min(...counts) <= 1]).toEqual([zones.size, true]);
+
+    const localMax = (share: number): number =>
+      names.reduce(
+        (sum, name) => sum + Math.min(countsOf(zones, [name])[0] ?? 0, share * members.filter(({ zone }) => zone === name).length),
+        0,
+      );
+    const share = Math.floor(zones.size / ids.length);
+    const local = [...after].filter(([unit, id]) => members[Number(id)]?.zone === zones.get(unit));
+    const canAllBeLocal = localMax(share + 1) === zones.size && localMax(share) === share * ids.length;
+    expect(local.length).toBeGreaterThanOrEqual(canAllBeLocal ? zones.size : localMax(share));
+    expect(assignUnits(members, units, after, zones)).toEqual(after);
+    before = after;
+  }
+});
+
+test("a unit stays in another zone if the exchange would give a member a unit that it has not subscribed to", () => {
+  const members = [
+    { memberId: "both", subscription: ["/a", "/b"], zone: "east" },
+    { memberId: "one", subscription: ["/a"], zone: "west" },
+  ];
+  const units = new Map(Object.entries({ "/a": [0], "/b": [1] }));
+  expect(Object.fromEntries(assignUnits(members, units, new Map(), new Map(["east", "west"].entries())))).toEqual({ 0: "one", 1: "both" });
+});

@@ -44,6 +44,7 @@ function setUp(self = SELF) {
     view: fixture.state,
     self: () => self,
     isStoreFailing: () => false,
+    zoneOf: () => null,
     monitor: () => ({
       node: (name) => {
         const stillMs = silent.some((other) => sameRegistration(other, name)) ? 5000 : 0;

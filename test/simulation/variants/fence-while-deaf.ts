@@ -4,13 +4,17 @@ import type { Clock } from "../../../src/lib/clock.ts";
 import type { HeartbeatMonitor } from "../../../src/metadata/membership/heartbeat-monitor.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 
-type MonitorMethods = Pick<HeartbeatMonitor, "isServing" | "node" | "nodes" | "poll" | "recovery" | "silentForMs" | "takesStreams">;
+type MonitorMethods = Pick<
+  HeartbeatMonitor,
+  "isServing" | "node" | "nodes" | "poll" | "recovery" | "silentForMs" | "takesStreams" | "zone"
+>;
 
 export function fenceWhileDeaf({ metadata }: NodeCore, { clock }: { readonly clock: Clock }): void {
   const wrappers = new WeakMap<HeartbeatMonitor, MonitorMethods>();
   const wrap = (monitor: HeartbeatMonitor): MonitorMethods => ({
     isServing: (name) => monitor.isServing(name),
     takesStreams: (name) => monitor.takesStreams(name),
+    zone: (name) => monitor.zone(name),
     nodes: () => monitor.nodes(),
     poll: () => monitor.poll(),
     recovery: (victim) => monitor.recovery(victim),

@@ -35,6 +35,7 @@ export const Join = t.Object(
     memberId: MemberId("The id from an earlier join"),
     instanceId: Identifier("A stable name. The member replaces the one that has it, and gets its units"),
     clientId: Identifier("A label for operators"),
+    zone: Identifier("The member's availability zone. It gets the units of nodes with the same `--zone`, as far as even shares allow"),
     sessionTimeoutMs: Optional(
       t.Integer({
         minimum: GROUP_SESSION_MS_MIN,

@@ -111,7 +111,7 @@ export class ClusterMetadata {
     return {
       clusterId,
       controllerId: this.context.brokers.self(brokers)?.nodeId ?? NO_BROKER,
-      brokers: brokers.map(({ nodeId, host, port }) => ({ brokerId: nodeId, host, port })),
+      brokers: brokers.map(({ nodeId, host, port, rack }) => ({ brokerId: nodeId, host, port, rack })),
       clusterAuthorizedOperations: body.includeClusterAuthorizedOperations ? clusterOperations(grant) : OPERATIONS_OMITTED,
     };
   }

@@ -29,6 +29,7 @@ const NODE_EXAMPLE: typeof NodeResponse.static = {
   appendRecordsPerSec: 1024,
   appendBytesPerSec: 262_144,
   kafkaAddress: "127.0.0.1:9092",
+  zone: "eu-west-1a",
 };
 
 const NodeParams = t.Object({ id: t.Integer({ minimum: NODE_ID_MIN, maximum: NODE_ID_MAX, description: "Node id.", examples: [2] }) });

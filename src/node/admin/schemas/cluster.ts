@@ -213,6 +213,7 @@ export const NodeResponse = t.Object(
       ),
       null,
     ),
+    zone: Added(Nullable(t.String({ description: "Its `--zone`" }), `if it has none, or ${NO_HEARTBEAT}`), null),
   },
   { $id: "Node" },
 );

@@ -22,6 +22,7 @@ export interface NodeStatus {
   readonly backlogBytes: number | null;
   readonly traffic: AppendRates | null;
   readonly kafka: KafkaAddress | null;
+  readonly zone: string | null;
   /** The registration that it is recovering. */
   readonly recovering: RegistrationName | null;
 }
@@ -33,6 +34,7 @@ const UNKNOWN_STATUS: NodeStatus = {
   backlogBytes: null,
   traffic: null,
   kafka: null,
+  zone: null,
   recovering: null,
 };
 
@@ -52,12 +54,13 @@ export function statusLookupOf(core: NodeCore, clock: Clock): StatusLookup {
         ...core.load,
         traffic: core.traffic,
         kafka: core.kafkaAddress,
+        zone: core.liveness.zoneOf(name),
         recovering: core.failover.recovering[0] ?? null,
       };
     }
     const seen = heartbeatMonitor?.node(name) ?? null;
     if (seen === null || seen.counter === 0) return UNKNOWN_STATUS;
-    const { openStreams, backlogBytes, kafka } = seen.reported;
+    const { openStreams, backlogBytes, kafka, zone } = seen.reported;
     const traffic = core.trafficOf(name);
     return {
       ageMs: ageOf(seen.changedMs),
@@ -66,6 +69,7 @@ export function statusLookupOf(core: NodeCore, clock: Clock): StatusLookup {
       backlogBytes,
       traffic,
       kafka,
+      zone,
       recovering: seen.recovering,
     };
   };
@@ -139,5 +143,6 @@ function describe(
     appendRecordsPerSec: status.traffic?.recordsPerSec ?? null,
     appendBytesPerSec: status.traffic?.bytesPerSec ?? null,
     kafkaAddress: status.kafka === null ? null : formatListenAddress(status.kafka),
+    zone: status.zone,
   };
 }
