@@ -4,7 +4,7 @@ import { InvariantError } from "../../lib/assert.ts";
 import { type ErrorCode, isPicoError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { MISSING_KEY } from "../../services/streams/sessions/key-rule.ts";
-import { TRANSACTION_STATE } from "../../services/streams/sessions/transaction-rule.ts";
+import { REUSED_SEQUENCE, TRANSACTION_STATE } from "../../services/streams/sessions/transaction-rule.ts";
 import { KafkaError, type KafkaErrorName } from "./wire/errors.ts";
 
 /** Replaces the default for the given codes, for example with the errors of a group's coordinator. */
@@ -73,6 +73,9 @@ export function toKafkaError(reporter: FailureReporter, error: unknown, override
     return new KafkaError("INVALID_RECORD", error.message, error);
   if (isPicoError(error, "conflict") && error.details.what === TRANSACTION_STATE)
     return new KafkaError("INVALID_TXN_STATE", error.message, error);
+  // This error makes a client abort, and start its sequences again in a new epoch.
+  if (isPicoError(error, "conflict") && error.details.what === REUSED_SEQUENCE)
+    return new KafkaError("UNKNOWN_PRODUCER_ID", error.message, error);
   const name = (isPicoError(error) ? (overrides?.[error.code] ?? ERROR_NAMES[error.code]) : undefined) ?? "UNKNOWN_SERVER_ERROR";
   const serverCode = serverCodeOf(error) ?? (name === "UNKNOWN_SERVER_ERROR" ? "internal" : undefined);
   if (serverCode !== undefined) reporter.onServerError?.(serverCode);

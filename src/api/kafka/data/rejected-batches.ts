@@ -8,7 +8,7 @@
  */
 import type { Clock } from "../../../lib/clock.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
-import { SEQUENCE_SPACE } from "../../../services/streams/sessions/kafka-append.ts";
+import { isSequenceAfter } from "../../../services/streams/sessions/kafka-append.ts";
 import type { BatchProducer } from "../records/produce-batch.ts";
 
 const PRODUCERS_MAX = 20_000;
@@ -62,12 +62,9 @@ export class RejectedBatches {
     if (this.#oldest.size > 0) this.#oldest.delete(keyOf(batch));
   }
 
-  /** Sequences wrap, so one is later if it is less than half of their range ahead. */
   #followsRejected(batch: SentBatch, streamId: number | null): boolean {
     const oldest = this.#oldestSequence(batch, streamId);
-    if (oldest === null) return false;
-    const distance = (batch.producer.baseSequence - oldest + SEQUENCE_SPACE) % SEQUENCE_SPACE;
-    return distance > 0 && distance < SEQUENCE_SPACE / 2;
+    return oldest !== null && isSequenceAfter(batch.producer.baseSequence, oldest);
   }
 
   /** Ignores a rejection by a deleted topic of the same name, whose leader may have accepted the batch since. */

@@ -44,7 +44,7 @@ export class StreamAppends {
     const { transaction } = kafka;
     this.deps.transactions.requireFormats();
     return this.deps.access.use(request.name, (session): MaybePromise<SubmittedAppend> => {
-      // A duplicate is acknowledged even after its transaction has ended.
+      // A batch that will not be written must not begin a transaction.
       if (!needsEnlisting(session.tail, kafka) || decideAppend(session, request).kind !== "write") return submit(session);
       const { streamId } = session;
       return transaction.enlist(streamId).then((transactionNumber) =>

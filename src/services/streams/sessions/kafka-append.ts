@@ -1,9 +1,21 @@
 /** The rule for Kafka's idempotent producers, whose sequence numbers count records. */
+import type { WrittenBatch } from "../../../engine/records/kafka-producers.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { type ProducerRule, reject, staleEpoch } from "./producer-rule.ts";
 
 /** Sequence 0 follows the one below this. */
 export const SEQUENCE_SPACE = 2 ** 31;
+
+/** Sequences wrap, so one is later if it is less than half of their range ahead. */
+export function isSequenceAfter(sequence: number, other: number): boolean {
+  const distance = (sequence - other + SEQUENCE_SPACE) % SEQUENCE_SPACE;
+  return distance > 0 && distance < SEQUENCE_SPACE / 2;
+}
+
+export function nextSequenceOf(batches: readonly WrittenBatch[]): number {
+  const last = batches.at(-1);
+  return last === undefined ? 0 : (last.baseSequence + last.recordCount) % SEQUENCE_SPACE;
+}
 
 /** Throws `unavailable` if the producer should try again. Unlike a rejection, that need not wait for earlier appends. */
 export const kafkaRule: ProducerRule = (state, { kafka }) => {
@@ -17,8 +29,7 @@ export const kafkaRule: ProducerRule = (state, { kafka }) => {
   }
   if (producerEpoch < known.producerEpoch) return reject(staleEpoch(producerEpoch, known.producerEpoch));
   const batches = producerEpoch === known.producerEpoch ? known.batches : [];
-  const last = batches.at(-1);
-  const expected = last === undefined ? 0 : (last.baseSequence + last.recordCount) % SEQUENCE_SPACE;
+  const expected = nextSequenceOf(batches);
   if (baseSequence === expected) return null;
   const written = batches.find((batch) => batch.baseSequence === baseSequence && batch.recordCount === recordCount);
   if (written !== undefined) return { kind: "duplicate", lastSeq: null, startOffset: written.baseOffset };

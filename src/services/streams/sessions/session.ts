@@ -32,7 +32,7 @@ import { deadlineAfter } from "./expiry.ts";
 import { checkPayloads } from "./payload-rule.ts";
 import type { AppendState } from "./producer-rule.ts";
 import { resolvePosition } from "./read-position.ts";
-import { decideTransaction } from "./transaction-rule.ts";
+import { checkSequenceUnused, decideTransaction } from "./transaction-rule.ts";
 import { WaiterList } from "./waiter-list.ts";
 
 /** A request that waits until the change with this number is durable. */
@@ -232,6 +232,8 @@ export class StreamSession implements AppendState {
     // Checked before the producer: the children, not this segment, know whether a retry is a duplicate.
     if (routed !== undefined && this.isSealed)
       throw unavailable(`${request.name} is sealed`, { details: { ownedElsewhere: request.name } });
+    const reused = request.kafka?.transaction === undefined ? null : checkSequenceUnused(this.tail, request.kafka);
+    if (reused !== null) return this.reject(reused);
     const decision = decideAppend(this, request);
     switch (decision.kind) {
       case "write": {

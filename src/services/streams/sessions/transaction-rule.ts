@@ -4,16 +4,37 @@ import { openTransactionOf, rangeCountOf, type TransactionChange } from "../../.
 import { PicoError } from "../../../lib/errors.ts";
 import { OPEN_TRANSACTIONS_MAX, TRANSACTION_RANGES_MAX } from "../../../lib/limits.ts";
 import type { KafkaTerms } from "../stream-service.ts";
+import { isSequenceAfter, nextSequenceOf } from "./kafka-append.ts";
 import { staleEpoch } from "./producer-rule.ts";
 
 /** The `what` of a `conflict` between a batch and the state of its producer's transaction. */
 export const TRANSACTION_STATE = "transaction";
+/** The `what` of a `conflict`: the batch has sequence numbers that an earlier transaction has used. */
+export const REUSED_SEQUENCE = "reused sequence";
 
-type TransactionalTail = Pick<TailFold, "transactions" | "finishedTransaction">;
+type TransactionalTail = Pick<TailFold, "transactions" | "finishedTransaction" | "kafkaProducers">;
 
 /** Whether the batch is the first of its transaction in this stream, so that the coordinator has to admit it. */
 export function needsEnlisting(tail: TransactionalTail, { stamp }: KafkaTerms): boolean {
   return openTransactionOf(tail.transactions, stamp.producerId)?.producerEpoch !== stamp.producerEpoch;
+}
+
+/**
+ * Returns the rejection of a transactional batch that goes back in the sequence, unless it repeats a batch of the open transaction.
+ *
+ * If librdkafka aborts before it learns that a batch was stored, it gives the same numbers to the records of its next transaction. So
+ * such a batch cannot be acknowledged as a duplicate. Nor can it be written, because it may be a late copy of the aborted one.
+ */
+export function checkSequenceUnused(tail: TransactionalTail, { stamp }: KafkaTerms): PicoError | null {
+  const { producerId, producerEpoch, baseSequence } = stamp;
+  const known = tail.kafkaProducers.get(producerId);
+  if (known?.producerEpoch !== producerEpoch || !isSequenceAfter(nextSequenceOf(known.batches), baseSequence)) return null;
+  const openedAt = openTransactionOf(tail.transactions, producerId)?.ranges.first ?? Number.POSITIVE_INFINITY;
+  if (known.batches.some((batch) => batch.baseSequence === baseSequence && batch.baseOffset >= openedAt)) return null;
+  const currentEpoch = tail.finishedTransaction(producerId)?.producerEpoch ?? producerEpoch;
+  if (producerEpoch < currentEpoch) return staleEpoch(producerEpoch, currentEpoch);
+  const message = `producer ${producerId} has already used sequence ${baseSequence}; abort the transaction, and try it again`;
+  return new PicoError("conflict", message, { what: REUSED_SEQUENCE });
 }
 
 /** Returns the rejection, or what the batch changes. That is undefined outside of a transaction. */

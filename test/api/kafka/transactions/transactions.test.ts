@@ -19,6 +19,23 @@ async function begin(node: KafkaNode, protocol: 1 | 2, timeoutMs?: number) {
   return { client, producer };
 }
 
+test.each(["abort", "commit"] as const)("a batch is never taken for a duplicate of one before the last %s", async (outcome) => {
+  await using node = await startKafkaNode();
+  const { client, producer } = await begin(node, 1);
+  // The copy has not seen the response, so it uses the sequence number again.
+  const unaware = producer.copy();
+  expect([await producer.send("first"), await unaware.copy().produce("first"), await producer.end(outcome)]).toEqual([
+    "NONE",
+    "NONE",
+    "NONE",
+  ]);
+  expect(await unaware.send("lost")).toBe("UNKNOWN_PRODUCER_ID");
+  // Nor after a later batch has opened the next transaction.
+  expect([await producer.send("later"), await unaware.send("lost")]).toEqual(["NONE", "UNKNOWN_PRODUCER_ID"]);
+  expect([await unaware.init(), await unaware.send("again"), await unaware.end("commit")]).toEqual(["NONE", "NONE", "NONE"]);
+  expect(await readSettled(client)).toEqual(outcome === "abort" ? ["again"] : ["first", "again"]);
+});
+
 describe.each([1, 2] as const)("version %i", (protocol) => {
   test("records and offsets appear at a commit, and never after an abort", async () => {
     await using node = await startKafkaNode();
