@@ -195,6 +195,11 @@ export class Engine {
     return this.#writer?.isStalled ?? true;
   }
 
+  /** True while every append is rejected for a reason that passes: the start, a stalled WAL or a full upload backlog. */
+  get isBusy(): boolean {
+    return this.#failure === null && (this.isStalled || this.#backlog.isFull);
+  }
+
   /** True if appends and uploads both work, so that a stream transferred here can be served and transferred away again. */
   get isHealthy(): boolean {
     return !this.isStalled && !this.#backlog.isFull && !this.#deps.uploader.isFailing;

@@ -64,7 +64,7 @@ function bindPort(listener: KafkaListener, { listen, isPortOptional }: KafkaList
   return bind(listen.port);
 }
 
-function createContext({ createsTopics }: KafkaListenerSettings, deps: KafkaDeps): Omit<KafkaContext, "responses"> {
+function createContext({ createsTopics, partitionsDefault = 1 }: KafkaListenerSettings, deps: KafkaDeps): Omit<KafkaContext, "responses"> {
   const { settings, core, log, work, stopping, stats } = deps;
   const { metadata, router, gate, liveness } = core;
   const notices = new Notices(systemClock, log);
@@ -73,7 +73,7 @@ function createContext({ createsTopics }: KafkaListenerSettings, deps: KafkaDeps
     random: systemRandom,
     log,
     notices,
-    settings: { clusterId: settings.clusterId, createsTopics, requestBytesMax: settings.requestBytesMax },
+    settings: { clusterId: settings.clusterId, createsTopics, partitionsDefault, requestBytesMax: settings.requestBytesMax },
     metadata,
     engine: core.engine,
     streams: core.streams,

@@ -26,7 +26,9 @@ export interface KafkaSettings {
   readonly clusterId: string;
   /** Whether Metadata creates a missing topic if the client asks for that. */
   readonly createsTopics: boolean;
-  /** The largest frame. */
+  /** The partitions of a topic that is created without a number. */
+  readonly partitionsDefault: number;
+  /** The largest batch, and the largest request other than Produce. */
   readonly requestBytesMax: number;
 }
 
@@ -46,7 +48,7 @@ export interface KafkaContext extends FailureReporter {
   readonly transactions: Transactions;
   readonly partitions: Partitions;
   readonly brokers: Brokers;
-  readonly engine: Pick<Engine, "walBudgetWaitMs">;
+  readonly engine: Pick<Engine, "walBudgetWaitMs" | "isBusy">;
   /** Runs costly work in slices. Shared by all listeners of the node. */
   readonly work: WorkQueue;
   /** A response should stay within `shareBytes`, and needs `Call.reserveResponse` if it is larger. */

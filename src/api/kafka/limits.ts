@@ -1,5 +1,5 @@
 /** The limits of the Kafka listener that clients can observe. `docs/reference/kafka.md` lists them. */
-import { KIB, MIB } from "../../lib/limits.ts";
+import { KIB, MIB, REQUEST_BYTES_DEFAULT } from "../../lib/limits.ts";
 
 export const CONNECTIONS_MAX = 10_000;
 /** Requests of one connection that are in progress at once. librdkafka sends one per partition every 5 ms, and all wait for the next WAL write. */
@@ -17,6 +17,12 @@ export const COORDINATOR_WAIT_MS_MAX = 20_000;
 export const STALL_MS_MAX = 60_000;
 export const AUTHENTICATION_MS_MAX = 10_000;
 export const UNAUTHENTICATED_FRAME_BYTES_MAX = 16 * KIB;
+/** How long a Produce request waits for a busy node, unless its own timeout is shorter. */
+export const PRODUCE_WAIT_MS_MAX = 60_000;
+/** Kafka's default. kafkajs and sarama put the batches of all partitions into one request, up to this size. */
+export const PRODUCE_BYTES_MAX = 100 * MIB;
+/** What the batches of one request may decompress to. It bounds CPU time, because only a few are in memory at once. */
+export const PRODUCE_DECOMPRESSED_BYTES_MAX = 1024 * MIB;
 export const FETCH_WAIT_MS_MAX = 60_000;
 /** What the connections of waiting requests hold together. Small requests may wait beyond it. */
 export const WAITING_BYTES_MAX = 64 * MIB;
@@ -29,3 +35,8 @@ export const SCANNED_NAMES_MAX = 100_000;
 export const PAGE_PARTITIONS_MAX = 2000;
 /** The topics or resources that one request may name. */
 export const NAMED_TOPICS_MAX = 10_000;
+
+/** A `--max-request-size` below the default applies to Produce too. */
+export function produceBytesMaxOf(requestBytesMax: number): number {
+  return requestBytesMax < REQUEST_BYTES_DEFAULT ? requestBytesMax : PRODUCE_BYTES_MAX;
+}

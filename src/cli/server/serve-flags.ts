@@ -100,6 +100,7 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
     defineFlag("--kafka-advertise", "HOST:PORT", "address at which Kafka clients reach this node", "KAFKA-LISTEN"),
     defineFlag("--no-kafka", null, "disable the Kafka listener", null),
     defineFlag("--no-kafka-auto-create", null, "do not create a topic when a Kafka client first uses it", null),
+    defineFlag("--kafka-partitions", "N", "partitions of a topic that a Kafka client creates without a number (num.partitions)", "1"),
     defineFlag("--kafka-offsets-retention", "DURATION", "delete a Kafka group and its offsets once it is unused for this long", "none"),
   ]),
 

@@ -1,6 +1,7 @@
 /** Reads the Kafka flags of `pico serve`. Without any of them, the listener must never keep a node from starting. */
 import { hostname } from "node:os";
 import { PicoError } from "../../lib/errors.ts";
+import { PARTITIONS_MAX } from "../../lib/limits.ts";
 import {
   formatListenAddress,
   isWildcardAddress,
@@ -34,6 +35,7 @@ export function readKafkaSettings(
     isPortOptional: given === null && advertise === null,
     advertised: advertise === null ? defaultAdvertised(listen, settings, readInterfaces) : readAdvertised(advertise),
     createsTopics: !values.isOn("--no-kafka-auto-create"),
+    partitionsDefault: values.number("--kafka-partitions", 1, PARTITIONS_MAX) ?? undefined,
   };
 }
 

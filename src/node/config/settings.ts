@@ -36,6 +36,8 @@ export interface KafkaListenerSettings {
   readonly advertised: ListenAddress | null;
   /** A missing topic is created if a client asks for that. @default true */
   readonly createsTopics: boolean;
+  /** The partitions of a topic that a client creates without a number. @default 1 */
+  readonly partitionsDefault?: number | undefined;
 }
 
 export type MetadataSettings =

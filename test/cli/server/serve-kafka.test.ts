@@ -34,6 +34,8 @@ test("a port that was given or advertised is kept", () => {
 test("the listener and the creation of topics can be turned off", () => {
   expect(read({ PICO_NO_KAFKA: "true" })).toBeNull();
   expect(read({ PICO_NO_KAFKA_AUTO_CREATE: "true" })?.createsTopics).toBe(false);
+  expect(read({ PICO_KAFKA_PARTITIONS: "6" })?.partitionsDefault).toBe(6);
+  expect(() => read({ PICO_KAFKA_PARTITIONS: "0" })).toThrow("1024");
 });
 
 test("a wildcard address advertises the public HTTP host, else the only address, else the host name", () => {

@@ -51,13 +51,15 @@ export function kafkaContextOf(core: NodeCore, clock: Clock, world: World) {
 
 export function connectKafka(core: NodeCore, clock: Clock, world: World): ProducePipelined {
   const producing = new Producing(kafkaContextOf(core, clock, world));
+  let connectionCount = 0;
   return async (batches, { transactionalId, version } = { transactionalId: null, version: 12 }) => {
+    const connection = { grant: null, connectionNumber: ++connectionCount, signal: new AbortController().signal, countUnanswered: () => 1 };
     const responses = [];
     for (const { topic, records, afterMs } of batches) {
       if (afterMs > 0) await sleep(clock, afterMs);
       const { promise: mayStartNext, resolve: startNext } = Promise.withResolvers<void>();
-      const body = { transactionalId, acks: -1, timeoutMs: 0, topicData: [{ name: topic, partitionData: [{ index: 0, records }] }] };
-      responses.push(producing.produce({ version, body }, { grant: null, startNext, countUnanswered: () => 1 }));
+      const body = { transactionalId, acks: -1, timeoutMs: 2000, topicData: [{ name: topic, partitionData: [{ index: 0, records }] }] };
+      responses.push(producing.produce({ version, body }, { ...connection, startNext }));
       await mayStartNext;
     }
     return (await Promise.all(responses)).map((response) => response?.responses[0]?.partitionResponses[0]);

@@ -4,6 +4,7 @@ import type { Grant } from "../../../services/auth/grant.ts";
 import type { SettingValue } from "../../../wire/setting.ts";
 import { optionOf, type StoredSections, toChange } from "../../../wire/stream-settings.ts";
 import type { Handlers, KafkaContext, KafkaSettings } from "../handler.ts";
+import { produceBytesMaxOf } from "../limits.ts";
 import { KafkaError } from "../wire/errors.ts";
 import type { DescribeConfigsResource, IncrementalAlterConfigsRequestAlterableConfig } from "../wire/messages.ts";
 import { CLEANUP_POLICY, changeCleanupPolicy, cleanupPolicyOf, readCleanupPolicy } from "./cleanup-policy.ts";
@@ -124,7 +125,7 @@ function newValueOf(
   return { name, value: isAppend ? value : null };
 }
 
-function describeBrokerConfigs({ createsTopics, requestBytesMax }: KafkaSettings): ConfigEntry[] {
+function describeBrokerConfigs({ createsTopics, partitionsDefault, requestBytesMax }: KafkaSettings): ConfigEntry[] {
   return sortByName([
     ...BROKER_DEFAULTS,
     defaultConfig("auto.create.topics.enable", createsTopics, "boolean", "False with --no-kafka-auto-create."),
@@ -132,7 +133,7 @@ function describeBrokerConfigs({ createsTopics, requestBytesMax }: KafkaSettings
     defaultConfig("delete.topic.enable", true, "boolean", "Topics can always be deleted."),
     defaultConfig("log.cleanup.policy", "delete", "list", "A new topic is not compacted."),
     defaultConfig("min.insync.replicas", 1, "int", "Every write is durable before it is acknowledged."),
-    defaultConfig("num.partitions", 1, "int", "The partitions of a topic that is created without a number."),
-    defaultConfig("socket.request.max.bytes", requestBytesMax, "int", "Set by --max-request-size."),
+    defaultConfig("num.partitions", partitionsDefault, "int", "Set by --kafka-partitions."),
+    defaultConfig("socket.request.max.bytes", produceBytesMaxOf(requestBytesMax), "int", "The largest Produce request."),
   ]);
 }

@@ -147,7 +147,7 @@ export class ClusterMetadata {
   async #createIfMissing(topic: string, grant: Grant | null): Promise<void> {
     if (this.context.partitions.find(authorizeTopic(topic, grant, FIND_PERMISSIONS)) !== null) return;
     try {
-      await this.admin.create(authorizeTopic(topic, grant, "create"), 1, toStored({}));
+      await this.admin.create(authorizeTopic(topic, grant, "create"), this.context.settings.partitionsDefault, toStored({}));
     } catch (error) {
       const { errorName, message } = toKafkaError(this.context, error);
       if (errorName === "TOPIC_AUTHORIZATION_FAILED" || errorName === "INVALID_TOPIC_EXCEPTION") throw error;

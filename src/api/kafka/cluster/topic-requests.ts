@@ -27,7 +27,7 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
           const name = authorizeTopic(topic.name, grant, "create");
           admin.checkFree(name);
           checkNotInternal(topic.name);
-          const numPartitions = partitionCountOf(topic);
+          const numPartitions = partitionCountOf(context, topic);
           const settings = toStored(readTopicConfigs(withValues(topic.configs, "INVALID_CONFIG")));
           const topicId = body.validateOnly ? ZERO_UUID : ids.uuidOf(await admin.create(name, numPartitions, settings));
           const configs = describeTopicConfigs(settings).map((entry) => ({ ...entry, readOnly: false, isSensitive: false }));
@@ -55,10 +55,10 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
         async run({ name, count, assignments }) {
           authorizeChange(name, grant);
           const topic = await partitions.topic(name, grant, "create");
-          checkNoAssignments(assignments);
           const current = topic.streamIds.length;
           if (count <= current) throw new KafkaError("INVALID_PARTITIONS", `topic ${name} already has ${current} partitions; ask for more`);
           checkPartitionCount(count);
+          if (assignments !== null && assignments.length > 0) checkAssignments(context, assignments, count - current);
           if (!body.validateOnly) await admin.grow(topic, count);
           return {};
         },
@@ -68,12 +68,23 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
 }
 
 /** Any replication factor is accepted, because durability comes from the WAL and the object store. */
-function partitionCountOf({ numPartitions, replicationFactor, assignments }: CreateTopicsRequestCreatableTopic): number {
-  checkNoAssignments(assignments);
+function partitionCountOf(
+  context: KafkaContext,
+  { numPartitions, replicationFactor, assignments }: CreateTopicsRequestCreatableTopic,
+): number {
+  if (assignments.length > 0) {
+    if (numPartitions !== UNSET || replicationFactor !== UNSET)
+      throw new KafkaError("INVALID_REQUEST", "with replica assignments, the number of partitions and the replication factor must be -1");
+    checkPartitionCount(assignments.length);
+    const indexes = new Set(assignments.map(({ partitionIndex }) => partitionIndex));
+    if (!assignments.every((_, index) => indexes.has(index))) throw invalidAssignment("number the partitions from 0, without gaps");
+    checkAssignments(context, assignments, indexes.size);
+    return indexes.size;
+  }
   if (replicationFactor < 1 && replicationFactor !== UNSET) {
     throw new KafkaError("INVALID_REPLICATION_FACTOR", `invalid replication factor ${replicationFactor}: expected 1 or more, or -1`);
   }
-  if (numPartitions === UNSET) return 1;
+  if (numPartitions === UNSET) return context.settings.partitionsDefault;
   checkPartitionCount(numPartitions);
   return numPartitions;
 }
@@ -83,8 +94,20 @@ function checkPartitionCount(count: number): void {
   throw new KafkaError("INVALID_PARTITIONS", `invalid number of partitions ${count}: expected 1 to ${PARTITIONS_MAX}`);
 }
 
-function checkNoAssignments(assignments: readonly unknown[] | null): void {
-  if (assignments === null || assignments.length === 0) return;
-  const message = "replica assignments are not offered, because the cluster places partitions itself; give only their number";
-  throw new KafkaError("INVALID_REPLICA_ASSIGNMENT", message);
+/** Assignments are checked and then ignored, because the cluster places partitions itself. */
+function checkAssignments(
+  { brokers }: KafkaContext,
+  assignments: readonly { readonly brokerIds: readonly number[] }[],
+  count: number,
+): void {
+  if (assignments.length !== count) throw invalidAssignment(`it has ${assignments.length} partitions, but ${count} are new`);
+  const known = new Set(brokers.list().map(({ nodeId }) => nodeId));
+  for (const { brokerIds } of assignments) {
+    if (brokerIds.length === 0 || new Set(brokerIds).intersection(known).size < brokerIds.length)
+      throw invalidAssignment(`give each partition one or more of the brokers ${[...known].join(", ")}, each at most once`);
+  }
+}
+
+function invalidAssignment(reason: string): KafkaError {
+  return new KafkaError("INVALID_REPLICA_ASSIGNMENT", `invalid replica assignment: ${reason}`);
 }

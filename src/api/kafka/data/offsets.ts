@@ -4,6 +4,7 @@ import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { unavailable } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { NO_LEADER_EPOCH } from "../brokers.ts";
+import { cleanupPolicyOf } from "../cluster/cleanup-policy.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
@@ -89,6 +90,8 @@ export async function deleteRecords(
   const { partitions, streams } = context;
   const results = await forEachPartition(context, topics, async ({ name }, { partitionIndex, offset }) => {
     const entry = await partitions.resolve(name, partitionIndex, grant, "trim");
+    if (cleanupPolicyOf(entry.settings) === "compact")
+      throw new KafkaError("POLICY_VIOLATION", `topic ${name} is only compacted; add delete to its cleanup.policy first`);
     const { startOffset } = await streams.trim(entry.name, trimPointOf(offset, await streams.head(entry.name)));
     return { lowWatermark: startOffset };
   });

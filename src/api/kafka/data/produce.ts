@@ -9,7 +9,7 @@ import { type PackedRecords, WrappedBatch } from "../../../engine/records/packed
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Job, runInline, type Steps } from "../../../lib/async/work-queue.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { KIB, MIB, REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { CompressionGate } from "../../../metadata/log/compression-gate.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
@@ -17,6 +17,7 @@ import type { SubmittedAppend, TransactionTerms } from "../../../services/stream
 import { optionOf } from "../../../wire/stream-settings.ts";
 import { type FailureReporter, toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext, KafkaSettings } from "../handler.ts";
+import { PRODUCE_DECOMPRESSED_BYTES_MAX } from "../limits.ts";
 import { usesAppendTime } from "../records/append-time.ts";
 import {
   type BatchProducer,
@@ -30,8 +31,10 @@ import {
   peekRecordCount,
 } from "../records/produce-batch.ts";
 import { storedIdOf } from "../transactional-ids.ts";
-import { KafkaError } from "../wire/errors.ts";
+import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
+import { Backpressure, type MayWait } from "./backpressure.ts";
+import { PendingRetries } from "./pending-retries.ts";
 import { RejectedBatches, type SentBatch } from "./rejected-batches.ts";
 import { checkPartitionCount } from "./request-size.ts";
 
@@ -49,6 +52,12 @@ const PRODUCER_REQUESTS_MAX = 5;
 const SEND_WINDOW_MS = 60;
 /** From this version on, a producer leaves it to the partition to join its transaction (KIP-890). */
 const ADDS_PARTITION_VERSION_MIN = 12;
+/** After these errors, a client sends the batch to the same partition again. */
+const TEMPORARY_ERRORS: ReadonlySet<number | undefined> = new Set([
+  ERROR_CODES.NOT_LEADER_OR_FOLLOWER,
+  ERROR_CODES.REQUEST_TIMED_OUT,
+  ERROR_CODES.KAFKA_STORAGE_ERROR,
+]);
 
 type PartitionResponse = ResponseBody<"Produce">["responses"][number]["partitionResponses"][number];
 
@@ -57,14 +66,15 @@ type ProduceContext = FailureReporter &
     readonly settings: Pick<KafkaSettings, "requestBytesMax">;
   };
 type ProduceRequest = Pick<KafkaRequest<"Produce">, "version" | "body">;
-type ProduceCall = Pick<Call, "grant" | "startNext" | "countUnanswered">;
+type ProduceCall = Pick<Call, "grant" | "connectionNumber" | "signal" | "startNext" | "countUnanswered">;
 
 /** One request in progress. */
 interface Progress {
   readonly request: ProduceRequest;
   readonly call: ProduceCall;
+  readonly mayWait: MayWait;
   decompressedBytesLeft: number;
-  /** By stream id, the submissions that wait for their stream to open. They never reject. */
+  /** By stream id, the submissions that wait for their stream to open, or for a busy node. They never reject. */
   readonly waiting: Map<number, Promise<unknown>>;
 }
 
@@ -94,12 +104,16 @@ interface Submission {
 
 export class Producing {
   readonly #rejected: RejectedBatches;
+  readonly #retries: PendingRetries;
+  readonly #backpressure: Backpressure;
   readonly #background = new BackgroundDecompressor();
   readonly #compression: CompressionGate;
   #heldBytes = 0;
 
   constructor(private readonly context: ProduceContext) {
     this.#rejected = new RejectedBatches(context.clock);
+    this.#retries = new PendingRetries(context.clock);
+    this.#backpressure = new Backpressure(context);
     this.#compression = new CompressionGate(context.metadata);
   }
 
@@ -109,7 +123,8 @@ export class Producing {
     const progress: Progress = {
       request,
       call,
-      decompressedBytesLeft: REQUEST_BYTES_MAX,
+      mayWait: this.#backpressure.limitOf(request.body, call.signal),
+      decompressedBytesLeft: PRODUCE_DECOMPRESSED_BYTES_MAX,
       waiting: new Map(),
     };
     const parts: (ResolvedPart | FailedPart)[] = [];
@@ -117,9 +132,16 @@ export class Producing {
       for (const { index, records } of partitionData)
         parts.push(await this.#resolve(progress, { topic, partition: index, bytes: records }));
     }
+    if (parts.some((part) => "entry" in part && !this.#retries.admit(call.connectionNumber, part.entry.streamId, part.bytes)))
+      throw new KafkaError("NETWORK_EXCEPTION", "a batch could overtake one that was rejected, so the producer must send both again");
     const submitted: Submission[] = [];
-    while (submitted.length < parts.length) await this.#submitSome(progress, parts.slice(submitted.length), submitted);
-    if (progress.waiting.size > 0) await Promise.all(progress.waiting.values());
+    while (submitted.length < parts.length) {
+      // Waiting before the batches are decoded takes no memory beside the request.
+      if (this.#backpressure.isHolding) await this.#backpressure.waitForCapacity(progress.mayWait);
+      await this.#submitSome(progress, parts.slice(submitted.length), submitted);
+      if (progress.waiting.size > 0) await Promise.all(progress.waiting.values());
+      progress.waiting.clear();
+    }
     call.startNext();
     const results: PartitionResponse[] = [];
     for (const { response } of submitted) results.push(await response);
@@ -191,7 +213,10 @@ export class Producing {
     const limits = batchLimitsOf(optionOf(entry.settings, "kafkaMaxMessageBytes"), this.context.settings.requestBytesMax);
     const chargedBytes = isCompressed(bytes) ? limits.decompressedBytesMax : 0;
     if (chargedBytes > 0 && progress.decompressedBytesLeft <= 0) {
-      throw new KafkaError("REQUEST_TIMED_OUT", `the request decompresses to more than ${REQUEST_BYTES_MAX} bytes; send this batch again`);
+      throw new KafkaError(
+        "REQUEST_TIMED_OUT",
+        `the request decompresses to more than ${PRODUCE_DECOMPRESSED_BYTES_MAX} bytes; send this batch again`,
+      );
     }
     progress.decompressedBytesLeft -= chargedBytes;
     const options = { background: this.#background, mayWrap: this.#compression.isOpen, isAppendTime: usesAppendTime(entry.settings) };
@@ -206,10 +231,16 @@ export class Producing {
     const { topic, partition } = part;
     const producer = peekProducer(part.bytes);
     const sent = producer === null ? null : { topic, partition, producer };
-    const recordCount = peekRecordCount(part.bytes);
     const refuse = (error: unknown): Submission => {
-      if (sent !== null) this.#noteRejected(sent, progress.call, isAbandoned(error, recordCount));
-      return { response: this.#failure(topic, partition, error) };
+      const { grant, connectionNumber } = progress.call;
+      const response = this.#failure(topic, partition, error);
+      const streamId = this.context.partitions.streamIdOf(topic, partition, grant);
+      if (sent === null) {
+        if (streamId !== null && TEMPORARY_ERRORS.has(response.errorCode))
+          this.#retries.noteRejected(connectionNumber, streamId, part.bytes);
+      } else if (isAbandoned(error, peekRecordCount(part.bytes))) this.#rejected.noteAbandoned(sent, streamId);
+      else this.#rejected.noteRejected(sent, streamId);
+      return { response };
     };
     if ("error" in part) return refuse(part.error);
     try {
@@ -217,7 +248,8 @@ export class Producing {
       const earlier = progress.waiting.get(entry.streamId);
       if (earlier !== undefined) await earlier;
       const transaction = producer !== null && isTransactional(part.bytes) ? this.#transactionOf(progress, producer) : undefined;
-      const appended = this.#append(entry, batch, sent, progress.request.version, transaction);
+      const append = () => this.#append(entry, batch, sent, progress.request.version, transaction);
+      const appended = this.#backpressure.retry(append, progress.mayWait);
       const accept = this.#acceptor(entry, topic, partition, sent, batch.storage);
       if (!(appended instanceof Promise)) return accept(appended);
       const later = appended.then(accept, refuse);
@@ -244,12 +276,6 @@ export class Producing {
       transactionalId,
       enlist: (streamId) => enlist({ transactionalId, producerId, producerEpoch, streamId, addsPartition }, call.grant).catch(fail),
     };
-  }
-
-  #noteRejected(sent: SentBatch, { grant }: ProduceCall, isFinal: boolean): void {
-    const streamId = this.context.partitions.streamIdOf(sent.topic, sent.partition, grant);
-    if (isFinal) this.#rejected.noteAbandoned(sent, streamId);
-    else this.#rejected.noteRejected(sent, streamId);
   }
 
   /** Separate from `#submit`, where a closure would keep the records in memory until they are durable. */

@@ -39,11 +39,14 @@ export interface BatchLimits {
 
 export const BATCH_LIMITS_DEFAULT: BatchLimits = { batchBytesMax: KAFKA_BATCH_BYTES_DEFAULT, decompressedBytesMax: 16 * MIB };
 
-/** The limits of a topic with this `max.message.bytes`. If it is raised, a batch may decompress to as much as a request may hold. */
+/** The limits of a topic with this `max.message.bytes`. If it is raised, a batch may decompress to `--max-request-size`. */
 export function batchLimitsOf(batchBytesMax: number, requestBytesMax: number): BatchLimits {
   const { decompressedBytesMax } = BATCH_LIMITS_DEFAULT;
   const isRaised = batchBytesMax > KAFKA_BATCH_BYTES_DEFAULT;
-  return { batchBytesMax, decompressedBytesMax: isRaised ? Math.max(decompressedBytesMax, requestBytesMax) : decompressedBytesMax };
+  return {
+    batchBytesMax: Math.min(batchBytesMax, requestBytesMax),
+    decompressedBytesMax: isRaised ? Math.max(decompressedBytesMax, requestBytesMax) : decompressedBytesMax,
+  };
 }
 
 /** More than fit in an uncompressed batch of the default size. */
@@ -170,6 +173,11 @@ export function peekProducer(batch: Uint8Array | null): BatchProducer | null {
 /** What the header of a batch that is not checked yet says. Returns 0 if there is no header. */
 export function peekRecordCount(batch: Uint8Array | null): number {
   return batch === null || batch.length < RECORDS_AT ? 0 : new DataView(batch.buffer, batch.byteOffset, RECORDS_AT).getInt32(COUNT_AT);
+}
+
+/** What the header of a batch that is not checked yet says. Returns 0 if there is no header. */
+export function peekChecksum(batch: Uint8Array | null): number {
+  return batch === null || batch.length < RECORDS_AT ? 0 : new DataView(batch.buffer, batch.byteOffset, RECORDS_AT).getUint32(CRC_AT);
 }
 
 /** What the header of a batch that is not checked yet says. */

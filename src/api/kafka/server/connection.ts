@@ -15,10 +15,12 @@ import {
   IDLE_MS_MAX,
   IDLE_WITH_OFFSETS_MS_MAX,
   PIPELINE_DEPTH_MAX,
+  produceBytesMaxOf,
   STALL_MS_MAX,
   UNAUTHENTICATED_FRAME_BYTES_MAX,
 } from "../limits.ts";
 import { APIS, type ApiName } from "../wire/apis.ts";
+import { KafkaError } from "../wire/errors.ts";
 import {
   decodeRequest,
   encodeApiVersionsRefusal,
@@ -312,12 +314,14 @@ export class Connection implements SocketEvents {
     const { requestBytesMax } = this.#deps.context.settings;
     let frame: Uint8Array | null = null;
     try {
-      frame = this.#inbox.take(this.#authentication.isAdmitted ? requestBytesMax : UNAUTHENTICATED_FRAME_BYTES_MAX);
+      frame = this.#inbox.take(this.#authentication.isAdmitted ? produceBytesMaxOf(requestBytesMax) : UNAUTHENTICATED_FRAME_BYTES_MAX);
       if (frame === null) {
         if (!this.#isOpen) this.#stopTaking();
         return false;
       }
       this.#hasProgressed = true;
+      if (frame.length > requestBytesMax && new DataView(frame.buffer, frame.byteOffset).getInt16(0) !== APIS.Produce.key)
+        throw new KafkaError("INVALID_REQUEST", `a request has ${frame.length} bytes, the limit is ${requestBytesMax}`);
       if (this.#authentication.awaitsBareToken) this.#authenticateBare(frame);
       else this.#next = { request: decodeRequest(frame), frameBytes: frame.length };
       return true;

@@ -20,6 +20,8 @@ export class Inbox implements Reader {
   readonly #splitter = new FrameSplitter(0);
   /** The frames that were taken and not released. */
   #takenBytes = 0;
+  /** The size of the oldest of them, if it was read beyond the budget. */
+  #overdrawnBytes = 0;
   #chargedBytes = 0;
   #chargedWaitingBytes = 0;
   #isWaiting = false;
@@ -53,12 +55,14 @@ export class Inbox implements Reader {
       return null;
     }
     this.#takenBytes += costOf(frame.length);
-    this.budget.endOverdraft(this);
+    this.#overdrawnBytes += this.budget.endOverdraft(this, frame.length);
     return frame;
   }
 
   release(frameBytes: number): void {
     this.#takenBytes -= costOf(frameBytes);
+    this.budget.repay(this.#overdrawnBytes);
+    this.#overdrawnBytes = 0;
   }
 
   /** Until `endWait`, charges all that is held to the budget of waiting requests. Returns false if that has no room. */

@@ -1,7 +1,7 @@
 /**
  * Charges the frames of all connections to the node's budget for request bodies. Where HTTP responds with 503, a Kafka connection
  * stops reading until there is room. Half-read frames could fill the budget and wait for each other, so one connection at a time may
- * exceed it to complete its frame.
+ * exceed it to complete its frame, unless the frames that were completed in this way and still wait add up to the largest request.
  *
  * A connection whose request waits for as long as its client likes is charged to a separate budget, so that it cannot stop writes.
  * A token gets only a fair share of either.
@@ -9,7 +9,7 @@
 
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { FairShares, type Holder } from "../../../lib/fair-shares.ts";
-import { WAITING_BYTES_MAX } from "../limits.ts";
+import { PRODUCE_BYTES_MAX, WAITING_BYTES_MAX } from "../limits.ts";
 
 /** The node's budget for request bodies, which the HTTP listeners use too. */
 export interface BodyBudget {
@@ -31,6 +31,7 @@ export interface Reader {
 export class ReadBudget {
   readonly #waiting = new Set<Reader>();
   #overdrawing: Reader | null = null;
+  #overdrawnBytes = 0;
   #timer: Timer | null = null;
   #waitingRequestBytes = 0;
   readonly #waitingShares = new FairShares();
@@ -60,16 +61,23 @@ export class ReadBudget {
   /** If false, `onRoom` follows. `isStuck` means that the reader can release nothing until it has read more. */
   mayRead(reader: Reader, isStuck: boolean): boolean {
     if (!this.bodies.isFull(reader.holder)) return true;
-    if (isStuck) this.#overdrawing ??= reader;
+    if (isStuck && this.#overdrawnBytes < PRODUCE_BYTES_MAX) this.#overdrawing ??= reader;
     if (this.#overdrawing === reader) return true;
     this.#waiting.add(reader);
     this.#timer ??= this.clock.schedule(POLL_MS, () => this.#wake());
     return false;
   }
 
-  /** Call when the reader has completed a frame or has closed. */
-  endOverdraft(reader: Reader): void {
-    if (this.#overdrawing === reader) this.#overdrawing = null;
+  /** Call when the reader has completed a frame or has closed. Returns the bytes that it must `repay` once the frame is released. */
+  endOverdraft(reader: Reader, frameBytes = 0): number {
+    if (this.#overdrawing !== reader) return 0;
+    this.#overdrawing = null;
+    this.#overdrawnBytes += frameBytes;
+    return frameBytes;
+  }
+
+  repay(bytes: number): void {
+    this.#overdrawnBytes -= bytes;
   }
 
   #wake(): void {

@@ -2,7 +2,9 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { ERROR_CODES, type KafkaErrorName } from "../../../../src/api/kafka/wire/errors.ts";
 import type { CreateTopicsRequestCreatableTopic } from "../../../../src/api/kafka/wire/messages.ts";
 import { ok } from "../../../services/auth/secure-cluster.ts";
-import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
+import { deleteRecords, listOffset, produce } from "../data/requests.ts";
+import { textRecord } from "../support/batches.ts";
+import { KAFKA_ON_ANY_PORT, type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
 import { KAFKA_TOPIC_CONFIG_DEFAULTS } from "../support/topic-config-defaults.ts";
 
@@ -72,7 +74,9 @@ test.each<[NewTopic, KafkaErrorName, string]>([
   [{ configs: configs({ "retention.hours": "1" }) }, "INVALID_CONFIG", "unknown topic config"],
   [{ numPartitions: 0 }, "INVALID_PARTITIONS", "1 to 1024"],
   [{ replicationFactor: 0 }, "INVALID_REPLICATION_FACTOR", "1 or more"],
-  [{ assignments: [{ partitionIndex: 0, brokerIds: [1] }] }, "INVALID_REPLICA_ASSIGNMENT", "not offered"],
+  [{ assignments: [{ partitionIndex: 0, brokerIds: [7] }] }, "INVALID_REPLICA_ASSIGNMENT", "of the brokers 1"],
+  [{ assignments: [{ partitionIndex: 1, brokerIds: [1] }] }, "INVALID_REPLICA_ASSIGNMENT", "without gaps"],
+  [{ assignments: [{ partitionIndex: 0, brokerIds: [1] }], numPartitions: 2 }, "INVALID_REQUEST", "must be -1"],
   [{ name: "a b" }, "INVALID_TOPIC_EXCEPTION", "letters"],
   [{ name: "__ds.subscriptions.x" }, "INVALID_TOPIC_EXCEPTION", "reserved"],
 ])("creating %j fails with %s", async (topic, error, reason) => {
@@ -81,6 +85,40 @@ test.each<[NewTopic, KafkaErrorName, string]>([
     errorMessage: expect.stringContaining(reason),
   });
   expect(await listed()).not.toContain("refused");
+});
+
+test("replica assignments give the number of partitions", async () => {
+  const assignments = [1, 0].map((partitionIndex) => ({ partitionIndex, brokerIds: [1] }));
+  expect(await create({ name: "assigned", assignments })).toMatchObject({ errorCode: 0, numPartitions: 2 });
+  const grow = async (count: number) =>
+    (await client.request("CreatePartitions", 3, { topics: [{ name: "assigned", count, assignments }] })).results[0]?.errorCode;
+  expect([await grow(3), await grow(4)]).toEqual([ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, 0]);
+});
+
+test("a topic that is created on first use, or without a number, has the node's default partitions", async () => {
+  await using other = await startKafkaNode({ kafka: { ...KAFKA_ON_ANY_PORT, partitionsDefault: 3 } });
+  const admin = await other.connect();
+  await admin.request("CreateTopics", 7, {
+    topics: [-1, 1].map((numPartitions) => ({ name: `n${numPartitions}`, numPartitions, replicationFactor: 1 })),
+  });
+  const { topics } = await admin.request("Metadata", 12, {
+    topics: ["used", "n-1", "n1"].map((name) => ({ name })),
+    allowAutoTopicCreation: true,
+  });
+  expect(topics.map(({ partitions }) => partitions.length)).toEqual([3, 3, 1]);
+  const resources = [{ resourceType: BROKER, resourceName: "1", configurationKeys: ["num.partitions"] }];
+  expect((await admin.request("DescribeConfigs", 4, { resources })).results[0]?.configs).toMatchObject([{ value: "3" }]);
+});
+
+test.each([
+  ["compact", 1, "POLICY_VIOLATION", 0],
+  ["compact", 2, "POLICY_VIOLATION", 0],
+  ["compact,delete", 3, 1, 1],
+])("DeleteRecords with the policy %s and %i partitions returns %p", async (policy, numPartitions, result, startOffset) => {
+  const name = `changelog-${numPartitions}`;
+  await create({ name, numPartitions, configs: configs({ "cleanup.policy": policy }) });
+  await produce(client, name, [textRecord("v", "k")]);
+  expect([await deleteRecords(client, name, -1), (await listOffset(client, name, -2))[0]]).toEqual([result, startOffset]);
 });
 
 test("every topic config of Kafka is accepted by each request, and so are limits that are stricter than ours", async () => {

@@ -144,11 +144,23 @@ describe("a request", () => {
   test("has a budget for decompression, beyond which batches are to be sent again", async () => {
     await createStream(node, "bombs");
     const records = buildBatch([{ ...textRecord(""), body: new Uint8Array(17 * MIB) }], { compression: "zstd" });
-    const topicData = [{ name: "bombs", partitionData: Array(6).fill({ index: 0, records }) }];
+    const topicData = [{ name: "bombs", partitionData: Array(66).fill({ index: 0, records }) }];
     expect(await produceAll(client, { acks: 1, topicData })).toEqual([
-      ...Array(4).fill("MESSAGE_TOO_LARGE"),
+      ...Array(64).fill("MESSAGE_TOO_LARGE"),
       ...Array(2).fill("REQUEST_TIMED_OUT"),
     ]);
+  });
+
+  test("may be larger than --max-request-size, but a batch or a request of another kind may not", async () => {
+    const configs = [{ name: "max.message.bytes", value: String(64 * MIB) }];
+    await client.request("CreateTopics", 7, { topics: [{ name: "wide", numPartitions: 3, replicationFactor: 1, configs }] });
+    const partitionData = [1, 33, 1].map((size, index) => ({
+      index,
+      records: buildBatch([{ ...textRecord(""), body: new Uint8Array(size * MIB) }]),
+    }));
+    expect(await produceAll(client, { acks: 1, topicData: [{ name: "wide", partitionData }] })).toEqual([0, "MESSAGE_TOO_LARGE", 0]);
+    using other = await node.connect();
+    await expect(other.request("SyncGroup", 5, { assignments: [{ assignment: new Uint8Array(33 * MIB) }] })).rejects.toThrow("closed");
   });
 
   test("with acks=0 gets no response, and a failure closes the connection", async () => {

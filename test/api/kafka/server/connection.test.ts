@@ -6,6 +6,7 @@ import {
   IDLE_MS_MAX,
   IDLE_WITH_OFFSETS_MS_MAX,
   PIPELINE_DEPTH_MAX,
+  PRODUCE_BYTES_MAX,
   STALL_MS_MAX,
 } from "../../../../src/api/kafka/limits.ts";
 import { NOTICE_INTERVAL_MS } from "../../../../src/api/kafka/notices.ts";
@@ -142,6 +143,20 @@ test("a full budget pauses large requests but not small ones, and half-read fram
   for (const { resolve } of held) resolve(DONE);
   await clock.advance(100);
   expect([first.isPaused, second.isPaused, bodies.bytesInFlight]).toEqual([false, false, 0]);
+});
+
+test("requests that wait exceed a full budget by no more than the largest request", async () => {
+  const { connect, held, clock } = heldListener({ budgetBytes: MIB });
+  const frame = produce(1, 3 * MIB);
+  const sockets = Array.from({ length: 40 }, connect);
+  for (const socket of sockets) {
+    socket.receive(frame.subarray(0, MIB));
+    if (!socket.isPaused) socket.receive(frame.subarray(MIB));
+  }
+  expect(held.length).toBe(Math.ceil(PRODUCE_BYTES_MAX / frame.length));
+  held[0]?.resolve(DONE);
+  await clock.advance(100);
+  expect(sockets.slice(held.length).filter(({ isPaused }) => !isPaused).length).toBe(1);
 });
 
 test.each([

@@ -55,8 +55,7 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
     name: "not-offered",
     diverges: true,
     matches: ({ ours, kafka, request }) =>
-      (ours === "INVALID_REPLICA_ASSIGNMENT" && request.includes('"brokerIds"')) ||
-      (ours === "INVALID_CONFIG" && kafka === "NONE" && /"(delete|compact)","configOperation":3/.test(request)),
+      ours === "INVALID_CONFIG" && kafka === "NONE" && /"(delete|compact)","configOperation":3/.test(request),
   },
   {
     name: "any-replication-factor",
