@@ -3,12 +3,14 @@ import type { NewRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import { assert } from "../../lib/assert.ts";
 import { decodeClaimCheck, pathOfClaimCheck } from "../../lib/claim-check.ts";
-import { isPicoError } from "../../lib/errors.ts";
+import { isPicoError, unavailable } from "../../lib/errors.ts";
 import { OCTET_STREAM } from "../../lib/mime.ts";
+import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { PayloadService, SentRecord } from "../payloads/payload-service.ts";
+import type { Streams } from "../streams/service/streams.ts";
 import type { AppendResult, PayloadTerms, StreamService } from "../streams/stream-service.ts";
 import { notFound, STATE_STREAM } from "../streams/stream-service.ts";
 import type { TopicService } from "../topics/topic-service.ts";
@@ -17,7 +19,7 @@ import { listenerOf, streamsOf } from "./source-reader.ts";
 
 export interface StreamWriterDeps extends OwnerCallsDeps {
   readonly metadata: Metadata;
-  readonly streams: Pick<StreamService, "create" | "append" | "trimWithoutPause">;
+  readonly streams: Pick<StreamService, "create" | "append" | "head" | "trimWithoutPause"> & Pick<Streams, "inspect">;
   readonly topics: Pick<TopicService, "append" | "delete" | "changeStream">;
   readonly payloads: Pick<PayloadService, "locate" | "reserve" | "upload" | "check">;
 }
@@ -43,8 +45,15 @@ interface Append {
 export class StreamWriter {
   readonly #appendAtOwner: OwnerCall<Append, Sent | "partitioned">;
   readonly #trimAtOwner: OwnerCall<number, void>;
+  readonly #epochAtOwner: OwnerCall<string, number>;
 
   constructor(private readonly deps: StreamWriterDeps) {
+    this.#epochAtOwner = defineOwnerCall(deps, "producer epoch", async ({ name, streamId }, producerId: string) => {
+      await deps.streams.head(name);
+      const session = deps.streams.inspect(streamId);
+      if (session === null) throw unavailable(`${name} is moving to another node`);
+      return Number(session.producers.get(producerId)?.producerEpoch ?? 0);
+    });
     this.#appendAtOwner = defineOwnerCall(deps, "queue append", (entry, append: Append) => this.#appendHere(entry, append));
     this.#trimAtOwner = defineOwnerCall(deps, "queue trim", ({ streamId }, offset: number) =>
       deps.streams.trimWithoutPause(streamId, offset),
@@ -124,6 +133,13 @@ export class StreamWriter {
       done.abort();
     }
     return { key, headers, body: null, ticket };
+  }
+
+  /** Returns the producer's last epoch in the stream, or 0 if it has none. Returns null if the stream is gone or its owner is too old to say. */
+  async epochOf(entry: StreamEntry, producerId: string): Promise<number | null> {
+    const owner = this.deps.metadata.view.ownerOf(entry)?.owner;
+    if (owner !== undefined && owner.commandVersion < COMMAND_VERSION && owner.state === "live") return null;
+    return (await this.#epochAtOwner(entry.streamId, producerId))?.result ?? null;
   }
 
   async trim(streamId: number, offset: number): Promise<void> {

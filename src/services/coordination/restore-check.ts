@@ -9,6 +9,7 @@
  * its position was stored.
  */
 import { PicoError, unavailable } from "../../lib/errors.ts";
+import { RESTORE_WAL } from "../../lib/identity/wal-identity.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
@@ -35,13 +36,12 @@ export async function findRewinds(
   reader: { readonly name: string; readonly lastWrittenAtMs: number },
   positions: Iterable<Position>,
 ): Promise<Position[]> {
-  const { view, registration } = deps.metadata;
-  const self = registration === null ? null : view.registration(registration);
-  if (self === null || self.registeredAtMs <= reader.lastWrittenAtMs) return [];
-  const earlier = [...view.registrations()].filter((each) => wasRunning(each, reader.lastWrittenAtMs));
-  // The copy of a single WAL is consistent, and a node that stopped gracefully was not restored.
-  if (earlier.length < 2 || earlier.some(({ state, fencedNumber }) => state === "ended" && fencedNumber === null)) return [];
-  const suspects = new Map([...positions].filter(([streamId, position]) => mayHaveLost(liveEntry(view, streamId), position)));
+  const { view } = deps.metadata;
+  // The copy of a single WAL is consistent.
+  if (countCrashed(deps, reader.lastWrittenAtMs) < 2) return [];
+  // Sorted, so that the highest of a stream's positions is checked.
+  const sorted = [...positions].sort(([, left], [, right]) => left - right);
+  const suspects = new Map(sorted.filter(([streamId, position]) => mayHaveLost(liveEntry(view, streamId), position)));
   const firstUnread = await locate(deps, reader.name, [...suspects.keys()], reader.lastWrittenAtMs + CLOCK_MARGIN_MS);
   // An owner from that time which has just responded shows that the cluster kept running.
   const owners = [...firstUnread.keys()].flatMap((streamId) => view.streamById(streamId) ?? []).map((entry) => view.ownerOf(entry)?.owner);
@@ -61,6 +61,20 @@ export async function findRewinds(
     deps.log.warn("moving a reader back, because its position is beyond the records that it can have read", fields);
     return [[streamId, to]];
   });
+}
+
+/** Returns the number of nodes that ran at the given time, if all of them may have crashed since, and otherwise 0. */
+export function countCrashed({ metadata: { view, registration } }: RestoreCheckDeps, sinceMs: number): number {
+  const self = registration === null ? null : view.registration(registration);
+  if (self === null || self.registeredAtMs <= sinceMs) return 0;
+  const earlier = [...view.registrations()].filter((each) => wasRunning(each, sinceMs));
+  return earlier.some(({ state, fencedNumber }) => state === "ended" && fencedNumber === null) ? 0 : earlier.length;
+}
+
+/** Whether `pico restore --from` has run since then. Clients that outlived it may have read records that no longer exist. */
+export function isRestoredSince({ metadata: { view } }: RestoreCheckDeps, sinceMs: number): boolean {
+  for (const { wal, registeredAtMs } of view.registrations()) if (wal.description === RESTORE_WAL && registeredAtMs > sinceMs) return true;
+  return false;
 }
 
 function wasRunning({ registeredAtMs, endedAtMs }: RegistrationEntry, atMs: number): boolean {

@@ -14,7 +14,7 @@ import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { isSegment } from "../../metadata/tables/topic-table.ts";
 import { unitName, unitsOf } from "../cluster/units.ts";
-import { findRewinds, type RestoreCheckDeps } from "../coordination/restore-check.ts";
+import { findRewinds, isRestoredSince, type RestoreCheckDeps } from "../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import { ClassicMembership, emptyClassicGroup, withoutMembers } from "./classic/membership.ts";
 import type {
@@ -36,6 +36,7 @@ import {
   groupRecordVersion,
   type PendingCommit,
   type StoredMembership,
+  type StoredOffset,
   type StoredTotal,
 } from "./record-format.ts";
 import { TrimmedSegments } from "./trimmed-segments.ts";
@@ -90,17 +91,24 @@ export class Coordinator {
     };
     const log = await StateLog.open(deps, streamName, GROUP_RECORD_VERSION, apply, groupRecordVersion);
     const positions = Array.from(offsets.byStreamId, ([streamId, { position }]) => [streamId, position] as const);
-    const rewinds = await findRewinds(deps, log, positions);
-    if (rewinds.length > 0) {
+    const pendingPositions = pending.offsets().map(([streamId, position]) => [streamId, position] as const);
+    const rewinds = new Map(await findRewinds(deps, log, [...positions, ...pendingPositions]));
+    const hasMembers = stored.members.length + classic.members.length > 0;
+    if (rewinds.size > 0 || (hasMembers && isRestoredSince(deps, log.lastWrittenAtMs))) {
+      const isAhead = ([streamId, position]: StoredOffset) => position > (rewinds.get(streamId) ?? position);
+      const moveBack = (all: readonly StoredOffset[]) =>
+        all.filter(isAhead).map(([streamId, position, text]): StoredOffset => [streamId, rewinds.get(streamId) ?? position, text]);
+      const moved = moveBack(Array.from(offsets.byStreamId, ([streamId, { position, metadata }]) => [streamId, position, metadata]));
+      const staged = pending
+        .all()
+        .flatMap((commit) => (commit.offsets.some(isAhead) ? { ...commit, offsets: moveBack(commit.offsets) } : []));
       // Members that outlived the restore hold the wrong positions too. Once they are removed, they join again and get the new ones.
-      const moved = rewinds.map(
-        ([streamId, position]) => [streamId, position, offsets.byStreamId.get(streamId)?.metadata ?? null] as const,
-      );
       const record: GroupRecord = {
         ...(classic.protocolType === ""
           ? { membership: { ...stored, members: [] } }
           : { classic: { ...emptyClassicGroup(classic.generation), protocolType: classic.protocolType } }),
         offsets: moved,
+        ...(staged.length > 0 && { pending: staged }),
         ...withTotals(trimmed.isInUse ? trimmed.settle(moved, true) : []),
       };
       apply(record);

@@ -20,7 +20,7 @@ import { type Random, randomHex } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { findRewinds, type RestoreCheckDeps } from "../coordination/restore-check.ts";
+import { findRewinds, isRestoredSince, type RestoreCheckDeps } from "../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import type { SubscriptionKeys } from "./keys.ts";
@@ -125,7 +125,7 @@ export class Runner {
     const runner = new Runner(deps, log, config);
     for (const record of records) runner.#apply(record);
     const rewinds = await findRewinds(deps, log, runner.links.cursors());
-    if (rewinds.length > 0) {
+    if (rewinds.length > 0 || (runner.#state.wake !== null && isRestoredSince(deps, log.lastWrittenAtMs))) {
       // A worker that outlived the restore could acknowledge the wrong positions again, so its wake ends.
       const record = { state: { ...runner.#state, wake: null }, cursors: rewinds };
       runner.#apply(record);

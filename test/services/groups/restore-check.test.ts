@@ -64,6 +64,19 @@ test("a Kafka member that outlived the restore must join again", async () => {
   expect(await offsetOf(node)).toMatchObject({ position: 1 });
 });
 
+test("an offset that waits for its transaction moves back too", async () => {
+  using nodes = new NodeGroup();
+  let node = await start(nodes);
+  await create(node, "/t", ["a", "b"]);
+  await commit(node, 1);
+  const staged = { id: "t", producerId: "7", offsets: [[entryOf(node, "/t").streamId, 5, null] as const], enlist: async () => 1 };
+  await settled(node.groups.transactional.stage("g", staged, { memberId: "", instanceId: null, generation: -1 }));
+  node = await crashAll(nodes);
+  expect(await offsetOf(node)).toMatchObject({ position: 1 });
+  await settled(node.groups.transactional.end("g", { producerId: "7", number: 1, isCommit: true }));
+  expect(await offsetOf(node)).toMatchObject({ position: 2 });
+});
+
 test("timestamps from before the clock was set back do not move a position", async () => {
   using nodes = new NodeGroup();
   let node = await start(nodes);

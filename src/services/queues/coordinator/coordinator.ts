@@ -16,7 +16,7 @@ import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { SourceReader } from "../../cluster/source-reader.ts";
 import type { StreamWriter } from "../../cluster/stream-writer.ts";
-import { findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
+import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import {
@@ -41,6 +41,7 @@ import { Intake } from "./intake.ts";
 import { hasCreatedSource, ownedStreams } from "./owned-streams.ts";
 import { Receivers } from "./receivers.ts";
 import { Records } from "./records.ts";
+import { repairAfterRestore } from "./restore-repair.ts";
 import { durableFloors, type Floors, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
 /** A coordinator without leases leaves memory after this long without a request. */
@@ -123,18 +124,11 @@ export class Coordinator {
     const state = new QueueState();
     const log = await StateLog.open<QueueRecord>(deps, streamName, QUEUE_RECORD_VERSION, (record) => state.apply(record));
     log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
-    const positions = Array.from(state.cursors, ([streamId, { position, end }]) => [streamId, end ?? position] as const);
-    const rewinds = await findRewinds(deps, log, positions);
     const nowMs = Math.floor(metadata.databaseNowMs());
     const depthOf = (streamId: number) =>
       state.cursors.get(streamId)?.end === null ? (metadata.view.streamById(streamId)?.segment?.segmentId ?? 0) : Number.MAX_SAFE_INTEGER;
     state.finishLoad(nowMs, nowMs + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs), depthOf);
-    // A restore has lost these records, and new messages get their offsets.
-    for (const [streamId, to] of rewinds) {
-      const { position = to, end = null } = state.cursors.get(streamId) ?? {};
-      state.discard(streamId, (offset) => offset >= to);
-      state.moveCursor(streamId, Math.min(position, to), end === null ? null : to);
-    }
+    await repairAfterRestore(deps, log, state);
     const change = state.takeChange();
     if (change !== null) log.write(change);
     await log.whenDurable();

@@ -30,6 +30,10 @@ const PAGE_BYTES = 4 * MIB;
 /** The reads for one page of the list. The page may be empty if they find only the dead letters of other queues. */
 const PAGE_READS_MAX = 64;
 
+export function deadLetterProducerId(queueId: number): string {
+  return `pico-queue-${queueId}`;
+}
+
 export class DeadLetters {
   /** Why the last append failed, or null if it did not. */
   failure: string | null = null;
@@ -95,7 +99,7 @@ export class DeadLetters {
       return [record.isReference === true ? { ...letter, isReference: record.isReference } : letter];
     });
     try {
-      if (letters.length > 0) await this.writer.appendCopies(name, source, letters, { id: `pico-queue-${queueId}`, epoch });
+      if (letters.length > 0) await this.writer.appendCopies(name, source, letters, { id: deadLetterProducerId(queueId), epoch });
     } catch (error) {
       // After a restore, the stream may know a higher number. A coordinator that has been replaced cannot store the next one.
       if (isPicoError(error, "fenced")) for (const entry of batch.keys()) state.entries.assignBatch(entry, 0);

@@ -149,7 +149,9 @@ export class Intake {
     const { view, state } = this.context;
     if (this.#viewIndex === view.appliedIndex) return;
     this.#viewIndex = view.appliedIndex;
-    const { source } = state.config.settings;
+    const { source, deadLetters } = state.config.settings;
+    // Otherwise deleted dead letters would later be taken for ones that a restore has lost.
+    if (state.totals.dead > 0 && streamsOf(view, deadLetters).length === 0) state.setTotals({ dead: 0 });
     for (const { streamId, fork } of streamsOf(view, source)) {
       if (!state.cursors.has(streamId)) state.moveCursor(streamId, fork?.offset ?? 0, null);
     }

@@ -4,6 +4,10 @@ import type { StoredId } from "./record-format.ts";
 
 const DIGEST_BYTES = 12;
 
+export function digestOf(id: Uint8Array): string {
+  return Bun.CryptoHasher.hash("sha256", id).toString("base64", 0, DIGEST_BYTES);
+}
+
 export class MessageIds {
   /** By digest, in the order in which they were taken. */
   readonly #sentAtMs = new Map<string, number>();
@@ -13,7 +17,7 @@ export class MessageIds {
 
   /** Returns false for a duplicate. Otherwise it remembers the id. */
   admit(id: Uint8Array, timestampMs: number, windowMs: number): boolean {
-    const digest = Bun.CryptoHasher.hash("sha256", id).toString("base64", 0, DIGEST_BYTES);
+    const digest = digestOf(id);
     const earlierMs = this.#sentAtMs.get(digest);
     if (earlierMs !== undefined && Math.abs(timestampMs - earlierMs) < windowMs) return false;
     this.put([digest, timestampMs]);
@@ -27,6 +31,15 @@ export class MessageIds {
     if (this.#sentAtMs.size <= QUEUE_IDS_MAX) return;
     this.#oldest ??= this.#sentAtMs.keys();
     this.#sentAtMs.delete(this.#oldest.next().value ?? "");
+  }
+
+  /** A forgotten id is stored with the time 0, which is outside every window. */
+  forget(isForgotten: (digest: string, sentAtMs: number) => boolean): void {
+    for (const [digest, sentAtMs] of this.#sentAtMs) {
+      if (!isForgotten(digest, sentAtMs)) continue;
+      this.#sentAtMs.delete(digest);
+      this.#added.push([digest, 0]);
+    }
   }
 
   forgetBefore(timestampMs: number): void {

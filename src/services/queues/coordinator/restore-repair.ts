@@ -1,0 +1,117 @@
+/**
+ * Makes a queue agree with its streams after a restore that has kept a later state of the queue than of its source or its dead letters.
+ *
+ * Trims are in the metadata, which is the oldest part of a backup. So the queue's stream still has every change that was made during the
+ * backup, and the source still has the messages that those changes settled.
+ */
+import { isPicoError } from "../../../lib/errors.ts";
+import { type SourceReader, streamsOf } from "../../cluster/source-reader.ts";
+import type { StreamWriter } from "../../cluster/stream-writer.ts";
+import { countCrashed, findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
+import { StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
+import { messageIdOf } from "../message-format.ts";
+import { Entry } from "../state/entries.ts";
+import { digestOf } from "../state/message-ids.ts";
+import { QUEUE_RECORD_VERSION, type QueueRecord, STORED_DEAD } from "../state/record-format.ts";
+import type { QueueState } from "../state/state.ts";
+import { deadLetterProducerId } from "./dead-letters.ts";
+
+export type RestoreRepairDeps = RestoreCheckDeps & StateLogDeps & { readonly reader: SourceReader; readonly writer: StreamWriter };
+
+/** The first lost offset, by stream id. */
+type Rewinds = ReadonlyMap<number, number>;
+
+/** Changes only the state in memory. The caller must store it before anything else. */
+export async function repairAfterRestore(deps: RestoreRepairDeps, log: StateLog<QueueRecord>, state: QueueState): Promise<void> {
+  const positions = Array.from(state.cursors, ([streamId, { position, end }]) => [streamId, end ?? position] as const);
+  const rewinds: Rewinds = new Map(await findRewinds(deps, log, positions));
+  const storedBatch = await findStoredBatch(deps, log, state);
+  if (rewinds.size === 0 && storedBatch >= state.totals.lastBatch) return;
+  const history: QueueRecord[] = [];
+  await StateLog.open<QueueRecord>(deps, log.name, QUEUE_RECORD_VERSION, (record) => history.push(record));
+  const { lost, dead } = state.totals;
+  const missing = deathsAfter(history, storedBatch).filter(({ streamId, offset }) => state.entries.find(streamId, offset) === undefined);
+  if (rewinds.size === 0 && missing.length === 0) return;
+  // They are appended again, unless the source has lost them too.
+  for (const entry of missing) state.entries.add(entry, "dead", 0);
+  const [firstId = 0, appended = 0] = state.totals.appended ?? [];
+  state.setTotals({ dead: Math.max(0, dead - missing.length), appended: [firstId, Math.max(0, appended - missing.length)] });
+  const lostIds = await findLostIds(deps.reader, history, rewinds);
+  state.ids.forget((digest) => lostIds.has(digest));
+  // New messages get the offsets of the lost ones.
+  for (const [streamId, to] of rewinds) {
+    const { position = to, end = null } = state.cursors.get(streamId) ?? {};
+    const untaken = end === null ? 0 : end - Math.max(position, to);
+    state.noteLost(state.discard(streamId, (offset) => offset >= to) + untaken);
+    state.moveCursor(streamId, Math.min(position, to), end === null ? null : to);
+  }
+  const counts = { lost: state.totals.lost - lost, missingDeadLetters: missing.length, forgottenIds: lostIds.size };
+  deps.log.warn("repaired a queue that was ahead of its streams", { reader: log.name, ...counts });
+}
+
+/** Returns the number of the last batch that the stream of dead letters has, or infinity if there is no reason or no way to check. */
+async function findStoredBatch(deps: RestoreRepairDeps, log: StateLog<QueueRecord>, { totals, config }: QueueState): Promise<number> {
+  const { view } = deps.metadata;
+  if (totals.dead === 0 || countCrashed(deps, log.lastWrittenAtMs) === 0) return Number.POSITIVE_INFINITY;
+  let stored = 0;
+  for (const entry of streamsOf(view, config.settings.deadLetters)) {
+    const owner = view.ownerOf(entry)?.owner;
+    try {
+      const epoch = await deps.writer.epochOf(entry, deadLetterProducerId(log.streamId));
+      stored = Math.max(stored, epoch ?? Number.POSITIVE_INFINITY);
+    } catch (error) {
+      // Waiting would not help with these, and would stop the queue.
+      if (isPicoError(error, "corrupt") || (isPicoError(error) && owner?.wal.kind === "local")) return Number.POSITIVE_INFINITY;
+      throw error;
+    }
+  }
+  return stored;
+}
+
+/** Returns the messages of the later batches, in order. Leaves out those that were redriven, purged or repaired since. */
+function deathsAfter(history: readonly QueueRecord[], storedBatch: number): Entry[] {
+  const deaths = new Map<string, Entry>();
+  let deadCount = 0;
+  for (const { totals, entries = [] } of history) {
+    if (totals !== undefined && totals.dead < deadCount) deaths.clear();
+    deadCount = totals?.dead ?? deadCount;
+    for (const [streamId, first, count, kind, attempts, leaseId, batch, firstReceivedAtMs, sinceMs, keyHash, error] of entries) {
+      if (kind !== STORED_DEAD || batch <= storedBatch) continue;
+      for (let offset = first; offset < first + count; offset++) {
+        const entry = Object.assign(new Entry(streamId, offset, sinceMs, keyHash), { attempts, leaseId, firstReceivedAtMs, error });
+        deaths.set(`${streamId}-${offset}`, entry);
+      }
+    }
+  }
+  return [...deaths.values()];
+}
+
+/** An id is stored with the move of the cursor that took its message. The surviving records of such a move show which ids are not lost. */
+async function findLostIds(reader: SourceReader, history: readonly QueueRecord[], rewinds: Rewinds): Promise<Set<string>> {
+  const lostIds = new Set<string>();
+  const positions = new Map<number, number>();
+  const surviving = new Map<number, { readonly from: number; readonly to: number }>();
+  for (const { cursors = [], ids = [] } of history) {
+    if (ids.length > 0 && cursors.some(([streamId, position]) => position > (rewinds.get(streamId) ?? position))) {
+      for (const [digest] of ids) lostIds.add(digest);
+      for (const [streamId, position] of cursors) {
+        const from = surviving.get(streamId)?.from ?? positions.get(streamId) ?? 0;
+        surviving.set(streamId, { from, to: Math.min(position, rewinds.get(streamId) ?? position) });
+      }
+    }
+    for (const [streamId, position] of cursors) positions.set(streamId, position);
+  }
+  for (const [streamId, { from, to }] of surviving) {
+    // An earlier restore may have moved the cursor back since.
+    const end = Math.min(to, positions.get(streamId) ?? to);
+    for (let next = from; next < end; ) {
+      const page = await reader.readRange(streamId, next, end);
+      for (const record of page.records) {
+        const id = record.offset < end ? messageIdOf(record) : null;
+        if (id !== null) lostIds.delete(digestOf(id));
+      }
+      next = page.next;
+    }
+  }
+  return lostIds;
+}
