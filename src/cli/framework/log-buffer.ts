@@ -18,6 +18,7 @@ import type { DataOutput } from "./program-process.ts";
 /** The buffer's capacity in characters, and how long to wait for it to flush at exit. */
 export const LOG_BUFFER_LENGTH_MAX = 1 * MIB;
 export const LOG_BUFFER_FLUSH_MS = 1000;
+const HEAD_START_MS = 100;
 
 interface Line {
   readonly output: DataOutput;
@@ -47,12 +48,13 @@ export class LogBuffer {
   }
 
   /**
-   * Flushes before a fatal exit: starts all queued writes, then blocks the thread for a fixed time to let them finish. They run
-   * concurrently with any write in flight, whose completion cannot be observed here.
+   * Flushes before a fatal exit: starts all queued writes, then blocks the thread for a fixed time to let them finish. The end of a
+   * write in flight cannot be observed here, so it gets a head start. If it needs longer, later lines can appear before its own.
    */
   writeLast(): void {
+    if (this.#waiting.length > 0) blockThread(HEAD_START_MS);
     while (this.#waiting.length > 0) void this.#writeNext();
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LOG_BUFFER_FLUSH_MS);
+    blockThread(LOG_BUFFER_FLUSH_MS);
   }
 
   #add(line: Line): void {
@@ -86,4 +88,8 @@ export class LogBuffer {
     this.#lost = isWritten === true ? 0 : lost + lines.length;
     if (isWritten === true && lost > 0) this.onLost(lost);
   }
+}
+
+function blockThread(durationMs: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, durationMs);
 }
