@@ -113,7 +113,15 @@ export class WalTrimmer {
   }
 
   async #trimAll(): Promise<void> {
-    await this.#queueLeftovers();
+    // The search for leftovers lists all WALs. If that fails, the requested trims are still made.
+    try {
+      await this.#queueLeftovers();
+    } finally {
+      await this.#trimPending();
+    }
+  }
+
+  async #trimPending(): Promise<void> {
     for (const [key, pending] of [...this.#pending]) {
       try {
         if (!(await this.#options.guard.allow(pending.index))) return;

@@ -46,8 +46,11 @@ export interface WalStore {
 
   create(registration: RegistrationName, number: number, bytes: Uint8Array): Promise<"created" | "exists">;
 
-  /** Returns every registration that has anything stored here, whatever its node or age, in no particular order. */
-  registrations(): Promise<readonly RegistrationName[]>;
+  /**
+   * Returns every registration that has anything stored here, whatever its node or age, in no particular order. `known` has the latest
+   * registration of some nodes. A store for which that saves work may leave those out, and the earlier ones of the same nodes.
+   */
+  registrations(known?: readonly RegistrationName[]): Promise<readonly RegistrationName[]>;
 
   /** Returns the registrations that have more than tombstones here, as far as a listing shows. */
   registrationsWithSegments(): Promise<readonly RegistrationName[]>;

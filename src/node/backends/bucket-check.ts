@@ -37,16 +37,19 @@ export function undeletedProbeWarning(undeleted: readonly UndeletedProbe[]): str
 }
 
 /** Returns a warning for each bucket setting that costs money or loses data. */
-export function bucketSettingWarnings({ isVersioned, isLocked, removesOldVersions, expiring, archiving }: BucketSettings): string[] {
+export function bucketSettingWarnings(settings: BucketSettings): string[] {
+  const { isVersioned, isSuspended, isLocked, removesOldVersions, removesDeleteMarkers, expiring, archiving } = settings;
+  const markers =
+    "each deleted object leaves a delete marker, which slows listings down; add a lifecycle rule with ExpiredObjectDeleteMarker";
   const warnings: string[] = [];
   if (isVersioned === true) {
     const duration = removesOldVersions ? "until a lifecycle rule expires them" : "indefinitely, because no lifecycle rule expires them";
-    warnings.push(
-      isLocked
-        ? `the bucket has Object Lock: deleted objects are kept and billed as noncurrent versions for their retention period, and then ${duration}; use a bucket without it for the WAL, and have a rule that expires noncurrent versions`
-        : `the bucket is versioned: deleted objects are kept and billed as noncurrent versions ${duration}; suspend versioning, or add a rule that expires noncurrent versions`,
-    );
+    const versions = isLocked
+      ? `the bucket has Object Lock: deleted objects are kept and billed as noncurrent versions for their retention period, and then ${duration}; use a bucket without it for the WAL, and have a rule that expires noncurrent versions`
+      : `the bucket is versioned: deleted objects are kept and billed as noncurrent versions ${duration}; use a bucket that has never been versioned, or have a rule that expires noncurrent versions`;
+    warnings.push(removesDeleteMarkers ? versions : `${versions}. Also, ${markers}`);
   }
+  if (isSuspended && !removesDeleteMarkers) warnings.push(`the bucket's versioning is suspended, but ${markers}`);
   for (const rule of expiring ?? []) {
     warnings.push(
       `a lifecycle rule of the bucket deletes objects of this cluster: acknowledged records will be lost (${rule}); exclude the cluster's prefix from the rule`,

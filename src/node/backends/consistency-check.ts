@@ -60,7 +60,7 @@ export async function assertDatabaseFitsStores(cluster: ConsistencyCheckDeps): P
   const { metadata, wal, store, clusterId } = cluster;
   let lostHistory = await checkMarkers(cluster);
   // List before catching up, so that the view includes any node that registers in the meantime.
-  const registrations = await wal.registrations();
+  const registrations = await wal.registrations(registrationsToSkip(cluster));
   const object = await CLUSTER_ARTIFACTS.dataObject(cluster);
   await metadata.catchUp();
   const { view } = metadata;
@@ -83,6 +83,12 @@ export async function assertDatabaseFitsStores(cluster: ConsistencyCheckDeps): P
   }
   if (wal.kind !== "local" && cluster.acceptsMissing !== true) await assertNewestObjects(cluster);
   return lostHistory;
+}
+
+/** Returns the latest registration of each node, unless `walElsewhere` needs to know whether one of the known WALs is here. */
+function registrationsToSkip({ metadata: { view }, nodeId, wal }: ConsistencyCheckDeps): RegistrationName[] {
+  if (walElsewhere(view, nodeId, wal, []) !== null) return [];
+  return [...view.registrations()].map(({ name }) => name).filter((name) => name.nodeEpoch === view.node(name.nodeId)?.lastEpoch);
 }
 
 async function assertNewestObjects({ metadata, store, clusterId }: ConsistencyCheckDeps): Promise<void> {

@@ -21,7 +21,7 @@ const ENABLED = { Status: "Enabled" } as const;
 
 test("a lifecycle rule counts only if it applies to the cluster's keys", () => {
   const classify = (...rules: Parameters<typeof classifyRules>[0] & object) => classifyRules(rules, "prefix/cluster/");
-  const none = { expiring: [], archiving: [], removesOldVersions: false };
+  const none = { expiring: [], archiving: [], removesOldVersions: false, removesDeleteMarkers: false };
   expect(classify({ ...ENABLED, ID: "all", Filter: {}, Expiration: { Days: 3 } }).expiring).toEqual(['rule "all" after 3 days']);
   for (const prefix of ["", "pre", "prefix/cluster/", "prefix/cluster/data/"]) {
     expect(classify({ ...ENABLED, Filter: { Prefix: prefix }, Expiration: { Days: 3 } }).expiring).toHaveLength(1);
@@ -31,7 +31,10 @@ test("a lifecycle rule counts only if it applies to the cluster's keys", () => {
     expect(classify({ ...ENABLED, Filter: filter, Expiration: { Days: 3 } })).toEqual(none);
   }
   expect(classify({ Status: "Disabled", Filter: {}, Expiration: { Days: 3 } })).toEqual(none);
-  expect(classify({ ...ENABLED, Filter: {}, Expiration: { ExpiredObjectDeleteMarker: true } })).toEqual(none);
+  expect(classify({ ...ENABLED, Filter: {}, Expiration: { ExpiredObjectDeleteMarker: true } })).toEqual({
+    ...none,
+    removesDeleteMarkers: true,
+  });
   expect(classify({ ...ENABLED, Filter: {}, NoncurrentVersionExpiration: { NoncurrentDays: 1 } }).removesOldVersions).toBe(true);
   expect(classify({ ...ENABLED, Filter: {}, Transitions: [{ Days: 1, StorageClass: "GLACIER" }] }).archiving).toHaveLength(1);
   expect(classify({ ...ENABLED, Filter: {}, Transitions: [{ Days: 1, StorageClass: "STANDARD_IA" }] })).toEqual(none);
@@ -144,6 +147,22 @@ describeOnMinio("bucket settings", (server) => {
     await client.send(new PutBucketVersioningCommand({ Bucket: config.bucket, VersioningConfiguration: { Status: "Enabled" } }));
     client.destroy();
     expect(await runCheck(config)).toEqual([expect.stringContaining("versioned")]);
+  });
+
+  test("a suspended bucket causes a warning until a rule removes its delete markers", async () => {
+    const config = await newBucket(server(), "suspended");
+    const client = server().client();
+    await client.send(new PutBucketVersioningCommand({ Bucket: config.bucket, VersioningConfiguration: { Status: "Suspended" } }));
+    expect(await runCheck(config)).toEqual([expect.stringMatching(/suspended.*ExpiredObjectDeleteMarker/)]);
+    const rule = {
+      ...ENABLED,
+      Filter: {},
+      NoncurrentVersionExpiration: { NoncurrentDays: 1 },
+      Expiration: { ExpiredObjectDeleteMarker: true },
+    };
+    await client.send(new PutBucketLifecycleConfigurationCommand({ Bucket: config.bucket, LifecycleConfiguration: { Rules: [rule] } }));
+    client.destroy();
+    expect(await runCheck(config)).toEqual([]);
   });
 
   test("an expiration rule causes a warning only if it covers the cluster's objects", async () => {

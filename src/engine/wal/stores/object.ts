@@ -6,6 +6,9 @@
  * - The only write is a conditional create, and only a trim deletes.
  * - A trim never deletes a tombstone. It deletes an object only if its size rules out a tombstone or a read shows a
  *   segment. An object that cannot be classified, including one that reads as absent, is kept and reported.
+ *
+ * A bucket that is or was versioned keeps a delete marker for each trimmed segment, and a listing steps over the markers one by one.
+ * There can be millions, so the listings of a start, a takeover and a regular trim begin after the keys that are known to be deleted.
  */
 
 import { type ListedObject, listAll, type ObjectStore } from "../../../io/storage/object-store.ts";
@@ -13,7 +16,8 @@ import { isPicoError, messageOf } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX, SEGMENTS_IN_FLIGHT_OBJECT } from "../../../lib/limits.ts";
 import { decodeSegment, TOMBSTONE_BYTES } from "../segment-format.ts";
-import { DELETE_ON_HOLD, type WalStore } from "../wal-store.ts";
+import { ALL_NUMBERS, DELETE_ON_HOLD, type WalStore } from "../wal-store.ts";
+import { listingsBeyond } from "./object-listings.ts";
 
 /** Digits of the largest number that a double holds exactly. */
 const NUMBER_DIGITS = 16;
@@ -36,6 +40,8 @@ export class ObjectWal implements WalStore {
   readonly inFlightMax: number;
   readonly objects: ObjectStore;
   readonly #clusterPrefix: string;
+  /** By the prefix of a registration, the number up to which this process has deleted its segments. */
+  readonly #trimmed = new Map<string, number>();
 
   /** `cluster` is the first path component of every key. The caller owns `store` and closes it. */
   constructor(store: ObjectStore, cluster: string, inFlightMax = SEGMENTS_IN_FLIGHT_OBJECT) {
@@ -53,22 +59,28 @@ export class ObjectWal implements WalStore {
     return this.objects.create(this.#key(registration, number), bytes);
   }
 
-  registrations(): Promise<readonly RegistrationName[]> {
-    return this.#registrationsWith(() => true);
+  registrations(known: readonly RegistrationName[] = []): Promise<readonly RegistrationName[]> {
+    return this.#registrationsWith(() => true, known);
   }
 
   registrationsWithSegments(): Promise<readonly RegistrationName[]> {
-    return this.#registrationsWith(({ key, sizeBytes }) => sizeBytes !== TOMBSTONE_BYTES && NUMBERED.test(key));
+    return this.#registrationsWith(({ key, sizeBytes }) => sizeBytes !== TOMBSTONE_BYTES && NUMBERED.test(key), []);
   }
 
-  async #registrationsWith(matches: (object: ListedObject) => boolean): Promise<readonly RegistrationName[]> {
+  async #registrationsWith(
+    matches: (object: ListedObject) => boolean,
+    known: readonly RegistrationName[],
+  ): Promise<readonly RegistrationName[]> {
     const names = new Map<string, RegistrationName>();
-    for await (const object of listAll(this.objects, this.#clusterPrefix)) {
-      if (!matches(object)) continue;
-      const { key } = object;
-      const match = /^(-?\d+)\/(\d+)\//.exec(key.slice(this.#clusterPrefix.length));
-      if (match !== null) names.set(match[0], { nodeId: Number(match[1]), nodeEpoch: Number(match[2]) });
-    }
+    const listings = listingsBeyond(this.#clusterPrefix, known).map(async ({ prefix, after }) => {
+      for await (const object of listAll(this.objects, prefix, OBJECT_LIST_LIMIT_MAX, after)) {
+        if (!matches(object)) continue;
+        const { key } = object;
+        const match = /^(-?\d+)\/(\d+)\//.exec(key.slice(this.#clusterPrefix.length));
+        if (match !== null) names.set(match[0], { nodeId: Number(match[1]), nodeEpoch: Number(match[2]) });
+      }
+    });
+    await Promise.all(listings);
     return [...names.values()];
   }
 
@@ -85,7 +97,11 @@ export class ObjectWal implements WalStore {
   async trim(registration: RegistrationName, upTo: number, mayDelete = async () => true): Promise<readonly TrimFailure[]> {
     const failures: TrimFailure[] = [];
     const numbers: number[] = [];
-    for await (const { number, object } of this.#stored(registration, 0)) {
+    const prefix = this.#prefix(registration);
+    const above = this.#trimmed.get(prefix) ?? 0;
+    // A delayed create can land below the position. The search for leftovers finds it after the end, and its trim must begin at 0.
+    if (upTo === ALL_NUMBERS) this.#trimmed.delete(prefix);
+    for await (const { number, object } of this.#stored(registration, above)) {
       if (number > upTo) break;
       const kind = object.sizeBytes === TOMBSTONE_BYTES ? await this.#classify(registration, number) : "segment";
       if (kind === "segment") numbers.push(number);
@@ -95,6 +111,7 @@ export class ObjectWal implements WalStore {
       if (!(await mayDelete())) return [...failures, ...numbers.slice(from).map((number) => ({ number, reason: DELETE_ON_HOLD }))];
       failures.push(...(await this.#delete(registration, numbers.slice(from, from + OBJECT_DELETE_KEYS_MAX))));
     }
+    if (failures.length === 0 && upTo !== ALL_NUMBERS) this.#trimmed.set(prefix, numbers.at(-1) ?? above);
     return failures;
   }
 

@@ -16,6 +16,10 @@ import type { S3Retrier } from "./transport/retry.ts";
 export interface BucketSettings {
   /** Whether deleted objects are retained as old versions. Null if the store does not report it. */
   readonly isVersioned: boolean | null;
+  /** Whether versioning was on once. Such a bucket keeps no old versions, but each delete still leaves a marker. */
+  readonly isSuspended: boolean;
+  /** Whether a lifecycle rule removes the delete markers that have no version left. */
+  readonly removesDeleteMarkers: boolean;
   /** Whether the store reports that Object Lock is enabled. */
   readonly isLocked: boolean;
   /** Whether a lifecycle rule eventually removes old versions. */
@@ -73,6 +77,7 @@ export async function readBucketSettings(
     // Object Lock requires versioning.
     isLocked: versioning?.Status === "Enabled" && (await tryRead("read the Object Lock configuration", readLock)) === true,
     isVersioned: versioning === null ? null : versioning.Status === "Enabled",
+    isSuspended: versioning?.Status === "Suspended",
     ...classifyRules(rules, storePrefix),
     readErrors,
   };
@@ -82,8 +87,8 @@ export async function readBucketSettings(
 export function classifyRules(
   rules: readonly LifecycleRule[] | null,
   storePrefix: string,
-): Pick<BucketSettings, "expiring" | "archiving" | "removesOldVersions"> {
-  if (rules === null) return { expiring: null, archiving: [], removesOldVersions: false };
+): Pick<BucketSettings, "expiring" | "archiving" | "removesOldVersions" | "removesDeleteMarkers"> {
+  if (rules === null) return { expiring: null, archiving: [], removesOldVersions: false, removesDeleteMarkers: false };
   const ours = rules.filter((rule) => rule.Status === "Enabled" && appliesTo(rule, storePrefix));
   return {
     expiring: ours
@@ -95,6 +100,7 @@ export function classifyRules(
     archiving: ours
       .filter(({ Transitions = [] }) => Transitions.some(({ StorageClass = "" }) => ARCHIVES.has(StorageClass)))
       .map(({ ID }) => nameOf(ID)),
+    removesDeleteMarkers: ours.some(({ Expiration }) => Expiration?.ExpiredObjectDeleteMarker === true),
     removesOldVersions: ours.some(({ NoncurrentVersionExpiration }) => NoncurrentVersionExpiration?.NoncurrentDays !== undefined),
   };
 }

@@ -63,6 +63,11 @@ const UNREACHED_CODES: ReadonlySet<string> = new Set([
 const FULL_CODES: ReadonlySet<string> = new Set(["QuotaExceeded", "XMinioAdminBucketQuotaExceeded"]);
 const CERTIFICATE_CODES = /CERT|SIGNATURE|ERR_TLS/;
 
+export function isThrottling({ status, code }: S3Failure): boolean {
+  // The response to a HEAD request has no body, so it has no code either.
+  return status === 429 || THROTTLING_CODES.test(code) || (status === 503 && code.endsWith("503"));
+}
+
 /** Classifies a response with an error status. */
 export function errorResponse(status: number, code: string, message: string, region: string | null = null): S3Error {
   const isFull = status === 507;

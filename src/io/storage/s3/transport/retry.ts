@@ -12,14 +12,19 @@ import type { Random } from "../../../../lib/random.ts";
 import { transferMs } from "../../../../lib/transfer-time.ts";
 import type { S3Config } from "./config.ts";
 import { DownloadTimeout } from "./download-timeout.ts";
-import { connectionFailure, responseTimeout, S3Error, storeError } from "./errors.ts";
+import { connectionFailure, isThrottling, responseTimeout, S3Error, storeError } from "./errors.ts";
 import { S3_ATTEMPT_TIMEOUT_MS, S3_CALL_TIMEOUT_MS, S3_READ_TIMEOUT_MS_MAX, S3_READS_MAX, S3_WRITES_MAX } from "./limits.ts";
 import { UploadTimeout } from "./upload-timeout.ts";
 
 /** Attempts of one call, and the backoff between them. */
 export const S3_ATTEMPTS_MAX = 5;
+/** A store that asks for a lower rate needs time to scale up. These attempts take about 15 s. */
+const S3_THROTTLED_ATTEMPTS_MAX = 15;
 const S3_RETRY_MS_MIN = 50;
 export const S3_RETRY_MS_MAX = 2_000;
+
+/** The most time that is added to the timeouts of a listing. */
+const LIST_EXTRA_MS_MAX = 120_000;
 
 export interface S3Call {
   /** For messages: `create`. */
@@ -56,6 +61,11 @@ export class S3Retrier {
   #readsInFlight = 0;
   /** The pace of the last large response. Infinite if there was none or it was incomplete. */
   #responseMsPerByte = Number.POSITIVE_INFINITY;
+  /**
+   * A listing sends nothing while it steps over delete markers, and a retry has to step over them again. So each timeout of a listing
+   * gives the later ones more time, and each success takes a tenth of that back, down to twice what it needed.
+   */
+  #listExtraMs = 0;
   #isClosed = false;
 
   /** `config` is used only in error messages. */
@@ -89,7 +99,8 @@ export class S3Retrier {
         } catch (error) {
           const failed = error instanceof S3Error ? error : connectionFailure(error);
           if (call.isWrite && failed.failure.isInDoubt) isInDoubt = true;
-          const isFinal = isLast || callAbort.signal.aborted || !failed.failure.isRetryable || number >= S3_ATTEMPTS_MAX;
+          const attemptsMax = isThrottling(failed.failure) ? S3_THROTTLED_ATTEMPTS_MAX : S3_ATTEMPTS_MAX;
+          const isFinal = isLast || callAbort.signal.aborted || !failed.failure.isRetryable || number >= attemptsMax;
           if (!isFinal) await sleep(this.#clock, backoffMs(this.#random, number, S3_RETRY_MS_MIN, S3_RETRY_MS_MAX), callAbort.signal);
           if (isFinal || callAbort.signal.aborted) throw this.#errorOf(call, isInDoubt, failed);
         }
@@ -129,6 +140,7 @@ export class S3Retrier {
     const sentAtMs = this.#clock.monotonicMs();
     const deadline = this.#deadlineOf(bytesMs, (afterMs) => {
       if (isWrite) this.#uploadTimeout.recordTimeout(bytes, bytesMs);
+      if (call.operation === "list") this.#listExtraMs = Math.min(2 * afterMs, LIST_EXTRA_MS_MAX);
       timedOut.reject(responseTimeout(afterMs));
       attempt.abort();
     });
@@ -137,7 +149,9 @@ export class S3Retrier {
     try {
       const result = await Promise.race([work(attempt.signal, progress), timedOut.promise]);
       this.#responseMsPerByte = progress.msPerByte() ?? this.#responseMsPerByte;
-      if (isWrite) this.#uploadTimeout.recordSuccess(bytes, bytesMs, this.#clock.monotonicMs() - sentAtMs);
+      const elapsedMs = this.#clock.monotonicMs() - sentAtMs;
+      if (isWrite) this.#uploadTimeout.recordSuccess(bytes, bytesMs, elapsedMs);
+      if (call.operation === "list" && this.#listExtraMs > 2 * elapsedMs) this.#listExtraMs = Math.floor(0.9 * this.#listExtraMs);
       return result;
     } catch (error) {
       if (progress.msPerByte() !== null) this.#responseMsPerByte = Number.POSITIVE_INFINITY;
@@ -157,7 +171,8 @@ export class S3Retrier {
   }
 
   /** Returns the transfer time to add to the timeouts of the call and of each attempt. */
-  #bytesMs({ isWrite, bytes }: S3Call): number {
+  #bytesMs({ operation, isWrite, bytes }: S3Call): number {
+    if (operation === "list") return this.#listExtraMs;
     return isWrite ? this.#uploadTimeout.bytesMs(bytes) : transferMs(bytes);
   }
 
