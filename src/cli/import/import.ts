@@ -18,7 +18,7 @@ import { toPlainLine } from "../framework/terminal-text.ts";
 import { inExportOrder } from "./export-order.ts";
 import { readHistory } from "./import-history.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
-import { IMPORT_FORMATS, type ReadOptions } from "./input/reader.ts";
+import { IMPORT_FORMATS, QUOTINGS, type ReadOptions } from "./input/reader.ts";
 import { RecordScanner } from "./record-scanner.ts";
 import { ImportRun } from "./run.ts";
 import { findSources } from "./sources.ts";
@@ -42,6 +42,7 @@ export const IMPORT_COMMAND: CommandDefinition = {
     RETRY_FLAG,
     ...flagGroup("CSV:", [
       defineCallFlag("--delimiter", "CHARACTER", 'character between cells, or "tab"', "detected"),
+      defineCallFlag("--quoting", QUOTINGS.join("|"), "whether double quotes enclose cells, or are text", "double; detected in TSV"),
       defineCallFlag("--header-line", "NUMBER", "line that holds the column names, counted from 1", "detected"),
       defineCallFlag("--columns", "NAMES", "comma-separated column names, for files without a header", null),
     ]),
@@ -110,6 +111,7 @@ function readOptions(values: FlagValues): ReadOptions {
     encoding: values.choice("--encoding", INPUT_ENCODINGS),
     keyColumn: values.text("--key-column")?.text ?? null,
     delimiter,
+    quoting: values.choice("--quoting", QUOTINGS),
     headerLine: values.number("--header-line", 1, OFFSET_MAX),
     columns: values.text("--columns")?.text.split(",") ?? null,
   };

@@ -284,3 +284,33 @@ describe("operands", () => {
     expect(await importPaths(words)).toEqual({ ...rejected(message), exitCode });
   });
 });
+
+describe("TSV", () => {
+  const fileOf = (...titles) => `id\ttitle\n${titles.map((title, at) => `a${at}\t${title}\n`).join("")}`;
+  const titlesOf = ({ records }) => records.map((record) => JSON.parse(record.slice(record.indexOf("{"))).title);
+
+  test.each([[['"Blue" live', '"Heroes"']], [['"Untitled', "plain"]], [['7"', '{"a":""}']], [[...Array(300).fill("x"), '"Blue" live']]])(
+    "a database's quotes are text (%#)",
+    async (titles) => expect(titlesOf(await importFile("songs.tsv", fileOf(...titles)))).toEqual(titles),
+  );
+
+  test.each([['"Blue" live'], ["two\nlines"], ["a\ttab"]])("a spreadsheet's quotes enclose %j", async (title) => {
+    const result = await importFile("songs.tsv", fileOf(`"${title.replaceAll('"', '""')}"`, "plain"));
+    expect(titlesOf(result)).toEqual([title, "plain"]);
+    expect(result.errors).not.toContain("--quoting");
+  });
+
+  test("a file that can be read either way needs the flag", async () => {
+    const titles = ['"Untitled', "plain", '7"'];
+    expect(await importFile("songs.tsv", fileOf(...titles))).toEqual(rejected("either 1 or 3 rows; pass --quoting none"));
+    expect(titlesOf(await importPaths("songs.tsv --quoting none"))).toEqual(titles);
+    expect(titlesOf(await importPaths("songs.tsv --quoting double"))).toEqual(["Untitled\na1\tplain\na2\t7"]);
+    expect(await importFile("songs.tsv", `title\n${titles.join("\n")}\n`)).toEqual(rejected("--quoting none"));
+    expect(await importFile("songs.tsv", fileOf('"Heroes"', '7"'))).toEqual(rejected("--quoting none"));
+  });
+
+  test("quotes around a whole cell are removed with a note", async () => {
+    const result = await importFile("songs.tsv", fileOf('"Heroes"', "plain"));
+    expect([titlesOf(result), result.errors]).toEqual([["Heroes", "plain"], expect.stringContaining("--quoting none")]);
+  });
+});

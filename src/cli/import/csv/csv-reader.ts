@@ -9,6 +9,7 @@ import { textLines } from "../input/text-lines.ts";
 import { type CsvLayout, detectLayout } from "./csv-layout.ts";
 import { type CsvRow, csvRows } from "./csv-rows.ts";
 import { checkSparkHeader, hasBackslashEscapes } from "./spark-csv.ts";
+import { detectQuoting } from "./tsv-quoting.ts";
 
 /** Detection reads this many lines after the given header line, or stops at this size. */
 const SAMPLE_LINES = 200;
@@ -16,21 +17,46 @@ const SAMPLE_BYTES = 1_000_000;
 const EXCERPT_CHARACTERS = 200;
 /** A number, date or time. */
 const DATA_CELL = /^[-+]?\d[\d.,:/TZ +-]*$/;
+const TSV_NAME = /\.tsv(?:\.\w+)?$/i;
 const TOTAL_CELL = /^(?:grand )?totals?:?\n/i;
 
 export function* readCsv(file: InputFile, context: ReadContext): Generator<FileRow, void, undefined> {
-  const { columns, headerLine, keyColumn } = context.options;
+  const { headerLine } = context.options;
   const sample = readSample(file, context);
   if (headerLine !== null && headerLine > sample.length) {
     throw new InvalidFile(`--header-line ${headerLine} is past the end: the file has ${formatCount(sample.length, "line")}`);
   }
-  const withBackslashes = () => detectLayout(sample, context.options, "\\");
-  const isSpark = hasBackslashEscapes(file, context, () => withBackslashes().delimiter);
-  const layout = isSpark ? withBackslashes() : detectLayout(sample, context.options, '"');
+  const layout = chooseLayout(file, context, sample);
   for (const line of layout.titleLines) {
     const text = quote(utf8Decoder.decode(sample[line - 1]));
     context.note(`skipped line ${line}, ${text}, as a title above the header on line ${layout.firstLine}; --header-line overrides this`);
   }
+  yield* readRows(file, context, layout);
+}
+
+function chooseLayout(file: InputFile, context: ReadContext, sample: readonly Uint8Array[]): CsvLayout {
+  const { options } = context;
+  const plain = detectLayout(sample, options, null);
+  if (options.quoting === "none") return plain;
+  const withBackslashes = () => detectLayout(sample, options, "\\");
+  if (hasBackslashEscapes(file, context, () => withBackslashes().delimiter)) return withBackslashes();
+  const quoted = detectLayout(sample, options, '"');
+  const isTsv = plain.delimiter === "\t" || (plain.width === 1 && TSV_NAME.test(context.name));
+  if (!isTsv || options.quoting === "double" || context.isLegacy) return quoted;
+  const trial = { ...context, options: { ...options, keyColumn: null }, sparkHeaders: new Map(), note: () => {}, advance: () => {} };
+  const hasQuotedCells = detectQuoting({
+    lines: textLines(file, trial),
+    firstLine: plain.firstLine,
+    hasHeader: options.columns === null,
+    readWithQuotes: () => readRows(file, trial, quoted),
+    readWithoutQuotes: () => readRows(file, trial, plain),
+    note: (text) => context.note(text),
+  });
+  return hasQuotedCells ? quoted : plain;
+}
+
+function* readRows(file: InputFile, context: ReadContext, layout: CsvLayout): Generator<FileRow, void, undefined> {
+  const { columns, headerLine, keyColumn } = context.options;
   const empty = { count: 0, firstLine: 0 };
   const rows = csvRows(textLines(file, context).drop(layout.firstLine - 1), layout.firstLine, layout, (line, raw) => {
     // A row of nulls is a line of delimiters, or a blank line if the table has one column.

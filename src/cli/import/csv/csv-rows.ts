@@ -9,8 +9,8 @@ const LINE_END = Uint8Array.of(0x0a);
 
 export interface CsvDialect {
   readonly delimiter: string;
-  /** What precedes a quote inside a quoted cell. */
-  readonly escape: '"' | "\\";
+  /** What precedes a quote inside a quoted cell. Null if cells are never quoted. */
+  readonly escape: '"' | "\\" | null;
   /** Whether cells have spaces around them that are not part of the value, as in `a, b`. */
   readonly isPadded: boolean;
 }
@@ -56,6 +56,7 @@ export function* csvRows(
   const parser = new RowCollector({
     delimiter: dialect.delimiter,
     escape: dialect.escape,
+    quote: dialect.escape === null ? null : '"',
     record_delimiter: ["\n", "\r"],
     trim: dialect.isPadded,
     max_record_size: CLI_LINE_BYTES_MAX,
@@ -69,7 +70,7 @@ export function* csvRows(
     const error = parser.parse(chunk);
     for (const { record: cells, raw } of parser.rows.splice(0)) {
       // The same option lets text follow a closing quote. A quote that was never closed looks like that, and would swallow rows.
-      if (cells.some((cell) => cell.startsWith('"') && !raw.includes(quoted(cell, dialect)))) throw misplacedQuote(line);
+      if (dialect.escape !== null && cells.some((cell) => cell.startsWith('"') && !raw.includes(quoted(cell, dialect)))) throw misplacedQuote(line);
       // The parser drops a backslash before any character.
       if (dialect.escape === "\\" && cells.some((cell) => !raw.includes(cell) && !raw.includes(quoted(cell, dialect))))
         throw misplacedQuote(line);
@@ -93,7 +94,7 @@ function quoted(cell: string, dialect: CsvDialect): string {
 }
 
 function misplacedQuote(line: number): InvalidFile {
-  return new InvalidFile(`line ${line} has a quoted cell that continues after its closing quote; write a quote inside a cell as ""`);
+  return new InvalidFile(`line ${line} has a quoted cell that continues after its closing quote; write a quote inside a cell as "", or pass --quoting none if quotes are only text`);
 }
 
 /** The last chunk is null. */

@@ -6,6 +6,9 @@ import type { InputFile } from "./input-file.ts";
 export const IMPORT_FORMATS = ["parquet", "jsonl", "csv"] as const;
 export type ImportFormat = (typeof IMPORT_FORMATS)[number];
 
+/** Whether a double quote at the start of a cell encloses the cell, or is text like any other. */
+export const QUOTINGS = ["double", "none"] as const;
+
 /** Null means that a setting is detected. */
 export interface ReadOptions {
   readonly format: ImportFormat | null;
@@ -13,6 +16,7 @@ export interface ReadOptions {
   /** Null means no key, or the stored key of an exported record. */
   readonly keyColumn: string | null;
   readonly delimiter: string | null;
+  readonly quoting: (typeof QUOTINGS)[number] | null;
   readonly headerLine: number | null;
   /** The column names of a CSV file that has no header. */
   readonly columns: readonly string[] | null;
