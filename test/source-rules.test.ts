@@ -151,11 +151,15 @@ const FOLDER_ORDER: readonly string[] = [
   "cli",
 ];
 
+/** These share code only through `services/cluster` and `services/coordination`. */
+const COORDINATED_FEATURES = ["services/groups/", "services/queues/", "services/subscriptions/", "services/transactions/"];
+
 /** Pairs of folders that do not import each other, whatever their order. Subfolders are included. */
 const INDEPENDENT_FOLDERS: readonly (readonly [string, string])[] = [
   ["io/storage/", "io/sql/"],
   ["engine/", "metadata/mirror/"],
   ["client/", "node/"],
+  ...COORDINATED_FEATURES.flatMap((left, at) => COORDINATED_FEATURES.slice(at + 1).map((right) => [left, right] as const)),
   ["api/http/", "api/kafka/"],
   ["api/http/pico/", "api/http/durable-streams/"],
   ["client/pico/", "client/durable-streams/"],
@@ -305,6 +309,7 @@ describe("the checks detect", () => {
     ["engine/wal/a.ts", "metadata/mirror/a.ts", "independent folders"],
     ["api/http/durable-streams/a.ts", "api/http/pico/a.ts", "independent folders"],
     ["client/durable-streams/a.ts", "client/pico/a.ts", "independent folders"],
+    ["services/transactions/a.ts", "services/queues/state/a.ts", "independent folders"],
     ["client/core/a.ts", "api/http/server/a.ts", "server code in the client"],
     ["client/core/a.ts", "engine/records/record.ts", "server code in the client"],
   ])("%s importing %s", (from, to, reason) => {

@@ -75,6 +75,8 @@ export const KAFKA_MEMBER_PROTOCOLS_MAX = 16;
 export const KAFKA_SESSION_MS_MAX = 1_800_000;
 /** Groups per node that have members, or had a request in the last minute. */
 export const GROUPS_IN_MEMORY_MAX = 100_000;
+/** Queues per node that have leased messages, or had a request in the last minute. */
+export const QUEUES_IN_MEMORY_MAX = 100_000;
 
 /** Permanent, because it decides which hidden stream holds a transactional id. */
 export const TRANSACTION_COORDINATORS = 16;

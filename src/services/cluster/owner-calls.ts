@@ -1,7 +1,7 @@
 /** Runs a function on the owner of a stream, which may be this node. It follows a stream that has moved. */
 import type { NewRecord } from "../../engine/records/record.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { isPicoError, type PicoError, unavailable } from "../../lib/errors.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
@@ -98,6 +98,31 @@ export function defineOwnerCall<Request, Result>(
       }
       if (stopping.aborted || !(await reroutes.next())) throw unavailable(`${entry.name} is moving to another node`);
     }
+  };
+}
+
+/** Defines one call. `method` identifies it between nodes, so it is permanent, as is the order of the values. */
+export type DefineOwnerMethod<Target> = <Result, Values extends readonly unknown[] = []>(
+  method: string,
+  handle: (target: Target, values: Values, signal: AbortSignal) => Promise<Result>,
+) => OwnerCall<Values, Result>;
+
+/** For several calls that share a message type, and that run on the same target, such as the stream's coordinator. */
+export function defineOwnerMethods<Target>(
+  deps: OwnerCallsDeps,
+  type: string,
+  targetOf: (entry: StreamEntry) => Promise<Target>,
+): DefineOwnerMethod<Target> {
+  const handlers = new Map<string, (target: Target, values: never, signal: AbortSignal) => Promise<unknown>>();
+  const call = defineOwnerCall(deps, type, async (entry, { method, values }: { method: string; values: unknown }, signal) => {
+    const handle = handlers.get(method);
+    if (handle === undefined) throw new PicoError("incompatible", `another node called ${type} ${method}; upgrade PicoMQ`, { type });
+    // Both casts hold because one definition gives a method its caller and its handler.
+    return handle(await targetOf(entry), values as never, signal) as Promise<never>;
+  });
+  return (method, handle) => {
+    handlers.set(method, handle);
+    return (streamId, values, signal) => call(streamId, { method, values }, signal);
   };
 }
 

@@ -1,10 +1,13 @@
 /**
  * Runs one group on the owner of its stream: applies requests to the membership and the offsets, and writes what changed.
- * It has a membership for HTTP members and one for Kafka members. At most one of them has members.
+ * It has a membership for HTTP members and one for Kafka members.
  *
- * The state in memory runs ahead of the stream. So every response waits until all earlier changes are durable, and a coordinator whose
- * write fails ends. The next request then starts a new one from what is stored.
+ * Invariants, besides those of `BaseCoordinator`:
+ * - At most one of the two memberships has members.
+ * - A member learns of its units only once they are stored as its own, so a successor never gives one of them a second holder.
+ * - The coordinator stays in memory while it has members, because only it can notice that a session has expired.
  */
+import { assert } from "../../lib/assert.ts";
 import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { GROUP_UNITS_MAX } from "../../lib/limits.ts";
@@ -14,6 +17,7 @@ import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { isSegment } from "../../metadata/tables/topic-table.ts";
 import { unitName, unitsOf } from "../cluster/units.ts";
+import { BaseCoordinator, IDLE_MS } from "../coordination/base-coordinator.ts";
 import { findRewinds, isRestoredSince, type RestoreCheckDeps } from "../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import { ClassicMembership, emptyClassicGroup, withoutMembers } from "./classic/membership.ts";
@@ -41,8 +45,6 @@ import {
 } from "./record-format.ts";
 import { TrimmedSegments } from "./trimmed-segments.ts";
 
-/** A coordinator without members leaves memory after this long without a request. */
-const IDLE_MS = 60_000;
 const NO_MEMBERS: StoredMembership = { generation: 0, members: [] };
 
 export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
@@ -51,29 +53,25 @@ export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
   readonly view: View;
   /** Reports the names whose changes of layout must lead to `refreshUnits`. */
   readonly watch: (coordinator: Coordinator, names: readonly string[]) => void;
-  readonly onEnded: (coordinator: Coordinator) => void;
 }
 
-export class Coordinator {
+export class Coordinator extends BaseCoordinator<GroupRecord> {
   #timer: Timer | null = null;
-  #lastUsedMs: number;
-  #isEnded = false;
   /** Resolves at the next change of the membership, or when the coordinator ends. */
   #change = Promise.withResolvers<void>();
 
   private constructor(
     private readonly deps: CoordinatorDeps,
-    readonly log: StateLog<GroupRecord>,
+    log: StateLog<GroupRecord>,
     readonly membership: Membership,
     public classic: ClassicMembership,
     readonly offsets: GroupOffsets,
     readonly pending: PendingOffsets,
     private readonly trimmed: TrimmedSegments,
   ) {
-    this.#lastUsedMs = deps.clock.monotonicMs();
+    super(deps.clock, log);
   }
 
-  /** Call `refreshUnits` to start it. */
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
     const offsets = new GroupOffsets(deps.view);
     const trimmed = new TrimmedSegments(deps.view, offsets);
@@ -119,24 +117,14 @@ export class Coordinator {
     return new Coordinator(deps, log, new Membership(stored, nowMs), new ClassicMembership(classic, nowMs), offsets, pending, trimmed);
   }
 
-  /** Requests that are waiting get `unavailable`. */
-  end(): void {
-    if (this.#isEnded) return;
-    this.#isEnded = true;
+  start(): void {
+    this.refreshUnits();
+  }
+
+  protected onEnd(): void {
     this.#timer?.cancel();
     this.#change.resolve();
     this.classic.interrupt(changed(this.log.name));
-    this.deps.onEnded(this);
-  }
-
-  /** Runs a request now, and holds its result or rejection until the state that it saw is durable and known to be current. */
-  async respond<T>(request: (nowMs: number) => T): Promise<T> {
-    if (this.#isEnded) throw changed(this.log.name);
-    this.#lastUsedMs = this.deps.clock.monotonicMs();
-    return this.log.confirm(
-      () => request(this.#lastUsedMs),
-      () => this.end(),
-    );
   }
 
   /** Like `respond`, for a request that changes the members. */
@@ -266,8 +254,7 @@ export class Coordinator {
     this.offsets.checkCapacity([...others, ...commit.offsets]);
     const record = { pending: [commit] };
     this.pending.apply(record);
-    this.log.write(record);
-    this.#snapshotIfDue();
+    this.write(record);
   }
 
   /** Call it within `respond`. */
@@ -284,10 +271,9 @@ export class Coordinator {
     this.offsets.delete(deletedOffsets);
     this.pending.apply(record);
     this.trimmed.apply(totals);
-    this.log.write({ ...record, ...withTotals(totals) });
+    this.write({ ...record, ...withTotals(totals) });
     // Only the offset of a sealed segment decides which units there are.
     if (offsets.some(([streamId]) => view.streamById(streamId)?.segment?.seal)) this.refreshUnits();
-    else this.#snapshotIfDue();
   }
 
   assignmentOf({ stored: { memberId, generation, revision, assigned } }: Member): Assignment {
@@ -306,7 +292,7 @@ export class Coordinator {
 
   /** Works out the units again from the view and the offsets. */
   refreshUnits(): void {
-    if (this.#isEnded) return;
+    if (this.ended.aborted) return;
     const { view, watch } = this.deps;
     const readyIds = (name: string) =>
       unitsOf(view, name, this.offsets.byStreamId).flatMap(({ entry, blockedBy }) => (blockedBy.length === 0 ? [entry.streamId] : []));
@@ -327,30 +313,26 @@ export class Coordinator {
 
   #reconcile(): void {
     const { clock } = this.deps;
-    const { membership, classic, log } = this;
+    const { membership, classic } = this;
+    assert(membership.members.size === 0 || classic.size === 0, "a group has members of one protocol");
     const nowMs = clock.monotonicMs();
     membership.reconcile(nowMs);
     classic.reconcile(nowMs);
     const change = membership.takeChange() ? { membership: membership.stored } : classic.takeChange();
-    if (change !== null) {
-      log.write(change);
-      log.whenDurable().catch(() => this.end());
-    }
-    this.#snapshotIfDue();
+    if (change !== null) this.write(change);
     this.#change.resolve();
     this.#change = Promise.withResolvers();
     this.#timer?.cancel();
-    const dueAtMs = this.memberCount === 0 ? this.#lastUsedMs + IDLE_MS : Math.min(membership.dueAtMs, classic.dueAtMs);
+    const dueAtMs = this.memberCount === 0 ? this.idleAtMs : Math.min(membership.dueAtMs, classic.dueAtMs);
     this.#timer = clock.schedule(Math.max(1, Math.min(dueAtMs - nowMs, IDLE_MS)), () => this.#tick());
   }
 
   #tick(): void {
-    if (this.memberCount === 0 && this.deps.clock.monotonicMs() - this.#lastUsedMs >= IDLE_MS) this.end();
+    if (this.memberCount === 0 && this.deps.clock.monotonicMs() >= this.idleAtMs) this.end();
     else this.#reconcile();
   }
 
-  #snapshotIfDue(): void {
-    if (!this.log.isSnapshotDue) return;
+  protected writeSnapshot(): void {
     const members = this.kind === "kafka" ? { classic: this.classic.stored } : { membership: this.membership.stored };
     const pending = this.pending.size === 0 ? {} : { pending: this.pending.all() };
     this.log.writeSnapshot([{ ...members, offsets: this.offsets.prune(), ...pending, ...withTotals(this.trimmed.prune()) }]);
@@ -366,7 +348,7 @@ export class Coordinator {
       this.#change = Promise.withResolvers();
     };
     signal.addEventListener("abort", wake, { once: true });
-    while (!condition() && !this.#isEnded && !signal.aborted && endMs - clock.monotonicMs() >= 1) {
+    while (!condition() && !this.ended.aborted && !signal.aborted && endMs - clock.monotonicMs() >= 1) {
       await settlesWithin(clock, this.#change.promise, Math.min(IDLE_MS, endMs - clock.monotonicMs()));
     }
     signal.removeEventListener("abort", wake);

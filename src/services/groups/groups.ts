@@ -10,7 +10,6 @@ import type { StreamService } from "../streams/stream-service.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { ClassicGroups } from "./classic-groups.ts";
 import type { Coordinator } from "./coordinator.ts";
-import { CoordinatorTable, type CoordinatorTableDeps } from "./coordinator-table.ts";
 import { describeGroup } from "./describe.ts";
 import {
   type Assignment,
@@ -27,11 +26,12 @@ import {
   type MemberClaim,
   type UnitCommit,
 } from "./group-service.ts";
+import { type GroupHostDeps, hostGroups } from "./host.ts";
 import { GroupLookup, newMemberId } from "./lookup.ts";
 import { resolveCommits } from "./offsets.ts";
 import { TransactionalOffsets } from "./transactional-offsets.ts";
 
-export interface GroupsDeps extends CoordinatorTableDeps {
+export interface GroupsDeps extends GroupHostDeps {
   readonly random: Random;
   readonly metadata: Metadata;
   readonly streams: StreamService;
@@ -44,7 +44,7 @@ export class Groups implements GroupService {
 
   constructor(
     private readonly deps: GroupsDeps,
-    private readonly lookup = new GroupLookup(deps, new CoordinatorTable(deps)),
+    private readonly lookup = new GroupLookup(deps, hostGroups(deps)),
   ) {
     this.classic = new ClassicGroups(deps, lookup);
     this.transactional = new TransactionalOffsets(lookup);

@@ -1,13 +1,13 @@
 /** Finds or creates the coordinator for a request, and applies the request's guard to its group. */
-import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import { PicoError, unavailable } from "../../lib/errors.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { requireFeature } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { CoordinatorHost } from "../coordination/coordinator-host.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { STATE_STREAM } from "../streams/stream-service.ts";
 import { unknownMember } from "./classic/admission.ts";
 import type { Coordinator } from "./coordinator.ts";
-import type { CoordinatorTable } from "./coordinator-table.ts";
 import { type GroupGuard, groupStreamName } from "./group-service.ts";
 
 export interface LookupDeps {
@@ -18,12 +18,12 @@ export interface LookupDeps {
 export class GroupLookup {
   constructor(
     private readonly deps: LookupDeps,
-    private readonly table: CoordinatorTable,
+    private readonly host: CoordinatorHost<Coordinator>,
     private readonly guard: GroupGuard | null = null,
   ) {}
 
   guardedBy(guard: GroupGuard): GroupLookup {
-    return new GroupLookup(this.deps, this.table, guard);
+    return new GroupLookup(this.deps, this.host, guard);
   }
 
   /**
@@ -36,18 +36,13 @@ export class GroupLookup {
 
   /** The coordinators in this node's memory. */
   loaded(): Coordinator[] {
-    return this.table.loaded();
+    return [...this.host.running.values()];
   }
 
   async find(group: string): Promise<Coordinator | null> {
-    try {
-      const coordinator = await this.table.get(groupStreamName(group));
-      this.checkGuard(coordinator);
-      return coordinator;
-    } catch (error) {
-      if (isPicoError(error, "not_found")) return null;
-      throw error;
-    }
+    const coordinator = await this.host.find(groupStreamName(group));
+    if (coordinator !== null) this.checkGuard(coordinator);
+    return coordinator;
   }
 
   async require(group: string): Promise<Coordinator> {

@@ -7,7 +7,7 @@
 import { PicoError } from "../../lib/errors.ts";
 import { TRANSACTION_STATE } from "../streams/sessions/transaction-rule.ts";
 import type { ClassicClaim } from "./classic/protocol.ts";
-import { groupOfStream, type StagedOffsets, type TransactionalOffsetService } from "./group-service.ts";
+import { groupOfStream, groupStreamName, type StagedOffsets, type TransactionalOffsetService } from "./group-service.ts";
 import type { GroupLookup } from "./lookup.ts";
 import type { PendingCommit } from "./record-format.ts";
 
@@ -18,6 +18,9 @@ export interface GroupMarker {
 }
 
 export class TransactionalOffsets implements TransactionalOffsetService {
+  readonly streamOfGroup = groupStreamName;
+  readonly groupOfStream = groupOfStream;
+
   constructor(private readonly lookup: GroupLookup) {}
 
   async stage(group: string, { enlist, ...commit }: StagedOffsets, claim: ClassicClaim): Promise<void> {

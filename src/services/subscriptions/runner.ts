@@ -9,8 +9,9 @@
  * A subscription is *stalled* from the first wake that is wasted until a cursor moves or no records are left. Meanwhile its state has a
  * failure in every phase, so that it does not look healthy between two attempts.
  *
- * The state in memory runs ahead of the stream. So nothing leaves the node until it is durable, and a runner whose write fails ends.
- * Its successor starts from what is stored, and gives a lease its full length again.
+ * Invariants, besides those of `BaseCoordinator`:
+ * - A wake is durable before a worker hears of it, so a successor accepts that worker's acks. It gives the lease its full length again.
+ * - There is at most one wake, and at most one attempt to deliver it. No attempt starts while a worker holds the lease.
  */
 import { assert } from "../../lib/assert.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
@@ -20,8 +21,9 @@ import { type Random, randomHex } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
+import { BaseCoordinator } from "../coordination/base-coordinator.ts";
 import { findRewinds, isRestoredSince, type RestoreCheckDeps } from "../coordination/restore-check.ts";
-import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
+import { StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import type { SubscriptionKeys } from "./keys.ts";
 import { Links, type StreamLink } from "./links.ts";
@@ -71,7 +73,6 @@ export interface RunnerDeps extends StateLogDeps, RestoreCheckDeps {
   readonly topics: Pick<TopicService, "tailsOf" | "firstOffsetsSince">;
   readonly keys: SubscriptionKeys;
   readonly notifier: Pick<Notifier, "notify">;
-  readonly onEnded: (runner: Runner) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -82,7 +83,7 @@ interface RetryOptions {
   readonly retryAfterMs?: number | undefined;
 }
 
-export class Runner {
+export class Runner extends BaseCoordinator<SubscriptionRecord> {
   readonly links: Links;
   readonly lookup: TailLookup;
   #state = INITIAL_STATE;
@@ -99,13 +100,13 @@ export class Runner {
   #stall: string | null = null;
   /** When the current wake was offered or last moved a cursor, on the monotonic clock. */
   #progressedMs: number;
-  #isEnded = false;
 
   private constructor(
     private readonly deps: RunnerDeps,
-    readonly log: StateLog<SubscriptionRecord>,
+    log: StateLog<SubscriptionRecord>,
     readonly config: SubscriptionConfig,
   ) {
+    super(deps.clock, log);
     const { view, clock } = deps;
     this.#progressedMs = clock.monotonicMs();
     this.links = new Links(view, new Selection(config));
@@ -135,7 +136,6 @@ export class Runner {
     return runner;
   }
 
-  /** Call it once new tails are passed to this runner. */
   start(): void {
     const { wake, failure } = this.#state;
     if (wake?.phase === "leased") this.#renewLease();
@@ -149,15 +149,12 @@ export class Runner {
     this.lookup.request("all");
   }
 
-  end(): void {
-    if (this.#isEnded) return;
-    this.#isEnded = true;
+  protected onEnd(): void {
     this.#leaseTimer?.cancel();
     this.#retryTimer?.cancel();
     this.#attempt?.abort();
     this.#attempt = null;
     this.lookup.stop();
-    this.deps.onEnded(this);
   }
 
   get failure(): DeliveryFailure | null {
@@ -171,7 +168,7 @@ export class Runner {
 
   /** Also stores `baseUrl`, if it is given. */
   describe(baseUrl = this.#baseUrl): Promise<SubscriptionDescription> {
-    return this.#respond(() => {
+    return this.respond(() => {
       if (baseUrl !== this.#baseUrl) this.#write({ baseUrl });
       const createdAtMs = this.deps.view.streamById(this.log.streamId)?.createdAtMs ?? 0;
       return { config: this.config, createdAtMs, failure: this.#state.failure, links: this.links.listAll() };
@@ -181,7 +178,7 @@ export class Runner {
   /** `tails` has the cursors of each name, which are used unless the name is linked already. */
   link(tails: ReadonlyMap<string, readonly StoredCursor[]>): Promise<void> {
     const { selection } = this.links;
-    return this.#respond(() => {
+    return this.respond(() => {
       const linked = [...tails.keys()].filter((name) => !selection.explicit.has(name));
       checkExplicitCount(selection.explicit.size + linked.length);
       if (linked.length > 0)
@@ -190,7 +187,7 @@ export class Runner {
   }
 
   unlink(name: string): Promise<void> {
-    return this.#respond(() => {
+    return this.respond(() => {
       if (this.links.selection.explicit.has(name)) this.#write({ unlinked: [name] });
     });
   }
@@ -200,7 +197,7 @@ export class Runner {
   }
 
   claim(worker: string): Promise<Offer> {
-    return this.#respond(() => {
+    return this.respond(() => {
       const { wake, generation } = this.#state;
       if (wake?.phase === "leased") {
         const message = `worker ${JSON.stringify(wake.holder)} holds the lease`;
@@ -221,7 +218,7 @@ export class Runner {
 
   /** `tokenWakeId` is the wake that the claim's token was issued for. */
   acknowledge(claim: WakeClaim, tokenWakeId: string, acks: readonly Ack[], isDone: boolean): Promise<boolean> {
-    return this.#respond(() => {
+    return this.respond(() => {
       const { wake, generation } = this.#state;
       if (wake === null || wake.id !== tokenWakeId || wake.id !== claim.wakeId || generation !== claim.generation) {
         throw rejection("FENCED", `wake ${claim.wakeId} of generation ${claim.generation} is not in progress, so no ack was stored`);
@@ -238,11 +235,6 @@ export class Runner {
     });
   }
 
-  async #respond<T>(request: () => T): Promise<T> {
-    if (this.#isEnded) throw changed(this.log.name);
-    return this.log.confirm(request, () => this.end());
-  }
-
   #apply(record: SubscriptionRecord): void {
     this.#state = record.state ?? this.#state;
     if (record.baseUrl !== undefined) this.#baseUrl = record.baseUrl;
@@ -250,20 +242,20 @@ export class Runner {
   }
 
   #write(record: SubscriptionRecord): void {
-    const { log, links, config } = this;
     this.#apply(record);
-    log.write(record);
-    if (log.isSnapshotDue) {
-      const linked = [...links.selection.explicit];
-      log.writeSnapshot(snapshotRecords({ config, baseUrl: this.#baseUrl, state: this.#state, linked, cursors: links.prune() }));
-    }
-    log.whenDurable().catch(() => this.end());
+    this.write(record);
+  }
+
+  protected writeSnapshot(): void {
+    const { log, links, config } = this;
+    const linked = [...links.selection.explicit];
+    log.writeSnapshot(snapshotRecords({ config, baseUrl: this.#baseUrl, state: this.#state, linked, cursors: links.prune() }));
   }
 
   /** Starts the next attempt, if one is due. */
   #advance(): void {
     const { wake, failure } = this.#state;
-    if (this.#isEnded || this.#attempt !== null || wake?.phase === "leased" || this.#retryTimer !== null) return;
+    if (this.ended.aborted || this.#attempt !== null || wake?.phase === "leased" || this.#retryTimer !== null) return;
     if (this.links.hasWork) {
       if (wake?.phase === "announced") this.#noteStall(this.#stall ?? UNCLAIMED);
       this.#deliver().catch(this.deps.onFatal);
@@ -288,12 +280,13 @@ export class Runner {
   }
 
   async #deliver(): Promise<void> {
+    assert(this.#attempt === null && !this.isLeased, "a wake has one attempt at a time, and none while it is leased");
     const attempt = new AbortController();
     this.#attempt = attempt;
     let links: readonly StreamLink[] = [];
     let result: NotifyResult;
     try {
-      const offer = await this.#respond(() => this.#offer("due", null));
+      const offer = await this.respond(() => this.#offer("due", null));
       if (this.#attempt !== attempt) return;
       links = offer.links;
       if (this.config.delivery.type === "webhook") this.#renewLease();

@@ -80,7 +80,7 @@ export class Subscriptions implements SubscriptionService {
   }
 
   get stats(): SubscriptionStats {
-    const runners = this.#table.runners();
+    const runners = [...this.#table.host.running.values()];
     const failing = runners.filter(({ failure }) => failure !== null);
     return {
       runningCount: runners.length,
@@ -116,7 +116,7 @@ export class Subscriptions implements SubscriptionService {
     const problem = config.delivery.type === "webhook" ? await this.#webhooks.findProblem(config.delivery.url) : null;
     if (problem !== null) throw rejection("WEBHOOK_URL_REJECTED", problem);
     checkExplicitCount(config.streams.length);
-    if (this.#table.size >= SUBSCRIPTIONS_PER_NODE_MAX) {
+    if (this.#table.host.size >= SUBSCRIPTIONS_PER_NODE_MAX) {
       const limit = SUBSCRIPTIONS_PER_NODE_MAX;
       throw new PicoError("capacity_exceeded", `this node has reached its limit of ${limit} subscriptions; delete some`, { limit });
     }
@@ -245,13 +245,8 @@ export class Subscriptions implements SubscriptionService {
     return streamIdsOfName(this.deps.metadata.view, streamName).length > 0;
   }
 
-  async #find(name: SubscriptionName): Promise<Runner | null> {
-    try {
-      return await this.#table.get(subscriptionStreamName(name));
-    } catch (error) {
-      if (isPicoError(error, "not_found")) return null;
-      throw error;
-    }
+  #find(name: SubscriptionName): Promise<Runner | null> {
+    return this.#table.host.find(subscriptionStreamName(name));
   }
 
   async #require(name: SubscriptionName): Promise<Runner> {

@@ -2,9 +2,11 @@
  * Runs the transactional ids of one hidden stream, on its owner: applies requests, aborts transactions that time out, and sees each
  * decision through to all participants.
  *
- * The state in memory runs ahead of the stream. So every response, and every marker, waits until the state behind it is durable, and a
- * coordinator whose write fails ends. Its successor starts from what is stored, and sends the markers again.
+ * Invariants, besides those of `BaseCoordinator`:
+ * - A decision is durable before its first marker is sent. A successor therefore sends the same markers again, never the opposite ones.
+ * - An id's entry does not change while its markers are in flight, so its next transaction cannot overtake them.
  */
+import { assert } from "../../lib/assert.ts";
 import type { Matcher } from "../../lib/auth/scope.ts";
 import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
@@ -13,7 +15,8 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { matches } from "../auth/scope-rules.ts";
-import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
+import { BaseCoordinator } from "../coordination/base-coordinator.ts";
+import { StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import {
   type Participants,
   type Producer,
@@ -48,7 +51,6 @@ export interface CoordinatorDeps extends StateLogDeps {
   readonly newProducerId: () => string;
   /** Resolves once every participant has durably applied the entry's decision, or `signal` has aborted. */
   readonly deliver: (entry: TransactionEntry, signal: AbortSignal) => Promise<void>;
-  readonly onEnded: (coordinator: Coordinator) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -72,7 +74,7 @@ export type Outcome = "pending" | "commit" | "abort";
 
 type Rule = (entry: TransactionEntry | undefined, context: rules.RuleContext) => TransactionEntry;
 
-export class Coordinator {
+export class Coordinator extends BaseCoordinator<TransactionRecord> {
   /** By id, the monotonic time at which its open transaction times out. */
   readonly #deadlines = new Map<string, number>();
   /** By id. Each resolves when the transaction is no longer ending, or the coordinator has ended. */
@@ -81,15 +83,16 @@ export class Coordinator {
   readonly #connections = new Map<string, number>();
   /** By id, the newest connection that has committed in version 1. Whatever it or a newer one adds was sent after that commit. */
   readonly #commitConnections = new Map<string, number>();
-  readonly #ended = new AbortController();
   #timer: Timer | null = null;
 
   private constructor(
     private readonly deps: CoordinatorDeps,
-    readonly log: StateLog<TransactionRecord>,
+    log: StateLog<TransactionRecord>,
     /** The longest idle is first. */
     private readonly entries: Map<string, TransactionEntry>,
-  ) {}
+  ) {
+    super(deps.clock, log);
+  }
 
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
     const entries = new Map<string, TransactionEntry>();
@@ -102,11 +105,8 @@ export class Coordinator {
     this.#tick();
   }
 
-  end(): void {
-    if (this.#ended.signal.aborted) return;
-    this.#ended.abort();
+  protected onEnd(): void {
     this.#timer?.cancel();
-    this.deps.onEnded(this);
   }
 
   get idCount(): number {
@@ -142,7 +142,7 @@ export class Coordinator {
 
   /** Like `add`, for participants that must have been added before. */
   verify(request: rules.ProducerRequest & Participants, caller: Caller): Promise<number> {
-    return this.#respond(() => rules.verifyParticipants(this.#guarded(request.id, caller), request).number);
+    return this.respond(() => rules.verifyParticipants(this.#guarded(request.id, caller), request).number);
   }
 
   /**
@@ -168,7 +168,7 @@ export class Coordinator {
    * so the abort changes nothing, unless a restore has lost one of them. With `abortsOpen`, an undecided transaction is aborted first.
    */
   outcomeOf({ id, producerId, number }: TransactionName, abortsOpen: boolean): Promise<Outcome> {
-    return this.#respond(() => {
+    return this.respond(() => {
       const entry = this.entries.get(id);
       if (entry?.number !== number || (entry.decision ?? entry).producerId !== producerId) return "abort";
       if (entry.decision !== null) return entry.decision.isCommit ? "commit" : "abort";
@@ -179,11 +179,11 @@ export class Coordinator {
   }
 
   describe(id: string, caller: Caller): Promise<TransactionEntry | null> {
-    return this.#respond(() => this.#guarded(id, caller) ?? null);
+    return this.respond(() => this.#guarded(id, caller) ?? null);
   }
 
   list(): Promise<TransactionEntry[]> {
-    return this.#respond(() => [...this.entries.values()]);
+    return this.respond(() => [...this.entries.values()]);
   }
 
   get #context(): rules.RuleContext {
@@ -198,16 +198,10 @@ export class Coordinator {
     throw new PicoError("permission_denied", message, { what: NOT_COVERED });
   }
 
-  /** Runs a request now, and holds its result or rejection until the state that it saw is durable and known to be current. */
-  async #respond<Result>(request: () => Result): Promise<Result> {
-    if (this.#ended.signal.aborted) throw changed(this.log.name);
-    return this.log.confirm(request, () => this.end());
-  }
-
   /** If the rule needs the previous transaction to have ended, waits for that, and applies it once more. */
   async #change(id: string, caller: Caller, rule: Rule): Promise<TransactionEntry> {
     const attempt = () =>
-      this.#respond(() => {
+      this.respond(() => {
         const entry = this.#guarded(id, caller);
         const next = rule(entry, this.#context);
         if (next !== entry) this.#store(next);
@@ -225,6 +219,7 @@ export class Coordinator {
 
   #store(entry: TransactionEntry): void {
     const { id, streamIds, groups, status } = entry;
+    assert(!this.#endings.has(id), "an entry does not change while its markers are in flight");
     const before = this.entries.get(id);
     if (before?.status === "open" && status === "open") {
       this.#write({ added: { id, streamIds: streamIds.slice(before.streamIds.length), groups: groups.slice(before.groups.length) } });
@@ -242,12 +237,13 @@ export class Coordinator {
   }
 
   #write(record: TransactionRecord): void {
-    const { log, entries } = this;
-    apply(entries, record);
+    apply(this.entries, record);
     for (const id of record.removed ?? []) this.#commitConnections.delete(id);
-    log.write(record);
-    if (log.isSnapshotDue) log.writeSnapshot(snapshotOf([...entries.values()]));
-    log.whenDurable().catch(() => this.end());
+    this.write(record);
+  }
+
+  protected writeSnapshot(): void {
+    this.log.writeSnapshot(snapshotOf([...this.entries.values()]));
   }
 
   /** Starts what the entry's status calls for. */
@@ -266,7 +262,7 @@ export class Coordinator {
 
   async #finish(entry: TransactionEntry): Promise<void> {
     const { deliver, counts, metadata } = this.deps;
-    const { signal } = this.#ended;
+    const signal = this.ended;
     await this.log.whenDurable().catch(() => this.end());
     if (!signal.aborted) await deliver(entry, signal);
     if (signal.aborted) return;

@@ -7,9 +7,8 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../cluster/owner-calls.ts";
-import { groupOfStream, groupStreamName } from "../groups/group-service.ts";
-import type { TransactionalOffsets } from "../groups/transactional-offsets.ts";
 import type { PartitionTransactions } from "../streams/partition-transactions.ts";
+import type { TransactionName } from "./coordinator.ts";
 import type { Decision, TransactionEntry } from "./record-format.ts";
 
 const CONCURRENT_MARKERS_MAX = 256;
@@ -22,11 +21,19 @@ export interface Marker extends Decision {
   readonly number: number;
 }
 
+/** What transactions need of the consumer groups on this node. */
+export interface GroupParticipants {
+  streamOfGroup(group: string): string;
+  groupOfStream(streamName: string): string;
+  end(group: string, marker: Marker): Promise<void>;
+  listPending(): readonly (TransactionName & { readonly group: string })[];
+}
+
 export interface MarkersDeps extends OwnerCallsDeps {
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly partitions: PartitionTransactions;
-  readonly offsets: Pick<TransactionalOffsets, "end">;
+  readonly offsets: GroupParticipants;
 }
 
 export class Markers {
@@ -38,7 +45,7 @@ export class Markers {
       deps.partitions.writeMarker(streamId, { producerId: BigInt(producerId), producerEpoch: epoch, transactionNumber: number, isCommit }),
     );
     this.#toGroup = defineOwnerCall(deps, "transaction offsets", ({ name }, marker: Marker) =>
-      deps.offsets.end(groupOfStream(name), marker),
+      deps.offsets.end(deps.offsets.groupOfStream(name), marker),
     );
   }
 
@@ -85,7 +92,7 @@ export class Markers {
   }
 
   #groupStreamId(group: string): number | null {
-    const entry = this.deps.metadata.view.streamByName(groupStreamName(group));
+    const entry = this.deps.metadata.view.streamByName(this.deps.offsets.streamOfGroup(group));
     return entry === null || entry.isDeleted ? null : entry.streamId;
   }
 }

@@ -10,12 +10,21 @@ import { TRANSACTION_COORDINATORS, TRANSACTIONAL_IDS_MAX } from "../../lib/limit
 import type { Random } from "../../lib/random.ts";
 import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import { defineOwnerCall, type OwnerCall } from "../cluster/owner-calls.ts";
-import type { TransactionalOffsets } from "../groups/transactional-offsets.ts";
+import { CoordinatorHost } from "../coordination/coordinator-host.ts";
+import { EagerLoader, type EagerLoaderDeps } from "../coordination/eager-loader.ts";
 import type { OpenTransactionInfo } from "../streams/partition-transactions.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { STATE_STREAM } from "../streams/stream-service.ts";
-import { type Caller, type Coordinator, type Outcome, sourcesOf, type TransactionCounts, type TransactionName } from "./coordinator.ts";
-import { COORDINATOR_STREAMS, CoordinatorTable, type CoordinatorTableDeps, coordinatorStreamOf } from "./coordinator-table.ts";
+import {
+  type Caller,
+  Coordinator,
+  type CoordinatorDeps,
+  type Outcome,
+  sourcesOf,
+  type TransactionCounts,
+  type TransactionName,
+} from "./coordinator.ts";
+import { COORDINATOR_STREAMS, coordinatorStreamOf, handToBrokers, type PlacementDeps, TRANSACTIONS_PREFIX } from "./coordinator-table.ts";
 import { Markers, type MarkersDeps } from "./markers.ts";
 import type { Participants, TransactionEntry } from "./record-format.ts";
 import { type ProducerRequest, unknownProducer } from "./rules.ts";
@@ -25,10 +34,9 @@ const OVERDUE_INTERVAL_MS = 5000;
 const CONCURRENT_QUESTIONS_MAX = 16;
 const LIST_WAIT_MS = 5000;
 
-export interface TransactionsDeps extends MarkersDeps, Pick<CoordinatorTableDeps, "isOwn" | "isBroker" | "liveness" | "onFatal"> {
+export interface TransactionsDeps extends MarkersDeps, PlacementDeps, Omit<EagerLoaderDeps, "metadata"> {
   readonly random: Random;
   readonly streams: StreamService;
-  readonly offsets: Pick<TransactionalOffsets, "end" | "listPending">;
 }
 
 export interface Enlistment extends ProducerRequest, Participants, Pick<Caller, "scope"> {
@@ -63,7 +71,10 @@ interface Held extends TransactionName {
   readonly epoch: number;
 }
 
-/** An id is 63 random bits, so it needs no coordination and stays unique after a restore. A stream remembers too few for two to collide. */
+/**
+ * An id is 63 random bits, so it needs no coordination and stays unique after a restore. Two equal ids would do harm only within one
+ * stream. Even if that remembers a million producers, a new id matches one of them with a probability of 1 in 9 trillion.
+ */
 export function newProducerId(random: Random): bigint {
   return Buffer.from(random.bytes(8)).readBigUInt64BE() >> 1n;
 }
@@ -71,7 +82,7 @@ export function newProducerId(random: Random): bigint {
 export class Transactions {
   readonly loops: readonly BackgroundLoop[];
   readonly #counts: TransactionCounts = { committed: 0, aborted: 0, timedOut: 0 };
-  readonly #table: CoordinatorTable;
+  readonly #host: CoordinatorHost<Coordinator>;
   readonly #markers: Markers;
   readonly #enlist: OwnerCall<Enlistment, number>;
   readonly #ask: OwnerCall<Question, Outcome>;
@@ -81,31 +92,41 @@ export class Transactions {
   constructor(private readonly deps: TransactionsDeps) {
     const { clock, log: logger, random, onFatal } = deps;
     this.#markers = new Markers(deps);
-    const table = new CoordinatorTable({
+    const coordinatorDeps: CoordinatorDeps = {
       ...deps,
       idsMax: TRANSACTIONAL_IDS_MAX / TRANSACTION_COORDINATORS,
       counts: this.#counts,
       newProducerId: () => String(newProducerId(random)),
       deliver: (entry, signal) => this.#markers.deliver(entry, signal),
+    };
+    const host = new CoordinatorHost(deps, {
+      load: (name) => Coordinator.load(coordinatorDeps, name),
+      onRemoved: () => loader.searchAgain(),
     });
-    this.#table = table;
+    const loader: EagerLoader = new EagerLoader(deps, host, {
+      name: "transactions",
+      streamPrefix: TRANSACTIONS_PREFIX,
+      listener: "pico",
+      afterRound: () => handToBrokers(deps, [...host.running.keys()]),
+    });
+    this.#host = host;
     this.#enlist = defineOwnerCall(deps, "transaction enlist", async ({ name }, { scope, ...request }: Enlistment) => {
-      const coordinator = await table.get(name);
+      const coordinator = await host.get(name);
       return request.adds ? coordinator.add(request, { scope }) : coordinator.verify(request, { scope });
     });
     this.#ask = defineOwnerCall(deps, "transaction outcome", async ({ name }, question: Question) =>
-      (await table.get(name)).outcomeOf(question, question.abortsOpen),
+      (await host.get(name)).outcomeOf(question, question.abortsOpen),
     );
     this.#listUnfinished = defineOwnerCall(deps, "transaction list", async ({ name }) =>
-      (await table.get(name)).unfinished().map((entry) => this.#summarize(entry)),
+      (await host.get(name)).unfinished().map((entry) => this.#summarize(entry)),
     );
     const options = { name: "overdue_transactions", task: "checking for overdue transactions", intervalMs: OVERDUE_INTERVAL_MS };
-    this.loops = [table.loop, new BackgroundLoop({ ...options, clock, logger, round: () => this.#settleOverdue(), onFatal })];
+    this.loops = [loader.loop, new BackgroundLoop({ ...options, clock, logger, round: () => this.#resolveOverdue(), onFatal })];
   }
 
   /** The coordinator in one of `COORDINATOR_STREAMS`, or null if no id has used it yet. Fails like a request for that stream. */
   async find(streamName: string): Promise<Coordinator | null> {
-    return (await this.#streamIdOf(streamName)) === null ? null : this.#table.get(streamName);
+    return (await this.#streamIdOf(streamName)) === null ? null : this.#host.get(streamName);
   }
 
   /** Like `find`, but creates the stream if needed. */
@@ -115,7 +136,7 @@ export class Transactions {
     if (known !== null) return known;
     await enableFeature(metadata, "transactions", clock);
     await streams.create({ ...STATE_STREAM, records: [], name: streamName });
-    return this.#table.get(streamName);
+    return this.#host.get(streamName);
   }
 
   /** Returns the transaction's number, once the participants are durably part of it. */
@@ -130,11 +151,11 @@ export class Transactions {
    * outcome. That is a commit if one has been decided already.
    */
   forceAbort(open: OpenTransactionInfo): Promise<Outcome> {
-    return this.#settle(heldIn(open), true);
+    return this.#resolve(heldIn(open), true);
   }
 
   get stats(): TransactionStats {
-    const coordinators = this.#table.running();
+    const coordinators = [...this.#host.running.values()];
     const unfinished = coordinators.flatMap((coordinator) => coordinator.unfinished());
     const nowMs = unfinished.length === 0 ? 0 : this.deps.metadata.databaseNowMs();
     return {
@@ -160,9 +181,9 @@ export class Transactions {
       }
     };
     const listing = Promise.all(COORDINATOR_STREAMS.map(list));
-    const hasSettled = await settlesWithin(clock, listing, LIST_WAIT_MS);
-    if (hasSettled) await listing;
-    return { transactions: transactions.toSorted((left, right) => right.ageMs - left.ageMs), isComplete: hasSettled && failureCount === 0 };
+    const isInTime = await settlesWithin(clock, listing, LIST_WAIT_MS);
+    if (isInTime) await listing;
+    return { transactions: transactions.toSorted((left, right) => right.ageMs - left.ageMs), isComplete: isInTime && failureCount === 0 };
   }
 
   #summarize(entry: TransactionEntry): UnfinishedTransaction {
@@ -186,7 +207,7 @@ export class Transactions {
     return streamId === null ? null : ((await call(streamId, request))?.result ?? null);
   }
 
-  async #settle({ participant, epoch, ...name }: Held, abortsOpen: boolean): Promise<Outcome> {
+  async #resolve({ participant, epoch, ...name }: Held, abortsOpen: boolean): Promise<Outcome> {
     const outcome = (await this.#call(this.#ask, name.id, { ...name, abortsOpen })) ?? "abort";
     if (outcome === "pending") return outcome;
     // The coordinator's own marker is ignored if this one comes first. Later batches are refused all the same, by their number.
@@ -195,7 +216,7 @@ export class Transactions {
   }
 
   /** A restore is not one cut across nodes. It can leave a participant with a transaction for which no marker will ever be sent. */
-  async #settleOverdue(): Promise<void> {
+  async #resolveOverdue(): Promise<void> {
     const { partitions, offsets } = this.deps;
     const held: Held[] = [
       ...partitions.listOpen().map(heldIn),
@@ -206,7 +227,7 @@ export class Transactions {
     this.#heldBefore = new Set(held.map(keyOf));
     const failures: unknown[] = [];
     await mapConcurrently(overdue, CONCURRENT_QUESTIONS_MAX, (each) =>
-      this.#settle(each, false).catch((error: unknown) => {
+      this.#resolve(each, false).catch((error: unknown) => {
         if (!isPicoError(error)) throw error;
         failures.push(error);
       }),

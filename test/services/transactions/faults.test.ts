@@ -382,7 +382,7 @@ test("ids are limited in number and expire, and their stream is trimmed", async 
   const deps = {
     ...{ clock: nodes.clock, log: silentLog, streams: node.streams, idsMax: 5, counts: { committed: 0, aborted: 0, timedOut: 0 } },
     metadata: { view: node.metadata.view, databaseNowMs: () => nowMs },
-    ...{ newProducerId: () => "7", deliver: async () => {}, onEnded: () => {}, onFatal: () => {} },
+    ...{ newProducerId: () => "7", deliver: async () => {}, onFatal: () => {} },
   };
   const first = await settled(Coordinator.load(deps, "state"));
   first.log.snapshotAfterBytes = 1000;

@@ -1,10 +1,12 @@
 /**
  * Runs one queue on the owner of its hidden stream.
  *
- * The state in memory runs ahead of the stream. So every response waits until all earlier changes are durable, and a coordinator whose
- * write fails ends. The next request then starts a new one from what is stored. A lease is durable before its message is delivered, so
- * attempts and the order of keys survive a failover.
+ * Invariants, besides those of `BaseCoordinator`:
+ * - A lease is durable before its message is delivered, so attempts and the order of keys survive a failover.
+ * - Each delivery of a message has a higher lease id than the one before, so an old receipt never passes for the current one.
+ * - The coordinator stays in memory while any message is leased, because only it can notice that the lease has expired.
  */
+import { assert } from "../../../lib/assert.ts";
 import { type Clock, settlesWithin, type Timer } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
@@ -16,6 +18,7 @@ import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { SourceReader } from "../../cluster/source-reader.ts";
 import type { StreamWriter } from "../../cluster/stream-writer.ts";
+import { BaseCoordinator } from "../../coordination/base-coordinator.ts";
 import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
@@ -44,8 +47,6 @@ import { Records } from "./records.ts";
 import { repairAfterRestore } from "./restore-repair.ts";
 import { durableFloors, type Floors, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
-/** A coordinator without leases leaves memory after this long without a request. */
-const IDLE_MS = 60_000;
 /** The interval between trims of the source. */
 const UPKEEP_MS = 10_000;
 /** While receives wait, new partitions are looked for this often. */
@@ -70,21 +71,18 @@ export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, Trimmer
   readonly metadata: Metadata;
   readonly reader: SourceReader;
   readonly writer: StreamWriter;
-  readonly onEnded: (coordinator: Coordinator) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
-export class Coordinator {
+export class Coordinator extends BaseCoordinator<QueueRecord> {
   readonly #context: QueueContext;
   readonly #intake: Intake;
   readonly #receivers: Receivers;
   readonly #deadLetters: DeadLetters;
-  readonly #ended = new AbortController();
   #timer: Timer | null = null;
   /** Monotonic times. */
   #timerAtMs = Number.POSITIVE_INFINITY;
   #upkeepAtMs: number;
-  #lastUsedMs: number;
   #isFilling = false;
   #isTrimming = false;
   #lastStall: string | null = null;
@@ -92,9 +90,10 @@ export class Coordinator {
 
   private constructor(
     private readonly deps: CoordinatorDeps,
-    readonly log: StateLog<QueueRecord>,
+    log: StateLog<QueueRecord>,
     private readonly state: QueueState,
   ) {
+    super(deps.clock, log);
     const { clock, metadata, reader } = deps;
     this.#context = {
       queue: queueOfStream(log.name),
@@ -104,7 +103,7 @@ export class Coordinator {
       state,
       reader,
       records: new Records(reader),
-      ended: this.#ended.signal,
+      ended: this.ended,
       nowMs: () => Math.floor(metadata.databaseNowMs()),
       store: () => this.#store(),
       react: () => this.react(),
@@ -114,11 +113,9 @@ export class Coordinator {
     this.#receivers = new Receivers(clock, state.entries);
     this.#deadLetters = new DeadLetters(this.#context, deps.writer);
     this.#loggedLost = state.totals.lost;
-    this.#lastUsedMs = clock.monotonicMs();
-    this.#upkeepAtMs = this.#lastUsedMs + UPKEEP_MS;
+    this.#upkeepAtMs = clock.monotonicMs() + UPKEEP_MS;
   }
 
-  /** Call `react` to start it. */
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
     const { metadata } = deps;
     const state = new QueueState();
@@ -135,13 +132,13 @@ export class Coordinator {
     return new Coordinator(deps, log, state);
   }
 
-  /** Requests that are waiting get `unavailable`. */
-  end(): void {
-    if (this.#ended.signal.aborted) return;
-    this.#ended.abort();
+  start(): void {
+    this.react();
+  }
+
+  protected onEnd(): void {
     this.#timer?.cancel();
     this.#receivers.endAll();
-    this.deps.onEnded(this);
   }
 
   async info(): Promise<QueueInfo> {
@@ -208,7 +205,7 @@ export class Coordinator {
     const stale = request.settle === undefined ? [] : this.#settle(request.settle);
     const startedMs = clock.monotonicMs();
     const untilMs = startedMs + Math.min(request.waitMs, QUEUE_WAIT_MS_MAX);
-    const isOver = () => signal.aborted || this.#ended.signal.aborted || this.#receivers.isInterrupted(request);
+    const isOver = () => signal.aborted || this.ended.aborted || this.#receivers.isInterrupted(request);
     const isSearchOver = () => isOver() || clock.monotonicMs() >= Math.max(untilMs, startedMs + SEARCH_MS_MAX);
     // The worker that has settled one suspect is idle, so it gets the next before those that wait.
     const suspect = state.entries.reserveSuspect(request);
@@ -265,6 +262,7 @@ export class Coordinator {
         state.entries.putBack(entry, nowMs, record instanceof PicoError ? UNREADABLE_MS : 0);
       } else {
         // Each delivery of a message is in a later record of the log, so the tail is a new id.
+        assert(entry.leaseId < this.log.tail, "each delivery has a higher lease id");
         state.entries.lease(entry, this.log.tail, nowMs, leaseMs);
         roomBytes -= sizeOf(record);
         const { attempts: attempt, firstReceivedAtMs } = entry;
@@ -323,7 +321,7 @@ export class Coordinator {
 
   /** Does whatever the state calls for now, and sets the timer for what it will call for next. */
   react(): void {
-    if (this.#ended.signal.aborted) return;
+    if (this.ended.aborted) return;
     const { clock, state } = this.#context;
     const nowMs = this.#context.nowMs();
     advance(state, nowMs);
@@ -370,10 +368,10 @@ export class Coordinator {
     const { state, records, queue, inBackground } = this.#context;
     const { leased, reserved, dead } = state.entries.counts;
     const isBusy = this.#isTrimming || leased + reserved + dead + this.#receivers.size > 0;
-    if (isBusy) this.#lastUsedMs = monotonicMs;
+    if (isBusy) this.markUsed();
     this.#intake.followView();
     this.#write();
-    if (monotonicMs - this.#lastUsedMs >= IDLE_MS) {
+    if (monotonicMs >= this.idleAtMs) {
       this.end();
       return;
     }
@@ -391,8 +389,8 @@ export class Coordinator {
   }
 
   #begin(): void {
-    if (this.#ended.signal.aborted) throw changed(this.log.name);
-    this.#lastUsedMs = this.deps.clock.monotonicMs();
+    if (this.ended.aborted) throw changed(this.log.name);
+    this.markUsed();
     advance(this.state, this.#context.nowMs());
   }
 
@@ -420,13 +418,14 @@ export class Coordinator {
   }
 
   #write(): void {
-    const { log, state } = this;
-    const change = this.#ended.signal.aborted ? null : state.takeChange();
+    const change = this.ended.aborted ? null : this.state.takeChange();
     if (change === null) return;
-    log.write(change);
+    this.write(change);
     this.#logLost();
-    if (log.isSnapshotDue) log.writeSnapshotInParts(state.snapshot(), () => this.#write(), this.#ended.signal);
-    log.whenDurable().catch(() => this.end());
+  }
+
+  protected writeSnapshot(): void {
+    this.log.writeSnapshotInParts(this.state.snapshot(), () => this.#write(), this.ended);
   }
 
   #logLost(): void {
@@ -446,11 +445,7 @@ export class Coordinator {
   }
 
   #store(): Promise<void> {
-    if (this.#ended.signal.aborted) return Promise.reject(changed(this.log.name));
-    const stored = this.log.confirm(
-      () => this.#write(),
-      () => this.end(),
-    );
+    const stored = this.confirm(() => this.#write());
     this.react();
     return stored;
   }

@@ -1,59 +1,48 @@
-/** Calls the coordinator of any queue, on this node or another. */
-import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import { defineOwnerCall, type OwnerCall } from "../../cluster/owner-calls.ts";
+/** Hosts this node's queues, and defines the calls that reach the coordinator of any queue, on this node or another. */
+import { QUEUES_IN_MEMORY_MAX } from "../../../lib/limits.ts";
+import type { QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import { defineOwnerMethods } from "../../cluster/owner-calls.ts";
 import { SourceReader } from "../../cluster/source-reader.ts";
 import { StreamWriter, type StreamWriterDeps } from "../../cluster/stream-writer.ts";
+import { CoordinatorHost, type HostDeps } from "../../coordination/coordinator-host.ts";
+import { changed } from "../../coordination/state-log.ts";
 import type { Dispatcher } from "../../topics/segments/dispatcher.ts";
-import type { Coordinator } from "../coordinator/coordinator.ts";
-import { CoordinatorTable, type CoordinatorTableDeps } from "../coordinator/coordinator-table.ts";
+import { Coordinator, type CoordinatorDeps } from "../coordinator/coordinator.ts";
+import type { Floors } from "../coordinator/trimmer.ts";
+import type { ReceiveRequest, Settlement } from "../queue-service.ts";
 
-export type ClusterQueuesDeps = Omit<CoordinatorTableDeps, "reader" | "writer" | "floorsOf"> &
+export type ClusterQueuesDeps = HostDeps &
+  Omit<CoordinatorDeps, "reader" | "writer" | "floorsOf"> &
   StreamWriterDeps & { readonly topics: { readonly dispatcher: Pick<Dispatcher, "send"> } };
 
-export type Method =
-  | "info"
-  | "adoptSource"
-  | "ownedStreams"
-  | "update"
-  | "describe"
-  | "settle"
-  | "receive"
-  | "purge"
-  | "redrive"
-  | "deadLetters"
-  | "floors";
-/** The signal of a receive is not among the arguments. */
-export type ArgumentsOf<Name extends Method> = Name extends "receive" ? [Parameters<Coordinator[Name]>[0]] : Parameters<Coordinator[Name]>;
-export type ResultOf<Name extends Method> = Awaited<ReturnType<Coordinator[Name]>>;
-
-interface Invocation {
-  readonly method: Method;
-  readonly values: readonly unknown[];
-}
-
-export class ClusterQueues {
-  readonly reader: SourceReader;
-  readonly writer: StreamWriter;
-  readonly #invoke: OwnerCall<Invocation, unknown>;
-
-  constructor(deps: ClusterQueuesDeps) {
-    this.reader = new SourceReader(deps.metadata.view, deps.topics.dispatcher);
-    this.writer = new StreamWriter(deps);
-    const floorsOf = async (queueId: number) => (await this.call(queueId, "floors", []))?.result ?? null;
-    const table = new CoordinatorTable({ ...deps, reader: this.reader, writer: this.writer, floorsOf });
-    this.#invoke = defineOwnerCall(deps, "queue", async (entry: StreamEntry, { method, values }: Invocation, signal) => {
-      const coordinator = await table.get(entry);
-      return Reflect.apply(coordinator[method], coordinator, [...values, signal]);
-    });
-  }
-
-  /** Resolves with null if the queue is gone. */
-  call<Name extends Method>(
-    queueId: number,
-    method: Name,
-    values: ArgumentsOf<Name>,
-    signal?: AbortSignal,
-  ): Promise<{ readonly result: ResultOf<Name> } | null> {
-    return this.#invoke(queueId, { method, values }, signal) as Promise<{ readonly result: ResultOf<Name> } | null>;
-  }
+/** Each call takes the queue's id, and resolves with null if the queue is gone. */
+export function hostQueues(deps: ClusterQueuesDeps) {
+  const reader = new SourceReader(deps.metadata.view, deps.topics.dispatcher);
+  const writer = new StreamWriter(deps);
+  const floorsOf = async (queueId: number): Promise<Floors | null> => (await floors(queueId, []))?.result ?? null;
+  const host = new CoordinatorHost(deps, {
+    load: (name) => Coordinator.load({ ...deps, reader, writer, floorsOf }, name),
+    limit: { max: QUEUES_IN_MEMORY_MAX, noun: "queues" },
+  });
+  const define = defineOwnerMethods(deps, "queue", async ({ name, streamId }) => {
+    const coordinator = await host.get(name);
+    // The queue has been deleted and created again, perhaps with a source that the caller may not read.
+    if (coordinator.log.streamId !== streamId) throw changed(name);
+    return coordinator;
+  });
+  const floors = define("floors", (queue) => queue.floors());
+  return {
+    reader,
+    writer,
+    info: define("info", (queue) => queue.info()),
+    adoptSource: define("adoptSource", (queue, [sourceId]: [number]) => queue.adoptSource(sourceId)),
+    ownedStreams: define("ownedStreams", (queue) => queue.ownedStreams()),
+    update: define("update", (queue, [input]: [QueueSettingsInput]) => queue.update(input)),
+    describe: define("describe", (queue) => queue.describe()),
+    settle: define("settle", (queue, [settlement]: [Settlement]) => queue.settle(settlement)),
+    receive: define("receive", (queue, [request]: [ReceiveRequest], signal) => queue.receive(request, signal)),
+    purge: define("purge", (queue, [what]: ["messages" | "dead"]) => queue.purge(what)),
+    redrive: define("redrive", (queue) => queue.redrive()),
+    deadLetters: define("deadLetters", (queue, [cursor, limit]: [string | null, number]) => queue.deadLetters(cursor, limit)),
+  };
 }

@@ -7,6 +7,7 @@ import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-v
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { Grant } from "../../auth/grant.ts";
+import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import { streamsOf } from "../../cluster/source-reader.ts";
 import type { Sent } from "../../cluster/stream-writer.ts";
 import { encodeStateRecord } from "../../coordination/state-log.ts";
@@ -27,12 +28,12 @@ import {
 } from "../queue-service.ts";
 import { changedSettings, checkSameSettings, newSettings } from "../settings.ts";
 import { QUEUE_RECORD_VERSION, type QueueRecord } from "../state/record-format.ts";
-import { type ArgumentsOf, ClusterQueues, type ClusterQueuesDeps, type Method, type ResultOf } from "./cluster-queues.ts";
+import { type ClusterQueuesDeps, hostQueues } from "./cluster-queues.ts";
 
 export class Queues implements QueueService {
   constructor(
     private readonly deps: ClusterQueuesDeps,
-    private readonly cluster = new ClusterQueues(deps),
+    private readonly cluster = hostQueues(deps),
     private readonly access = new QueueAccess(null),
   ) {}
 
@@ -45,13 +46,13 @@ export class Queues implements QueueService {
     this.access.checkName(queue, "consume");
     await refreshView(this.deps.metadata);
     const isNew = this.#entryOf(queue) === null && (await this.#createStream(queue, input));
-    const info = await this.#call(queue, "consume", "info", []);
+    const info = await this.#call(queue, "consume", this.cluster.info, []);
     if (!isNew) checkSameSettings(queue, info.settings, input);
     // The source comes second, so that a create that is repeated after a crash still knows that the source is the queue's own.
     const { source } = info.settings;
     if (!writer.exists(source)) this.access.require("create", source);
     const sourceId = await writer.ensure(source);
-    return { ...(sourceId === null ? info : await this.#call(queue, "consume", "adoptSource", [sourceId])), isNew };
+    return { ...(sourceId === null ? info : await this.#call(queue, "consume", this.cluster.adoptSource, [sourceId])), isNew };
   }
 
   /** Returns false if another request has created the queue first. */
@@ -83,19 +84,19 @@ export class Queues implements QueueService {
   }
 
   async update(queue: string, input: QueueSettingsInput): Promise<QueueInfo> {
-    const { queueId, settings } = await this.#call(queue, "configure", "info", []);
+    const { queueId, settings } = await this.#call(queue, "configure", this.cluster.info, []);
     this.access.checkSettings(settings, changedSettings(queue, settings, input), (name) => this.cluster.writer.exists(name));
-    const done = await this.cluster.call(queueId, "update", [input]);
+    const done = await this.cluster.update(queueId, [input]);
     if (done === null) throw noSuchQueue(queue);
     return done.result;
   }
 
   info(queue: string): Promise<QueueInfo> {
-    return this.#call(queue, "inspect", "info", []);
+    return this.#call(queue, "inspect", this.cluster.info, []);
   }
 
   describe(queue: string): Promise<QueueDescription> {
-    return this.#call(queue, "inspect", "describe", []);
+    return this.#call(queue, "inspect", this.cluster.describe, []);
   }
 
   messageHeaders(delayMs: number | null, messageId: Uint8Array | null): RecordHeader[] {
@@ -113,7 +114,7 @@ export class Queues implements QueueService {
 
   async receive(queue: string, request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
     try {
-      return await this.#call(queue, "consume", "receive", [request], signal);
+      return await this.#call(queue, "consume", this.cluster.receive, [request], signal);
     } catch (error) {
       // The abort has closed the connection to the coordinator.
       if (signal.aborted && request.settle === undefined && isPicoError(error, "unknown_outcome")) return { messages: [], stale: [] };
@@ -122,19 +123,19 @@ export class Queues implements QueueService {
   }
 
   settle(queue: string, settlement: Settlement): Promise<readonly string[]> {
-    return this.#call(queue, "consume", "settle", [settlement]);
+    return this.#call(queue, "consume", this.cluster.settle, [settlement]);
   }
 
   deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage> {
-    return this.#call(queue, "consume", "deadLetters", [cursor, limit]);
+    return this.#call(queue, "consume", this.cluster.deadLetters, [cursor, limit]);
   }
 
   redrive(queue: string): Promise<number> {
-    return this.#call(queue, "redrive", "redrive", []);
+    return this.#call(queue, "redrive", this.cluster.redrive, []);
   }
 
   purge(queue: string, what: "messages" | "dead"): Promise<number> {
-    return this.#call(queue, "purge", "purge", [what]);
+    return this.#call(queue, "purge", this.cluster.purge, [what]);
   }
 
   async delete(queue: string, keepsSource = false): Promise<void> {
@@ -143,7 +144,7 @@ export class Queues implements QueueService {
     await refreshView(metadata);
     const { streamId } = await this.#find(queue, "delete");
     // The streams come first, so that a delete that is repeated after a crash still finds them.
-    const owned = keepsSource ? [] : await this.#call(queue, "consume", "ownedStreams", []);
+    const owned = keepsSource ? [] : await this.#call(queue, "consume", this.cluster.ownedStreams, []);
     for (const name of owned) this.access.require("delete", name);
     for (const name of owned) await writer.delete(name);
     try {
@@ -185,16 +186,16 @@ export class Queues implements QueueService {
     return entry;
   }
 
-  async #call<Name extends Method>(
+  async #call<Values, Result>(
     queue: string,
     action: QueueAction,
-    method: Name,
-    values: ArgumentsOf<Name>,
+    call: OwnerCall<Values, Result>,
+    values: NoInfer<Values>,
     signal?: AbortSignal,
-  ): Promise<ResultOf<Name>> {
+  ): Promise<Result> {
     // A queue that turns out to be gone may have been created again.
     for (;;) {
-      const done = await this.cluster.call((await this.#find(queue, action)).streamId, method, values, signal);
+      const done = await call((await this.#find(queue, action)).streamId, values, signal);
       if (done !== null) return done.result;
     }
   }

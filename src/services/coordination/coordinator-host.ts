@@ -1,0 +1,102 @@
+/**
+ * The coordinators of one kind that run on this node. It loads each on first use, and handles every change of owner for them.
+ *
+ * Invariants:
+ * - A stream has at most one coordinator here, loading or running.
+ * - A coordinator starts only if this node has owned its stream throughout the load.
+ * - It ends when its stream begins to leave, has moved or is deleted, and when the node stops.
+ */
+import { assert } from "../../lib/assert.ts";
+import { isPicoError, unavailable } from "../../lib/errors.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
+import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
+import type { StreamService } from "../streams/stream-service.ts";
+import type { BaseCoordinator } from "./base-coordinator.ts";
+import { changed } from "./state-log.ts";
+
+export interface HostDeps {
+  readonly metadata: EventSource;
+  readonly streams: Pick<StreamService, "head">;
+  /** Aborts when the node stops. */
+  readonly stopping: AbortSignal;
+}
+
+export type Hosted = Pick<BaseCoordinator<never>, "log" | "ended" | "start" | "end">;
+
+export interface HostOptions<Coordinator> {
+  readonly load: (streamName: string) => Promise<Coordinator>;
+  /** How many may be in memory, and what the error calls them. */
+  readonly limit?: { readonly max: number; readonly noun: string };
+  /** Called just before the coordinator starts. */
+  readonly onAdded?: (coordinator: Coordinator) => void;
+  readonly onRemoved?: (coordinator: Coordinator) => void;
+}
+
+export class CoordinatorHost<Coordinator extends Hosted> {
+  /** By stream name. A load that succeeds stays here until its coordinator ends. */
+  readonly #loads = new Map<string, Promise<Coordinator>>();
+  readonly #running = new Map<number, Coordinator>();
+  /** By stream id. */
+  readonly running: ReadonlyMap<number, Coordinator> = this.#running;
+
+  constructor(
+    private readonly deps: HostDeps,
+    private readonly options: HostOptions<Coordinator>,
+  ) {
+    onOwnershipEvent(deps.metadata, (event) => {
+      if (event.type === "stream_leaving" || event.type === "stream_lost") this.#running.get(event.entry.streamId)?.end();
+      // A stream that is served here during its owner's recovery is not reported as lost.
+      if (event.type === "stream_changed" && event.after === null) this.#running.get(event.streamId)?.end();
+    });
+    deps.stopping.addEventListener("abort", () => {
+      for (const coordinator of this.#running.values()) coordinator.end();
+    });
+  }
+
+  /** Includes those that are loading. */
+  get size(): number {
+    return this.#loads.size;
+  }
+
+  /** Rejects as a request for the stream does, for example if another node owns it. */
+  get(streamName: string): Promise<Coordinator> {
+    const known = this.#loads.get(streamName);
+    if (known !== undefined) return known;
+    const { limit } = this.options;
+    if (limit !== undefined && this.size >= limit.max) {
+      return Promise.reject(unavailable(`this node has reached its limit of ${limit.max} ${limit.noun} in use`));
+    }
+    const load = this.#load(streamName);
+    this.#loads.set(streamName, load);
+    load.catch(() => this.#loads.delete(streamName));
+    return load;
+  }
+
+  /** Like `get`, but resolves with null if there is no such stream. */
+  find(streamName: string): Promise<Coordinator | null> {
+    return this.get(streamName).catch((error: unknown) => (isPicoError(error, "not_found") ? null : Promise.reject(error)));
+  }
+
+  async #load(streamName: string): Promise<Coordinator> {
+    const { metadata, streams, stopping } = this.deps;
+    // This acquires the stream if necessary, so that its epoch is known before its records are read.
+    const { streamId } = await streams.head(streamName);
+    const streamEpoch = metadata.view.streamById(streamId)?.streamEpoch;
+    const coordinator = await this.options.load(streamName);
+    if (stopping.aborted) throw unavailable("this node is stopping");
+    // An event during the load found no coordinator to end. The stream may even have gone to another node, grown there and come back,
+    // which only its epoch shows.
+    const entry = liveEntry(metadata.view, streamId);
+    if (entry === null || entry.streamEpoch !== streamEpoch || metadata.view.ownerOf(entry) === null) throw changed(streamName);
+    assert(coordinator.log.streamId === streamId && !this.#running.has(streamId), "a stream has one coordinator");
+    this.#running.set(streamId, coordinator);
+    coordinator.ended.addEventListener("abort", () => {
+      this.#loads.delete(streamName);
+      this.#running.delete(streamId);
+      this.options.onRemoved?.(coordinator);
+    });
+    this.options.onAdded?.(coordinator);
+    coordinator.start();
+    return coordinator;
+  }
+}

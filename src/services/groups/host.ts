@@ -1,0 +1,29 @@
+/** Hosts this node's groups, and tells each when the partitions or segments that it subscribes to have changed. */
+import { GROUPS_IN_MEMORY_MAX } from "../../lib/limits.ts";
+import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
+import { CoordinatorHost, type HostDeps } from "../coordination/coordinator-host.ts";
+import { WatchIndex } from "../coordination/watch-index.ts";
+import { Coordinator, type CoordinatorDeps } from "./coordinator.ts";
+
+export type GroupHostDeps = HostDeps & Omit<CoordinatorDeps, "view" | "watch">;
+
+export function hostGroups(deps: GroupHostDeps): CoordinatorHost<Coordinator> {
+  const { clock, metadata } = deps;
+  const index = new WatchIndex<Coordinator>();
+  const outdated = new Set<Coordinator>();
+  onOwnershipEvent(metadata, (event) => {
+    if (event.type !== "layout_changed") return;
+    for (const coordinator of index.watchersOf(event.name)) {
+      if (outdated.has(coordinator)) continue;
+      outdated.add(coordinator);
+      // Later, because a coordinator writes, and other listeners may not have seen this row yet.
+      clock.soon(() => outdated.delete(coordinator) && coordinator.refreshUnits());
+    }
+  });
+  const coordinatorDeps: CoordinatorDeps = { ...deps, view: metadata.view, watch: (coordinator, names) => index.set(coordinator, names) };
+  return new CoordinatorHost(deps, {
+    load: (name) => Coordinator.load(coordinatorDeps, name),
+    limit: { max: GROUPS_IN_MEMORY_MAX, noun: "groups" },
+    onRemoved: (coordinator) => index.set(coordinator, []),
+  });
+}
