@@ -8,8 +8,14 @@ import { PicoError } from "../../lib/errors.ts";
 import type { Holder } from "../../lib/fair-shares.ts";
 import { TokenBucket } from "../../lib/token-bucket.ts";
 
-/** Which limit on bytes applies to a request. */
-export type Traffic = "append" | "read" | "other";
+/**
+ * Which limits apply to a request. `settle` is for those that finish work or keep it alive, such as acknowledgements and heartbeats. They
+ * have an allowance of their own, because the work would be repeated if they waited behind the token's other requests.
+ */
+export type Traffic = "append" | "read" | "settle" | "other";
+
+/** That allowance, as a multiple of the limits on requests and connections. One SQS receive leads to ten deletes, and their extensions. */
+const SETTLE_FACTOR = 20;
 
 /** Totals since the node started, except for `connections`. */
 export interface Usage {
@@ -28,7 +34,13 @@ export interface AccountDeps {
 }
 
 /** Payloads have a bucket of their own at the rate for appends. Otherwise the append of a large one would wait for its own upload. */
-const RATES = { request: "requestsPerSec", append: "appendBytesPerSec", payload: "appendBytesPerSec", read: "readBytesPerSec" } as const;
+const RATES = {
+  request: "requestsPerSec",
+  settle: "requestsPerSec",
+  append: "appendBytesPerSec",
+  payload: "appendBytesPerSec",
+  read: "readBytesPerSec",
+} as const;
 type Rate = keyof typeof RATES;
 
 interface Excess {
@@ -48,6 +60,8 @@ export class Account implements Holder {
   /** Those of the chain that have limits. */
   readonly #limited: readonly Account[];
   readonly #buckets: { [Name in Rate]?: TokenBucket } = {};
+  /** The part of `usage.connections` that settles. */
+  #settlingCount = 0;
 
   constructor(
     readonly deps: AccountDeps,
@@ -62,38 +76,37 @@ export class Account implements Holder {
     this.#limited = this.#chain.filter((account) => account.limits !== undefined);
     for (const [rate, limit] of Object.entries(RATES)) {
       const perSecond = limits?.[limit];
-      if (perSecond !== undefined) this.#buckets[rate as Rate] = new TokenBucket(perSecond);
+      if (perSecond !== undefined) this.#buckets[rate as Rate] = new TokenBucket(rate === "settle" ? perSecond * SETTLE_FACTOR : perSecond);
     }
   }
 
   /** Counts a request, and a connection until `close`. Throws `rate_limited`, and then counts neither. */
   admit(traffic: Traffic): void {
-    if (this.#limited.length > 0) this.#reject(this.#longestWait(traffic) ?? this.#connectionExcess());
-    this.#countConnections(1);
-    this.#countRequest();
+    if (this.#limited.length > 0) this.#reject(this.#longestWait(traffic) ?? this.#connectionExcess(traffic));
+    this.#countConnections(traffic, 1);
+    this.#countRequests(traffic, 1);
   }
 
   /** Counts a connection until `close`. Throws `rate_limited`. */
   open(): void {
-    this.#reject(this.#connectionExcess());
-    this.#countConnections(1);
+    this.#reject(this.#connectionExcess("other"));
+    this.#countConnections("other", 1);
   }
 
-  close(): void {
-    this.#countConnections(-1);
+  close(traffic: Traffic = "other"): void {
+    this.#countConnections(traffic, -1);
   }
 
   /** Counts a request that is delayed rather than rejected, and returns its delay. So waiting requests run in the order of their arrival. */
   enqueue(traffic: Traffic): number {
     const excess = this.#longestWait(traffic);
-    this.#countRequest();
+    this.#countRequests(traffic, 1);
     return excess === null ? 0 : this.#note(excess);
   }
 
-  /** Takes back a request that was enqueued and will not run, and the bytes that were charged for its append. */
-  withdraw(appendBytes: number): void {
-    for (const { usage } of this.#chain) usage.requests -= 1;
-    this.#take("request", -1);
+  /** Takes back a request that was counted and will not run, and the bytes that were charged for its append. */
+  withdraw(traffic: Traffic, appendBytes = 0): void {
+    this.#countRequests(traffic, -1);
     this.charge("append", -appendBytes);
   }
 
@@ -133,13 +146,16 @@ export class Account implements Holder {
     return lowest;
   }
 
-  #countRequest(): void {
-    for (const { usage } of this.#chain) usage.requests += 1;
-    this.#take("request", 1);
+  #countRequests(traffic: Traffic, count: number): void {
+    for (const { usage } of this.#chain) usage.requests += count;
+    this.#take(traffic === "settle" ? "settle" : "request", count);
   }
 
-  #countConnections(count: number): void {
-    for (const { usage } of this.#chain) usage.connections += count;
+  #countConnections(traffic: Traffic, count: number): void {
+    for (const account of this.#chain) {
+      account.usage.connections += count;
+      if (traffic === "settle") account.#settlingCount += count;
+    }
   }
 
   #take(rate: Rate, count: number): void {
@@ -147,6 +163,7 @@ export class Account implements Holder {
   }
 
   #longestWait(traffic: Traffic): Excess | null {
+    if (traffic === "settle") return this.#waitFor("settle", 1);
     const forRequest = this.#waitFor("request", 1);
     const forBytes = traffic === "other" ? null : this.#waitFor(traffic, 0);
     return (forBytes?.waitMs ?? 0) > (forRequest?.waitMs ?? 0) ? forBytes : forRequest;
@@ -162,8 +179,11 @@ export class Account implements Holder {
     return longest;
   }
 
-  #connectionExcess(): Excess | null {
-    const account = this.#limited.find(({ usage, limits }) => usage.connections >= (limits?.connections ?? Number.POSITIVE_INFINITY));
+  #connectionExcess(traffic: Traffic): Excess | null {
+    const account = this.#limited.find((each) => {
+      const used = traffic === "settle" ? each.#settlingCount / SETTLE_FACTOR : each.usage.connections - each.#settlingCount;
+      return used >= (each.limits?.connections ?? Number.POSITIVE_INFINITY);
+    });
     return account === undefined ? null : { account, limit: "connections", waitMs: CONNECTION_RETRY_MS };
   }
 

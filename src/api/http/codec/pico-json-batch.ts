@@ -11,7 +11,7 @@ import { decodeClaimCheck, type PayloadReference, TICKET_PREFIX, withFileName } 
 import { invalidBody } from "../../../lib/errors.ts";
 import { FILE_NAME_BYTES_MAX, FILE_NAME_HEADER } from "../../../lib/file-name.ts";
 import { isObject } from "../../../lib/json-value.ts";
-import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../../../lib/limits.ts";
+import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
 import { BYTE_ORDER_MARK, findMemberArrays } from "./json-split.ts";
 import { checkBatchMembers, checkHeaderMembers, checkRecordMembers } from "./pico-json-members.ts";
 
@@ -21,6 +21,8 @@ const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
  * returns and both forms of key and body, and each header with its name and both forms of its value.
  */
 const VALUES_MAX = 2 + 8 * BATCH_RECORDS_MAX + 4 * BATCH_HEADERS_MAX;
+/** Above the size of the largest record in base64. */
+const ESCAPED_BYTES_MAX = 1.5 * REQUEST_BYTES_MAX;
 const HEADERS_FORM = '[{"name":"t","value":"ab"}]';
 
 /** Decodes a batch body in steps, for the work queue. It must have at least one record. Throws `bad_request` naming the invalid field. */
@@ -68,16 +70,24 @@ export function encodePicoJsonRecord(record: StoredRecord): string {
   return `${encodeBodyless(record)}${encodeBytes("body", record.body)}}`;
 }
 
+/** Like `encodePicoJsonRecord`, but uses base64 for text too if its escapes would make the record larger than clients accept. */
+export function encodeBoundedJsonRecord(record: StoredRecord): string {
+  const text = encodePicoJsonRecord(record);
+  // A character has at most three bytes.
+  if (3 * text.length <= ESCAPED_BYTES_MAX || Buffer.byteLength(text) <= ESCAPED_BYTES_MAX) return text;
+  return `${encodeBodyless(record, true)}${encodeBytes("body", record.body, true)}}`;
+}
+
 /** The first members of a record, without a brace or a comma around them. */
 export function encodePositionMembers({ offset, timestampMs, eventTimeMs }: StoredRecord): string {
   return `"seq":${offset},"timestamp":${timestampMs}${eventTimeMs === undefined ? "" : `,"event_time":${eventTimeMs}`}`;
 }
 
 /** Encodes the part of a record that precedes its body. */
-function encodeBodyless(record: StoredRecord): string {
+function encodeBodyless(record: StoredRecord, isBinary = false): string {
   let text = `{${encodePositionMembers(record)}`;
-  if (record.key !== null) text += `,${encodeBytes("key", record.key)}`;
-  if (record.headers.length > 0) text += `,"headers":[${record.headers.map(encodeHeader).join(",")}]`;
+  if (record.key !== null) text += `,${encodeBytes("key", record.key, isBinary)}`;
+  if (record.headers.length > 0) text += `,"headers":[${record.headers.map((header) => encodeHeader(header, isBinary)).join(",")}]`;
   if (record.isReference === true && record.body !== null) text += `,"payload":${JSON.stringify(referenceOf(record.body, record.headers))}`;
   return `${text},`;
 }
@@ -144,12 +154,12 @@ function decodeBase64(text: string, at: string): Uint8Array {
   throw invalidBody(`${at}_b64 is not base64 in the standard alphabet with padding`);
 }
 
-function encodeHeader(header: RecordHeader): string {
-  return `{"name":${JSON.stringify(header.name)},${encodeBytes("value", header.value)}}`;
+function encodeHeader(header: RecordHeader, isBinary: boolean): string {
+  return `{"name":${JSON.stringify(header.name)},${encodeBytes("value", header.value, isBinary)}}`;
 }
 
-function encodeBytes(name: string, bytes: Uint8Array | null): string {
+function encodeBytes(name: string, bytes: Uint8Array | null, isBinary = false): string {
   if (bytes === null) return `"${name}":null`;
   // Validate first: a decoder exception costs ten times the rest of the work, and a page may have 65,536 binary records.
-  return isUtf8(bytes) ? `"${name}":${JSON.stringify(utf8Decoder.decode(bytes))}` : `"${name}_b64":"${bytes.toBase64()}"`;
+  return !isBinary && isUtf8(bytes) ? `"${name}":${JSON.stringify(utf8Decoder.decode(bytes))}` : `"${name}_b64":"${bytes.toBase64()}"`;
 }

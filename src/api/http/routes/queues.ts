@@ -22,8 +22,9 @@ import {
 } from "../../../wire/schemas/queues.ts";
 import { Expecting } from "../../../wire/schemas/read-value.ts";
 import type { Check } from "../access/permissions.ts";
-import { encodePicoJsonRecord } from "../codec/pico-json-batch.ts";
+import { encodeBoundedJsonRecord } from "../codec/pico-json-batch.ts";
 import type { Exchange } from "../server/exchange.ts";
+import { readmitRequest, withdrawRequest } from "../server/metering.ts";
 import { NO_STORE } from "../server/response.ts";
 import type { Call } from "./framework/call.ts";
 import { failure, invalid, RETRY_AFTER } from "./framework/operation-spec.ts";
@@ -137,7 +138,7 @@ function messagesResponse<Item extends SentMessage>(
 ): Response {
   const items = messages.map((message) => {
     const segment = message.segmentId === null ? "" : `"segment":${message.segmentId},`;
-    return `{${membersOf(message)},${segment}${encodePicoJsonRecord(message.record).slice(1)}`;
+    return `{${membersOf(message)},${segment}${encodeBoundedJsonRecord(message.record).slice(1)}`;
   });
   const rest = JSON.stringify(others).slice(1);
   const body = `{"messages":[${items.join(",")}]${rest === "}" ? "" : ","}${rest}`;
@@ -240,7 +241,8 @@ const receive = route({
   method: "POST",
   path: "/_sys/queues/{queue}/receive",
   permission: requireConsume,
-  traffic: "read",
+  // Only the body shows whether it settles anything.
+  traffic: "settle",
   summary: "Receive messages",
   description: "Leases messages that are ready. It can first settle earlier ones, which saves a request and a write.",
   body: { description: "How many messages, and how long to wait.", schema: Receive, example: { max: 10, waitMs: 0 } },
@@ -256,10 +258,27 @@ const receive = route({
     const body = await call.body();
     const { receiverId } = body;
     const settle = settlementOf(body);
+    try {
+      call.context.liveReads.checkCapacity(call.exchange.grant);
+      readmitRequest(call.exchange, "read");
+    } catch (error) {
+      // The worker's next receive has nothing to settle, and gets the error.
+      if (settle !== null && Object.values(settle).some(({ length }) => length > 0)) {
+        return { messages: [], stale: await queuesOf(call).settle(call.params.queue, settle) };
+      }
+      withdrawRequest(call.exchange);
+      throw error;
+    }
     const limits = { max: body.max ?? 1, waitMs: body.waitMs ?? 0, leaseMs: body.leaseMs ?? null };
     const request = { ...limits, isolatesSuspects: true, ...(receiverId && { receiverId }), ...(settle && { settle }) };
     const { messages, stale } = await call.holdOpen((signal) => queuesOf(call).receive(call.params.queue, request, signal));
-    return messagesResponse(call, messages, deliveryMembers, settle === null ? {} : { stale });
+    try {
+      return messagesResponse(call, messages, deliveryMembers, settle === null ? {} : { stale });
+    } catch (error) {
+      // The node has no memory for the response now, which must not cost the messages an attempt.
+      await queuesOf(call).settle(call.params.queue, { release: messages.map(({ receipt }) => receipt) });
+      throw error;
+    }
   },
 });
 
@@ -267,6 +286,7 @@ const settle = route({
   method: "POST",
   path: "/_sys/queues/{queue}/settle",
   permission: requireConsume,
+  traffic: "settle",
   summary: "Settle messages",
   description: "Acknowledges, retries, rejects or releases messages, or extends their leases. If a receipt is malformed, nothing is done.",
   body: { description: "Lists of receipts.", schema: Settle, example: { ack: [] } },

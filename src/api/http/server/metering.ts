@@ -24,9 +24,22 @@ export function admitRequest(exchange: Exchange): void {
   exchange.openAccount = grant.account;
 }
 
+/** Counts an admitted request as other traffic instead. Throws `rate_limited`, and then changes nothing. */
+export function readmitRequest(exchange: Exchange, traffic: Traffic): void {
+  exchange.openAccount?.admit(traffic);
+  exchange.openAccount?.close(exchange.traffic);
+  withdrawRequest(exchange);
+  exchange.traffic = traffic;
+}
+
+/** Takes back the count of an admitted request that is rejected after all. */
+export function withdrawRequest({ openAccount, traffic }: Exchange): void {
+  openAccount?.withdraw(traffic);
+}
+
 /** Idempotent. */
 export function endRequest(exchange: Exchange): void {
-  exchange.openAccount?.close();
+  exchange.openAccount?.close(exchange.traffic);
   exchange.openAccount = null;
 }
 

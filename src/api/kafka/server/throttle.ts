@@ -15,6 +15,7 @@ export class Throttle {
   #isCharged = false;
   /** What that request was charged as an append. */
   #appendBytes = 0;
+  #traffic: Traffic = "other";
 
   constructor(
     private readonly account: Account,
@@ -30,7 +31,8 @@ export class Throttle {
   /** Whether the connection's next request must wait. Once this returns false, the caller must start that request. */
   holds(api: ApiName, frameBytes: number): boolean {
     if (!this.#isCharged) {
-      const waitMs = this.account.enqueue(trafficOf(api));
+      this.#traffic = trafficOf(api);
+      const waitMs = this.account.enqueue(this.#traffic);
       this.#appendBytes = api === "Produce" ? frameBytes : 0;
       if (api === "Produce") this.account.charge("append", frameBytes);
       if (waitMs > 0) this.#timer = this.clock.schedule(waitMs, () => this.#release());
@@ -49,7 +51,7 @@ export class Throttle {
 
   /** Drops the held request. If it stayed charged, clients that time out and send it again would add to the wait without end. */
   cancel(): void {
-    if (this.#isCharged) this.account.withdraw(this.#appendBytes);
+    if (this.#isCharged) this.account.withdraw(this.#traffic, this.#appendBytes);
     this.#isCharged = false;
     this.#timer?.cancel();
     this.#timer = null;
@@ -62,6 +64,7 @@ export class Throttle {
 }
 
 function trafficOf(api: ApiName): Traffic {
+  if (api === "Heartbeat" || api === "OffsetCommit" || api === "LeaveGroup") return "settle";
   return api === "Produce" ? "append" : api === "Fetch" ? "read" : "other";
 }
 

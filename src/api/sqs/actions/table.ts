@@ -11,8 +11,9 @@ import { sendMessage, sendMessageBatch } from "./send.ts";
 import { changeMessageVisibility, changeMessageVisibilityBatch, deleteMessage, deleteMessageBatch } from "./settle.ts";
 import { listQueueTags, tagQueue, untagQueue } from "./tags.ts";
 
-/** Returns which of a token's limits on bytes applies to the action. */
+/** Returns which of a token's limits apply to the action. */
 export function trafficOf(action: string): Traffic {
+  if (action.startsWith("DeleteMessage") || action.startsWith("ChangeMessageVisibility")) return "settle";
   return action.startsWith("SendMessage") ? "append" : action === "ReceiveMessage" ? "read" : "other";
 }
 
