@@ -1,4 +1,4 @@
-/** Runs the examples in the client's doc comments and in the guides, unchanged, against a node. */
+/** Type-checks and runs the examples in the client's doc comments and in the guides, unchanged, against a node. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -8,6 +8,7 @@ import { ServeProcess } from "./serve-process.ts";
 const root = dirname(dirname(import.meta.dir));
 const sources = join(root, "src/client");
 const CASE_MS_MAX = 60_000;
+const TYPE_CHECK_MS_MAX = 240_000;
 
 interface Example {
   readonly where: string;
@@ -52,6 +53,24 @@ afterAll(async () => {
 test("finds the examples in the doc comments and in the guides", () => {
   expect(examples.length).toBeGreaterThanOrEqual(12);
 });
+
+test(
+  "every example passes strict TypeScript",
+  async () => {
+    const names = examples.map(({ where, code }) => {
+      const name = `${where.replaceAll(/\W+/g, "-")}.mts`;
+      writeFileSync(join(folder.path, name), code);
+      return name;
+    });
+    const imports = { allowImportingTsExtensions: true, paths: { "picomq/client": [join(sources, "index.ts")] } };
+    const types = { types: ["bun"], typeRoots: [join(root, "node_modules/@types")], skipLibCheck: true };
+    const compilerOptions = { strict: true, noEmit: true, target: "esnext", module: "preserve", ...imports, ...types };
+    writeFileSync(join(folder.path, "tsconfig.json"), JSON.stringify({ compilerOptions, files: names }));
+    const child = Bun.spawn([process.execPath, join(root, "node_modules/typescript/bin/tsc"), "-p", folder.path]);
+    expect([await child.stdout.text(), await child.exited]).toEqual(["", 0]);
+  },
+  TYPE_CHECK_MS_MAX,
+);
 
 for (const [index, { where, code }] of examples.entries()) {
   test(

@@ -1,6 +1,7 @@
 /** How the CLI connects: the certificate authorities that it trusts, and the HTTP version. */
 import { dirname, resolve } from "node:path";
 import { type Fetch, STREAMED_UPLOAD, type Upload } from "../../client/core/environment.ts";
+import { withPriority } from "../../client/http/priority-fetch.ts";
 import { errnoOf } from "../../io/storage/file/errors.ts";
 import { readNamedFile } from "../../io/storage/file/named-file.ts";
 import { parseCertificates } from "../../io/tls/pem.ts";
@@ -19,7 +20,7 @@ export async function readNetwork(values: FlagValues, self: ProgramProcess, prof
   const file = values.text("--tls-ca") ?? caFileOf(profile, self);
   const options = file === null ? {} : { tls: { ca: await withDefaultAuthorities(readCertificates(file, self)) } };
   return {
-    fetch: isHttp2 ? preferHttp2(options) : (url, init) => fetch(url, { ...init, ...options }),
+    fetch: isHttp2 ? preferHttp2(options) : withPriority((url, init) => fetch(url, { ...init, ...options }), options.tls),
     upload: (url, init) => fetch(url, { ...init, ...STREAMED_UPLOAD, ...options }),
   };
 }

@@ -21,7 +21,7 @@ function describeStreamError(error: StreamError): string {
   const { wireCode, status, facts, isOutcomeUnknown } = error;
   // The runtime's message for a refused connection is unhelpful.
   const message = isRefusedConnection(error)
-    ? error.message.replace(/: (ECONNREFUSED|Unable to connect|fetch failed).*$/s, ": connection refused")
+    ? error.message.replace(/: ((connect )?ECONNREFUSED|Unable to connect|fetch failed).*$/s, ": connection refused")
     : (missingStream(error) ?? withoutHeaderAdvice(error.message.replace(POSITION_ADVICE, "")));
   const retryAfterSeconds = Math.ceil((facts.retryAfterMs ?? 0) / 1000);
   const code = wireCode ?? (TRANSPORT_CODES.includes(error.code) ? "transport" : error.code);

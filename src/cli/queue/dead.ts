@@ -23,7 +23,7 @@ export const QUEUE_DEAD_COMMAND: CommandDefinition = {
   isClient: true,
   examples: [
     { line: "pico queue dead emails", description: "show what failed, and why" },
-    { line: "pico queue dead emails --json | jq -r .error | sort | uniq -c", description: "count the dead letters by error" },
+    { line: "pico queue dead emails | cut -f 4 | sort | uniq -c", description: "count the dead letters by error" },
   ],
   run(call) {
     let left = call.values.number("--limit", 1, OFFSET_MAX) ?? OFFSET_MAX;

@@ -47,10 +47,11 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
   run: (call) =>
     withQueue(call, async ({ queue }) => {
       const status = await queue.describe();
-      const { ready, leased, delayed, dead, oldestAgeMs, lost, stalled } = status;
+      const { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled } = status;
       const oldest = formatDuration(oldestAgeMs - (oldestAgeMs % 1000));
       const counts = `name=${queue.name} ready=${ready} leased=${leased} delayed=${delayed} dead=${dead} oldest=${oldest}`;
       await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(status)] : [counts, describeQueueSettings(status)]);
+      if (blocked > 0) printNote(call.self, `blocked by an earlier message of the same key: ${blocked} of the ${ready} ready`);
       if (stalled !== null) printNote(call.self, `the queue is stalled: ${stalled}`);
       if (lost > 0)
         printNote(call.self, `a trim, retention or a delete removed ${formatCount(lost, "unfinished message")} from the source`);

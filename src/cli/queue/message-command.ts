@@ -6,8 +6,10 @@
 import { type ChildProcessByStdio, spawn } from "node:child_process";
 import type { Readable, Writable } from "node:stream";
 import type { PicoClient } from "../../client/pico-client.ts";
+import { errorWithoutStack } from "../../client/queue/error-text.ts";
 import { PermanentError, type QueueMessage } from "../../client/queue/message.ts";
 import { decodeUtf8, EMPTY_BYTES } from "../../lib/bytes.ts";
+import { sleep } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { KIB } from "../../lib/limits.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
@@ -17,6 +19,7 @@ export const EXIT_CODE_REJECT = 65;
 const ERROR_TAIL_CHARACTERS = 500;
 /** The time between SIGTERM and SIGKILL. */
 const END_GRACE_MS = 5000;
+const GROUP_POLL_MS = 50;
 /** A process that the command left in the background may keep stderr open. */
 const STDERR_GRACE_MS = 200;
 /** A longer key could exceed the system's limit for the environment. */
@@ -27,6 +30,8 @@ type Child = ChildProcessByStdio<Writable, null, Readable>;
 export class MessageCommand {
   /** Each promise resolves with the exit code or signal. */
   readonly #running = new Map<Child, Promise<number | string>>();
+  /** The commands that have had SIGTERM, but not yet SIGKILL. */
+  readonly #ending = new WeakSet<Child>();
 
   constructor(
     private readonly self: ProgramProcess,
@@ -52,14 +57,14 @@ export class MessageCommand {
     else message.signal.addEventListener("abort", () => this.#end(child), { once: true });
     let inputFailure: Error | null = null;
     this.#writeInput(child, message, client).catch((error: unknown) => {
-      inputFailure = new Error(`failed to download the payload: ${messageOf(error)}`, { cause: error });
+      inputFailure = errorWithoutStack(`failed to download the payload: ${messageOf(error)}`);
       // Closing stdin instead would pass a part of the payload off as the whole.
       this.#signal(child, "SIGKILL");
     });
     const exit = await exited;
     if (exit === 0) return;
     const text = `${typeof exit === "number" ? `exit code ${exit}` : `ended by ${exit}`}${errorTail.trim() === "" ? "" : `: ${errorTail.trim()}`}`;
-    throw exit === EXIT_CODE_REJECT ? new PermanentError(text) : (inputFailure ?? new Error(text));
+    throw exit === EXIT_CODE_REJECT ? new PermanentError(text) : (inputFailure ?? errorWithoutStack(text));
   }
 
   endAll(): void {
@@ -100,12 +105,16 @@ export class MessageCommand {
       child.once("exit", (code, signal) => {
         const finish = () => {
           timer.cancel();
-          this.#running.delete(child);
           resolve(code ?? signal ?? "a signal");
         };
         const timer = this.self.clock.schedule(STDERR_GRACE_MS, finish);
         child.once("close", finish);
       });
+    }).then(async (exit) => {
+      // A shell ends at once, while the program that it started may still be cleaning up.
+      while (this.#ending.has(child) && this.#signal(child, 0)) await sleep(this.self.clock, GROUP_POLL_MS);
+      this.#running.delete(child);
+      return exit;
     });
     this.#running.set(child, exited);
     return exited;
@@ -122,17 +131,22 @@ export class MessageCommand {
 
   #end(child: Child): void {
     this.#signal(child, "SIGTERM");
-    const timer = this.self.clock.schedule(END_GRACE_MS, () => this.#signal(child, "SIGKILL"));
+    this.#ending.add(child);
+    const timer = this.self.clock.schedule(END_GRACE_MS, () => {
+      this.#signal(child, "SIGKILL");
+      this.#ending.delete(child);
+    });
     void Promise.resolve(this.#running.get(child)).then(() => timer.cancel());
   }
 
-  #signal(child: Child, signal: NodeJS.Signals): void {
-    if (child.pid === undefined || !this.#running.has(child)) return;
+  /** Returns whether any process of the command is left. Signal 0 only checks that. */
+  #signal(child: Child, signal: NodeJS.Signals | 0): boolean {
+    if (child.pid === undefined || !this.#running.has(child)) return false;
     try {
-      process.kill(-child.pid, signal);
+      return process.kill(-child.pid, signal);
     } catch {
       // The group has just ended, or the system has no process groups.
-      child.kill(signal);
+      return signal !== 0 && child.kill(signal);
     }
   }
 }

@@ -38,8 +38,9 @@ export async function printGroupRecords(call: CommandCall, groupName: RawValue):
   const stopping = new AbortController();
   const { signal } = stopping;
   self.onStopSignal(() => (signal.aborted ? self.exitImmediately(EXIT_CODE_INTERRUPTED) : stopping.abort()));
+  const onError = () => printNote(self, "this reader was removed from the group, and joins again; uncommitted records are read again");
   try {
-    for await (const batch of group.consume([topic.name], { live, bytesMax: CLI_PAGE_BYTES, clientId: "pico-read", signal })) {
+    for await (const batch of group.consume([topic.name], { live, bytesMax: CLI_PAGE_BYTES, clientId: "pico-read", onError, signal })) {
       if (batch.skipped > 0) printNote(self, `skipped ${formatCount(batch.skipped, "trimmed record")} of ${batch.unit}`);
       const page = { records: recordsOf(batch) };
       await saver?.save(page, signal);

@@ -12,6 +12,8 @@ export interface FetchInit {
   readonly headers: Headers;
   readonly body?: Uint8Array<ArrayBuffer>;
   readonly redirect: "manual" | "follow";
+  /** Set if the request keeps a lease or a session alive, so that it must not wait behind others. */
+  readonly priority?: "high";
   readonly signal: AbortSignal;
 }
 

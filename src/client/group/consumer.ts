@@ -1,5 +1,6 @@
 /** The loop of a group's consumer: joins, yields batches, joins again if the member is removed, and leaves at the end. */
 import { Deadline } from "../core/deadline.ts";
+import { StreamError } from "../core/stream-error.ts";
 import { type GroupBatch, toGroupBatch } from "./batch.ts";
 import { type Joined, Member, type MemberDeps } from "./member.ts";
 import type { ConsumerSettings } from "./options.ts";
@@ -21,6 +22,9 @@ export async function* consumeBatches<Item extends { readonly seq: number }>(
       return yield* batchesOf(member);
     } catch (error) {
       if (!isMembershipLost(error)) throw error;
+      const problem = `the consumer of ${settings.names.join(", ")} was removed from its group, so uncommitted records are read again`;
+      const remedy = `if it blocks the event loop, raise sessionTimeoutMs above ${settings.sessionTimeoutMs}`;
+      settings.onError(new StreamError("conflict", `${problem}; ${remedy}`, { cause: error }));
     } finally {
       await member.leave();
     }

@@ -1,6 +1,6 @@
 /** The options of a group's consumer, and their defaults. */
 import { GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN } from "../../lib/limits.ts";
-import { IS_BROWSER } from "../core/environment.ts";
+import { IS_BROWSER, printWarning } from "../core/environment.ts";
 import type { CallOptions } from "../core/options.ts";
 import type { RetryOptions } from "../core/retry.ts";
 import { StreamError } from "../core/stream-error.ts";
@@ -42,6 +42,11 @@ export interface ConsumerOptions extends CallOptions {
    * @default no limit
    */
   readonly rebalanceTimeoutMs?: number;
+  /**
+   * Called if the member finds that it was removed from the group, before it joins again. If it throws, the loop ends with that error.
+   * @default prints one line with `console.warn`
+   */
+  readonly onError?: (error: StreamError) => void;
   /** Retry limits for each outage. @default the client's `retry`, or else any number of attempts within 60 s, at most 1 s apart */
   readonly retry?: RetryOptions;
 }
@@ -64,7 +69,8 @@ export function toConsumerSettings(names: readonly string[], options: ConsumerOp
   checkInteger("sessionTimeoutMs", sessionTimeoutMs, GROUP_SESSION_MS_MIN, GROUP_SESSION_MS_MAX);
   checkInteger("rebalanceTimeoutMs", rebalanceTimeoutMs, GROUP_SESSION_MS_MIN);
   const retry = { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMax: RETRY_PAUSE_MS_MAX, ...clientRetry, ...options.retry };
-  return { names, from, autoCommit, live, readsMax, clientId, zone, sessionTimeoutMs, rebalanceTimeoutMs, retry, signal };
+  const onError = options.onError ?? ((error: StreamError) => printWarning(error.message));
+  return { names, from, autoCommit, live, readsMax, clientId, zone, sessionTimeoutMs, rebalanceTimeoutMs, onError, retry, signal };
 }
 
 /** Throws `bad_request`. */

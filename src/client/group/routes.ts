@@ -108,7 +108,16 @@ export class GroupRoutes {
   async #send(method: HttpRequest["method"], route: string, signal: Signal, document?: object): Promise<Uint8Array> {
     const content =
       document === undefined ? {} : { headers: { "content-type": "application/json" }, body: utf8Encoder.encode(JSON.stringify(document)) };
-    return (await this.#transport.attempt({ method, path: this.#path + route, ...content, isRepeatable: true, signal })).body;
+    return (
+      await this.#transport.attempt({
+        method,
+        path: this.#path + route,
+        ...content,
+        isRepeatable: true,
+        isUrgent: method !== "GET",
+        signal,
+      })
+    ).body;
   }
 }
 

@@ -18,6 +18,7 @@ import type { ClientOptions } from "../core/options.ts";
 import { RetryBudget, type RetryOptions } from "../core/retry.ts";
 import { StreamError } from "../core/stream-error.ts";
 import { waitingForLimits } from "./limit-wait.ts";
+import { withPriority } from "./priority-fetch.ts";
 import { discard, readBody, readBodyPrefix } from "./response-body.ts";
 import { codeOf, TLS_FAILURE_TEXTS, tlsFailureOf } from "./tls-failure.ts";
 import { TokenSource } from "./token-source.ts";
@@ -27,6 +28,9 @@ import { hideUrlSecrets, removeAccessToken, withoutUrlSecrets } from "./url-secr
 const CLIENT_HOPS_MAX = 5;
 /** How much of an error response's body is read. */
 const CLIENT_ERROR_BYTES_MAX = 64 * KIB;
+
+/** Shared, so that all clients of a process share their connections. */
+const defaultFetch = /* @__PURE__ */ withPriority((url, init) => globalSeams.fetch(url, init));
 
 export interface HttpRequest {
   readonly method: "GET" | "HEAD" | "PUT" | "POST" | "PATCH" | "DELETE";
@@ -42,6 +46,10 @@ export interface HttpRequest {
   readonly mayLeaveCluster?: boolean;
   /** Replaces the client's timeout in `attempt`. */
   readonly timeoutMs?: number;
+  /** The request keeps a lease or a session alive. @default false */
+  readonly isUrgent?: boolean;
+  /** @default CLIENT_RESPONSE_BYTES_MAX */
+  readonly responseBytesMax?: number;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -95,7 +103,7 @@ export class Transport {
     const url = parseAddress(options.url);
     this.prefix = url.pathname.replace(/\/+$/, "");
     this.base = url.origin + this.prefix;
-    this.seams = { ...globalSeams, ...options.seams };
+    this.seams = { ...globalSeams, fetch: defaultFetch, ...options.seams };
     this.retry = options.retry ?? {};
     this.#fetch = this.seams.fetch;
     const token = options.token ?? null;
@@ -157,12 +165,12 @@ export class Transport {
   async #attempt(request: HttpRequest): Promise<HttpResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
     const trail: string[] = [];
-    const { timeoutMs = this.timeoutMs } = request;
+    const { timeoutMs = this.timeoutMs, responseBytesMax = CLIENT_RESPONSE_BYTES_MAX } = request;
     deadline.set(timeoutMs);
     try {
       const response = await this.#send(request, deadline.signal, trail);
       // A large page on a slow link would otherwise time out on every attempt.
-      const body = await readBody(response, CLIENT_RESPONSE_BYTES_MAX, () => deadline.set(timeoutMs));
+      const body = await readBody(response, responseBytesMax, () => deadline.set(timeoutMs));
       return { status: response.status, headers: response.headers, body, isRedirected: trail.length > 1 || response.redirected };
     } catch (error) {
       throw this.#failure(error, request, deadline, trail);
@@ -239,7 +247,13 @@ export class Transport {
   async #sendTo(url: string, request: HttpRequest, signal: AbortSignal, token: string | null): Promise<Response> {
     const headers = headersOf(request, token);
     const { method, body } = request;
-    const init = { method, headers, signal, ...(body === undefined ? {} : { body }) };
+    const init = {
+      method,
+      headers,
+      signal,
+      ...(body === undefined ? {} : { body }),
+      ...(request.isUrgent === true && { priority: "high" as const }),
+    };
     const response = await this.#fetch(url, { ...init, redirect: "manual" });
     if (response.type !== "opaqueredirect") return response;
     // Browsers hide the target of a redirect that they do not follow. The redirected request had no effect, so it is safe to resend.

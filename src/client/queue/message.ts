@@ -25,6 +25,7 @@ export class QueueRecord<Value = unknown> extends PicoRecord {
 export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
   /** Created on first use, because most handlers never ask for it. */
   #lease: AbortController | null = null;
+  #abortReason: Error | null = null;
 
   constructor(
     record: PicoRecord,
@@ -35,6 +36,10 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
     readonly attempt: number,
     /** The length of the lease, in milliseconds. */
     readonly leaseMs: number,
+    /** True for the last attempt after an expired lease. `work` runs no other message next to it. */
+    readonly isAlone: boolean = false,
+    /** True if the later messages of its key wait for this one. */
+    readonly isOrdered: boolean = false,
   ) {
     super(record, segment);
   }
@@ -42,13 +47,19 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
   /** In `work`, aborts if the lease is lost or the handler times out. Another worker may then get the message. */
   get signal(): AbortSignal {
     this.#lease ??= new AbortController();
+    if (this.#abortReason !== null) this.#lease.abort(this.#abortReason);
     return this.#lease.signal;
   }
 
   /** Used by `work`. */
   static abort(message: QueueMessage, reason: Error): void {
-    message.#lease ??= new AbortController();
-    message.#lease.abort(reason);
+    message.#abortReason ??= reason;
+    message.#lease?.abort(reason);
+  }
+
+  /** Used by `work`. True if the handler has a signal that has aborted, so that it may have returned before its work was done. */
+  static isInterrupted(message: QueueMessage): boolean {
+    return message.#lease?.signal.aborted === true;
   }
 }
 

@@ -1,9 +1,9 @@
 /** What a worker has to tell the queue, until a request takes it. */
-import { QUEUE_DELAY_MS_MAX, QUEUE_ERROR_CHARACTERS_MAX } from "../../wire/queue-settings.ts";
+import { QUEUE_DELAY_MS_MAX, QUEUE_ERROR_CHARACTERS_MAX, QUEUE_SETTLE_MAX } from "../../wire/queue-settings.ts";
 import type { Extension } from "./leases.ts";
 import type { QueueSettlement } from "./routes.ts";
 
-/** These keep a request below the server's limit of 1 MiB, even if JSON escapes every character of the errors. */
+/** These keep a request below the server's limit, even if JSON escapes every character of the errors. */
 const RECEIPTS_MAX = 1000;
 const FAILURES_MAX = 50;
 
@@ -14,8 +14,13 @@ export class Outcomes {
   readonly #retry: { receipt: string; error: string; delayMs?: number }[] = [];
   readonly #reject: { receipt: string; error: string }[] = [];
 
+  get hasExtensions(): boolean {
+    return this.#extend.length > 0;
+  }
+
+  /** Extensions do not count. */
   get isEmpty(): boolean {
-    return this.#ack.length + this.#release.length + this.#extend.length + this.#retry.length + this.#reject.length === 0;
+    return this.#ack.length + this.#release.length + this.#retry.length + this.#reject.length === 0;
   }
 
   ack(receipt: string): void {
@@ -41,11 +46,11 @@ export class Outcomes {
   }
 
   /** Removes as much as one request can carry. Empty lists are left out. */
-  take(): QueueSettlement {
+  take(withExtensions: boolean): QueueSettlement {
     const lists = {
       ack: this.#ack.splice(0, RECEIPTS_MAX),
       release: this.#release.splice(0, RECEIPTS_MAX),
-      extend: this.#extend.splice(0, RECEIPTS_MAX),
+      extend: this.#extend.splice(0, withExtensions ? QUEUE_SETTLE_MAX : 0),
       retry: this.#retry.splice(0, FAILURES_MAX),
       reject: this.#reject.splice(0, FAILURES_MAX),
     };

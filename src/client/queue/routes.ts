@@ -1,6 +1,7 @@
 /** The requests under `/_sys/queues`, and their documents. Each method of `QueueRoutes` makes one attempt. */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
+import { REQUEST_BYTES_MAX } from "../../lib/limits.ts";
 import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { malformed, StreamError } from "../core/stream-error.ts";
 import { normalizeName, queryOf } from "../core/stream-path.ts";
@@ -13,6 +14,8 @@ import { DeadLetter, QueueMessage } from "./message.ts";
 export const QUEUES_PATH = "/_sys/queues";
 /** The time for a receive or settle, apart from its wait. It is well below the default lease, so that one retry can still extend it. */
 const EXCHANGE_MS_MAX = 10_000;
+/** The largest message and the rest of its page, if JSON needs six bytes for each of theirs. */
+const RESPONSE_BYTES_MAX = 7 * REQUEST_BYTES_MAX;
 
 type Signal = AbortSignal | undefined;
 
@@ -21,6 +24,8 @@ export interface QueueStatus extends QueueSettings {
   readonly queue: string;
   /** Messages that wait for a worker, or for an earlier message of their key. */
   readonly ready: number;
+  /** Those of `ready` that wait for their key. */
+  readonly blocked: number;
   /** Messages that workers have. */
   readonly leased: number;
   /** Messages that wait for their delay or backoff. */
@@ -98,13 +103,15 @@ export class QueueRoutes {
   /** If the response is lost, its messages are delivered again once their leases expire. */
   async receive(request: ReceiveRequest, signal?: Signal): Promise<Received> {
     const timeoutMs = Math.min(request.waitMs, QUEUE_WAIT_MS_MAX) + this.#exchangeMs;
-    const document = await this.#call({ ...this.#request("POST", "/receive", signal, request), timeoutMs });
+    const document = await this.#call({ ...this.#request("POST", "/receive", signal, request), timeoutMs, isUrgent: true });
     return { messages: readObjects(document, "messages").map(readMessage), stale: readStale(document) };
   }
 
   /** Returns the stale receipts. */
   async settle(request: SettleRequest, signal?: Signal): Promise<readonly string[]> {
-    return readStale(await this.#call({ ...this.#request("POST", "/settle", signal, request), timeoutMs: this.#exchangeMs }));
+    return readStale(
+      await this.#call({ ...this.#request("POST", "/settle", signal, request), timeoutMs: this.#exchangeMs, isUrgent: true }),
+    );
   }
 
   async deadLetters(
@@ -137,7 +144,7 @@ export class QueueRoutes {
   #request(method: HttpRequest["method"], route: string, signal: Signal, document?: object): HttpRequest {
     const content =
       document === undefined ? {} : { headers: { "content-type": "application/json" }, body: utf8Encoder.encode(JSON.stringify(document)) };
-    return { method, path: this.#path + route, ...content, isRepeatable: true, signal };
+    return { method, path: this.#path + route, ...content, isRepeatable: true, responseBytesMax: RESPONSE_BYTES_MAX, signal };
   }
 
   async #call(request: HttpRequest): Promise<JsonObject> {
@@ -159,7 +166,7 @@ function withSlashes(settings: QueueSettingsInput): QueueSettingsInput {
 function readStatus(document: JsonObject): QueueStatus {
   for (const name of ["ready", "leased", "delayed", "dead"]) readInteger(document, name);
   readText(document, "source");
-  return document as unknown as QueueStatus;
+  return { ...document, blocked: document.blocked ?? 0 } as unknown as QueueStatus;
 }
 
 function readMessage(item: JsonObject): QueueMessage {
@@ -170,6 +177,8 @@ function readMessage(item: JsonObject): QueueMessage {
     readText(item, "receipt"),
     readInteger(item, "attempt"),
     readInteger(item, "leaseMs"),
+    item.alone === true,
+    item.ordered === true,
   );
 }
 

@@ -27,7 +27,8 @@ export interface WorkOptions<Value = unknown> {
   /** If this worker dies, its messages wait this many milliseconds at most. @default the queue's `leaseMs` */
   readonly leaseMs?: number;
   /**
-   * Called when a handler fails, and with a null message when an outage begins. If it throws, the worker stops and rejects.
+   * Called when a handler fails or a lease is lost, and with a null message when an outage begins. If it throws, the worker stops and
+   * rejects.
    * @default prints one line with `console.warn`
    */
   readonly onError?: (error: unknown, message: QueueMessage<Value> | null) => void;

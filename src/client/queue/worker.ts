@@ -6,6 +6,7 @@
  * - An *exchange* reports the outcomes so far and refills their slots, in one request that does not wait. Outcomes that arrive while
  *   all exchanges are in flight share the next.
  * - One *poll* at a time waits for the slots that exchanges could not fill. It carries no outcomes, so it delays none.
+ * - Extensions have a request of their own, which receives nothing. So they never wait for a download or for a limit on reads.
  */
 
 import { QUEUE_RECEIVE_MAX } from "../../wire/queue-settings.ts";
@@ -13,14 +14,15 @@ import type { ClientClock, ClientTimer } from "../core/environment.ts";
 import { isStreamError } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 import { afterMicrotasks } from "./after-microtasks.ts";
-import { errorText } from "./error-text.ts";
+import { errorReport, errorWithoutStack } from "./error-text.ts";
+import { Isolation } from "./isolation.ts";
 import { Leases } from "./leases.ts";
 import { PermanentError, QueueMessage, RetryLaterError } from "./message.ts";
 import { Outcomes } from "./outcomes.ts";
-import type { QueueRoutes, Received } from "./routes.ts";
+import type { QueueRoutes, Received, SettleRequest } from "./routes.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
 
-/** With the poll, this stays below a browser's six connections per host. */
+/** With the poll and the extensions, this stays below a browser's six connections per host. */
 const EXCHANGES_MAX = 3;
 const POLL_MS = 20_000;
 /** With `untilEmpty`, the worker checks after each poll whether anything is left. The polls' wait doubles within these bounds. */
@@ -30,6 +32,9 @@ const EMPTY_POLL_MS_MAX = 1000;
 const INTERRUPT_MS_MAX = 2000;
 /** How long a stop retries its last outcomes. The leases then expire, and the messages are delivered again. */
 const STOP_RETRY_MS = 10_000;
+/** A handler that has timed out keeps its key for one more lease, within these bounds. `pico queue work` kills a command sooner. */
+const KEY_HOLD_MS_MIN = 10_000;
+const KEY_HOLD_MS_MAX = 60_000;
 
 interface Poll {
   /** The `receiverId` by which an exchange ends it. */
@@ -47,10 +52,12 @@ export class QueueWorker {
   readonly #handler: QueueHandler;
   readonly #settings: WorkSettings;
   readonly #leases: Leases;
+  readonly #isolation: Isolation;
   readonly #outcomes = new Outcomes();
   /** The slots that have no handler, and that no request in flight may fill. */
   #freeSlots: number;
   #exchangeCount = 0;
+  #isExtending = false;
   #poll: Poll | null = null;
   /** True while an exchange that ends the poll is in flight. The next poll waits for that exchange's slots. */
   #isInterrupting = false;
@@ -69,10 +76,15 @@ export class QueueWorker {
     this.#handler = handler;
     this.#settings = settings;
     this.#freeSlots = settings.concurrency;
-    this.#leases = new Leases(clock, (extension) => {
-      this.#outcomes.extend(extension);
-      this.#schedulePump();
+    this.#leases = new Leases({
+      clock,
+      extend: (extension) => {
+        this.#outcomes.extend(extension);
+        this.#schedulePump();
+      },
+      onLost: (error, message) => this.#report(error, message),
     });
+    this.#isolation = new Isolation(clock, () => this.#schedulePump());
   }
 
   /** Resolves after a stop, once every handler has ended and its outcome is durable. */
@@ -117,22 +129,27 @@ export class QueueWorker {
     const mustInterrupt = isStopped && this.#poll?.isInterrupted === false;
     if (mustInterrupt && this.#exchangeCount < EXCHANGES_MAX) void this.#exchange();
     while (!this.#outcomes.isEmpty && this.#exchangeCount < EXCHANGES_MAX) void this.#exchange();
-    if (!isStopped && this.#poll === null && this.#freeSlots > 0 && this.#outcomes.isEmpty && !this.#isInterrupting) void this.#runPoll();
+    if (this.#outcomes.hasExtensions && !this.#isExtending) void this.#extend();
+    if (this.#poll === null && this.#wantedSlots > 0 && this.#outcomes.isEmpty && !this.#isInterrupting) void this.#runPoll();
     if (isStopped && this.#poll === null && this.#isIdle) this.#finish();
   }
 
   get #isIdle(): boolean {
-    return this.#leases.count === 0 && this.#exchangeCount === 0 && this.#outcomes.isEmpty;
+    return this.#leases.count === 0 && this.#exchangeCount === 0 && !this.#isExtending && this.#outcomes.isEmpty;
+  }
+
+  get #wantedSlots(): number {
+    return this.#stoppedAtMs === null && !this.#isolation.isPaused ? Math.min(this.#freeSlots, QUEUE_RECEIVE_MAX) : 0;
   }
 
   #takeSlots(): number {
-    const slots = this.#stoppedAtMs === null ? Math.min(this.#freeSlots, QUEUE_RECEIVE_MAX) : 0;
+    const slots = this.#wantedSlots;
     this.#freeSlots -= slots;
     return slots;
   }
 
   async #exchange(): Promise<void> {
-    const settlement = this.#outcomes.take();
+    const settlement = this.#outcomes.take(false);
     const slots = this.#takeSlots();
     const poll = this.#poll;
     // A poll from when the worker was busy asks for too little, and would give it less than its share of the next burst.
@@ -141,26 +158,43 @@ export class QueueWorker {
       poll.isInterrupted = true;
       this.#isInterrupting = true;
     }
-    const outcomes = interrupts ? { ...settlement, interrupt: poll.id } : settlement;
     this.#exchangeCount += 1;
-    try {
-      const received = await this.#repeat(async () => {
-        const sentAtMs = this.#clock.monotonicMs();
-        const result =
-          slots > 0 && this.#stoppedAtMs === null
-            ? await this.#routes.receive({ ...outcomes, max: slots, waitMs: 0, leaseMs: this.#settings.leaseMs })
-            : { messages: [], stale: await this.#routes.settle(outcomes) };
-        this.#leases.confirm(settlement.extend ?? [], result.stale, sentAtMs);
-        return result;
-      }, Object.keys(settlement).length > 0);
-      if (received !== null) this.#start(received);
-    } catch (error) {
-      this.#fail(error);
-    }
+    await this.#send(interrupts ? { ...settlement, interrupt: poll.id } : settlement, slots);
     this.#freeSlots += slots;
     this.#exchangeCount -= 1;
     if (interrupts) this.#isInterrupting = false;
     this.#schedulePump();
+  }
+
+  /** Also takes the outcomes that wait for an exchange. */
+  async #extend(): Promise<void> {
+    this.#isExtending = true;
+    await this.#send(this.#outcomes.take(true), 0);
+    this.#isExtending = false;
+    this.#schedulePump();
+  }
+
+  /** Reports the outcomes, and starts up to `slots` new messages. */
+  async #send(outcomes: SettleRequest, slots: number): Promise<void> {
+    const hasOutcomes = Object.keys(outcomes).some((name) => name !== "interrupt");
+    let attempts = 0;
+    try {
+      const received = await this.#repeat(async () => {
+        const sentAtMs = this.#clock.monotonicMs();
+        const isRepeat = ++attempts > 1;
+        // The receiving half may be what failed.
+        const result =
+          slots > 0 && this.#stoppedAtMs === null && !isRepeat
+            ? await this.#routes.receive({ ...outcomes, max: slots, waitMs: 0, leaseMs: this.#settings.leaseMs })
+            : { messages: [], stale: await this.#routes.settle(outcomes) };
+        this.#leases.confirm(outcomes, new Set(result.stale), sentAtMs, isRepeat);
+        return result;
+      }, hasOutcomes);
+      if (received !== null) this.#start(received);
+    } catch (error) {
+      this.#fail(error);
+    }
+    this.#leases.remove(outcomes);
   }
 
   async #runPoll(): Promise<void> {
@@ -208,44 +242,69 @@ export class QueueWorker {
   }
 
   #start({ messages }: Received): void {
+    // All leases run from now, even if the first handler blocks the others.
+    for (const message of messages) this.#leases.add(message);
     for (const message of messages) {
-      if (this.#stoppedAtMs === null) void this.#handle(message);
-      else this.#outcomes.release(message.receipt);
+      if (this.#leases.hasSucceeded(message)) this.#succeed(message);
+      else if (this.#stoppedAtMs === null && this.#isolation.enter(message)) void this.#handle(message);
+      else {
+        this.#leases.finish(message, false);
+        this.#outcomes.release(message.receipt);
+      }
     }
   }
 
+  /** A handler that times out loses its slot even if it never returns, or else a few hung ones would end all work. */
   async #handle(message: QueueMessage): Promise<void> {
-    const { receipt } = message;
+    const { receipt, leaseMs, isOrdered } = message;
+    const { timeoutMs } = this.#settings;
+    let running: unknown;
+    const run = (): unknown => {
+      running = Promise.resolve(this.#handler(message));
+      return running;
+    };
     this.#freeSlots -= 1;
-    this.#leases.add(message);
     try {
-      await this.#call(message);
-      this.#outcomes.ack(receipt);
+      if (timeoutMs === undefined) await run();
+      else if (await this.#endsWithin(timeoutMs, run)) await running;
+      else {
+        const error = errorWithoutStack(`the handler timed out after ${timeoutMs} ms`);
+        QueueMessage.abort(message, error);
+        throw error;
+      }
+      this.#succeed(message);
+      this.#freeSlot(message);
     } catch (error) {
-      if (error instanceof PermanentError) this.#outcomes.reject(receipt, errorText(error));
-      else this.#outcomes.retry(receipt, errorText(error), error instanceof RetryLaterError ? error.delayMs : undefined);
       this.#report(error, message);
+      this.#freeSlot(message);
+      if (isOrdered) await this.#endsWithin(Math.min(Math.max(leaseMs, KEY_HOLD_MS_MIN), KEY_HOLD_MS_MAX), () => running);
+      this.#leases.finish(message, false);
+      if (error instanceof PermanentError) this.#outcomes.reject(receipt, errorReport(error));
+      else this.#outcomes.retry(receipt, errorReport(error), error instanceof RetryLaterError ? error.delayMs : undefined);
+      this.#schedulePump();
     }
-    this.#leases.remove(receipt);
+  }
+
+  #succeed(message: QueueMessage): void {
+    this.#leases.finish(message, true);
+    this.#outcomes.ack(message.receipt);
+  }
+
+  #freeSlot(message: QueueMessage): void {
+    this.#isolation.leave(message);
     this.#emptyPollMs = EMPTY_POLL_MS_MIN;
     this.#freeSlots += 1;
     this.#schedulePump();
   }
 
-  /** A handler that times out loses its slot even if it never returns, or else a few hung ones would end all work. */
-  #call(message: QueueMessage): unknown {
-    const { timeoutMs } = this.#settings;
-    if (timeoutMs === undefined) return this.#handler(message);
-    return new Promise((resolve, reject) => {
-      const timer = this.#clock.schedule(timeoutMs, () => {
-        const error = new Error(`the handler timed out after ${timeoutMs} ms`);
-        reject(error);
-        QueueMessage.abort(message, error);
-      });
-      (async () => this.#handler(message))()
-        .then(resolve, reject)
-        .finally(() => timer.cancel());
-    });
+  /** Resolves with whether the result of `start` settles in time. Rejects only if `start` itself throws. */
+  #endsWithin(timeoutMs: number, start: () => unknown): Promise<boolean> {
+    let timer: ClientTimer | undefined;
+    return new Promise<boolean>((resolve) => {
+      const end = () => resolve(true);
+      timer = this.#clock.schedule(timeoutMs, () => resolve(false));
+      Promise.resolve(start()).then(end, end);
+    }).finally(() => timer?.cancel());
   }
 
   #report(error: unknown, message: QueueMessage | null): void {

@@ -127,6 +127,19 @@ test("a payload arrives on stdin, and a command that times out is ended", async 
   expect((await start("work large --until-empty --timeout 1ms -- sleep 600")).errors).toContain("timed out after 1 ms");
 });
 
+test("a command that is ended keeps its message until the programs that it started have cleaned up", async () => {
+  await start("create cleaning --ordered");
+  await start("send cleaning --key k", { input: "a\nb\n" });
+  expect((await start("describe cleaning")).errors).toContain("same key: 1 of the 2 ready");
+  const program = `trap 'sleep 0.5; touch "$OUT/cleaned"; exit' TERM; touch "$OUT/cleaning"; while true; do sleep 0.02; done`;
+  const working = start("work cleaning", shell(`(${program}); true`));
+  await eventually("the command runs", async () => existsSync(pathOf("cleaning")));
+  working.interrupt();
+  working.interrupt();
+  await working;
+  expect(existsSync(pathOf("cleaned"))).toBe(true);
+});
+
 test("the first interrupt lets commands finish, and the second ends them", async () => {
   await start("create stopped --backoff 1h");
   await start("send stopped", { input: "finishes\nhangs\nwaits\n" });

@@ -388,6 +388,21 @@ export const groupCases: readonly ClientCase[] = [
     },
   },
   {
+    name: "group: a member that was removed reports it, and reads its batch again",
+    async run({ server, pico, name }) {
+      await pico.stream(name).create({ body: "0" });
+      const errors: string[] = [];
+      const batches = pico.group(name).consume([name], { onError: ({ message }) => errors.push(message) });
+      const { signal } = await nextBatch(batches);
+      for (const { memberId } of (await pico.group(name).describe()).members) {
+        await fetch(`${server.picoUrl}/_groups/${encodeURIComponent(name)}/members/${encodeURIComponent(memberId)}`, { method: "DELETE" });
+      }
+      await until(() => signal.aborted);
+      equal([(await nextBatch(batches)).records.length, errors.length], [1, 1], "records and errors");
+      await batches.return();
+    },
+  },
+  {
     name: "group: a batch's signal aborts when the member is cut off, and the batch is then not committed",
     async run({ server, pico, name }) {
       await pico.stream(name).create({ body: "0" });

@@ -134,7 +134,11 @@ export const queueCases: readonly ClientCase[] = [
       };
       await queue.work(handle, { untilEmpty: true, concurrency: 4, onError: (_, message) => reported.push(message?.json() ?? "outage") });
       equal(reported.sort(), ["broken", "broken", "flaky", "invalid", "limited"], "reported failures");
-      const letters = (await all(queue.deadLetters({ pageSize: 1 }))).map((one) => [one.json(), one.attempts, one.error.slice(0, 12)]);
+      const letters = (await all(queue.deadLetters({ pageSize: 1 }))).map((one) => [
+        one.json(),
+        one.attempts,
+        one.error.split("\n")[0]?.slice(0, 12),
+      ]);
       equal(
         letters.sort(),
         [
@@ -232,7 +236,9 @@ export const queueCases: readonly ClientCase[] = [
         reason = signal.reason.message;
         stopping.abort();
       };
-      await watchedClient(server.picoUrl, onRequest, { clock }).queue(name).work(handle, { leaseMs: HOUR_MS, signal: stopping.signal });
+      await watchedClient(server.picoUrl, onRequest, { clock })
+        .queue(name)
+        .work(handle, { ...QUIET, leaseMs: HOUR_MS, signal: stopping.signal });
       equal([extensionCount, reason], [4, "the lease was lost"], "extensions, and the reason for the abort");
     },
   },

@@ -1,0 +1,65 @@
+/**
+ * Bun runs at most 256 calls of `fetch` at a time in a process, and queues the others whatever their priority. A program's own calls
+ * would then hold up the requests that keep its leases and sessions alive. `node:http` does not share that queue.
+ */
+import type { Fetch } from "../core/environment.ts";
+
+/** Below the idle timeouts of servers and proxies, so that a request is not sent on a connection that is just being closed. */
+const IDLE_MS = 4000;
+
+/** The client is compiled without Node's types, so these declare what it uses. */
+interface Incoming {
+  readonly statusCode: number;
+  readonly headers: Record<string, string>;
+  readonly complete: boolean;
+  destroy(): void;
+  on(event: "data" | "end" | "error", listener: (value: Uint8Array) => void): Incoming;
+}
+
+interface Outgoing {
+  on(event: "error", listener: (error: unknown) => void): Outgoing;
+  end(body: Uint8Array | undefined): void;
+}
+
+interface HttpModule {
+  readonly Agent: new (options: object) => object;
+  request(url: string, options: object, onResponse: (response: Incoming) => void): Outgoing;
+}
+
+interface Runtime {
+  readonly process: { readonly env: object; getBuiltinModule(name: string): HttpModule };
+}
+
+/** Under Bun, sends the requests of high priority on connections of their own. They follow no redirect. `tls` is as for `node:https`. */
+export function withPriority(fetch: Fetch, tls: object = {}): Fetch {
+  if (!("Bun" in globalThis)) return fetch;
+  const { process } = globalThis as unknown as Runtime;
+  const agents = new Map<HttpModule, object>();
+  return (url, init) => {
+    if (init.priority !== "high") return fetch(url, init);
+    const http = process.getBuiltinModule(url.startsWith("https:") ? "node:https" : "node:http");
+    const agent = agents.get(http) ?? new http.Agent({ keepAlive: true, timeout: IDLE_MS, proxyEnv: process.env, ...tls });
+    agents.set(http, agent);
+    const options = { method: init.method, headers: Object.fromEntries(init.headers), signal: init.signal, agent };
+    return new Promise<Incoming>((resolve, reject) => http.request(url, options, resolve).on("error", reject).end(init.body)).then(
+      toResponse,
+    );
+  };
+}
+
+function toResponse(incoming: Incoming): Response {
+  const { statusCode: status, headers } = incoming;
+  let isCancelled = false;
+  const body = new ReadableStream<Uint8Array>({
+    start(controller) {
+      incoming.on("data", (chunk) => isCancelled || controller.enqueue(chunk));
+      incoming.on("end", () => isCancelled || controller.close());
+      incoming.on("error", (error) => controller.error(error));
+    },
+    cancel() {
+      isCancelled = true;
+      if (!incoming.complete) incoming.destroy();
+    },
+  });
+  return new Response(status === 204 ? null : body, { status, headers });
+}
