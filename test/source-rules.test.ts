@@ -93,6 +93,7 @@ const FOLDER_ORDER: readonly string[] = [
   "api/kafka",
   "api/kafka/cluster",
   "api/kafka/data",
+  "api/kafka/fetch",
   "api/kafka/groups",
   "api/kafka/transactions",
   "api/kafka/server",

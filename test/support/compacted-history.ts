@@ -1,4 +1,4 @@
-/** A history that compaction turns into three records, with gaps before, between and after them. */
+/** A history that compaction turns into three records, with gaps before and between them. */
 import { PicoClient, type PicoStream, type TopicPartition } from "../../src/client/index.ts";
 import { eventually } from "../e2e/cluster/eventually.ts";
 
@@ -6,13 +6,13 @@ const HISTORY = [
   ...Array.from({ length: 1000 }, (_, at) => ({ key: "a", body: String(at) })),
   { key: "b", body: "0" },
   { key: "b", body: "1" },
-  { key: "c", body: "0" },
   { key: "deleted", body: "0" },
   { key: "deleted", body: "1" },
   { key: "deleted", body: null },
+  { key: "c", body: "0" },
 ];
 
-export const SURVIVORS: readonly string[] = ["999 a=999", "1001 b=1", "1002 c=0"];
+export const SURVIVORS: readonly string[] = ["999 a=999", "1001 b=1", "1005 c=0"];
 export const COMPACTED_TAIL = HISTORY.length;
 /** The lag forces an upload, which compaction needs. */
 export const QUICK_COMPACTION = { compact: true, compactMaxLagMs: 100, tombstoneRetentionMs: 0 } as const;

@@ -4,6 +4,7 @@
  *
  * Invariants:
  * - A record is dropped only if a later one with its key lies below the new base's end, or if it is an expired tombstone.
+ * - The record just below that end is never dropped. It may be the stream's last, which some Kafka programs wait for before they start.
  * - The batches cover every offset from the trim point to that end, so a missing object is never taken for a gap.
  */
 import type { TimeSlicer } from "../../lib/async/time-slicer.ts";
@@ -136,19 +137,20 @@ export class CleaningPass {
     if (isWhole) writer.addWrapped(slice.batch);
     forEachRecord(slices, (cursor) => {
       if (isWhole || this.#survives(cursor, latest)) {
-        this.#hasTombstones ||= isTombstone(cursor);
+        this.#hasTombstones ||= canExpire(cursor, latest);
         if (!isWhole) writer.add(cursor);
       } else if (cursor.offset < latest.from) this.#removedRecords += 1;
     });
   }
 
   #survives(cursor: RecordCursor, latest: LatestRecords): boolean {
-    return !(cursor.offset < this.#tombstonesFrom && isTombstone(cursor)) && latest.isLatest(cursor);
+    return !(cursor.offset < this.#tombstonesFrom && canExpire(cursor, latest)) && latest.isLatest(cursor);
   }
 }
 
-function isTombstone({ keyLength, bodyLength }: RecordCursor): boolean {
-  return keyLength >= 0 && bodyLength < 0;
+/** Whether the record is a tombstone that does not end the base. The retention of one that does starts with a later pass. */
+function canExpire({ keyLength, bodyLength, offset }: RecordCursor, { end }: LatestRecords): boolean {
+  return keyLength >= 0 && bodyLength < 0 && offset < end - 1;
 }
 
 function unwrapped(slice: PageSlice): readonly PageSlice[] {

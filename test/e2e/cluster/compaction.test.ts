@@ -57,7 +57,8 @@ async function check(node: TestNode, acknowledged: number): Promise<{ readonly t
   // Any `KEYS` consecutive offsets have every key once.
   const latest = Array.from({ length: Math.min(KEYS, tail) }, (_, back) => tail - 1 - back).filter((seq) => updateAt(seq).body !== null);
   expect(values).toEqual(new Map(latest.map((seq) => [updateAt(seq).key, seq])));
-  return { tail, extraCount: count - values.size };
+  // The last record stays even if it is a tombstone.
+  return { tail, extraCount: count - values.size - Number(updateAt(tail - 1).body === null) };
 }
 
 test(
@@ -84,7 +85,7 @@ test(
     await eventually("only the latest values are left", async () => {
       // A pass may drop a tombstone between two pages of a longer read.
       const { records, next } = await streamOf(node).read({ bytesMax: 4_000_000 });
-      return next === tail && records.every(({ seq, body }) => seq >= tail - KEYS && body !== null);
+      return next === tail && records.every(({ seq, body }) => seq >= tail - KEYS && (body !== null || seq === tail - 1));
     });
 
     const copy = join(node.folder, "backup");

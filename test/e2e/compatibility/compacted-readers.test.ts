@@ -64,8 +64,6 @@ test("a trim into a gap starts the stream there", async () => {
   const stream = client.stream("/trimmed");
   expect(await stream.trim(1000)).toEqual({ start: 1000 });
   expect(shown((await stream.read()).records)).toEqual(SURVIVORS.slice(1));
-  await stream.trim(COMPACTED_TAIL - 1);
-  expect(await stream.read()).toMatchObject({ records: [], next: COMPACTED_TAIL, isUpToDate: true });
 });
 
 test("pico append --tombstone deletes a key, and needs one", async () => {

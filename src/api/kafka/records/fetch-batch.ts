@@ -7,6 +7,7 @@ import {
   APPEND_TIME_FLAG,
   ATTRIBUTES_AT,
   BASE_TIMESTAMP_AT,
+  CONTROL_FLAG,
   COUNT_AT,
   CRC_AT,
   LAST_OFFSET_DELTA_AT,
@@ -15,8 +16,10 @@ import {
   MAGIC,
   MAGIC_AT,
   MAX_TIMESTAMP_AT,
+  NO_TIMESTAMP,
   PRODUCER_ID_AT,
   RECORDS_AT,
+  TRANSACTIONAL_FLAG,
 } from "../../../engine/kafka-batch/batch-format.ts";
 import type { PageSlice } from "../../../engine/read/page-builder.ts";
 import { REFERENCE_MARK, type RecordCursor, readU32, readU64 } from "../../../engine/records/record-batch-view.ts";
@@ -37,7 +40,6 @@ export interface FetchBatchOptions {
 
 /** Offsets within a batch are 32-bit deltas. */
 const OFFSET_DELTA_MAX = 2 ** 31 - 1;
-const NO_TIMESTAMP = -1;
 
 /** Up to this length, a loop is faster than creating a view to copy from. */
 const SHORT_COPY_BYTES = 48;
@@ -68,14 +70,18 @@ export function encodeFetchBatch(
   return encoder.finish(end, leaderEpoch, isAppendTime ? APPEND_TIME_FLAG : 0);
 }
 
+/** A record of 16 bytes. Its key has version 0 and the type "commit", and its value has version 0 and coordinator epoch 0. */
+const COMMIT_RECORD = Uint8Array.of(32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 0, 0, 0);
+export const CONTROL_BATCH_BYTES = RECORDS_AT + COMMIT_RECORD.length;
+
 /**
- * A batch without records, which moves a consumer to `endOffset`. It covers only the last offset of the gap, because some clients
- * continue after a batch's base offset instead of its last one.
+ * A control batch at the last offset of a gap, which moves a consumer to `endOffset`. It is a commit, because clients look an abort up
+ * in the response's list of aborted transactions. A batch without records would not do: librdkafka takes it for a truncated one.
  */
-export function encodeEmptyBatch(endOffset: number): Uint8Array {
+export function encodeControlBatch(endOffset: number): Uint8Array {
   const encoder = new BatchEncoder(endOffset - 1, 0);
-  encoder.startWriting();
-  return encoder.finish(endOffset, -1);
+  encoder.writeOnly(COMMIT_RECORD);
+  return encoder.finish(endOffset, -1, TRANSACTIONAL_FLAG | CONTROL_FLAG);
 }
 
 /** The first offset after an encoded batch. */
@@ -114,7 +120,8 @@ class BatchEncoder {
     const extras = batch.isPlain ? null : new ByteReader(batch.bytes);
     const { bodyStart } = cursor;
     let measuredTo = from;
-    if (this.#index === 0) this.#baseTimestampMs = cursor.createTimeMs;
+    // sarama reads a negative base as the year 1, which would spoil the timestamps of all the records that follow.
+    if (this.#index === 0) this.#baseTimestampMs = Math.max(0, cursor.createTimeMs);
     do {
       const timestampMs = cursor.createTimeMs;
       const offsetDelta = cursor.offset - this.baseOffset;
@@ -130,6 +137,15 @@ class BatchEncoder {
       measuredTo = cursor.offset + 1;
     } while (cursor.offset + 1 < to && cursor.next());
     return { batch, from, to, next: null, bodyBytes: cursor.bodyStart + Math.max(0, cursor.bodyLength) - bodyStart, end: this.#size };
+  }
+
+  /** Makes an encoded record without a timestamp the batch's only one. */
+  writeOnly(record: Uint8Array): void {
+    this.#at += record.length;
+    this.#out = new Uint8Array(this.#at);
+    this.#out.set(record, RECORDS_AT);
+    this.#index = 1;
+    this.#maxTimestampMs = NO_TIMESTAMP;
   }
 
   startWriting(): void {
@@ -170,7 +186,7 @@ class BatchEncoder {
     } while (cursor.offset + 1 < to && cursor.next());
   }
 
-  finish(endOffset: number, leaderEpoch: number, attributes = 0): Uint8Array {
+  finish(endOffset: number, leaderEpoch: number, attributes: number): Uint8Array {
     const out = this.#out;
     assert(this.#at === out.length, "the records fill the batch");
     const header = new DataView(out.buffer, out.byteOffset, RECORDS_AT);
@@ -181,7 +197,7 @@ class BatchEncoder {
     header.setInt16(ATTRIBUTES_AT, attributes);
     header.setInt32(LAST_OFFSET_DELTA_AT, Math.min(endOffset - 1 - this.baseOffset, OFFSET_DELTA_MAX));
     header.setBigInt64(BASE_TIMESTAMP_AT, BigInt(this.#baseTimestampMs));
-    header.setBigInt64(MAX_TIMESTAMP_AT, BigInt(this.#index === 0 ? NO_TIMESTAMP : this.#maxTimestampMs));
+    header.setBigInt64(MAX_TIMESTAMP_AT, BigInt(this.#maxTimestampMs));
     // The producer's id, epoch and sequence are all -1.
     out.fill(0xff, PRODUCER_ID_AT, COUNT_AT);
     header.setInt32(COUNT_AT, this.#index);

@@ -1,6 +1,7 @@
 /** The handlers of all APIs. The listener announces exactly these, and those of the handshake. */
 import { clusterHandlers } from "../cluster/handlers.ts";
 import { dataHandlers } from "../data/handlers.ts";
+import { fetchHandlers } from "../fetch/fetch.ts";
 import { groupHandlers } from "../groups/handlers.ts";
 import type { Handlers, KafkaContext } from "../handler.ts";
 import { transactionHandlers } from "../transactions/handlers.ts";
@@ -10,6 +11,7 @@ const TABLES: readonly ((context: KafkaContext) => Handlers)[] = [
   clusterHandlers,
   // Records and their offsets.
   dataHandlers,
+  fetchHandlers,
   // Consumer groups and their offsets.
   groupHandlers,
   // Producer ids and transactions.

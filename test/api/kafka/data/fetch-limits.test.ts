@@ -1,6 +1,6 @@
 /** Fetch behind a listener on the manual clock, with a stream that is only pretended. */
 import { describe, expect, test } from "bun:test";
-import { dataHandlers } from "../../../../src/api/kafka/data/handlers.ts";
+import { fetchHandlers } from "../../../../src/api/kafka/fetch/fetch.ts";
 import type { KafkaContext } from "../../../../src/api/kafka/handler.ts";
 import { RecordBatchView } from "../../../../src/engine/records/record-batch-view.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
@@ -18,7 +18,7 @@ function startListener(batch?: RecordBatchView) {
       : { slices: [{ batch, from: 0, to: 1 }], sizeBytes: batch.wrapped?.sizeBytes };
   const info = { name: "/t", streamId: 1, startOffset: 0, nextOffset: 1, isClosed: false, settings: {} };
   const turns: PromiseWithResolvers<void>[] = [];
-  const { connect, clock } = fakeListener({ Fetch: (request, call) => dataHandlers(context).Fetch?.(request, call) ?? null });
+  const { connect, clock } = fakeListener({ Fetch: (request, call) => fetchHandlers(context).Fetch?.(request, call) ?? null });
   const context = {
     clock,
     log: { error: () => {} },

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { PREPARED_BYTES_MAX, PREPARED_MS_MAX, PreparedBatches } from "../../../../src/api/kafka/data/prepared-batches.ts";
+import { PREPARED_BYTES_MAX, PREPARED_MS_MAX, PreparedBatches } from "../../../../src/api/kafka/fetch/prepared-batches.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
 test("batches are encoded once, and hold their room until they are taken or expire", async () => {

@@ -138,18 +138,26 @@ export function withPayload(batch: Uint8Array, compression: Compression, payload
 
 /** The records in a Fetch response. Like a consumer, ignores a partial batch at the end. */
 export function readFetchedRecords(bytes: Uint8Array | null): FetchedRecord[] {
-  const fetched: FetchedRecord[][] = [];
+  return splitBatches(bytes).flatMap((batch) => (isControlBatch(batch) ? [] : readFetchedBatch(batch)));
+}
+
+export function splitBatches(bytes: Uint8Array | null): Buffer[] {
+  const batches: Buffer[] = [];
   for (let rest = Buffer.from(bytes ?? []); rest.length >= format.RECORDS_AT; ) {
     const size = format.LEADER_EPOCH_AT + rest.readInt32BE(format.LENGTH_AT);
     if (size > rest.length) break;
-    fetched.push(readFetchedBatch(rest.subarray(0, size)));
+    batches.push(rest.subarray(0, size));
     rest = rest.subarray(size);
   }
-  return fetched.flat();
+  return batches;
 }
 
-/** Unlike a produced batch, a fetched one may have gaps in its offsets, or no records. */
-function readFetchedBatch(batch: Buffer): FetchedRecord[] {
+export function isControlBatch(batch: Buffer): boolean {
+  return (batch.readInt16BE(format.ATTRIBUTES_AT) & format.CONTROL_FLAG) !== 0;
+}
+
+/** Unlike a produced batch, a fetched one may have gaps in its offsets. */
+export function readFetchedBatch(batch: Buffer): FetchedRecord[] {
   if (batch.readUInt32BE(format.CRC_AT) !== crc32c(batch.subarray(format.ATTRIBUTES_AT))) throw new Error("the checksum is wrong");
   const baseOffset = Number(batch.readBigInt64BE(0));
   const baseTimestampMs = Number(batch.readBigInt64BE(format.BASE_TIMESTAMP_AT));

@@ -1,11 +1,14 @@
 /** Real Kafka clients and Kafka's own tools against `dist/pico`. Needs kcat, Node, Python 3, Go, Java and Maven. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import type { Compression } from "../../../../src/engine/kafka-batch/compression.ts";
+import { fetchFrom } from "../../../api/kafka/data/requests.ts";
 import { GroupClient } from "../../../api/kafka/groups/group-client.ts";
 import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
+import { RawProducer } from "../../../api/kafka/transactions/producer.ts";
 import { COMPACTED_TAIL, createCompactedStream, SURVIVORS } from "../../../support/compacted-history.ts";
 import { EventReader } from "../../../support/event-stream.ts";
 import { fetchWith, Security } from "../../../support/security.ts";
+import { eventually } from "../../cluster/eventually.ts";
 import { type KafkaServer, startKafkaServer } from "../server.ts";
 import { CodecTap } from "./codec-tap.ts";
 import { type ConsumedRecord, confluentKafka, franzGo, kafkajs, kcat, type Login, runProgram, type TextRecord } from "./drivers.ts";
@@ -82,6 +85,26 @@ async function readThroughPico(origin: string, topic: string, partition: number)
   }));
 }
 
+const ABORTED_COUNT = 3;
+
+/** Creates a compacted topic that ends with aborted records. Once they are compacted too, they are a gap at any isolation level. */
+async function createTopicWithGaps(topic: string) {
+  const stream = await createCompactedStream(server.picoUrl, `/${topic}`);
+  using client = await RawKafkaClient.connect(server.port);
+  const producer = new RawProducer(client, 2, topic);
+  await eventually("the producer has an id", async () => (await producer.init()) === "NONE");
+  // Its records have no keys.
+  await stream.updateSettings({ compact: false });
+  for (let count = 0; count < ABORTED_COUNT; count++) expect(await producer.send("aborted", 0, client, topic)).toBe("NONE");
+  await producer.end("abort");
+  await stream.updateSettings({ compact: true });
+  await eventually(
+    "the aborted records are gone",
+    async () => (await fetchFrom(client, { topic, offset: COMPACTED_TAIL })).values.length === 0,
+  );
+  return stream;
+}
+
 function contentOf({ key, value, headers }: TextRecord): TextRecord {
   return { key, value, headers };
 }
@@ -149,12 +172,12 @@ describe.each(CLIENTS)("$name", ({ name, run, codecs, produced = RECORDS }) => {
   });
 
   test.concurrent("consumes a compacted topic, and its group resumes across a trailing gap", async () => {
-    const [{ address, picoUrl }, topic] = [server, `compacted-${name}`];
-    const stream = await createCompactedStream(picoUrl, `/${topic}`);
+    const [{ address }, topic] = [server, `compacted-${name}`];
+    const stream = await createTopicWithGaps(topic);
     const consume = async (count: number) => (await run({ name: "consume", address, topic, group: topic, count })).map(latestOf);
     expect(await consume(SURVIVORS.length)).toEqual([...SURVIVORS]);
     await stream.append({ key: "later", body: "1" });
-    expect(await consume(1)).toEqual([`${COMPACTED_TAIL} later=1`]);
+    expect(await consume(1)).toEqual([`${COMPACTED_TAIL + ABORTED_COUNT} later=1`]);
   });
 
   test.concurrent.each([...codecs])("produces and consumes with %s", async (codec) => {
@@ -173,10 +196,18 @@ test.concurrent.each([
   { name: "kcat", run: kcat },
   { name: "java", run: java.run },
 ])("$name reaches the end of a compacted topic that ends with a gap", async ({ name, run }) => {
-  const [{ address, picoUrl }, topic] = [server, `restored-${name}`];
-  await createCompactedStream(picoUrl, `/${topic}`);
+  const [{ address }, topic] = [server, `restored-${name}`];
+  await createTopicWithGaps(topic);
   expect((await run({ name: "readToEnd", address, topic, offset: 0 })).map(latestOf)).toEqual([...SURVIVORS]);
-  expect(await run({ name: "readToEnd", address, topic, offset: COMPACTED_TAIL - 2 })).toEqual([]);
+  expect(await run({ name: "readToEnd", address, topic, offset: COMPACTED_TAIL + 1 })).toEqual([]);
+});
+
+test.concurrent("librdkafka commits the end of a topic that ends with a gap", async () => {
+  const topic = "no-lag";
+  await createTopicWithGaps(topic);
+  await runProgram(["kcat", "-b", server.address, "-G", topic, "-X", "auto.offset.reset=earliest", "-e", topic]);
+  using connection = await RawKafkaClient.connect(server.port);
+  expect(await new GroupClient(connection, topic, topic).offsets()).toContain(`=${COMPACTED_TAIL + ABORTED_COUNT}`);
 });
 
 test.concurrent("kafkajs, which has only gzip, consumes what another client has compressed", async () => {

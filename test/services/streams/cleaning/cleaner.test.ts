@@ -156,13 +156,28 @@ describe("the settings", () => {
     using group = new NodeGroup();
     const node = await group.start(1);
     await createCompacted(node, { tombstoneRetentionMs: 10_000 });
-    await put(node, "a=1 b=1 a=");
+    await put(node, "a=1 a= b=1");
     await group.clock.advance(11_000);
     await cleanedTo(group, node, 3);
     await group.clock.advance(9000);
-    expect(await contents(node)).toBe("1:b=1 2:a=");
+    expect(await contents(node)).toBe("1:a= 2:b=1");
     await group.until("the tombstone is gone", () => entryOf(node, NAME).base?.tombstones === null, 5000);
-    expect(await contents(node)).toBe("1:b=1");
+    expect(await contents(node)).toBe("2:b=1");
+  });
+
+  test("a tombstone that ends the stream outlasts its retention, and causes no pass until records follow", async () => {
+    using group = new NodeGroup();
+    const node = await group.start(1);
+    await createCompacted(node, { tombstoneRetentionMs: 0, compactMaxLagMs: 1 });
+    await put(node, "a=1 b=1 c= b=");
+    await cleanedTo(group, node, 4);
+    await group.until("no tombstone is waiting", () => entryOf(node, NAME).base?.tombstones === null);
+    await group.clock.advance(5000);
+    expect([await contents(node), node.cleaner.stats.passCount]).toEqual(["0:a=1 3:b=", 2]);
+    await put(node, "d=1");
+    await cleanedTo(group, node, 5);
+    await group.until("no tombstone is waiting", () => entryOf(node, NAME).base?.tombstones === null);
+    expect(await contents(node)).toBe("0:a=1 4:d=1");
   });
 
   test("a record below the minimum lag is neither removed nor removes another", async () => {

@@ -6,38 +6,34 @@
 import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { randomBelow } from "../../../lib/random.ts";
 import type { Waiter } from "../../../services/streams/stream-service.ts";
-import type { Call, KafkaContext } from "../handler.ts";
+import { checkPartitionCount } from "../data/request-size.ts";
+import type { Call, Handlers, KafkaContext } from "../handler.ts";
 import { FETCH_WAIT_MS_MAX } from "../limits.ts";
-import { acceptsEmptyBatch, readableCodecs } from "../records/fetch-page.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
-import { isUncommittedLevel } from "./isolation.ts";
+import { consumerOf } from "./consumer.ts";
 import { PartitionFetch, type PreparedPage } from "./partition-fetch.ts";
-import type { PreparedBatches } from "./prepared-batches.ts";
-import { checkPartitionCount } from "./request-size.ts";
+import { PreparedBatches } from "./prepared-batches.ts";
 
 /** Partitions that are opened at once, and that are read in one turn of the event loop. */
 const PARTITIONS_PER_TURN = 128;
-/**
- * How long a fetch waits if it has found only a gap at the tail. A consumer that reads to the end needs the empty batch soon, but one
- * that ignores it, as KafkaJS does, would spin without a wait.
- */
-const GAP_WAIT_MS_MAX = 250;
 
-export async function fetch(
+export function fetchHandlers(context: KafkaContext): Handlers {
+  const prepared = new PreparedBatches<PreparedPage>(context.clock);
+  return { Fetch: (request, call) => fetch(context, prepared, request, call) };
+}
+
+async function fetch(
   context: KafkaContext,
   prepared: PreparedBatches<PreparedPage>,
-  { version, body: request }: KafkaRequest<"Fetch">,
+  message: KafkaRequest<"Fetch">,
   call: Call,
 ): Promise<ResponseBody<"Fetch">> {
+  const request = message.body;
   // Epoch 0 asks for a new session and -1 for none. Any other continues one.
   if (request.sessionEpoch > 0) return { errorCode: ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND, responses: [] };
   checkPartitionCount(request.topics, (topic) => topic.partitions);
-  const consumer = {
-    codecs: readableCodecs(version, call.clientSoftware),
-    acceptsEmptyBatch: acceptsEmptyBatch(version, call.clientSoftware),
-    isUncommitted: isUncommittedLevel(request.isolationLevel),
-  };
+  const consumer = consumerOf(message, call.clientSoftware);
   const topics = request.topics.map(({ topic, partitions }) => ({
     topic,
     partitions: partitions.map((partition) => new PartitionFetch(context, prepared, consumer, topic, partition)),
@@ -55,7 +51,7 @@ export async function fetch(
 
 async function gather(context: KafkaContext, request: RequestBody<"Fetch">, call: Call, all: readonly PartitionFetch[]): Promise<void> {
   const { clock, work, responses } = context;
-  let deadlineMs = clock.monotonicMs() + Math.min(request.maxWaitMs, FETCH_WAIT_MS_MAX);
+  const deadlineMs = clock.monotonicMs() + Math.min(request.maxWaitMs, FETCH_WAIT_MS_MAX);
   // With at most a second's worth of its token's limit, a consumer is throttled briefly.
   const bytesMax = Math.min(request.maxBytes, responses.shareBytes, call.grant?.account.lowest("readBytesPerSec") ?? request.maxBytes);
   let sizeBytes = 0;
@@ -71,7 +67,6 @@ async function gather(context: KafkaContext, request: RequestBody<"Fetch">, call
         sizeBytes += partition.sizeBytes - before;
       }
     }
-    if (due.some(({ needsEmptyBatch }) => needsEmptyBatch)) deadlineMs = Math.min(deadlineMs, clock.monotonicMs() + GAP_WAIT_MS_MAX);
     const isFinal = due.some(({ errorCode, isFull }) => errorCode !== null || isFull);
     if (isFinal || sizeBytes >= Math.min(request.minBytes, bytesMax) || call.signal.aborted || clock.monotonicMs() >= deadlineMs) return;
     for (const partition of due) partition.compact();

@@ -1,7 +1,6 @@
 /** One partition of a Fetch request: the batches read so far, and where the next read starts. */
 
 import { RECORDS_AT } from "../../../engine/kafka-batch/batch-format.ts";
-import type { Compression } from "../../../engine/kafka-batch/compression.ts";
 import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { compactBytes } from "../../../lib/bytes.ts";
 import { KIB } from "../../../lib/limits.ts";
@@ -10,9 +9,10 @@ import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { unknownTopic } from "../partitions.ts";
 import { usesAppendTime } from "../records/append-time.ts";
-import { encodeEmptyBatch } from "../records/fetch-batch.ts";
+import { CONTROL_BATCH_BYTES, encodeControlBatch, endOffsetOf } from "../records/fetch-batch.ts";
 import { encodeFetchPage, type FetchPage } from "../records/fetch-page.ts";
 import type { RequestBody, ResponseBody } from "../wire/frames.ts";
+import type { Consumer } from "./consumer.ts";
 import type { PreparedBatches } from "./prepared-batches.ts";
 
 /** A page's limit leaves out the framing of Kafka's records, so this share of the bytes is set aside for it. */
@@ -27,15 +27,6 @@ const PREPARED_BYTES_MIN = 64 * KIB;
 
 /** Consumers at the same position get the same page from the stream's session, so it is encoded once. */
 const encodedPages = new WeakMap<ReadPage, FetchPage>();
-
-/** What a consumer can and may read. */
-export interface Consumer {
-  readonly codecs: readonly Compression[];
-  /** Whether it can be moved past a gap with an empty batch. */
-  readonly acceptsEmptyBatch: boolean;
-  /** Whether it gets the records of open and aborted transactions. */
-  readonly isUncommitted: boolean;
-}
 
 export interface PreparedPage extends FetchPage {
   /** The one that it was prepared for. */
@@ -68,11 +59,6 @@ export class PartitionFetch {
     this.offset = Number(request.fetchOffset);
   }
 
-  /** True if the fetch has moved past offsets, and has no records that would show it. */
-  get needsEmptyBatch(): boolean {
-    return this.consumer.acceptsEmptyBatch && this.#batches.length === 0 && this.offset > this.request.fetchOffset;
-  }
-
   /** Checks that this node leads the partition, and gets its watermarks. */
   async open({ grant }: Call): Promise<void> {
     const { partitions, streams } = this.context;
@@ -93,6 +79,7 @@ export class PartitionFetch {
       this.isFull = true;
       return;
     }
+    const sizeBytesMax = this.sizeBytes + limit;
     const preparing = offset < info.startOffset ? undefined : this.prepared.find(info.generation ?? info.streamId, offset);
     const page = preparing === undefined ? null : await preparing;
     if (page !== null && page.sizeBytes > limit && page.sizeBytes <= this.request.partitionMaxBytes && !takesFirst) {
@@ -104,6 +91,16 @@ export class PartitionFetch {
     // The page may be newer than the watermarks.
     if (page !== null && this.#mayRead(page) && page.sizeBytes <= limit && page.next <= this.#endOf(info)) this.#add(page, info);
     else await this.#readPage(call, info, limit, takesFirst);
+    this.#crossLastGap(info, this.sizeBytes + CONTROL_BATCH_BYTES <= sizeBytesMax || (takesFirst && this.sizeBytes === 0));
+  }
+
+  /** Adds a control batch if the partition ends with offsets that are aborted or compacted away. */
+  #crossLastGap(info: StreamInfo, hasRoom: boolean): void {
+    const last = this.#batches.at(-1);
+    const position = last === undefined ? this.request.fetchOffset : endOffsetOf(last);
+    if (this.errorCode !== null || !this.consumer.skipsControlRecords || position >= this.offset || this.offset < this.#endOf(info)) return;
+    if (hasRoom) this.#add({ batches: [encodeControlBatch(this.offset)], sizeBytes: CONTROL_BATCH_BYTES, next: this.offset }, info);
+    else this.isFull = true;
   }
 
   #mayRead({ consumer }: PreparedPage): boolean {
@@ -151,7 +148,7 @@ export class PartitionFetch {
     }
   }
 
-  /** Moves past gaps, however long: KafkaJS ignores an empty batch, and would never get further. Returns null if no record follows. */
+  /** Moves past gaps, however long, so that only the last one needs a control batch. Returns null if no record follows. */
   async #findRecords({ signal }: Call, { name }: StreamInfo, limit: number): Promise<ReadPage | null> {
     const { streams, work } = this.context;
     const { codecs: wrappedCodecs, isUncommitted } = this.consumer;
@@ -198,7 +195,7 @@ export class PartitionFetch {
       lastStableOffset: info.nextOffset,
       logStartOffset: info.startOffset,
       abortedTransactions: this.consumer.isUncommitted ? null : [],
-      records: this.needsEmptyBatch ? [encodeEmptyBatch(this.offset)] : this.#batches,
+      records: this.#batches,
     };
   }
 
