@@ -54,6 +54,9 @@ export const DEAD_LETTER_HEADERS = {
   messageId: "pico-dead-message-id",
 } as const;
 
+/** The label in which a RedrivePolicy of SQS keeps the stored name of its dead-letter queue. */
+export const DEAD_LETTER_QUEUE_LABEL = "sqs:deadLetterQueue";
+
 export interface QueueSettings {
   readonly source: string;
   readonly start: "oldest" | "now";
@@ -154,6 +157,11 @@ export const QUEUE_SETTINGS = {
     description: "Texts that are stored with the queue and have no effect on it. A change keeps the labels that it does not name",
   },
 } as const satisfies Record<keyof QueueSettings, QueueSetting>;
+
+/** Whether SQS clients see the queue as a FIFO queue. */
+export function isFifoQueue(queue: string, { ordered }: QueueSettings): boolean {
+  return ordered && queue.endsWith(".fifo");
+}
 
 export function defaultSource(queue: string): string {
   return queue.startsWith("/") ? queue : `/${queue}`;

@@ -10,9 +10,9 @@ import { stampSubject } from "../../services/auth/subject.ts";
 import type { Sent } from "../../services/cluster/stream-writer.ts";
 import type { QueueInfo, QueueService } from "../../services/queues/queue-service.ts";
 import type { TopicService } from "../../services/topics/topic-service.ts";
-import { defaultSource } from "../../wire/queue-settings.ts";
+import { defaultSource, isFifoQueue } from "../../wire/queue-settings.ts";
 import { type Exchange, reachedAt } from "../http/server/exchange.ts";
-import { FIFO_SUFFIX, isQueueName, nameInUrl, queueArn, queueUrl, REGION_DEFAULT } from "./addresses.ts";
+import { isQueueName, nameInUrl, queueArn, queueUrl, REGION_DEFAULT } from "./addresses.ts";
 import { missingParameter, queueDoesNotExist } from "./wire/errors.ts";
 import type { Input } from "./wire/input.ts";
 import type { Output } from "./wire/protocol.ts";
@@ -113,7 +113,7 @@ export class Call {
     const info = (freshness === "recent" ? this.#recentInfo(storedName) : null) ?? (await this.#readInfo(storedName));
     const { grant } = this;
     if (grant?.covers(info?.settings.source ?? defaultSource(storedName)) === false) throw grant.notCovered(`the queue ${name}`);
-    return info === null ? null : { ...info, name, storedName, isFifo: info.settings.ordered && name.endsWith(FIFO_SUFFIX) };
+    return info === null ? null : { ...info, name, storedName, isFifo: isFifoQueue(name, info.settings) };
   }
 
   send(storedName: string, records: readonly NewRecord[]): Promise<Sent> {

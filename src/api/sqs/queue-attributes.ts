@@ -4,7 +4,7 @@
  */
 import { isObject, tryParseJson } from "../../lib/json-value.ts";
 import { KIB, MIB } from "../../lib/limits.ts";
-import { QUEUE_LEASE_MS_MAX, type QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { DEAD_LETTER_QUEUE_LABEL, QUEUE_LEASE_MS_MAX, type QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { nameInArn } from "./addresses.ts";
 import type { Call, Queue } from "./call.ts";
 import { invalidParameter, SqsError, shown } from "./wire/errors.ts";
@@ -22,8 +22,6 @@ const RECEIVE_COUNT_DEFAULT = 10;
 const POLICY_LENGTH_MAX = 8192;
 
 const LABEL_PREFIX = "sqs:";
-/** The stored name of the queue that the redrive policy names. */
-const DEAD_LETTER_QUEUE_LABEL = `${LABEL_PREFIX}deadLetterQueue`;
 
 interface AttributeRule {
   /** Returns the value in its one spelling, or null if it is invalid. */

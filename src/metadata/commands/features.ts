@@ -39,6 +39,8 @@ const FEATURES = {
   transactions: { version: 9, label: "Kafka transactions" },
   tables: { version: 9, label: "Iceberg tables and typed columns" },
   version10: { version: 10, label: "the features of command version 10" },
+  deadLetterQueues: { version: 10, label: "moving messages out of a dead-letter queue" },
+  secondQueueRecord: { version: 10, label: "the second version of a queue's records" },
 } as const satisfies Record<string, { version: number; label: string }>;
 
 export type Feature = keyof typeof FEATURES;

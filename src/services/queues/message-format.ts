@@ -73,6 +73,19 @@ export function isDeadLetterOf(queueId: number, record: NewRecord): boolean {
   return headerText(record, DEAD_LETTER_HEADERS.queueId) === String(queueId);
 }
 
+/** The id of the copy of a record that is moved to another queue. It follows from the record's position, so a second copy is dropped. */
+export function copyIdHeader(streamId: number, { offset, timestampMs }: StoredRecord): RecordHeader {
+  return textHeader(MESSAGE_HEADERS.messageId, `moved-${streamId}-${offset}-${timestampMs}`);
+}
+
+/** Returns the record that brings a dead letter of this stream back to its source, with no delay. */
+export function toRedriven(streamId: number, letter: StoredRecord): NewRecord {
+  const { key, body, isReference } = letter;
+  const own = letter.headers.filter(({ name }) => !DEAD_NAMES.has(name));
+  const headers = [...own, copyIdHeader(streamId, letter), textHeader(MESSAGE_HEADERS.deliverAt, 0)];
+  return { key, headers, body, ...(isReference === true && { isReference }) };
+}
+
 /** Restores the message as it was sent, except for its delay. */
 export function fromDeadLetter(letter: StoredRecord): DeadLetter {
   const names = DEAD_LETTER_HEADERS;

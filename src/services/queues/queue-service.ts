@@ -58,8 +58,8 @@ export interface Settlement {
   /** The lease ends `leaseMs` after the call, which may shorten it. */
   readonly extend?: readonly { readonly receipt: string; readonly leaseMs: number }[];
   /**
-   * An earlier receipt acknowledges a message too, even if another worker now has it. `extend` also renews a lease that has ended, and
-   * lengthens that of another worker, as far as the order of keys allows. @default false
+   * An earlier receipt acknowledges a message too, and `extend` renews a lease that has ended or lengthens that of another worker, as far
+   * as the order of keys allows. An `ack` is then stale only if that order forbids it. @default false
    */
   readonly acceptsOldReceipts?: boolean;
   /** A `receiverId`. Its receives, including later ones, return at once without messages. */
@@ -145,7 +145,7 @@ export interface QueueService {
   settle(queue: string, settlement: Settlement): Promise<readonly string[]>;
   /** Lists the dead letters that a redrive would bring back, oldest first. */
   deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage>;
-  /** Makes all dead letters messages again, with no attempts, and returns their number. It appends nothing to the source. */
+  /** Makes all dead letters messages again, with no attempts, and returns their number. Those in a dead-letter queue leave it. */
   redrive(queue: string): Promise<number>;
   /** Discards all messages that were sent before the call, including leased and delayed ones, or all dead letters. Returns their number. */
   purge(queue: string, what: "messages" | "dead"): Promise<number>;

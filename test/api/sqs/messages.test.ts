@@ -125,6 +125,25 @@ describe("a FIFO queue", () => {
     expect([await change(queue, first, 600), await change(queue, second, 600)]).toEqual([NOT_IN_FLIGHT, NOT_IN_FLIGHT]);
   });
 
+  test("refuses to delete a message that a later receiver has, and keeps its group blocked", async () => {
+    const queue = await client.createQueue("expired.fifo", { VisibilityTimeout: "600" });
+    for (const body of ["a", "b"]) await queue.send(body, inGroup("g", body));
+    const [expired] = await queue.receive({ MaxNumberOfMessages: 1, VisibilityTimeout: 0 });
+    const [current] = await queue.receive({ MaxNumberOfMessages: 1 });
+    const remove = async (message?: Message) => (await queue.attempt("DeleteMessage", { ReceiptHandle: message?.ReceiptHandle })).code;
+    expect([await remove(expired), await queue.receive()]).toEqual(["InvalidParameterValue", []]);
+    expect([await remove(current), await remove(current), await queue.receiveBodies()]).toEqual([null, null, ["b"]]);
+  });
+
+  test("takes a message that is sent again after a purge as a new one", async () => {
+    const queue = await client.createQueue("purged.fifo");
+    await queue.send("a", inGroup("g", "1"));
+    await queue.receive();
+    await queue.call("PurgeQueue");
+    const { MessageId } = await queue.send("b", inGroup("g", "1"));
+    expect(await queue.receive()).toMatchObject([{ MessageId, Body: "b" }]);
+  });
+
   test("responds to a duplicate as it did to the original", async () => {
     const queue = await client.createQueue("retried.fifo");
     const original = await queue.send("a", inGroup("g", "1"));

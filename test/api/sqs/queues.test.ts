@@ -16,6 +16,11 @@ describe("a queue", () => {
     expect(await client.queue("native").attributes()).toMatchObject({ VisibilityTimeout: "9" });
   });
 
+  test("has the default backoff for native workers", async () => {
+    await client.createQueue("backoff");
+    expect(await (await fetch(`${node.pico}/_sys/queues/backoff`)).json()).toMatchObject({ backoffMs: 1000, attemptsMax: null });
+  });
+
   test("ignores labels that another client has made invalid", async () => {
     const queue = await client.createQueue("labels");
     const labels = { "sqs:MessageRetentionPeriod": "-1.5", "sqs:MaximumMessageSize": "big", "sqs:move:a": "null" };
@@ -121,6 +126,15 @@ describe("dead letters", () => {
     const moved = (await queue.receive()).map(({ Body, Attributes }) => Body + Attributes.ApproximateReceiveCount);
     expect(moved.sort()).toEqual(["a1", "b1", "c1"]);
     expect(await dead.counts()).toEqual([0, 0, 0]);
+  });
+
+  test("leave the dead-letter queue in a native redrive", async () => {
+    const { queue, dead } = await deadLettersOf("redriven", ["a", "b"]);
+    await fetch(`${node.pico}/_sys/queues/redriven/redrive`, { method: "POST" });
+    expect(await dead.counts()).toEqual([0, 0, 0]);
+    await dead.call("DeleteQueue");
+    const expected = { Attributes: { ApproximateReceiveCount: "1" }, MessageAttributes: { a: { DataType: "Number" } } };
+    expect(await queue.receive()).toMatchObject([expected, expected]);
   });
 
   test("of a FIFO group keep their order, there and back", async () => {

@@ -17,7 +17,7 @@ export function repeatDeadLetters(): () => void {
     "appendCopies",
     (appendCopies) =>
       function (this: StreamWriter, name, source, records, producer) {
-        return appendCopies.call(this, name, source, records, { ...producer, id: `attempt ${count++}` });
+        return appendCopies.call(this, name, source, records, producer && { ...producer, id: `attempt ${count++}` });
       },
   );
 }

@@ -3,10 +3,13 @@
  * receives, sends and then deletes, so an interruption loses nothing. It reports its progress in a label of the source queue, where any
  * node can read it.
  */
+
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isObject, tryParseJson } from "../../../lib/json-value.ts";
+import { copyIdHeader } from "../../../services/queues/message-format.ts";
 import type { Message } from "../../../services/queues/queue-service.ts";
+import { parseReceipt } from "../../../services/queues/receipt.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
 import { nameInArn } from "../addresses.ts";
 import type { Action, Call, Queue } from "../call.ts";
@@ -189,7 +192,7 @@ const DROPPED_HEADERS: ReadonlySet<string> = new Set([
 function toNewRecord(message: Message): NewRecord {
   const { key, headers, body, isReference } = message.record;
   if (isReference) throw new SqsError("UnsupportedOperation", "A message is a payload, which only pico queue redrive can bring back.");
-  const id = placeIdOf(message);
+  const copyId = copyIdHeader(parseReceipt(message.receipt)?.streamId ?? 0, message.record);
   const kept = headers.filter(({ name }) => !DROPPED_HEADERS.has(name));
-  return { key, body, headers: [...kept, textHeader(SQS_HEADERS.id, id), textHeader(MESSAGE_HEADERS.messageId, id)] };
+  return { key, body, headers: [...kept, textHeader(SQS_HEADERS.id, placeIdOf(message)), copyId] };
 }

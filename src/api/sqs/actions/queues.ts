@@ -1,4 +1,5 @@
 /** The actions that create, describe, change and delete a queue. */
+
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
 import { FIFO_SUFFIX, isQueueName } from "../addresses.ts";
 import type { Action, Call, Queue } from "../call.ts";
@@ -13,6 +14,7 @@ import {
   unknownAttribute,
 } from "../queue-attributes.ts";
 import { missingParameter, SqsError } from "../wire/errors.ts";
+import { forgetSends } from "./send.ts";
 import { labelsOfTags } from "./tags.ts";
 
 const RETENTION = "MessageRetentionPeriod";
@@ -53,13 +55,13 @@ function checkName(name: string, isFifo: boolean): void {
   throw new SqsError("InvalidParameterValue", message);
 }
 
-/** SQS has no backoff, and no limit on attempts without a redrive policy. */
+/** SQS has no limit on attempts without a redrive policy. The backoff keeps its default, because only native workers meet it. */
 async function create(call: Call, name: string, isFifo: boolean, { settings }: AttributeChange): Promise<Queue> {
   const defaults = await readQueueAttributes(call, { name, isFifo }, new Map([[RETENTION, String(RETENTION_SECONDS_DEFAULT)]]));
   const tags = new Map([...call.input.textMap("tags"), ...call.input.textMap("Tags")]);
   const labels = { ...defaults.settings.labels, ...settings.labels, ...labelsOfTags(name, tags, []) };
   try {
-    await call.queues.create(call.storedName(name), { attemptsMax: null, backoffMs: 0, ordered: isFifo, ...settings, labels });
+    await call.queues.create(call.storedName(name), { attemptsMax: null, ordered: isFifo, ...settings, labels });
   } catch (error) {
     // If another request has just created the queue, the caller compares the attributes.
     if (!isPicoError(error, "conflict") || (await call.findQueue(name)) === null) throw error;
@@ -119,7 +121,9 @@ export const setQueueAttributes: Action = async (call) => {
 };
 
 export const purgeQueue: Action = async (call) => {
-  await call.queues.purge((await call.queue()).storedName, "messages");
+  const queue = await call.queue();
+  await call.queues.purge(queue.storedName, "messages");
+  forgetSends(call, queue);
   return null;
 };
 

@@ -81,6 +81,10 @@ function originalOf({ context: { recentSends } }: Call, queue: Queue, message: N
   return sent;
 }
 
+export function forgetSends({ context: { recentSends } }: Call, { queueId }: Queue): void {
+  for (const [key] of recentSends.entries()) if (key.startsWith(`${queueId} `)) recentSends.delete(key);
+}
+
 function deduplicationKeyOf(queue: Queue, { groupId, deduplicationId }: NewMessage): string | null {
   const isPerGroup = deduplicationId !== null && attributeOf(queue, "DeduplicationScope") === "messageGroup";
   return isPerGroup ? `${groupId} ${deduplicationId}` : deduplicationId;

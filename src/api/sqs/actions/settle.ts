@@ -2,18 +2,23 @@
 import { parseReceipt } from "../../../services/queues/receipt.ts";
 import type { Action, Call, Queue } from "../call.ts";
 import { VISIBILITY_SECONDS_MAX } from "../queue-attributes.ts";
-import { missingParameter, SqsError, shown } from "../wire/errors.ts";
+import { invalidParameter, missingParameter, SqsError, shown } from "../wire/errors.ts";
 import type { Input } from "../wire/input.ts";
 import { batchResult, isSuccess, type Outcome, outcomeOf, readEntries, singleResult } from "./batch.ts";
 
 type Settle = (call: Call, queue: Queue, entries: readonly Input[]) => Promise<Outcome[]>;
 
-/** As in SQS, deleting a message that is gone succeeds. */
+/** As in SQS, deleting a message that is gone succeeds, and a FIFO queue refuses to delete one that a later receiver has. */
 const deleteAll: Settle = async (call, queue, entries) => {
   const receipts = entries.map((entry) => outcomeOf(() => readReceipt(queue, entry)));
   const ack = receipts.filter(isSuccess);
-  if (ack.length > 0) await call.queues.settle(queue.storedName, { ack, acceptsOldReceipts: true });
-  return receipts.map((receipt) => (isSuccess(receipt) ? {} : receipt));
+  const stale = ack.length === 0 ? [] : await call.queues.settle(queue.storedName, { ack, acceptsOldReceipts: true });
+  return receipts.map((receipt) => {
+    if (!isSuccess(receipt)) return receipt;
+    return queue.settings.ordered && stale.includes(receipt)
+      ? invalidParameter("ReceiptHandle", receipt, "The receipt handle has expired.")
+      : {};
+  });
 };
 
 /** A late heartbeat hides the message again. A timeout of 0 gives it up, so that always succeeds, and never affects another worker. */

@@ -1,14 +1,27 @@
 /** What the parts of one queue's coordinator share. */
+
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { View } from "../../../metadata/state/view.ts";
+import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import type { SourceReader } from "../../cluster/source-reader.ts";
 import { fromDeadLetter } from "../message-format.ts";
-import type { SentMessage } from "../queue-service.ts";
+import type { QueueInfo, SentMessage } from "../queue-service.ts";
 import type { Entry } from "../state/entries.ts";
-import type { QueueState } from "../state/state.ts";
+import type { MessageStatus, QueueState } from "../state/state.ts";
 import type { Records } from "./records.ts";
+
+/** For each stream that a queue reads, the lowest offset that it has not durably settled. */
+export type Floors = readonly (readonly [streamId: number, offset: number])[];
+
+/** The calls that a coordinator makes to those of other queues. */
+export interface OtherQueues {
+  readonly info: OwnerCall<[], QueueInfo>;
+  readonly floors: OwnerCall<[], Floors>;
+  readonly statuses: OwnerCall<[streamId: number, offsets: number[]], MessageStatus[]>;
+  readonly discard: OwnerCall<[streamId: number, offsets: number[]], void>;
+}
 
 export interface QueueContext {
   readonly queue: string;

@@ -12,10 +12,12 @@ import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
+import { hasFeature } from "../../../metadata/commands/features.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
+import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
-import { QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import { isFifoQueue, QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { SourceReader } from "../../cluster/source-reader.ts";
 import type { StreamWriter } from "../../cluster/stream-writer.ts";
 import { BaseCoordinator } from "../../coordination/base-coordinator.ts";
@@ -35,17 +37,19 @@ import {
 import { formatReceipt } from "../receipt.ts";
 import { changedSettings } from "../settings.ts";
 import { type Entry, isSuspect } from "../state/entries.ts";
-import { QUEUE_RECORD_VERSION, type QueueRecord } from "../state/record-format.ts";
+import { QUEUE_RECORD_VERSION, type QueueRecord, versionOfRecord } from "../state/record-format.ts";
 import { advance, applySettlement, extendedEntries, releaseLease } from "../state/settlement.ts";
-import { QueueState } from "../state/state.ts";
-import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
+import { type MessageStatus, QueueState } from "../state/state.ts";
+import { type Floors, messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
+import { discardMessages } from "./dead-letter-queue.ts";
 import { DeadLetters } from "./dead-letters.ts";
+import { applyDelay, keepDelay } from "./delays.ts";
 import { Intake } from "./intake.ts";
 import { hasCreatedSource, ownedStreams } from "./owned-streams.ts";
 import { Receivers } from "./receivers.ts";
 import { Records } from "./records.ts";
 import { repairAfterRestore } from "./restore-repair.ts";
-import { durableFloors, type Floors, type TrimmerDeps, trimSettled } from "./trimmer.ts";
+import { durableFloors, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
 /** The interval between trims of the source. */
 const UPKEEP_MS = 10_000;
@@ -111,7 +115,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     };
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);
-    this.#deadLetters = new DeadLetters(this.#context, deps.writer);
+    this.#deadLetters = new DeadLetters(this.#context, deps.writer, deps.queues);
     this.#loggedLost = state.totals.lost;
     this.#upkeepAtMs = clock.monotonicMs() + UPKEEP_MS;
   }
@@ -119,7 +123,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
     const { metadata } = deps;
     const state = new QueueState();
-    const log = await StateLog.open<QueueRecord>(deps, streamName, QUEUE_RECORD_VERSION, (record) => state.apply(record));
+    const log = await StateLog.open<QueueRecord>(deps, streamName, QUEUE_RECORD_VERSION, (record) => state.apply(record), versionOfRecord);
     log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
     const nowMs = Math.floor(metadata.databaseNowMs());
     const depthOf = (streamId: number) =>
@@ -156,19 +160,29 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   async ownedStreams(): Promise<string[]> {
     this.#begin();
     await refreshView(this.deps.metadata);
-    await this.#deadLetters.catchUp();
+    await this.#deadLetters.flush();
     return this.#stored(await ownedStreams(this.#context));
   }
 
   async update(input: QueueSettingsInput): Promise<QueueInfo> {
     const { state } = this;
     this.#begin();
-    // The messages that have been sent keep the old delay and deduplication, as far as the queue reads ahead.
-    if (input.delayMs !== undefined || input.deduplicationMs !== undefined) await this.#lookAhead();
+    const isFifo = isFifoQueue(this.#context.queue, state.config.settings);
+    // The messages that have been sent keep the old deduplication, as far as the queue reads ahead.
+    if (input.deduplicationMs !== undefined) await this.#lookAhead();
+    if (!isFifo && input.delayMs !== undefined && input.delayMs !== state.config.settings.delayMs) await this.#keepDelay();
     const settings = changedSettings(this.#context.queue, state.config.settings, input);
     if (settings.deadLetters !== state.config.settings.deadLetters) state.setTotals({ dead: 0 });
     state.configure({ ...state.config, settings, updatedAtMs: this.#context.nowMs() });
+    if (isFifo && input.delayMs !== undefined) await applyDelay(this.#context);
     return this.#stored(this.#info());
+  }
+
+  async #keepDelay(): Promise<void> {
+    const { state, reader, view } = this.#context;
+    if (!hasFeature(view, "secondQueueRecord")) return this.#lookAhead();
+    await enableFeature(this.deps.metadata, "secondQueueRecord", this.deps.clock);
+    keepDelay(state, await reader.requireTails(state.config.settings.source));
   }
 
   async describe(): Promise<QueueDescription> {
@@ -298,20 +312,33 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       if (tail > position) state.moveCursor(streamId, tail);
     }
     this.#intake.noteMove();
+    state.ids.forget(() => true);
+    while (state.ids.hasRemovals) await this.#store();
     return this.#stored(count);
   }
 
   async redrive(): Promise<number> {
     this.#begin();
     await refreshView(this.deps.metadata);
-    const count = await this.#deadLetters.takeAll("redrive");
-    this.#intake.noteMove();
+    const count = await this.#deadLetters.takeAll("redrive").finally(() => this.#intake.noteMove());
     return this.#stored(count);
   }
 
   async deadLetters(cursor: string | null, limit: number): Promise<DeadLetterPage> {
     this.#begin();
     return this.#stored(await this.#deadLetters.list(cursor, limit));
+  }
+
+  /** This and `discard` serve the queues whose dead-letter queue this one is. */
+  async statuses(streamId: number, offsets: readonly number[]): Promise<MessageStatus[]> {
+    this.#begin();
+    return this.#stored(offsets.map((offset) => this.state.statusOf(streamId, offset)));
+  }
+
+  async discard(streamId: number, offsets: readonly number[]): Promise<void> {
+    this.#begin();
+    await discardMessages(this.#context, this.#intake, streamId, offsets);
+    await this.#store();
   }
 
   async floors(): Promise<Floors> {
@@ -367,7 +394,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   #keepUp(monotonicMs: number): void {
     const { state, records, queue, inBackground } = this.#context;
     const { leased, reserved, dead } = state.entries.counts;
-    const isBusy = this.#isTrimming || leased + reserved + dead + this.#receivers.size > 0;
+    const isBusy = this.#isTrimming || this.#deadLetters.isBeingTaken || leased + reserved + dead + this.#receivers.size > 0;
     if (isBusy) this.markUsed();
     this.#intake.followView();
     this.#write();

@@ -5,27 +5,33 @@
  * an idempotent producer. A new epoch starts at sequence 0, so it does not matter whether the stream has seen the earlier ones.
  *
  * A redrive appends nothing to the source, which other readers may share. The queue instead takes the dead letters as it takes the
- * source's records, up to the tail at the time of the redrive.
+ * source's records, up to the tail at the time of the redrive. The exception is a dead-letter queue, which may trim or delete that stream:
+ * its letters are copied to the source and then discarded there, so an interruption loses none.
  */
+import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
-import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { BATCH_PAYLOADS_MAX, MIB } from "../../../lib/limits.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import { streamsOf } from "../../cluster/source-reader.ts";
 import type { StreamWriter } from "../../cluster/stream-writer.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { fromDeadLetter, isDeadLetterOf, toDeadLetter } from "../message-format.ts";
+import { fromDeadLetter, isDeadLetterOf, toDeadLetter, toRedriven } from "../message-format.ts";
 import type { DeadLetter, DeadLetterPage } from "../queue-service.ts";
 import type { Entry } from "../state/entries.ts";
-import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
+import { messageOfEntry, noteMissing, type OtherQueues, type QueueContext } from "./context.ts";
+import { checkDeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
 import { noteDeadLetters } from "./owned-streams.ts";
 import type { Found } from "./records.ts";
 
 const BATCH_BYTES = MIB;
 const RETRY_MS = 2000;
-/** How long a request waits for the dead entries to be appended, so that it sees them. */
+/** How long a description waits for the dead entries to be appended, so that it sees them. */
 const CATCH_UP_MS = 2000;
+/** How long other requests wait for each batch. */
+const BATCH_WAIT_MS = 10_000;
+const MOVE_RECORDS = 2000;
 const PAGE_BYTES = 4 * MIB;
 /** The reads for one page of the list. The page may be empty if they find only the dead letters of other queues. */
 const PAGE_READS_MAX = 64;
@@ -34,17 +40,35 @@ export function deadLetterProducerId(queueId: number): string {
   return `pico-queue-${queueId}`;
 }
 
+type Action = "redrive" | "purge";
+
+interface Letters {
+  readonly letters: readonly StoredRecord[];
+  /** How many were left out because a worker of the dead-letter queue has them. */
+  readonly leasedCount: number;
+  readonly next: number;
+}
+
 export class DeadLetters {
   /** Why the last append failed, or null if it did not. */
   failure: string | null = null;
   #moving: Promise<void> | null = null;
+  /** Resolves when the next attempt to append a batch has ended. */
+  #attempt = Promise.withResolvers<void>();
+  /** Resolves when the redrive or purge in progress has ended. */
+  #taking: Promise<void> | null = null;
   /** The entries of the latest batch. Null until they have been looked for among those that were stored. */
   #batch: readonly Entry[] | null = null;
 
   constructor(
     private readonly context: QueueContext,
     private readonly writer: StreamWriter,
+    private readonly queues: OtherQueues,
   ) {}
+
+  get isBeingTaken(): boolean {
+    return this.#taking !== null;
+  }
 
   get #name(): string {
     return this.context.state.config.settings.deadLetters;
@@ -65,6 +89,18 @@ export class DeadLetters {
     if (this.#moving !== null && this.failure === null) await settlesWithin(this.context.clock, this.#moving, CATCH_UP_MS);
   }
 
+  /** Waits for the entries that are dead now, for as long as batches are being appended. Returns how many of them are left. */
+  async flush(): Promise<number> {
+    const { clock, state, ended } = this.context;
+    const pending = [...state.entries.dead];
+    const isDead = (entry: Entry) => entry.state === "dead";
+    this.move();
+    while (this.failure === null && !ended.aborted && pending.findLast(isDead) !== undefined) {
+      if (!(await settlesWithin(clock, this.#attempt.promise, BATCH_WAIT_MS))) break;
+    }
+    return pending.filter(isDead).length;
+  }
+
   async #moveAll(): Promise<void> {
     const { clock, state, ended } = this.context;
     while (state.entries.dead.size > 0 && !ended.aborted) {
@@ -74,8 +110,10 @@ export class DeadLetters {
       } catch (error) {
         if (!isPicoError(error)) throw error;
         this.failure = `dead letters cannot be appended to ${this.#name}: ${toRejection(error).message}`;
-        await sleep(clock, RETRY_MS, ended);
       }
+      this.#attempt.resolve();
+      this.#attempt = Promise.withResolvers();
+      if (this.failure !== null) await sleep(clock, RETRY_MS, ended);
     }
     this.failure = null;
   }
@@ -83,6 +121,7 @@ export class DeadLetters {
   async #moveBatch(): Promise<void> {
     const { state, queue, queueId, store } = this.context;
     const { source } = state.config.settings;
+    checkDeadLetterQueue(this.context);
     const batch = await this.#nextBatch();
     const epoch = state.totals.lastBatch;
     const name = this.#name;
@@ -98,6 +137,8 @@ export class DeadLetters {
       );
       return [record.isReference === true ? { ...letter, isReference: record.isReference } : letter];
     });
+    // It may have been deleted during the write.
+    checkDeadLetterQueue(this.context);
     try {
       if (letters.length > 0) await this.writer.appendCopies(name, source, letters, { id: deadLetterProducerId(queueId), epoch });
     } catch (error) {
@@ -167,9 +208,64 @@ export class DeadLetters {
   }
 
   /** Redrives or purges the dead letters, and returns their number. */
-  async takeAll(action: "redrive" | "purge"): Promise<number> {
+  async takeAll(action: Action): Promise<number> {
+    while (this.#taking !== null) await this.#taking;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#taking = promise;
+    try {
+      const left = await this.flush();
+      const reason = this.failure ?? `an append to ${this.#name} is taking too long`;
+      const holderId = await findDeadLetterQueue(this.context, this.queues);
+      const count = await (holderId === null ? this.#takeFromStream(action) : this.#takeFromQueue(action, holderId));
+      if (left === 0) return count;
+      await this.context.store();
+      throw unavailable(`the ${action} took ${count} dead letters, and must be repeated for ${left} that are not stored yet: ${reason}`);
+    } finally {
+      this.#taking = null;
+      resolve();
+    }
+  }
+
+  async #takeFromQueue(action: Action, holderId: number): Promise<number> {
+    const { state, reader, store } = this.context;
+    const name = this.#name;
+    const counted = state.totals.dead;
+    let [taken, left] = [0, 0];
+    for (const [streamId, tail] of [...(await reader.requireTails(name))].sort(([first], [second]) => first - second)) {
+      for (let from = this.#startOf(streamId); from < tail; ) {
+        // This ends the work of a coordinator that has been replaced, or whose queue has been deleted.
+        await store();
+        const { letters, leasedCount, next } = await this.#read(holderId, streamId, from, Math.min(tail, from + MOVE_RECORDS));
+        const step = letters.some(({ isReference }) => isReference) ? BATCH_PAYLOADS_MAX : MOVE_RECORDS;
+        for (let at = 0; at < letters.length; at += step) {
+          const batch = letters.slice(at, at + step);
+          const copies = batch.map((letter) => toRedriven(streamId, letter));
+          if (action === "redrive") await this.writer.appendCopies(state.config.settings.source, name, copies, null);
+          await this.queues.discard(holderId, [streamId, batch.map(({ offset }) => offset)]);
+        }
+        taken += letters.length;
+        left += leasedCount;
+        from = next;
+      }
+    }
+    state.setTotals({ dead: Math.max(0, state.totals.dead - counted) + left });
+    return taken;
+  }
+
+  /** Reads one page of this queue's dead letters. `holderId` is that of its dead-letter queue, or null if it has none. */
+  async #read(holderId: number | null, streamId: number, from: number, to: number): Promise<Letters> {
+    const { reader, queueId } = this.context;
+    const page = await reader.readRange(streamId, from, to);
+    const next = page.records.find(({ offset }) => offset >= to)?.offset ?? page.next;
+    const own = page.records.filter((record) => record.offset < to && isDeadLetterOf(queueId, record));
+    if (holderId === null || own.length === 0) return { letters: own, leasedCount: 0, next };
+    const statuses = (await this.queues.statuses(holderId, [streamId, own.map(({ offset }) => offset)]))?.result ?? [];
+    const leasedCount = statuses.filter((status) => status === "leased").length;
+    return { letters: own.filter((_, at) => statuses[at] === "waiting"), leasedCount, next };
+  }
+
+  async #takeFromStream(action: Action): Promise<number> {
     const { state, reader } = this.context;
-    await this.catchUp();
     const counted = state.totals.dead;
     const tails = await reader.requireTails(this.#name);
     let size = 0;
@@ -189,12 +285,13 @@ export class DeadLetters {
   }
 
   async list(cursor: string | null, limit: number): Promise<DeadLetterPage> {
-    const { reader, queueId } = this.context;
+    const { reader } = this.context;
     if (cursor !== null && !/^\d{1,16}-\d{1,16}$/.test(cursor)) {
       throw invalidField("parameter", "cursor", "the next field of the previous response", cursor);
     }
     const [firstId = 0, firstOffset = 0] = cursor?.split("-").map(Number) ?? [];
-    await this.catchUp();
+    await this.flush();
+    const holderId = await findDeadLetterQueue(this.context, this.queues);
     const messages: DeadLetter[] = [];
     let [sizeBytes, readCount] = [0, 0];
     for (const [streamId, tail] of [...(await reader.requireTails(this.#name))].sort(([left], [right]) => left - right)) {
@@ -202,8 +299,8 @@ export class DeadLetters {
       while (from < tail) {
         if (messages.length >= limit || sizeBytes >= PAGE_BYTES || ++readCount > PAGE_READS_MAX)
           return { messages, next: `${streamId}-${from}` };
-        const page = await reader.readRange(streamId, from, Math.min(tail, from + limit - messages.length));
-        for (const record of page.records.filter((each) => isDeadLetterOf(queueId, each))) {
+        const page = await this.#read(holderId, streamId, from, Math.min(tail, from + limit - messages.length));
+        for (const record of page.letters) {
           messages.push(fromDeadLetter(record));
           sizeBytes += sizeOf(record);
         }

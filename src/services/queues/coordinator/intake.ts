@@ -4,6 +4,7 @@
  *
  * A segment is read once its parents have been taken to their ends, settled or not. The chains of keys keep the order from there.
  */
+
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
@@ -20,6 +21,7 @@ import { dueTimeOf, isDeadLetterOf, messageIdOf } from "../message-format.ts";
 import { type Block, offsetsOf } from "../state/delayed-blocks.ts";
 import { Entry } from "../state/entries.ts";
 import { noteMissing, type QueueContext } from "./context.ts";
+import { delaysOf } from "./delays.ts";
 
 const PAGE_RECORDS = 1000;
 const BLOCKS_PER_ROUND = 32;
@@ -268,7 +270,8 @@ export class Intake {
 
   #takePage(streamId: number, from: number, { records, next }: SourcePage): void {
     const { state, view, queueId } = this.context;
-    const { deduplicationMs, delayMs } = state.config.settings;
+    const { deduplicationMs } = state.config.settings;
+    const delayAt = delaysOf(state, streamId);
     const end = state.cursors.get(streamId)?.end ?? null;
     const nowMs = this.context.nowMs();
     for (const record of records) {
@@ -279,7 +282,7 @@ export class Intake {
       }
       const id = deduplicationMs === 0 ? null : messageIdOf(record);
       if (id !== null && !state.ids.admit(id, record.timestampMs, deduplicationMs)) continue;
-      const due = dueTimeOf(record, delayMs);
+      const due = dueTimeOf(record, delayAt(record.offset));
       // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
       const isFar = typeof due === "number" && due > nowMs + SOON_MS && this.#keyHashOf(record) === 0;
       if (isFar) state.blocks.add(streamId, record.offset, due);
@@ -313,6 +316,7 @@ export class Intake {
     const found = await records.load(positions, Number.POSITIVE_INFINITY);
     const byOffset = new Map(Array.from(found, ([{ offset }, record]) => [offset, record]));
     const nowMs = this.context.nowMs();
+    const delayAt = delaysOf(state, streamId);
     const kept = new Set<number>();
     let dueAtMs = Number.POSITIVE_INFINITY;
     // The block may have gained or lost messages during the read.
@@ -323,7 +327,7 @@ export class Intake {
         continue;
       }
       const isRead = record !== undefined && !(record instanceof PicoError);
-      const due = isRead ? dueTimeOf(record, state.config.settings.delayMs) : nowMs + RETRY_MS;
+      const due = isRead ? dueTimeOf(record, delayAt(offset)) : nowMs + RETRY_MS;
       if (isRead && (typeof due === "string" || due <= nowMs + SOON_MS)) this.#addEntry(streamId, record, due, nowMs);
       else {
         kept.add(offset);

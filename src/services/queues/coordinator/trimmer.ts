@@ -1,20 +1,17 @@
 /** Trims the settled messages from a queue's source, and the redriven or purged ones from its own stream of dead letters. */
+
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import { streamsOf } from "../../cluster/source-reader.ts";
 import type { StreamWriter } from "../../cluster/stream-writer.ts";
 import { queuesOf } from "../directory.ts";
-import type { QueueContext } from "./context.ts";
+import type { Floors, OtherQueues, QueueContext } from "./context.ts";
 import { ownsDeadLetters } from "./owned-streams.ts";
-
-/** For each stream that a queue reads, the lowest offset that it has not durably settled. */
-export type Floors = readonly (readonly [streamId: number, offset: number])[];
 
 export interface TrimmerDeps {
   readonly metadata: Metadata;
   readonly writer: Pick<StreamWriter, "trim">;
-  /** Asks the coordinator of another queue. Resolves with null if that queue is gone. */
-  readonly floorsOf: (queueId: number) => Promise<Floors | null>;
+  readonly queues: OtherQueues;
 }
 
 export async function durableFloors({ state, store }: QueueContext): Promise<Floors> {
@@ -24,7 +21,7 @@ export async function durableFloors({ state, store }: QueueContext): Promise<Flo
 }
 
 /** Keeps what other queues of the same source still need. While the database is down, this fails or waits, and nothing else does. */
-export async function trimSettled(context: QueueContext, { metadata, writer, floorsOf }: TrimmerDeps): Promise<void> {
+export async function trimSettled(context: QueueContext, { metadata, writer, queues }: TrimmerDeps): Promise<void> {
   const { state, view, queueId } = context;
   const { source, deadLetters, trim } = state.config.settings;
   if (!trim) return;
@@ -35,7 +32,9 @@ export async function trimSettled(context: QueueContext, { metadata, writer, flo
     // Another node may have created a queue before these messages were sent.
     await requireCurrentView(metadata);
     const others = queuesOf(view, name).filter(({ streamId }) => streamId !== queueId);
-    const floors = (await Promise.all(others.map(({ streamId }) => floorsOf(streamId)))).flatMap((each) => (each ? [new Map(each)] : []));
+    const floors = (await Promise.all(others.map(({ streamId }) => queues.floors(streamId, [])))).flatMap((each) =>
+      each ? [new Map(each.result)] : [],
+    );
     const trims = behind.map(({ streamId, startOffset }) => {
       const offset = Math.min(...[own, ...floors].map((each) => each.get(streamId) ?? 0));
       return offset > startOffset ? writer.trim(streamId, offset) : null;

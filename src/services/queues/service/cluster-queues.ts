@@ -7,21 +7,20 @@ import { StreamWriter, type StreamWriterDeps } from "../../cluster/stream-writer
 import { CoordinatorHost, type HostDeps } from "../../coordination/coordinator-host.ts";
 import { changed } from "../../coordination/state-log.ts";
 import type { Dispatcher } from "../../topics/segments/dispatcher.ts";
+import type { OtherQueues } from "../coordinator/context.ts";
 import { Coordinator, type CoordinatorDeps } from "../coordinator/coordinator.ts";
-import type { Floors } from "../coordinator/trimmer.ts";
 import type { ReceiveRequest, Settlement } from "../queue-service.ts";
 
 export type ClusterQueuesDeps = HostDeps &
-  Omit<CoordinatorDeps, "reader" | "writer" | "floorsOf"> &
+  Omit<CoordinatorDeps, "reader" | "writer" | "queues"> &
   StreamWriterDeps & { readonly topics: { readonly dispatcher: Pick<Dispatcher, "send"> } };
 
 /** Each call takes the queue's id, and resolves with null if the queue is gone. */
 export function hostQueues(deps: ClusterQueuesDeps) {
   const reader = new SourceReader(deps.metadata.view, deps.topics.dispatcher);
   const writer = new StreamWriter(deps);
-  const floorsOf = async (queueId: number): Promise<Floors | null> => (await floors(queueId, []))?.result ?? null;
   const host = new CoordinatorHost(deps, {
-    load: (name) => Coordinator.load({ ...deps, reader, writer, floorsOf }, name),
+    load: (name) => Coordinator.load({ ...deps, reader, writer, queues }, name),
     limit: { max: QUEUES_IN_MEMORY_MAX, noun: "queues" },
   });
   const define = defineOwnerMethods(deps, "queue", async ({ name, streamId }) => {
@@ -30,11 +29,16 @@ export function hostQueues(deps: ClusterQueuesDeps) {
     if (coordinator.log.streamId !== streamId) throw changed(name);
     return coordinator;
   });
-  const floors = define("floors", (queue) => queue.floors());
+  const queues: OtherQueues = {
+    info: define("info", (queue) => queue.info()),
+    floors: define("floors", (queue) => queue.floors()),
+    statuses: define("statuses", (queue, [streamId, offsets]: [number, number[]]) => queue.statuses(streamId, offsets)),
+    discard: define("discard", (queue, [streamId, offsets]: [number, number[]]) => queue.discard(streamId, offsets)),
+  };
   return {
     reader,
     writer,
-    info: define("info", (queue) => queue.info()),
+    info: queues.info,
     adoptSource: define("adoptSource", (queue, [sourceId]: [number]) => queue.adoptSource(sourceId)),
     ownedStreams: define("ownedStreams", (queue) => queue.ownedStreams()),
     update: define("update", (queue, [input]: [QueueSettingsInput]) => queue.update(input)),

@@ -27,7 +27,7 @@ import {
   type Settlement,
 } from "../queue-service.ts";
 import { changedSettings, checkSameSettings, newSettings } from "../settings.ts";
-import { QUEUE_RECORD_VERSION, type QueueRecord } from "../state/record-format.ts";
+import { type QueueRecord, versionOfRecord } from "../state/record-format.ts";
 import { type ClusterQueuesDeps, hostQueues } from "./cluster-queues.ts";
 
 export class Queues implements QueueService {
@@ -74,7 +74,7 @@ export class Queues implements QueueService {
       config: { settings, hasCreatedSource, createdAtMs: nowMs, updatedAtMs: nowMs },
       cursors: positions.map(([streamId, position]) => [streamId, position, null]),
     };
-    const records = [{ key: null, headers: [], body: encodeStateRecord(QUEUE_RECORD_VERSION, first) }];
+    const records = [{ key: null, headers: [], body: encodeStateRecord(versionOfRecord(first), first) }];
     try {
       return (await streams.create({ ...STATE_STREAM, name, contentType: queueStreamType(source), records })).isNew;
     } catch (error) {

@@ -39,6 +39,13 @@ export class DelayedBlocks {
     return this.#byStream.get(streamId)?.values() ?? [];
   }
 
+  /** Returns the block that has this message. */
+  find(streamId: number, offset: number): Block | undefined {
+    const bit = offset % BLOCK_OFFSETS;
+    const block = this.#byStream.get(streamId)?.get(offset - bit);
+    return block !== undefined && (block.mask & (1 << bit)) !== 0 ? block : undefined;
+  }
+
   *all(): Generator<Block> {
     for (const blocks of this.#byStream.values()) yield* blocks.values();
   }

@@ -46,7 +46,7 @@ export class Entry {
     readonly streamId: number,
     readonly offset: number,
     /** When the message first became due. */
-    readonly sinceMs: number,
+    public sinceMs: number,
     /** 0 if the message has no key, or the queue is not ordered. */
     readonly keyHash: number,
   ) {}
@@ -200,6 +200,15 @@ export class EntryTable {
     if (entry.state === "leased") this.#noteChange(entry);
     this.#move(entry, delayMs > 0 ? "delayed" : entry.keyHash === 0 ? "ready" : "blocked", delayMs > 0 ? nowMs + delayMs : 0);
     this.#unblock(headOf(entry));
+  }
+
+  /** Changes the delay of an entry that waits for its first delivery. */
+  reschedule(entry: Entry, sentAtMs: number, dueAtMs: number, nowMs: number): void {
+    if (entry.state !== "delayed" && dueAtMs <= nowMs) return;
+    entry.sinceMs = Math.max(sentAtMs, dueAtMs);
+    this.#move(entry, "delayed", dueAtMs);
+    this.#move(entry, this.#waitingState(entry, nowMs));
+    this.#noteChange(entry);
   }
 
   kill(entry: Entry, error: string): void {

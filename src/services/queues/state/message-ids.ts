@@ -3,6 +3,8 @@ import { QUEUE_IDS_MAX } from "../../../wire/queue-settings.ts";
 import type { StoredId } from "./record-format.ts";
 
 const DIGEST_BYTES = 12;
+/** The removals in one record. */
+const REMOVALS_MAX = 10_000;
 
 export function digestOf(id: Uint8Array): string {
   return Bun.CryptoHasher.hash("sha256", id).toString("base64", 0, DIGEST_BYTES);
@@ -14,6 +16,13 @@ export class MessageIds {
   /** One iterator for all evictions, because a new one would pass over the deleted slots again. */
   #oldest: MapIterator<string> | null = null;
   #added: StoredId[] = [];
+  /** The digests whose removal has not been stored. */
+  readonly #removed: string[] = [];
+
+  /** While this is true, `takeAdded` has more to store. */
+  get hasRemovals(): boolean {
+    return this.#removed.length > 0;
+  }
 
   /** Returns false for a duplicate. Otherwise it remembers the id. */
   admit(id: Uint8Array, timestampMs: number, windowMs: number): boolean {
@@ -27,7 +36,7 @@ export class MessageIds {
 
   put([digest, timestampMs]: StoredId): void {
     this.#sentAtMs.delete(digest);
-    this.#sentAtMs.set(digest, timestampMs);
+    if (timestampMs !== 0) this.#sentAtMs.set(digest, timestampMs);
     if (this.#sentAtMs.size <= QUEUE_IDS_MAX) return;
     this.#oldest ??= this.#sentAtMs.keys();
     this.#sentAtMs.delete(this.#oldest.next().value ?? "");
@@ -38,7 +47,7 @@ export class MessageIds {
     for (const [digest, sentAtMs] of this.#sentAtMs) {
       if (!isForgotten(digest, sentAtMs)) continue;
       this.#sentAtMs.delete(digest);
-      this.#added.push([digest, 0]);
+      this.#removed.push(digest);
     }
   }
 
@@ -54,6 +63,7 @@ export class MessageIds {
   takeAdded(): readonly StoredId[] {
     const added = this.#added;
     this.#added = [];
+    for (const digest of this.#removed.splice(-REMOVALS_MAX)) if (!this.#sentAtMs.has(digest)) added.push([digest, 0]);
     return added;
   }
 

@@ -5,13 +5,23 @@
  */
 import type { QueueSettings } from "../../../wire/queue-settings.ts";
 
-export const QUEUE_RECORD_VERSION = 1;
+export const QUEUE_RECORD_VERSION = 2;
+
+/** Returns the lowest version that can hold the record. Version 2 needs the feature `secondQueueRecord`. */
+export function versionOfRecord({ config }: QueueRecord): number {
+  return config?.earlierDelays === undefined ? 1 : 2;
+}
+
+/** The queue's delay when the stream's messages below `end` were sent. */
+export type EarlierDelay = readonly [streamId: number, end: number, delayMs: number];
 
 export interface QueueConfig {
   readonly settings: QueueSettings;
   readonly hasCreatedSource: boolean;
   /** The stream that the queue created. Absent until just after that. */
   readonly sourceId?: number;
+  /** Oldest first. Since version 2. */
+  readonly earlierDelays?: readonly EarlierDelay[];
   readonly createdAtMs: number;
   readonly updatedAtMs: number;
 }
@@ -53,6 +63,7 @@ export type StoredRange = [streamId: number, offset: number, count: number];
 /** A mask of 0 removes the block. */
 export type StoredBlock = readonly [streamId: number, base: number, mask: number, dueAtMs: number];
 
+/** An id with the timestamp 0 matches no message, so that removes it. */
 export type StoredId = readonly [digest: string, timestampMs: number];
 
 /** The members are applied in this order. */

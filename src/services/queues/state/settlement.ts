@@ -32,16 +32,31 @@ export function applySettlement(
     text: string,
     isValid: (entry: Entry, leaseId: number) => boolean,
     apply: (entry: Entry, leaseId: number) => void,
+    reportsStale = true,
   ): void => {
     const receipt = parseReceipt(text);
     if (receipt === null || (receipt.queueId !== queueId && !isDeleted(receipt.queueId))) throw unknownReceipt(text, receipt !== null);
     const entry = receipt.queueId === queueId ? entries.find(receipt.streamId, receipt.offset) : undefined;
-    steps.push(() => (entry !== undefined && isValid(entry, receipt.leaseId) ? apply(entry, receipt.leaseId) : stale.push(text)));
+    steps.push(() => {
+      if (entry !== undefined && isValid(entry, receipt.leaseId)) apply(entry, receipt.leaseId);
+      else if (reportsStale) stale.push(text);
+    });
   };
   const isLeased = (entry: Entry, leaseId: number) => entry.state === "leased" && entry.leaseId === leaseId;
   const isAckable = ({ state, leaseId: latest }: Entry, leaseId: number) =>
     state !== "dead" && state !== "settled" && leaseId > 0 && (leaseId === latest || (acceptsOldReceipts && leaseId < latest));
-  for (const receipt of ack) plan(receipt, isAckable, (entry) => entries.remove(entry));
+  for (const receipt of ack) {
+    plan(
+      receipt,
+      isAckable,
+      (entry, leaseId) => {
+        // Removing the message would free its key while another worker still has it.
+        if (entry.keyHash !== 0 && entry.state === "leased" && entry.leaseId !== leaseId) stale.push(receipt);
+        else entries.remove(entry);
+      },
+      !acceptsOldReceipts,
+    );
+  }
   for (const { receipt, delayMs, error } of retry) {
     plan(receipt, isLeased, (entry) => {
       fail(

@@ -30,6 +30,9 @@ export interface Cursor {
   readonly end: number | null;
 }
 
+/** A message that is about to become a dead letter counts as settled. */
+export type MessageStatus = "waiting" | "leased" | "settled";
+
 export class QueueState {
   readonly entries = new EntryTable();
   readonly blocks = new DelayedBlocks();
@@ -99,6 +102,13 @@ export class QueueState {
     this.noteLost(this.discard(streamId, () => true));
     this.#cursors.delete(streamId);
     this.#movedCursors.add(streamId);
+  }
+
+  statusOf(streamId: number, offset: number): MessageStatus {
+    if (offset >= (this.#cursors.get(streamId)?.position ?? 0) || this.blocks.find(streamId, offset) !== undefined) return "waiting";
+    const state = this.entries.find(streamId, offset)?.state;
+    if (state === undefined || state === "dead") return "settled";
+    return state === "leased" || state === "reserved" ? "leased" : "waiting";
   }
 
   /** Returns the lowest offset of the stream that is not settled. */

@@ -1,0 +1,48 @@
+/** What a change of `delayMs` does to the messages that have been sent. They keep their delay, except in a FIFO queue of SQS. */
+import { PicoError } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { dueTimeOf } from "../message-format.ts";
+import type { Entry } from "../state/entries.ts";
+import type { EarlierDelay } from "../state/record-format.ts";
+import type { QueueState } from "../state/state.ts";
+import type { QueueContext } from "./context.ts";
+
+/** Beyond this, the oldest messages get the next delay that is remembered. */
+const EARLIER_DELAYS_MAX = 10_000;
+const PAGE_ENTRIES = 1000;
+const PAGE_BYTES = 4 * MIB;
+
+/** Returns a function that gives the queue's delay for the message at an offset of the stream. */
+export function delaysOf({ config }: QueueState, streamId: number): (offset: number) => number {
+  const earlier = config.earlierDelays?.filter(([id]) => id === streamId) ?? [];
+  return (offset) => earlier.find(([, end]) => offset < end)?.[2] ?? config.settings.delayMs;
+}
+
+/** Fixes the current delay for the messages below `tails`. Call it just before the setting changes. */
+export function keepDelay(state: QueueState, tails: ReadonlyMap<number, number>): void {
+  const { earlierDelays = [], ...config } = state.config;
+  const floors = new Map(Array.from(tails.keys(), (streamId) => [streamId, state.floorOf(streamId)]));
+  const added = Array.from(tails, ([streamId, tail]): EarlierDelay => [streamId, tail, config.settings.delayMs]);
+  const needed = [...earlierDelays, ...added].filter(([streamId, end]) => end > (floors.get(streamId) ?? end));
+  state.configure(needed.length === 0 ? config : { ...config, earlierDelays: needed.slice(-EARLIER_DELAYS_MAX) });
+}
+
+/** Applies the current delay to the entries that have never been delivered. Only their records show which have a delay of their own. */
+export async function applyDelay({ state, records, nowMs, store }: QueueContext): Promise<void> {
+  const isWaiting = (entry: Entry) => entry.leaseId === 0 && ["ready", "blocked", "delayed"].includes(entry.state);
+  const entries = [...state.entries.all()].filter((entry) => isWaiting(entry) && state.cursors.get(entry.streamId)?.end === null);
+  for (let at = 0; at < entries.length; ) {
+    const page = entries.slice(at, at + PAGE_ENTRIES);
+    const found = await records.load(page, PAGE_BYTES);
+    for (const entry of page) {
+      const record = found.get(entry);
+      if (record === undefined) break;
+      if (record instanceof PicoError) throw record;
+      at += 1;
+      if (record === "missing" || !isWaiting(entry)) continue;
+      const due = dueTimeOf(record, state.config.settings.delayMs);
+      if (typeof due === "number") state.entries.reschedule(entry, record.timestampMs, due, nowMs());
+    }
+    await store();
+  }
+}

@@ -1,0 +1,115 @@
+import { expect, test } from "bun:test";
+import { unavailable } from "../../../src/lib/errors.ts";
+import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
+import { PayloadCluster } from "../payloads/payload-cluster.ts";
+import { bodiesOf, QueueRequests, receiptsOf } from "./queue-requests.ts";
+
+const POLICY = { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" } };
+
+async function createAnother({ cluster, node }: QueueRequests, name: string, settings: object = {}): Promise<QueueRequests> {
+  const queue = new QueueRequests(cluster, node, name);
+  await queue.call("PUT", "", settings);
+  return queue;
+}
+
+async function rejectAll(queue: QueueRequests): Promise<void> {
+  await queue.settle({ reject: receiptsOf(await queue.receive({ max: 1000 })).map((receipt) => ({ receipt })) });
+}
+
+async function kill(queue: QueueRequests, ...bodies: string[]): Promise<void> {
+  await queue.sendAll(bodies);
+  await rejectAll(queue);
+  await queue.dead();
+}
+
+/** Runs `before` ahead of each append to the stream. */
+function intercept({ node }: QueueRequests, name: string, before: () => Promise<void>): void {
+  const { streams } = node.core;
+  const append = streams.append.bind(streams);
+  streams.append = (request) => (request.name === name ? before().then(() => append(request)) : append(request));
+}
+
+test.each([
+  ["a redrive policy names", POLICY],
+  ["trims the dead letters", { deadLetters: "/failed" }],
+])("a redrive moves only its own waiting messages out of a queue that %s", async (_, settings) => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, settings);
+  const failed = await createAnother(queue, "failed");
+  await kill(queue, "deleted", "leased", "a");
+  await failed.settle({ ack: [(await failed.receiveOne()).receipt] });
+  await failed.receiveOne();
+  await kill(await createAnother(queue, "other", settings), "of another queue");
+  await kill(queue, "b");
+  expect(bodiesOf(await queue.dead())).toEqual(["a", "b"]);
+  const results = await Promise.all([queue.call("POST", "/redrive"), queue.call("POST", "/redrive")]);
+  expect(results.map(({ redriven }) => redriven).sort()).toEqual([0, 2]);
+  expect(await queue.describe()).toMatchObject({ ready: 2, dead: 1 });
+  expect(bodiesOf(await failed.receive())).toEqual(["of another queue"]);
+  await failed.fetch("DELETE", "");
+  expect(bodiesOf(await (await queue.restart()).receive())).toEqual(["a", "b"]);
+});
+
+test("a purge of the dead letters removes them from the dead-letter queue, even if they are delayed there", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, POLICY);
+  const failed = await createAnother(queue, "failed", { delayMs: 60_000 });
+  await kill(queue, "a", "b");
+  await failed.send("sent directly");
+  expect(await failed.describe()).toMatchObject({ delayed: 3 });
+  expect(await queue.call("POST", "/purge", { dead: true })).toMatchObject({ purged: 2 });
+  expect([await queue.describe(), await failed.describe()]).toMatchObject([{ ready: 0, dead: 0 }, { delayed: 1 }]);
+});
+
+test("a move that is interrupted and repeated delivers each message once, with its payload", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await QueueRequests.create(cluster, POLICY);
+  await createAnother(queue, "failed");
+  await queue.node.store("/jobs", "large");
+  await kill(queue, "small");
+  intercept(queue, "queue failed", () => Promise.reject(unavailable("the store is down")));
+  expect((await queue.fetch("POST", "/redrive")).ok).toBe(false);
+  expect(await queue.describe()).toMatchObject({ ready: 2 });
+  queue = await queue.restart();
+  expect(await queue.call("POST", "/redrive")).toMatchObject({ redriven: 2 });
+  await new QueueRequests(cluster, queue.node, "failed").fetch("DELETE", "");
+  const messages = await queue.receive();
+  expect(messages).toMatchObject([{ key: "large" }, { body: "small" }]);
+  expect(await (await fetch(new URL(messages[0]?.payload?.url ?? "", queue.node.url))).text()).toBe("large");
+});
+
+test("a queue that reads the dead letters without trimming them does not affect a redrive", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster);
+  await kill(queue, "a");
+  const alerts = await createAnother(queue, "alerts", { source: "/jobs/dead" });
+  await alerts.settle({ ack: [(await alerts.receiveOne()).receipt] });
+  await queue.call("POST", "/redrive");
+  expect(await queue.receive()).toMatchObject([{ body: "a", seq: 0 }]);
+});
+
+test("dead letters wait for a missing dead-letter queue, which then owns its stream", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, POLICY);
+  await kill(queue, "a");
+  expect(await queue.describe()).toMatchObject({ dead: 1, stalled: expect.stringContaining('"failed" does not exist') });
+  expect(await queue.errorOf("POST", "/redrive")).toMatch(/^503 .*must be repeated for 1/);
+  const failed = await createAnother(queue, "failed");
+  await cluster.clock.advance(2100);
+  await failed.settle({ ack: [(await failed.receiveOne()).receipt] });
+  await failed.fetch("DELETE", "");
+  expect(await (await createAnother(queue, "failed")).receive()).toEqual([]);
+});
+
+test.each(["redrive", "purge"])("a %s waits for the dead letters that are still being written", async (action) => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster);
+  const { queues } = queue.node.core;
+  intercept(queue, "/jobs/dead", () => new Promise((resolve) => cluster.clock.schedule(1500, resolve)));
+  await queue.sendAll(Array.from({ length: 700 }, (_, at) => `${at}`));
+  await rejectAll(queue);
+  const taken = action === "redrive" ? queues.redrive("jobs") : queues.purge("jobs", "dead");
+  await cluster.clock.advance(8000);
+  expect(await taken).toBe(700);
+  expect(await queue.describe()).toMatchObject({ dead: 0, ready: action === "redrive" ? 700 : 0 });
+});
