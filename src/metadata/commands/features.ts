@@ -38,6 +38,7 @@ const FEATURES = {
   tokenLimits: { version: 9, label: "limits and subjects of tokens" },
   transactions: { version: 9, label: "Kafka transactions" },
   tables: { version: 9, label: "Iceberg tables and typed columns" },
+  negativeOffsets: { version: 10, label: "negative offsets of Kafka groups" },
   version10: { version: 10, label: "the features of command version 10" },
   deadLetterQueues: { version: 10, label: "moving messages out of a dead-letter queue" },
   secondQueueRecord: { version: 10, label: "the second version of a queue's records" },

@@ -113,9 +113,9 @@ export class ClassicGroups implements ClassicGroupService {
 
 function committedOffsets({ offsets }: Coordinator, streamIds: readonly number[] | null): Map<number, CommittedOffset> {
   const found = new Map<number, CommittedOffset>();
-  for (const streamId of streamIds ?? offsets.byStreamId.keys()) {
-    const offset = offsets.byStreamId.get(streamId);
-    if (offset !== undefined) found.set(streamId, offset);
+  for (const streamId of streamIds ?? offsets.stored.keys()) {
+    const offset = offsets.stored.get(streamId);
+    if (offset !== undefined) found.set(streamId, offsets.resolve(streamId, offset));
   }
   return found;
 }

@@ -156,7 +156,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const { membership, offsets } = this;
     const { view } = this.deps;
     const pendingIds = this.pending.offsets().map(([streamId]) => streamId);
-    const committed = [...offsets.byStreamId.keys(), ...pendingIds].flatMap((streamId) => liveEntry(view, streamId) ?? []);
+    const committed = [...offsets.stored.keys(), ...pendingIds].flatMap((streamId) => liveEntry(view, streamId) ?? []);
     // A consumer that fails before its first commit leaves no offsets, but its group still lags.
     const subscribed =
       this.kind === "kafka" ? this.classic.subscribedNames() : (membership.stored.lastSubscription ?? membership.subscribedNames());
@@ -239,7 +239,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
   /** Call it within `respond`. */
   changeOffsets({ offsets, deletedOffsets }: OffsetChanges, isByMember = true): void {
     const { view } = this.deps;
-    const deleted = deletedOffsets.filter((streamId) => this.offsets.byStreamId.has(streamId));
+    const deleted = deletedOffsets.filter((streamId) => this.offsets.stored.has(streamId));
     if (deleted.length > 0) requireFeature(view, "offsetDeletion");
     this.offsets.checkCapacity(offsets);
     this.#storeOffsets({ offsets, ...(deleted.length === 0 ? {} : { deletedOffsets: deleted }) }, isByMember);

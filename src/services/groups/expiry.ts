@@ -91,7 +91,7 @@ export class GroupExpiry {
       const isAbandoned = ({ kind, memberCount, offsets, pending, log: stream }: Coordinator) => {
         if (pending.size > 0) return false;
         if (kind !== "kafka" || memberCount > 0 || stream.streamId !== entry.streamId || stream.tail !== nextOffset) return false;
-        return nowMs >= writtenAtMs + withOffsetsMs || offsets.byStreamId.keys().every((id) => liveEntry(metadata.view, id) === null);
+        return nowMs >= writtenAtMs + withOffsetsMs || offsets.stored.keys().every((id) => liveEntry(metadata.view, id) === null);
       };
       if (await groups.deleteIf(group, isAbandoned)) log.info("deleted an abandoned Kafka group", { group, idleMs: nowMs - writtenAtMs });
       return Math.min(nowMs + shortestMs, nowMs < writtenAtMs + withOffsetsMs ? writtenAtMs + withOffsetsMs : Number.POSITIVE_INFINITY);

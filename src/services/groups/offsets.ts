@@ -5,36 +5,53 @@ import { liveEntry } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { findUnit } from "../cluster/units.ts";
 import type { CommittedOffset, UnitCommit } from "./group-service.ts";
-import type { StoredOffset } from "./record-format.ts";
+import { EARLIEST_POSITION, type StoredOffset } from "./record-format.ts";
 
 export class GroupOffsets {
-  readonly #byStreamId = new Map<number, CommittedOffset>();
+  readonly #stored = new Map<number, CommittedOffset>();
+  readonly #positions = new Map<number, CommittedOffset>();
   #metadataBytes = 0;
 
   constructor(private readonly view: View) {}
 
+  /** Where the group reads on. None of these is negative. */
   get byStreamId(): ReadonlyMap<number, CommittedOffset> {
-    return this.#byStreamId;
+    return this.#positions;
+  }
+
+  /** As they were committed, including the negative offsets of Kafka clients. */
+  get stored(): ReadonlyMap<number, CommittedOffset> {
+    return this.#stored;
   }
 
   apply(offsets: readonly StoredOffset[]): void {
     for (const [streamId, position, metadata] of offsets) {
-      this.#metadataBytes += sizeOf(metadata) - sizeOf(this.#byStreamId.get(streamId)?.metadata);
-      this.#byStreamId.set(streamId, { position, metadata });
+      this.#metadataBytes += sizeOf(metadata) - sizeOf(this.#stored.get(streamId)?.metadata);
+      const offset = { position, metadata };
+      this.#stored.set(streamId, offset);
+      const resolved = this.resolve(streamId, offset);
+      if (resolved.position < 0) this.#positions.delete(streamId);
+      else this.#positions.set(streamId, resolved);
     }
+  }
+
+  /** Replaces `EARLIEST_POSITION` with the stream's current first offset. A consumer would take any negative offset for none. */
+  resolve(streamId: number, offset: CommittedOffset): CommittedOffset {
+    return offset.position === EARLIEST_POSITION ? { ...offset, position: this.view.streamById(streamId)?.startOffset ?? 0 } : offset;
   }
 
   delete(streamIds: readonly number[]): void {
     for (const streamId of streamIds) {
-      this.#metadataBytes -= sizeOf(this.#byStreamId.get(streamId)?.metadata);
-      this.#byStreamId.delete(streamId);
+      this.#metadataBytes -= sizeOf(this.#stored.get(streamId)?.metadata);
+      this.#stored.delete(streamId);
+      this.#positions.delete(streamId);
     }
   }
 
   /** Drops the offsets of deleted streams, and returns the others. */
   prune(): StoredOffset[] {
-    this.delete([...this.#byStreamId.keys()].filter((streamId) => liveEntry(this.view, streamId) === null));
-    return Array.from(this.#byStreamId, ([streamId, { position, metadata }]) => [streamId, position, metadata]);
+    this.delete([...this.#stored.keys()].filter((streamId) => liveEntry(this.view, streamId) === null));
+    return Array.from(this.#stored, ([streamId, { position, metadata }]) => [streamId, position, metadata]);
   }
 
   /** Throws `capacity_exceeded` unless the offsets can be applied. */
@@ -46,7 +63,7 @@ export class GroupOffsets {
   }
 
   #excessOf(offsets: readonly StoredOffset[]): string | null {
-    const known = this.#byStreamId;
+    const known = this.#stored;
     if (known.size + offsets.filter(([streamId]) => !known.has(streamId)).length > GROUP_OFFSETS_MAX) return `${GROUP_OFFSETS_MAX} offsets`;
     const bytes = offsets.reduce(
       (sum, [streamId, , metadata]) => sum + sizeOf(metadata) - sizeOf(known.get(streamId)?.metadata),

@@ -20,12 +20,18 @@
  * - `endedProducerId`: this producer's pending offsets are gone. If it committed, they are the record's `offsets`, and
  *   replace the pending ones that other producers sent before them.
  *
+ * In version 5, a position in `offsets` may be negative, as a Kafka client has committed it. `EARLIEST_POSITION` stands for the stream's
+ * first offset, and any other for no position.
+ *
  * A record with the members and all offsets, including the pending ones, is a snapshot. The records before it are trimmed.
  */
 import type { ClassicGroup } from "./classic/protocol.ts";
 
-/** The highest version. Version 3 needs the feature `groupTopicTotals`, and version 4 `transactions`. */
-export const GROUP_RECORD_VERSION = 4;
+/** The highest version. Version 3 needs the feature `groupTopicTotals`, version 4 `transactions`, and version 5 `negativeOffsets`. */
+export const GROUP_RECORD_VERSION = 5;
+
+/** kafkajs commits this to reset a group to the earliest records, and -1 for the latest. */
+export const EARLIEST_POSITION = -2;
 
 export interface StoredMember {
   readonly memberId: string;
@@ -78,7 +84,9 @@ export interface GroupRecord {
 }
 
 /** The lowest version that has the record's fields, so that older nodes can still coordinate HTTP groups. */
-export function groupRecordVersion({ classic, classicLeft, deletedOffsets, topicTotals, pending, endedProducerId }: GroupRecord): number {
+export function groupRecordVersion(record: GroupRecord): number {
+  const { offsets = [], classic, classicLeft, deletedOffsets, topicTotals, pending, endedProducerId } = record;
+  if (offsets.some(([, position]) => position < 0)) return 5;
   if ((pending ?? endedProducerId) !== undefined) return 4;
   if (topicTotals !== undefined) return 3;
   return (classic ?? classicLeft ?? deletedOffsets) === undefined ? 1 : 2;

@@ -36,6 +36,8 @@ test("members and offsets survive snapshots and a crash", async () => {
   await settled(node.streams.create({ ...STATE_STREAM, name: "/t", records: [] }));
   const streamId = node.metadata.view.streamByName("/t")?.streamId ?? 0;
   const claim = await startMember(node, 60_000);
+  const { info: reset } = await settled(node.streams.create({ ...STATE_STREAM, name: "/reset", records: [] }));
+  await settled(node.groups.classic.commit("g", { offsets: [[reset.streamId, -1, "reset"]], deletedOffsets: [] }, claim));
   const metadata = "m".repeat(4096);
   for (let position = 1; position <= 70; position++) {
     await settled(node.groups.classic.commit("g", { offsets: [[streamId, position, metadata]], deletedOffsets: [] }, claim));
@@ -46,7 +48,12 @@ test("members and offsets survive snapshots and a crash", async () => {
   await nodes.until("node 1 has ended", () => [...survivor.metadata.view.unendedRegistrations()].length === 1);
   await settled(survivor.groups.classic.heartbeat("g", claim));
   expect(await settled(survivor.groups.classic.summary("g"))).toMatchObject({ state: "Stable", members: [{ assignment: "AQ==" }] });
-  expect(await settled(survivor.groups.classic.offsets("g", null))).toEqual(new Map([[streamId, { position: 70, metadata }]]));
+  expect(await settled(survivor.groups.classic.offsets("g", null))).toEqual(
+    new Map([
+      [reset.streamId, { position: -1, metadata: "reset" }],
+      [streamId, { position: 70, metadata }],
+    ]),
+  );
 });
 
 test("a transfer ends the waiting joins, and the new coordinator goes on with the rebalance", async () => {

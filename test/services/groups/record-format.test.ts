@@ -12,13 +12,14 @@ test.each<[string, GroupRecord]>([
     { pending: [{ id: "t", producerId: "8", number: 9, offsets: [[7, 5, null]] }] },
   ],
   ['{"version":4,"offsets":[],"endedProducerId":"8"}', { offsets: [], endedProducerId: "8" }],
+  ['{"version":5,"offsets":[[7,-2,null]]}', { offsets: [[7, -2, null]] }],
 ])("%s is a permanent form", (text, record) => {
   expect(Buffer.from(encodeStateRecord(groupRecordVersion(record), record)).toString()).toBe(text);
   expect(decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toEqual(record);
 });
 
 test.each([
-  ['{"version":5}', "incompatible"],
+  ['{"version":6}', "incompatible"],
   ['{"vers', "corrupt"],
 ])("%s is %s", (text, code) => {
   expect(() => decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toThrow(expect.objectContaining({ code }));

@@ -2,9 +2,11 @@
 
 import type { Permission } from "../../../lib/auth/scope.ts";
 import { OFFSET_METADATA_BYTES_MAX } from "../../../lib/limits.ts";
+import { supports } from "../../../metadata/commands/features.ts";
+import { tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
-import type { CommittedOffset } from "../../../services/groups/group-service.ts";
-import type { StoredOffset } from "../../../services/groups/record-format.ts";
+import type { CommittedOffset, OffsetChanges } from "../../../services/groups/group-service.ts";
+import { EARLIEST_POSITION, type StoredOffset } from "../../../services/groups/record-format.ts";
 import { authorizeTopic } from "../partitions.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
@@ -15,8 +17,6 @@ import { claimOf } from "./members.ts";
 import { ResponseSize } from "./response-size.ts";
 
 const NO_OFFSET = -1;
-/** kafkajs commits this to reset a group to the earliest records. If it then read `NO_OFFSET`, it would go to the latest. */
-const EARLIEST_OFFSET = -2;
 const { NONE, UNKNOWN_TOPIC_OR_PARTITION, TOPIC_AUTHORIZATION_FAILED } = ERROR_CODES;
 
 export interface Topic<Partition> {
@@ -43,23 +43,30 @@ export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call:
       errorCode: each.errorCode || checkOffset(each),
     }));
     const latest = new Map(usable(topics).map((each) => [each.streamId, each]));
-    const offsets: StoredOffset[] = [];
-    const deletedOffsets: number[] = [];
-    for (const [streamId, { committedOffset, committedMetadata }] of latest) {
-      const given = Number(committedOffset);
-      const offset = given === EARLIEST_OFFSET ? (call.context.metadata.view.streamById(streamId)?.startOffset ?? NO_OFFSET) : given;
-      // To a client, any other negative offset means that there is none.
-      if (offset < 0) deletedOffsets.push(streamId);
-      else offsets.push([streamId, offset, committedMetadata || null]);
-    }
+    const offsets = Array.from(latest, ([streamId, { committedOffset, committedMetadata }]): StoredOffset => {
+      return [streamId, committedOffset < EARLIEST_POSITION ? NO_OFFSET : Number(committedOffset), committedMetadata || null];
+    });
+    const changes = await toChanges(offsets, call);
     const claim = claimOf({ ...body, generationId: body.generationIdOrMemberEpoch });
-    if (deletedOffsets.length > 0) await call.enableKafkaFormats(group);
-    if (latest.size > 0) await call.groups.classic.commit(group, { offsets, deletedOffsets }, claim);
+    if (changes.deletedOffsets.length > 0) await call.enableKafkaFormats(group);
+    if (latest.size > 0) await call.groups.classic.commit(group, changes, claim);
     return { topics };
   } catch (error) {
     const errorCode = call.errorCodeOf(error, { capacity_exceeded: "INVALID_COMMIT_OFFSET_SIZE" });
     return { topics: mapPartitions(body.topics, ({ partitionIndex }) => ({ partitionIndex, errorCode })) };
   }
+}
+
+/** While an older node could coordinate the group, a negative offset is replaced by its effect on a consumer. */
+async function toChanges(offsets: readonly StoredOffset[], { context: { metadata } }: ClientCall): Promise<OffsetChanges> {
+  if (offsets.some(([, position]) => position < 0)) await tryEnableFeature(metadata, "negativeOffsets");
+  if (supports(metadata.view, "negativeOffsets")) return { offsets, deletedOffsets: [] };
+  const startOf = (streamId: number): number => metadata.view.streamById(streamId)?.startOffset ?? NO_OFFSET;
+  const resolved = offsets.map(([id, position, text]): StoredOffset => [id, position === EARLIEST_POSITION ? startOf(id) : position, text]);
+  return {
+    offsets: resolved.filter(([, position]) => position >= 0),
+    deletedOffsets: resolved.filter(([, position]) => position < 0).map(([streamId]) => streamId),
+  };
 }
 
 export function checkOffset({

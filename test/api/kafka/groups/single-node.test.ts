@@ -42,13 +42,24 @@ test("HTTP describes a Kafka group with its assignment and lag", async () => {
   expect((await send(null, urlOf("shown"), { method: "DELETE" })).status).toBe(409);
 });
 
-test("a commit of -2, with which kafkajs resets a group, stores the partition's first offset", async () => {
+test("a commit of -2, with which kafkajs resets a group, stands for the partition's first offset, even after a trim", async () => {
   await ok(null, `${node.http.pico}/rewound`, { method: "PUT", headers: { "content-type": "text/plain" } });
   for (const body of ["a", "b", "c"]) await ok(null, `${node.http.pico}/rewound`, { method: "POST", body });
   const connection = await node.connect();
   await connection.request("DeleteRecords", 2, { topics: [{ name: "rewound", partitions: [{ partitionIndex: 0, offset: 1 }] }] });
   const tool = new GroupClient(connection, "rewinding", "rewound");
   expect([await tool.commit({ 0: 3 }), await tool.commit({ 0: -2 }), await tool.offsets()]).toEqual(["NONE", "NONE", "rewound/0=1:"]);
+  expect(await ok(null, urlOf("rewinding"))).toMatchObject({ units: [{ position: 1, lag: 2 }] });
+  await connection.request("DeleteRecords", 2, { topics: [{ name: "rewound", partitions: [{ partitionIndex: 0, offset: 2 }] }] });
+  expect(await tool.offsets()).toBe("rewound/0=2:");
+});
+
+test("a commit of -1 is listed for Kafka clients until it is deleted, and is no position over HTTP", async () => {
+  const tool = await clientOf("skipping");
+  await tool.commit({ 0: 1, 1: 0 });
+  expect([await tool.commit({ 0: -1 }), await tool.offsets()]).toEqual(["NONE", `${TOPIC}/0=-1:,${TOPIC}/1=0:`]);
+  expect(await ok(null, urlOf("skipping"))).toMatchObject({ units: [{ position: null }, { position: 0 }] });
+  expect([await tool.deleteOffset(0), await tool.offsets()]).toEqual(["NONE", `${TOPIC}/1=0:`]);
 });
 
 test("the consumer group protocol is announced and refused, so that librdkafka reports an error", async () => {

@@ -9,8 +9,6 @@ export interface Mismatch {
   /** Error codes are given by name. */
   readonly ours: unknown;
   readonly kafka: unknown;
-  /** The structure in Kafka's response that holds the value. */
-  readonly parent?: unknown;
 }
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -52,7 +50,7 @@ export function compare(ours: unknown, kafka: unknown, path = "", entries: reado
   // Clients do not read the fields beside an error.
   if (ours.errorCode) return [];
   const fields = Object.keys(kafka).filter((field) => !IGNORED_FIELDS.has(field));
-  return fields.flatMap((field) => compare(ours[field], kafka[field], pathOf(field), entries)).map((each) => ({ parent: kafka, ...each }));
+  return fields.flatMap((field) => compare(ours[field], kafka[field], pathOf(field), entries));
 }
 
 export function isFields(value: unknown): value is Fields {

@@ -77,7 +77,7 @@ async function commit(session: Session, group: GroupState): Promise<void> {
   const { name, indexes } = pickPartitions(session, group);
   const partitions = indexes.map((partitionIndex) => ({
     partitionIndex,
-    committedOffset: session.mostly<number | bigint>(session.random.below(100), 0, -1, -1, 2 ** 53 - 1, 2n ** 62n),
+    committedOffset: session.mostly<number | bigint>(session.random.below(100), 0, -1, -2, 2 ** 53 - 1, 2n ** 62n),
     committedLeaderEpoch: session.mostly(-1, 0),
     committedMetadata: session.mostly(session.random.pick([null, "", "note é"]), "x".repeat(4096), "x".repeat(4097)),
   }));

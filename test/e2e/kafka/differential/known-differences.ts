@@ -81,9 +81,7 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
   },
   {
     name: "negative-offsets",
-    matches: ({ api, path, ours, kafka, parent }) =>
-      api === "OffsetFetch" &&
-      (path.endsWith("metadata") ? ours === "" && hasOnlyNegativeOffsets(parent) : ours === undefined && hasOnlyNegativeOffsets(kafka)),
+    matches: ({ path, ours, kafka }) => path.endsWith("committedOffset") && kafka === -2 && ours === 0,
   },
   {
     name: "deleted-maximum",
@@ -130,12 +128,6 @@ function isRecordedAnswer({ note, ours, kafka }: Difference): boolean {
 
 function isValidTopicName(name: string): boolean {
   return /^(?!\.\.?$)[\w.-]{1,249}$/.test(name);
-}
-
-/** Takes the entry of a topic or a partition. */
-function hasOnlyNegativeOffsets(entry: unknown): boolean {
-  if (!isFields(entry)) return false;
-  return Array.isArray(entry.partitions) ? entry.partitions.every(hasOnlyNegativeOffsets) : Number(entry.committedOffset) < 0;
 }
 
 function isInUnusedField({ api, path, entries, note, ours, kafka, request }: Difference): boolean {
