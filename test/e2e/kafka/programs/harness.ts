@@ -80,6 +80,14 @@ export class Harness implements AsyncDisposable {
     return `127.0.0.1:${this.port}`;
   }
 
+  /** What `pico group describe` shows for each partition. Empty if the group does not exist. */
+  async lagsOf(group: string): Promise<number[]> {
+    const { units = [] } = (await (await fetch(`http://127.0.0.1:${this.node.ports.pico}/_groups/${group}`)).json()) as {
+      units?: { lag: number }[];
+    };
+    return units.map(({ lag }) => lag);
+  }
+
   /** Kills the node with SIGKILL, and starts it again after `meanwhile`. */
   async crash(meanwhile: () => Promise<unknown> = () => Bun.sleep(1000)): Promise<void> {
     await this.node.kill();

@@ -3,7 +3,6 @@ import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { startKafkaBroker } from "../../../api/kafka/support/broker.ts";
 import { jarsOf, LOGGER } from "../../../api/kafka/support/jars.ts";
-import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
 import { runProgram } from "../clients/drivers.ts";
 import { configsOf, createTopic, Harness, latestValues, readTopic, setConfigs, type TopicRecord, writeTopic } from "./harness.ts";
 
@@ -23,12 +22,6 @@ function distinctValues(records: readonly TopicRecord[]) {
   return Object.fromEntries(Array.from(byPartition, ([partition, part]) => [partition, [...new Set(part.map(({ payload }) => payload))]]));
 }
 
-async function committedTotal(port: number, groupId: string): Promise<number> {
-  using client = await RawKafkaClient.connect(port);
-  const { topics } = await client.request("OffsetFetch", 7, { groupId, topics: null });
-  return topics.flatMap(({ partitions }) => partitions).reduce((sum, { committedOffset }) => sum + Number(committedOffset), 0);
-}
-
 test("records, configs and group offsets arrive across a kill of the node, and a consumer continues where it stopped", async () => {
   const jars = [await jarsOf("mirror-maker", [...ARTIFACTS, LOGGER])];
   await using kafka = await startKafkaBroker();
@@ -38,7 +31,8 @@ test("records, configs and group offsets arrive across a kill of the node, and a
   await writeTopic(kafka.address, "profiles", [...numbered(0, 1000), "key7:"]);
   await writeTopic(kafka.address, "images", [`large:${"x".repeat(5_000_000)}`, "small:x"]);
 
-  const settings = /```properties\n(.*?)```/s.exec(await Bun.file(GUIDE).text())?.[1] ?? "";
+  const guide = await Bun.file(GUIDE).text();
+  const settings = /```properties\n(.*?)```/s.exec(guide)?.[1] ?? "";
   const intervals = ["sync.topic.configs", "refresh.groups", "emit.checkpoints", "sync.group.offsets"];
   const forThisTest = [
     `kafka.bootstrap.servers = ${kafka.address}`,
@@ -72,8 +66,14 @@ test("records, configs and group offsets arrive across a kill of the node, and a
   const consume = (address: string) =>
     runProgram(["kcat", "-b", address, "-G", "billing", "-X", "auto.offset.reset=earliest", "-eq", "orders"]);
   await consume(kafka.address);
-  const { length: mirroredCount } = await readTopic(harness.address, "orders");
-  await harness.until("the group's offsets are mirrored", async () => (await committedTotal(harness.port, "billing")) === mirroredCount);
+  await harness.until("the group has offsets, which are about to be stale", async () => (await harness.lagsOf("billing")).length > 0);
+  await writeTopic(kafka.address, "orders", numbered(30_000, 545));
+  await consume(kafka.address);
+  const comparison = (/```bash\n(.*?)```/s.exec(guide)?.[1] ?? "")
+    .replace("kafka.example.com:9092", kafka.address)
+    .replace("pico.example.com:9092", harness.address);
+  await harness.until("the last records are copied", async () => (await runProgram(["bash", "-c", `${comparison}true`])) === "copied\n");
+  await harness.until("the group has no lag", async () => Bun.deepEquals(await harness.lagsOf("billing"), [0, 0, 0]));
   await writeTopic(kafka.address, "orders", ["key:after the switch"]);
   await awaitSame("orders", distinctValues);
   expect(await consume(harness.address)).toBe("after the switch\n");
