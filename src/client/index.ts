@@ -31,7 +31,7 @@ export type {
   StreamSettings,
   StreamState,
 } from "./core/stream-handle.ts";
-export type { Compaction, StreamOptions, StreamOptionsChanges } from "./core/stream-options.ts";
+export type { Compaction, RecordFormats, StreamOptions, StreamOptionsChanges } from "./core/stream-options.ts";
 export { DurableStreamsClient } from "./durable-streams/client.ts";
 export { DurablePage } from "./durable-streams/page.ts";
 export {
@@ -62,7 +62,7 @@ export type { PicoListItem, PicoListPage } from "./pico/list.ts";
 export type { PicoPage, PicoPageOptions } from "./pico/page.ts";
 export type { PayloadRecordOptions } from "./pico/payload-record.ts";
 export type { JsonRecordOptions, PicoHeaderInput, PicoRecordFields, PicoRecordInput } from "./pico/record-input.ts";
-export { type PicoHeader, PicoRecord } from "./pico/records.ts";
+export { type DecodedRecord, type PicoHeader, PicoRecord } from "./pico/records.ts";
 export {
   type PicoAck,
   type PicoAppendOptions,

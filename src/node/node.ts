@@ -24,6 +24,7 @@ import { RequestBodies } from "../api/http/server/request-body.ts";
 import { WebhookClient } from "../api/http/webhooks/client.ts";
 import { WebhookPolicy } from "../api/http/webhooks/policy.ts";
 import { threadedCodec } from "../engine/objects/block-codec.ts";
+import { connectToRegistry } from "../io/registry-connection.ts";
 import { findEmbeddedAssets } from "../io/storage/file/embedded-assets.ts";
 import { openTlsSources, type TlsSettings, type TlsSources } from "../io/tls/sources.ts";
 import { WorkQueue } from "../lib/async/work-queue.ts";
@@ -193,6 +194,7 @@ class Node implements RunningNode {
       memory,
       codec: threadedCodec,
       openBuilder: this.#builders.open,
+      schemaRegistry: settings.schemaRegistry && connectToRegistry(settings.schemaRegistry),
     };
     const deps = { ...runtime, ...this.#backends, settings: coreSettings(settings), streamStats: this.#metrics.streams };
     const { metadata } = await retryWhileIdTaken(
@@ -324,6 +326,7 @@ class Node implements RunningNode {
       topics: core.topics,
       payloads: core.payloads,
       files: core.files,
+      schemas: core.schemas,
       groups: core.groups,
       queues: core.queues,
       subscriptions: core.subscriptions,

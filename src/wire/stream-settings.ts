@@ -156,6 +156,22 @@ export const STREAM_SETTINGS = {
     flag: { name: "--kafka-timestamp-ahead", help: "how far a Kafka producer's timestamps may be in the future", example: "1h" },
     kafka: { name: "message.timestamp.after.max.ms" },
   },
+  valueFormat: {
+    section: "schemas",
+    type: { kind: "choice", choices: ["registry"] },
+    default: null,
+    description: "With `registry`, the bodies are Avro, Protobuf or JSON with an id from the schema registry, and can be decoded",
+    header: { name: "Value-Format" },
+    flag: { name: "--value-format", help: "decode the bodies with the server's schema registry" },
+  },
+  keyFormat: {
+    section: "schemas",
+    type: { kind: "choice", choices: ["registry"] },
+    default: null,
+    description: "With `registry`, the keys have an id from the schema registry, and can be decoded",
+    header: { name: "Key-Format" },
+    flag: { name: "--key-format", help: "decode the keys with the server's schema registry" },
+  },
   minSegments: {
     section: "scaling",
     type: { kind: "number", min: 1, max: TOPIC_SEGMENTS_MAX },
@@ -249,6 +265,7 @@ export const COMMON_SETTINGS = SETTINGS.filter(({ section }) => !SPECIAL_SECTION
 export const OPTION_SETTINGS = COMMON_SETTINGS.filter(({ section }) => section !== "retention");
 export const HEADER_SETTINGS = settingsWith("header", SETTINGS);
 export const SCALING_SETTINGS = SETTINGS.filter(({ section }) => section === "scaling");
+export const FORMAT_SETTINGS = SETTINGS.filter(({ section }) => section === "schemas");
 export const FILES_SETTINGS = SETTINGS.filter(({ section }) => section === "files");
 
 /** Returns the values that a stream's state reports. Pass `{}` for their defaults. */

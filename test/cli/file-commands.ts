@@ -15,12 +15,12 @@ export interface RunOptions extends FakeProcessOptions {
 }
 
 /** Call once at the top of a test file. */
-export function useFileCommands() {
+export function useFileCommands(serveFlags: readonly string[] = []) {
   let folder: TemporaryFolder;
   let node: ServingNode;
   beforeAll(async () => {
     folder = await makeTemporaryFolder();
-    node = await serveNode(join(folder.path, "data"));
+    node = await serveNode(join(folder.path, "data"), serveFlags);
   }, 60_000);
   afterAll(async () => {
     await node.stop();

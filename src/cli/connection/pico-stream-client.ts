@@ -68,19 +68,19 @@ export class PicoStreamClient implements StreamClient {
     return (await this.#stream.trim(seq)).start;
   }
 
-  read(start: ReadStart, isFollowing: boolean): AsyncIterable<ReadPage> {
-    return this.#retrying.follow({ from: toFrom(start), live: isFollowing ? "long-poll" : "off", bytesMax: CLI_PAGE_BYTES });
+  read(start: ReadStart, isFollowing: boolean, decode = false): AsyncIterable<ReadPage> {
+    return this.#retrying.follow({ from: toFrom(start), live: isFollowing ? "long-poll" : "off", bytesMax: CLI_PAGE_BYTES, decode });
   }
 
-  async *tail(isFollowing: boolean): AsyncIterable<ReadPage> {
+  async *tail(isFollowing: boolean, decode = false): AsyncIterable<ReadPage> {
     const bytesMax = CLI_PAGE_BYTES;
     let { tail: from } = await this.#retrying.head();
     if (isFollowing) {
-      yield* this.#retrying.follow({ from, bytesMax });
+      yield* this.#retrying.follow({ from, bytesMax, decode });
       return;
     }
     for (;;) {
-      const page = await this.#retrying.read({ from, wait: true, bytesMax });
+      const page = await this.#retrying.read({ from, wait: true, bytesMax, decode });
       yield page;
       if (page.isUpToDate || page.isEnd || page.next === from) return;
       from = page.next;

@@ -15,9 +15,9 @@ export interface StreamClient {
   /** Returns the first remaining position. Throws if the protocol does not support trimming. */
   trim(seq: number): Promise<number>;
   /** Yields pages up to the tail or, if `isFollowing`, until the stream ends. Throws `settings` for an invalid position. */
-  read(start: ReadStart, isFollowing: boolean): AsyncIterable<ReadPage>;
+  read(start: ReadStart, isFollowing: boolean, decode?: boolean): AsyncIterable<ReadPage>;
   /** Yields new records: until the stream ends if `isFollowing`, and otherwise the first to arrive during one long poll. */
-  tail(isFollowing: boolean): AsyncIterable<ReadPage>;
+  tail(isFollowing: boolean, decode?: boolean): AsyncIterable<ReadPage>;
   /** Opens the stream for appends. Throws `not_found` if it does not exist. */
   openLines(options: LineOptions): Promise<LineTarget>;
 }

@@ -81,7 +81,8 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
       : topicPages(topic, state, range, clusterId);
 
   await using staged = new StagedFiles(directory, self.random);
-  const options = { streamName: topic.name, streamId, contentType: state.contentType, format, fileBytesTarget: FILE_BYTES_TARGET };
+  const contentType = state.valueFormat === "registry" ? "application/json" : state.contentType;
+  const options = { streamName: topic.name, streamId, contentType, format, fileBytesTarget: FILE_BYTES_TARGET };
   const files = new SegmentFiles(options, staged, await loadEncoder(format));
   // A first signal lets the current page arrive, so that the unfinished files can be removed.
   let isInterrupted = false;
@@ -111,7 +112,7 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
   await files.finish();
   await staged.publish();
   await self.output.write(utf8Encoder.encode(files.paths.map((path) => `${join(output, path)}\n`).join("")));
-  if (isDefaultType(state.contentType) && hasJson) warnAboutDefaultType(self, topic.name);
+  if (isDefaultType(contentType) && hasJson) warnAboutDefaultType(self, topic.name);
   // The Pico listener does not report the cluster's id.
   if (hasPayloads && values.text("--cluster-id") === null) {
     self.errors.write(`pico: payload_key assumes the cluster id ${clusterId}; if the server has another, export with --cluster-id\n`);

@@ -1,9 +1,11 @@
 /** The range of records that `pico export` reads: its flags, and its pages. */
+
 import type { PartSelector } from "../../client/core/stream-path.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
 import type { PicoStream } from "../../client/pico/stream.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import type { TopicState } from "../../client/topic/handle.ts";
+import { utf8Encoder } from "../../lib/bytes.ts";
 import { pathOfClaimCheck } from "../../lib/claim-check.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
@@ -15,7 +17,7 @@ import { PART_FLAGS, partRequired, readPart } from "../streams/part-flags.ts";
 import { LAST_FLAG, POSITION_FLAG, parseTime, readStart, SINCE_FLAG } from "../streams/read-flags.ts";
 import type { SegmentRecord } from "./segment-files.ts";
 
-const PAGE_OPTIONS = { live: "off", bytesMax: CLI_PAGE_BYTES, withEventTimes: true } as const;
+const PAGE_OPTIONS = { live: "off", bytesMax: CLI_PAGE_BYTES, withEventTimes: true, decode: true } as const;
 
 export const RANGE_FLAGS: readonly FlagDefinition[] = [
   defineCallFlag("--from", "SEQUENCE", "start at this sequence number", "the oldest record"),
@@ -106,7 +108,12 @@ export async function* topicPages(
 function toSegmentRecord(segment: number, read: PicoRecord, clusterId: string): SegmentRecord {
   const { seq, timestampMs, eventTimeMs, key, headers, body, payload } = read;
   const record = { segment, offset: seq, timestampMs, eventTimeMs, key, headers, body };
+  if (read.decoded !== undefined) return { ...record, decodedKey: toBytes(read.decoded.key), decodedBody: toBytes(read.decoded.body) };
   if (payload === null) return record;
   const objectKey = payloadsPrefix(clusterId) + pathOfClaimCheck(payload);
   return { ...record, payload: { objectKey, sizeBytes: payload.size, sha256: payload.sha256 } };
+}
+
+function toBytes(json: string | undefined): Uint8Array | undefined {
+  return json === undefined ? undefined : utf8Encoder.encode(json);
 }

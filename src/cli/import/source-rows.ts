@@ -3,8 +3,8 @@
 import { errnoOf } from "../../io/storage/file/errors.ts";
 import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { messageOf } from "../../lib/errors.ts";
+import { isJson, membersOf } from "../../lib/json-text.ts";
 import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
-import { isJson, membersOf } from "../../services/export/formats/json-text.ts";
 import { InvalidInput } from "../append/invalid-input.ts";
 import { keyOfValue } from "../append/record-key.ts";
 import { encodedBytesOf } from "./batches.ts";

@@ -1,13 +1,13 @@
 /** Prints records in the formats of `pico read` and `pico tail`. */
 import { isUtf8 } from "node:buffer";
 import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
-import type { PicoRecord } from "../../client/pico/records.ts";
+import type { DecodedRecord, PicoRecord } from "../../client/pico/records.ts";
 import { TopicRecord } from "../../client/pico/topic-page.ts";
 import { concatBytes, decodeUtf8, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
 import type { DataChunk, ReadPage } from "../connection/stream-client.ts";
 import { unsupported } from "../framework/format-error.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
-import { toOutputLines } from "../framework/terminal-text.ts";
+import { toOutputLines, toPlainLine } from "../framework/terminal-text.ts";
 import { escapeBinary, escapeField } from "./escaped-bytes.ts";
 import { splitJsonArray } from "./json-elements.ts";
 
@@ -28,18 +28,29 @@ export async function printPage(self: ProgramProcess, page: ReadPage, format: Re
   const parts = "records" in page ? page.records.flatMap((record) => formatRecord(record, format)) : formatChunk(page, format);
   const printable = isTerminal ? parts.map((part) => (isUtf8(part) ? part : utf8Encoder.encode(escapeBinary(part)))) : parts;
   await self.output.write(toOutputLines(concatBytes(printable), isTerminal));
+  if (format.kind === "json" || !("records" in page)) return;
+  for (const record of page.records) {
+    if (record.decoded?.error !== undefined)
+      self.errors.write(`pico: record ${positionOf(record)}: ${toPlainLine(record.decoded.error)}\n`);
+  }
+}
+
+/** Returns the decoded key or body if there is one, and else the stored one. */
+export function shownPart(record: PicoRecord, part: "key" | "body"): Uint8Array | null {
+  const json = record.decoded?.[part];
+  return json === undefined ? record[part] : utf8Encoder.encode(json);
 }
 
 function formatRecord(record: PicoRecord, format: RecordFormat): readonly Uint8Array[] {
   switch (format.kind) {
     case "plain":
-      return plainLine(positionOf(record), record.body ?? EMPTY_BYTES);
+      return plainLine(positionOf(record), shownPart(record, "body") ?? EMPTY_BYTES);
     case "long":
       return [utf8Encoder.encode(longLine(record))];
     case "json":
       return [utf8Encoder.encode(`${jsonOf(record)}\n`)];
     case "raw":
-      return [record.body ?? EMPTY_BYTES, DELIMITERS[format.delimiter ?? "newline"]];
+      return [shownPart(record, "body") ?? EMPTY_BYTES, DELIMITERS[format.delimiter ?? "newline"]];
   }
 }
 
@@ -49,8 +60,14 @@ function positionOf(record: PicoRecord): number | string {
 }
 
 function jsonOf(record: PicoRecord): string {
-  const json = encodePicoJsonRecord({ ...record, offset: record.seq, ...(record.payload === null ? {} : { isReference: true }) });
+  const stored = encodePicoJsonRecord({ ...record, offset: record.seq, ...(record.payload === null ? {} : { isReference: true }) });
+  const json = record.decoded === undefined ? stored : `${stored.slice(0, -1)}${decodedMembers(record.decoded)}}`;
   return record instanceof TopicRecord ? `{"segment":${record.segment},${json.slice(1)}` : json;
+}
+
+function decodedMembers({ error, key, body }: DecodedRecord): string {
+  const members = Object.entries({ decode_error: JSON.stringify(error), decoded_key: key, decoded: body });
+  return members.map(([name, json]) => (json === undefined ? "" : `,"${name}":${json}`)).join("");
 }
 
 function formatChunk({ next, bytes, isJson }: DataChunk, format: RecordFormat): readonly Uint8Array[] {
@@ -73,7 +90,8 @@ function plainLine(position: number | string, body: Uint8Array): readonly Uint8A
 
 /** Always one line of five tab-separated columns. */
 function longLine(record: PicoRecord): string {
-  const { timestampMs, key, headers, body } = record;
+  const { timestampMs, headers } = record;
+  const [key, body] = [shownPart(record, "key"), shownPart(record, "body")];
   const pairs = headers.map(({ name, value }) => `${escapeField(name)}${value === null ? "" : `=${escapeField(value)}`}`);
   const columns = [
     positionOf(record),

@@ -67,6 +67,7 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
       "root of exported files, shared by all nodes: a directory or s3://BUCKET/PREFIX",
       "DATA-DIR/files, or files/ in --storage",
     ),
+    defineFlag("--schema-registry", "URL", "registry that decodes Avro and Protobuf; credentials go in PICO_SCHEMA_REGISTRY_AUTH", null),
     defineFlag(
       "--mirror",
       "MODE",

@@ -62,6 +62,7 @@ import {
 import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
 import { readAuthSettings } from "./serve-auth.ts";
 import { readKafkaSettings, readOffsetsRetention } from "./serve-kafka.ts";
+import { readRegistryConfig } from "./serve-registry.ts";
 import { readSqsSettings } from "./serve-sqs.ts";
 import { readTlsSettings } from "./serve-tls.ts";
 
@@ -134,6 +135,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
       values.number("--failover-timeout-ms", FAILOVER_TIMEOUT_MS_MIN, FAILOVER_TIMEOUT_MS_MAX) ?? FAILOVER_TIMEOUT_MS_DEFAULT,
     ...locations,
     files: readFilesRoot(values, workingDirectory),
+    schemaRegistry: readRegistryConfig(values),
     isMirrored: readMirrored(values, locations),
     acceptsMissing: values.isOn("--accept-missing"),
     isRetentionPaused: values.isOn("--pause-retention"),

@@ -1,15 +1,17 @@
-/** The flags for typed columns. `--columns` only adds, because a column that is dropped by mistake cannot get its values back. */
+/** The flags for typed columns. `--columns` only adds, because a column that is dropped by mistake gets its values back only by a backfill. */
+
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import { TYPED_COLUMNS_MAX, type TypedColumn } from "../../lib/typed-column.ts";
-import { formatColumns, readColumns } from "../../services/export/formats/column-list.ts";
-import { proposeColumns } from "../../services/export/formats/column-proposal.ts";
+import { defaultColumnName, formatColumns, readColumns } from "../../services/export/formats/column-list.ts";
+import { type DeclaredField, proposeColumns } from "../../services/export/formats/column-proposal.ts";
 import type { ClientSettings } from "../connection/client-flags.ts";
 import { openPicoTopic, openTopic } from "../connection/open-stream.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
+import { shownPart } from "../output/record-lines.ts";
 
 const SAMPLE_RECORDS = 1000;
 const SAMPLE_BYTES_MAX = 16 * MIB;
@@ -20,6 +22,8 @@ export const DROP_COLUMNS_FLAG = defineCallFlag("--drop-columns", "NAMES", "drop
 export interface ColumnChange {
   readonly added: readonly TypedColumn[] | "auto";
   readonly dropped: RawValue | null;
+  /** The flag as it was given, which shows whether a name was chosen. */
+  readonly given?: RawValue;
 }
 
 /** Returns null if neither flag is given. Throws `settings`. */
@@ -27,7 +31,7 @@ export function readColumnFlags(values: FlagValues, dropped: RawValue | null): C
   const given = values.text("--columns");
   if (given === null) return dropped === null ? null : { added: [], dropped };
   try {
-    return { added: given.text === "auto" ? "auto" : readColumns(given.text), dropped };
+    return { added: given.text === "auto" ? "auto" : readColumns(given.text), dropped, given };
   } catch (error) {
     throw isPicoError(error, "bad_request") ? invalidFlagValue(given, `is not valid: ${error.message}`) : error;
   }
@@ -37,7 +41,7 @@ export function readColumnFlags(values: FlagValues, dropped: RawValue | null): C
 export async function changedColumns(
   connection: ClientSettings,
   name: string,
-  { added, dropped }: ColumnChange,
+  { added, dropped, given }: ColumnChange,
   self: Pick<ProgramProcess, "errors">,
 ): Promise<readonly TypedColumn[]> {
   const { columns: current = [] } = await openTopic(connection, name).settings();
@@ -49,6 +53,16 @@ export async function changedColumns(
   }
   const additions = added === "auto" ? await propose(connection, name, current, self) : added;
   const kept = current.filter((column) => !droppedNames.includes(column.name));
+  const chosenNames = given?.text.split(",").map((text) => text.split("=")[0]?.trim());
+  for (const { name: column, path } of additions) {
+    const other = kept.find((existing) => existing.name === column && existing.path !== path);
+    // Such as `_id` and `id`, which get the same name by accident.
+    if (given === undefined || other === undefined || column !== defaultColumnName(other.path) || chosenNames?.includes(column)) continue;
+    throw invalidFlagValue(
+      given,
+      `would put ${path} into the column ${column}, which holds ${other.path}; choose a name with NAME=${path}`,
+    );
+  }
   return [...new Map([...kept, ...additions].map((column) => [column.name, column])).values()];
 }
 
@@ -62,13 +76,22 @@ async function propose(
   if (connection.protocol !== "pico") throw fail("reads records with the Pico protocol; use --protocol pico");
   const bodies: Uint8Array[] = [];
   let sizeBytes = 0;
-  for await (const { body, payload } of openPicoTopic(connection, name, null).records({ from: { last: SAMPLE_RECORDS }, live: "off" })) {
-    if (body === null || payload !== null) continue;
+  const fields: DeclaredField[] = [];
+  let remedy = "append some, or list the columns";
+  for await (const record of openPicoTopic(connection, name, null).records({
+    from: { last: SAMPLE_RECORDS },
+    live: "off",
+    decode: "fields",
+  })) {
+    const body = shownPart(record, "body");
+    if (body === null || record.payload !== null) continue;
+    fields.push(...(record.decoded?.fields ?? []));
+    if (body[0] === 0) remedy = record.decoded?.error ?? "if they are Avro or Protobuf with a schema id, add --value-format registry";
     sizeBytes += body.length;
     if (bodies.push(body) >= SAMPLE_RECORDS || sizeBytes >= SAMPLE_BYTES_MAX) break;
   }
-  const { objectCount, columns, omittedCount } = proposeColumns(bodies, existing);
-  if (objectCount === 0) throw fail(`found no JSON object among the latest records of ${name}; append some, or list the columns`);
+  const { objectCount, columns, omittedCount } = proposeColumns(bodies, existing, fields);
+  if (objectCount === 0) throw fail(`found no JSON object among the latest records of ${name}; ${remedy}`);
   const source = objectCount === 1 ? "the latest JSON object" : `the latest ${objectCount} JSON objects`;
   errors.write(`pico: from ${source}, chose ${columns.length === 0 ? "no new column" : toPlainLine(formatColumns(columns))}\n`);
   if (omittedCount > 0)

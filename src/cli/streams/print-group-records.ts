@@ -28,6 +28,7 @@ export async function printGroupRecords(call: CommandCall, groupName: RawValue):
   const notice = new OutageNotice(self, readRetryMs(values));
   const group = openGroup(settings, groupName, notice);
   const topic = openPicoTopic(settings, operand, notice);
+  const decode = !values.isOn("--no-decode");
   const format = readRecordFormat(values, settings.protocol);
   const saver = openPayloadSaver(call, settings, notice);
   const live = values.isOn("--follow") ? "long-poll" : "off";
@@ -40,7 +41,14 @@ export async function printGroupRecords(call: CommandCall, groupName: RawValue):
   self.onStopSignal(() => (signal.aborted ? self.exitImmediately(EXIT_CODE_INTERRUPTED) : stopping.abort()));
   const onError = () => printNote(self, "this reader was removed from the group, and joins again; uncommitted records are read again");
   try {
-    for await (const batch of group.consume([topic.name], { live, bytesMax: CLI_PAGE_BYTES, clientId: "pico-read", onError, signal })) {
+    for await (const batch of group.consume([topic.name], {
+      live,
+      decode,
+      bytesMax: CLI_PAGE_BYTES,
+      clientId: "pico-read",
+      onError,
+      signal,
+    })) {
       if (batch.skipped > 0) printNote(self, `skipped ${formatCount(batch.skipped, "trimmed record")} of ${batch.unit}`);
       const page = { records: recordsOf(batch) };
       await saver?.save(page, signal);

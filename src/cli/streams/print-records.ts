@@ -28,11 +28,14 @@ export async function printRecords(call: CommandCall, defaultStart: "start" | "t
   const isFollowing = values.isOn("--follow");
   const start = readStart(values, self.clock.nowMs());
   const format = readRecordFormat(values, settings.protocol);
+  const decode = !values.isOn("--no-decode");
   const part = readPart(values);
   const notice = new OutageNotice(self, readRetryMs(values));
   const saver = openPayloadSaver(call, settings, notice);
   const printTopic = (from: From<string>) =>
-    printTopicPages(self, format, saver, (signal) => topicPages(openPicoTopic(settings, name, notice), from, isFollowing, signal));
+    printTopicPages(self, format, saver, (signal) =>
+      topicPages(openPicoTopic(settings, name, notice), from, isFollowing, { decode, signal }),
+    );
 
   const position = values.text("--position");
   if (position !== null) {
@@ -46,7 +49,9 @@ export async function printRecords(call: CommandCall, defaultStart: "start" | "t
   const stream = openStream(settings, name, notice, part);
   let hasStarted = false;
   try {
-    for await (const page of start === null && defaultStart === "tail" ? stream.tail(isFollowing) : stream.read(start, isFollowing)) {
+    for await (const page of start === null && defaultStart === "tail"
+      ? stream.tail(isFollowing, decode)
+      : stream.read(start, isFollowing, decode)) {
       hasStarted = true;
       await saver?.save(page);
       await printPage(self, page, format);
@@ -69,8 +74,13 @@ export async function printRecords(call: CommandCall, defaultStart: "start" | "t
 }
 
 /** From the tail and without `isFollowing`, yields the first records to arrive during one long poll. */
-async function* topicPages(topic: PicoTopic, from: From<string>, isFollowing: boolean, signal: AbortSignal): AsyncIterable<TopicPage> {
-  const options = { bytesMax: CLI_PAGE_BYTES, signal };
+async function* topicPages(
+  topic: PicoTopic,
+  from: From<string>,
+  isFollowing: boolean,
+  given: { readonly decode: boolean; readonly signal: AbortSignal },
+): AsyncIterable<TopicPage> {
+  const options = { bytesMax: CLI_PAGE_BYTES, ...given };
   if (from !== "tail" || isFollowing) return yield* topic.follow({ ...options, from, live: isFollowing ? "long-poll" : "off" });
   let page = await topic.read({ ...options, from });
   yield page;

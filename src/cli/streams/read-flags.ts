@@ -39,6 +39,7 @@ export const FORMAT_FLAGS: readonly FlagDefinition[] = [
   defineCallFlag("--json", null, "print one JSON object per record, with binary data in base64", null),
   defineCallFlag("--raw", null, "print only the bodies, byte for byte unless the output is a terminal", null),
   defineCallFlag("--delimiter", DELIMITER_NAMES.join("|"), "what --raw prints after each body", "newline"),
+  defineCallFlag("--no-decode", null, "print the stored bytes of records that have a schema, instead of their JSON", null),
 ];
 
 /** Throws `settings`. */

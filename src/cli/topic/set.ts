@@ -26,7 +26,8 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
       "a key's new records may go to another partition than its old ones.",
     "--files turns the continuous export on or off, or changes its format. Files that are already written stay.",
     "--columns adds typed columns to Parquet files and tables, from fields of the JSON bodies. The types are string, long, double, " +
-      "boolean, timestamp and json. NAME=FIELD:TYPE chooses a column's name, and auto proposes columns from the latest records.",
+      "decimal, decimal(12,2), boolean, timestamp, timestamp_ntz, date and json. NAME=FIELD:TYPE chooses a column's name, and auto " +
+      "proposes columns from the latest records. With --backfill, a column can change its type, and is filled for all rows of the table.",
     "--content-type gives a type to a stream that has application/octet-stream, as those of Kafka clients do. It cannot be undone. " +
       "Durable Streams writers must then send the new type.",
     'The other flags apply to topics created with --segments. The value "default" resets --files-interval, or a --split or --merge flag.',
@@ -38,6 +39,7 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
     ...settingFlags(FILES_SETTINGS, "unchanged"),
     COLUMNS_FLAG,
     DROP_COLUMNS_FLAG,
+    defineCallFlag("--backfill", null, "rewrite the table in the background, to fill the typed columns of its earlier rows", null),
     ...shapeFlags("grow to this many partitions", "split and merge within these bounds"),
     ...settingFlags(SCALING_SETTINGS, null),
     defineCallFlag("--json", null, "print the settings as a JSON object", null),
@@ -48,6 +50,7 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
     { line: "pico topic set /orders --retention none --retention-bytes 10GiB", description: "limit only the size" },
     { line: "pico topic set /orders --files parquet", description: "write all records as Parquet files, from the oldest on" },
     { line: "pico topic set /clicks --files iceberg --columns auto", description: "keep an Iceberg table with typed columns" },
+    { line: "pico topic set /orders --columns price:decimal --backfill", description: "change the type of a column in all rows" },
     { line: "pico topic set /clicks --content-type application/json", description: "declare that a Kafka topic holds JSON" },
     { line: "pico topic set /clicks --partitions 12", description: "grow to twelve partitions" },
     { line: "pico topic set /orders --segments 4..128 --split-bytes 2MiB", description: "keep at least four segments, and split sooner" },
@@ -58,6 +61,7 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
       ...(contentType === undefined ? {} : { contentType }),
       ...readSettingFlags(SETTINGS, values),
       ...readShapeChanges(values),
+      ...(values.isOn("--backfill") && { backfill: true }),
     };
     const columnChange = readColumnFlags(values, values.text("--drop-columns"));
     if (Object.keys(changes).length === 0 && columnChange === null) {
@@ -66,12 +70,20 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
     }
     const connection = await readClientSettings(values, self);
     const topic = openTopic(connection, name);
+    // The sample is read with the new format.
+    if (columnChange?.added === "auto" && changes.valueFormat) await topic.updateSettings({ valueFormat: changes.valueFormat });
     const columns = columnChange === null ? {} : { columns: await changedColumns(connection, name, columnChange, self) };
     const settings = await topic.updateSettings({ ...changes, ...columns });
     if (columnChange !== null && (settings.files ?? "jsonl") === "jsonl" && settings.columns !== undefined) {
       self.errors.write("pico: typed columns take effect with --files iceberg or --files parquet\n");
     }
-    if (changes.files && changes.files !== "iceberg" && contentType === undefined && isDefaultType(settings.contentType ?? ""))
+    if (
+      changes.files &&
+      changes.files !== "iceberg" &&
+      contentType === undefined &&
+      !settings.valueFormat &&
+      isDefaultType(settings.contentType ?? "")
+    )
       warnAboutDefaultType(self, topic.name);
     const typeLines = contentType === undefined ? [] : [`content-type=${toPlainLine(settings.contentType ?? contentType)}`];
     const lines = [...settingsLines(topic.name, settings), ...typeLines];

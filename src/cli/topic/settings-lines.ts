@@ -26,12 +26,13 @@ export function describeCommon(values: Partial<CommonValues>): string {
 function filesLines(settings: FilesSettings): readonly string[] {
   const { filesStatus } = settings;
   if (filesStatus === undefined) return [];
-  const { location, fileCount, lagRecords, error, table, misfits = {} } = filesStatus;
+  const { location, fileCount, lagRecords, error, table, backfill, misfits = {} } = filesStatus;
   const misfitCounts = Object.entries(misfits).flatMap(([column, count]) => (count === 0 ? [] : [`${column}:${count}`]));
   return [
     `${describeSettings(FILES_SETTINGS, settings).join(" ")} files-written=${fileCount} files-lag=${lagRecords ?? "-"}`,
     `files-location=${toPlainLine(location)}`,
     ...(table ? [`files-table=${toPlainLine(table.join("."))}`] : []),
+    ...(backfill ? [`backfill-done=${backfill.doneRecords} backfill-remaining=${backfill.remainingRecords ?? "-"}`] : []),
     ...(misfitCounts.length === 0 ? [] : [`files-misfits=${toPlainLine(misfitCounts.join(","))}`]),
     ...(error === null ? [] : [`files-error=${toPlainLine(error)}`]),
   ];

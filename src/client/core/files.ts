@@ -17,6 +17,8 @@ export interface FilesStatus {
   readonly error: string | null;
   /** Present if there are typed columns: how many values did not fit each of them. */
   readonly misfits?: Readonly<Record<string, number>>;
+  /** Present while a backfill runs: the rows that it has rewritten, and those that are left, or null until they are counted. */
+  readonly backfill?: { readonly doneRecords: number; readonly remainingRecords: number | null };
   /** Present for a table: the levels of its namespace in the catalog, and then its name. Null if it cannot have a name. */
   readonly table?: readonly string[] | null;
   /** Present while the content type is the default, with which the files hold the bodies as binary data. */
@@ -34,8 +36,10 @@ export interface FilesSettings {
 }
 
 export interface FilesChanges {
-  /** Replaces the typed columns, so one that is left out is dropped. `path` defaults to the name. A column's type cannot change. */
+  /** Replaces the typed columns, so one that is left out is dropped. `path` defaults to the name. A type changes only with `backfill`. */
   readonly columns?: readonly { readonly name: string; readonly type: ColumnType; readonly path?: string }[] | null;
+  /** Fills the typed columns of all rows that the table already has, in the background. */
+  readonly backfill?: boolean;
   /** Turns files on or changes their format. Null turns them off. */
   readonly files?: FileFormat | null;
   /** From 1 second to 24 hours. Null restores the default of 5 minutes. */

@@ -5,7 +5,14 @@ export interface Compaction {
   readonly compact: boolean;
 }
 
-export interface StreamOptions extends Compaction {
+export interface RecordFormats {
+  /** With `registry`, the server can decode the bodies with its schema registry. Null by default. */
+  readonly valueFormat: "registry" | null;
+  /** The same for the keys. */
+  readonly keyFormat: "registry" | null;
+}
+
+export interface StreamOptions extends Compaction, RecordFormats {
   /** How long a tombstone stays after compaction has removed its key's values. One day by default. */
   readonly tombstoneRetentionMs: number;
   /** Compaction leaves a record alone until it is this old. 0 by default. */

@@ -3,7 +3,7 @@
 import { isObject } from "../../lib/json-value.ts";
 import { byName, describeType, isNumberType, isValid, type Setting, type SettingValue, typeOfValue } from "../../wire/setting.ts";
 import { FILES_SETTINGS, SETTINGS, STREAM_SETTINGS } from "../../wire/stream-settings.ts";
-import type { FilesSettings } from "../core/files.ts";
+import type { FilesSettings, FilesStatus } from "../core/files.ts";
 import { malformed, StreamError } from "../core/stream-error.ts";
 import { readInteger } from "../core/values.ts";
 
@@ -50,6 +50,7 @@ export function readFilesSettings(document: SettingsDocument): FilesSettings {
       lagRecords: typeof status.lagRecords === "number" ? status.lagRecords : null,
       error: typeof status.error === "string" ? status.error : null,
       ...(isObject(status.misfits) ? { misfits: status.misfits as Record<string, number> } : {}),
+      ...(isObject(status.backfill) ? { backfill: status.backfill as NonNullable<FilesStatus["backfill"]> } : {}),
       ...(status.table === undefined ? {} : { table: Array.isArray(status.table) ? status.table : null }),
       ...(typeof status.warning === "string" ? { warning: status.warning } : {}),
     },

@@ -55,7 +55,7 @@ export async function patchSettings(
 ): Promise<SettingsDocument> {
   // Settings that were read can be sent back. Their status is left out, because with it `files: "parquet"` would not end a table.
   const { filesStatus: _status, ...sent }: SettingsDocument = { ...changes };
-  const { contentType: _type, columns: _columns, ...checked } = sent;
+  const { contentType: _type, columns: _columns, backfill: _backfill, ...checked } = sent;
   for (const [name, value] of Object.entries(checked)) checkSetting(name, value);
   const headers = { "content-type": "application/json" };
   const body = utf8Encoder.encode(JSON.stringify(sent));

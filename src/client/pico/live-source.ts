@@ -60,7 +60,7 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
   }
 
   async openEvents(from: number, signal: AbortSignal | undefined): Promise<PageEvents<PicoPage>> {
-    const path = withQuery(this.#path, { seq: from, live: "sse" });
+    const path = withQuery(this.#path, { seq: from, live: "sse", decode: this.#format.decode });
     const response = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
     let position = from;
     return new SsePages(response, new SseParser(), (data, control) => {
@@ -77,8 +77,8 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
     signal: AbortSignal | undefined,
   ): Promise<PicoPage> {
     const { recordsMax, bytesMax } = this.#options;
-    const { response, records } = await this.#format.read(async (format) => {
-      const path = withQuery(this.#path, { ...parameters, format, count: recordsMax, bytes: bytesMax });
+    const { response, records } = await this.#format.read(async (format, decode) => {
+      const path = withQuery(this.#path, { ...parameters, format, decode, count: recordsMax, bytes: bytesMax });
       const received = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal });
       this.#cursor = received.headers.get(NAMES.cursor) ?? this.#cursor;
       this.#identity.note(received.headers, format === "json" ? toBinaryTag : undefined);

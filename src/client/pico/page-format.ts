@@ -1,7 +1,7 @@
 /**
  * Chooses the format in which a reader requests pages. The binary one is faster, but only JSON shows whether a body that looks like
  * a claim check is one. So a reader starts with binary, and at the first such body requests that page again and stays with JSON.
- * Event times are only in JSON too.
+ * Event times are only in JSON too, and so is the decoding of a record that looks as if it had a schema.
  */
 
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
@@ -16,25 +16,33 @@ export function toBinaryTag(jsonTag: string): string {
   return encodeBase64(utf8Encoder.encode(utf8Decoder.decode(decodeBase64(jsonTag)).replace(/:json:(\d+)$/, ":binary:$1")));
 }
 
+function mayHaveSchema({ key, headers, body }: PicoRecord): boolean {
+  return [key, body].some((bytes) => bytes?.[0] === 0 || bytes?.[0] === 1) || headers.some(({ name }) => name.endsWith("_schema_id"));
+}
+
 export class PageFormat<SomeRecord extends PicoRecord> {
+  /** The parameter of requests for JSON. */
+  readonly decode: "text" | "fields" | undefined;
   #isJson: boolean;
 
   constructor(
     private readonly readBinary: (body: Uint8Array) => SomeRecord[],
     private readonly readJson: (text: string) => SomeRecord[],
-    { withEventTimes = false }: PicoPageOptions,
+    { withEventTimes = false, decode = false }: PicoPageOptions,
   ) {
+    this.decode = decode === true ? "text" : decode || undefined;
     this.#isJson = withEventTimes;
   }
 
   async read(
-    get: (format: "binary" | "json") => Promise<HttpResponse>,
+    get: (format: "binary" | "json", decode?: string) => Promise<HttpResponse>,
   ): Promise<{ readonly response: HttpResponse; readonly records: SomeRecord[] }> {
-    const response = await get(this.#isJson ? "json" : "binary");
+    const response = await (this.#isJson ? get("json", this.decode) : get("binary"));
     if (response.status === 204) return { response, records: [] };
     if (this.#isJson) return { response, records: this.readJson(utf8Decoder.decode(response.body)) };
     const records = this.readBinary(response.body);
-    if (!records.some(({ body }) => resemblesClaimCheck(body))) return { response, records };
+    if (!records.some((record) => resemblesClaimCheck(record.body) || (this.decode !== undefined && mayHaveSchema(record))))
+      return { response, records };
     this.#isJson = true;
     return this.read(get);
   }

@@ -17,4 +17,6 @@ export interface PicoPageOptions {
   readonly bytesMax?: number;
   /** Also reads each record's `eventTimeMs`, which takes a slower encoding. @default false */
   readonly withEventTimes?: boolean;
+  /** Also reads each record's `decoded`, in a stream with a `valueFormat` or a `keyFormat`. `"fields"` adds the schemas' types. @default false */
+  readonly decode?: boolean | "fields";
 }

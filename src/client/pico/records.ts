@@ -3,6 +3,7 @@
 import type { StoredRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/json-value.ts";
+import type { TypedColumn } from "../../lib/typed-column.ts";
 import { decodePicoBinaryPage } from "../../wire/pico-binary-batch.ts";
 import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";
@@ -12,6 +13,17 @@ import type { PayloadReference } from "../payload/download.ts";
 export interface PicoHeader {
   readonly name: string;
   readonly value: Uint8Array | null;
+}
+
+/** What the server has made of a record with its schemas from the registry. */
+export interface DecodedRecord {
+  /** JSON text. `JSON.parse` would round long integers and decimals. */
+  readonly body: string | undefined;
+  readonly key: string | undefined;
+  /** Why the body or the key could not be decoded. */
+  readonly error: string | undefined;
+  /** With `decode: "fields"`, in the first record of each schema in a page: its fields, and the types that columns for them should have. */
+  readonly fields: readonly Pick<TypedColumn, "path" | "type">[] | undefined;
 }
 
 /**
@@ -41,6 +53,8 @@ export class PicoRecord {
     readonly payload: PayloadReference | null = null,
     /** The timestamp that a Kafka producer gave the record, in milliseconds since 1970. To get it, read `withEventTimes`. */
     readonly eventTimeMs?: number,
+    /** Set if the record has a schema, and was read with `decode`. */
+    readonly decoded?: DecodedRecord,
   ) {}
 
   /** Decodes the body as UTF-8, replacing invalid bytes with U+FFFD. Returns an empty string for a tombstone. */
@@ -48,9 +62,9 @@ export class PicoRecord {
     return new TextDecoder("utf-8", { ignoreBOM: true }).decode(this.body ?? new Uint8Array(0));
   }
 
-  /** Parses the body as JSON, after any byte order mark. Throws `SyntaxError` if it is invalid, or if the record is a tombstone. */
+  /** Parses the decoded body, or else the body after any byte order mark. Throws `SyntaxError` if it is invalid, or a tombstone. */
   json(): unknown {
-    return JSON.parse(new TextDecoder().decode(this.body ?? new Uint8Array(0)));
+    return JSON.parse(this.decoded?.body ?? new TextDecoder().decode(this.body ?? new Uint8Array(0)));
   }
 }
 
@@ -84,7 +98,15 @@ export function readJsonRecord(item: unknown): PicoRecord {
     readBytes(item, "body"),
     item.payload === undefined ? null : readPayload(item.payload),
     item.event_time === undefined ? undefined : readInteger(item, "event_time"),
+    (item.decoded ?? item.decoded_key ?? item.decode_error) === undefined ? undefined : readDecoded(item),
   );
+}
+
+function readDecoded(item: Readonly<Record<string, unknown>>): DecodedRecord {
+  const [body, key, error] = [item.decoded, item.decoded_key, item.decode_error].map((text) =>
+    typeof text === "string" ? text : undefined,
+  );
+  return { body, key, error, fields: Array.isArray(item.decoded_fields) ? item.decoded_fields : undefined };
 }
 
 function readPayload(item: unknown): PayloadReference {

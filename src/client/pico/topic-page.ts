@@ -12,16 +12,16 @@ import { type PicoHeader, PicoRecord, readJsonRecord } from "./records.ts";
 const BINARY_VERSION = 2;
 
 type RecordFields = Pick<PicoRecord, "seq" | "timestampMs" | "key" | "headers" | "body"> &
-  Partial<Pick<PicoRecord, "payload" | "eventTimeMs">>;
+  Partial<Pick<PicoRecord, "payload" | "eventTimeMs" | "decoded">>;
 
 /** A record read from a topic. Its `seq` counts within its segment. */
 export class TopicRecord extends PicoRecord {
   constructor(
     /** The id of the segment or partition that holds the record. */
     readonly segment: number,
-    { seq, timestampMs, key, headers, body, payload, eventTimeMs }: RecordFields,
+    { seq, timestampMs, key, headers, body, payload, eventTimeMs, decoded }: RecordFields,
   ) {
-    super(seq, timestampMs, key, headers, body, payload, eventTimeMs);
+    super(seq, timestampMs, key, headers, body, payload, eventTimeMs, decoded);
   }
 }
 

@@ -27,7 +27,7 @@ import { readBinaryTopicPage, readJsonTopicPage, type TopicPage, TopicRecord } f
 /** `stream:<tag>:<seq>`, with an empty tag if it is unknown. */
 const STREAM_POSITION = /^stream:([^:]*):(\d{1,16})$/;
 
-type Parameters = Readonly<Record<string, string | number>>;
+type Parameters = Readonly<Record<string, string | number | undefined>>;
 
 export class TopicLiveSource implements LiveSource<string, TopicPage> {
   readonly #transport: Transport;
@@ -106,13 +106,13 @@ export class TopicLiveSource implements LiveSource<string, TopicPage> {
   }
 
   async #openTopicEvents(from: string, signal: AbortSignal | undefined): Promise<PageEvents<TopicPage>> {
-    const path = withQuery(this.#path, { position: from, live: "sse" });
+    const path = withQuery(this.#path, { position: from, live: "sse", decode: this.#format.decode });
     const response = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
     return new SsePages(response, new SseParser(), readEvents);
   }
 
   async #get(parameters: Parameters, signal: AbortSignal | undefined): Promise<TopicPage> {
-    const { response, records } = await this.#format.read((format) => this.#request({ ...parameters, format }, signal));
+    const { response, records } = await this.#format.read((format, decode) => this.#request({ ...parameters, format, decode }, signal));
     const { headers } = response;
     return {
       next: requireText(headers, NAMES.position),

@@ -26,7 +26,16 @@ import { applyClosePayloads, applyForgetPayloads, applyMarkPayloadsSwept, applyN
 import { applyRequestReshape, applyReshape, applySkipReshape } from "./reshape.ts";
 import { applyRetentionTrim, applySetRetention } from "./retention.ts";
 import { applyCreate, applyDelete, applyExpire, applyTrim } from "./stream.ts";
-import { applyCommitTable, applyFailTable, applyFinishTypedFile, applyFlushTable, applyForgetTable, applySetColumns } from "./tables.ts";
+import {
+  applyCommitTable,
+  applyCountBackfill,
+  applyFailBackfill,
+  applyFailTable,
+  applyFinishTypedFile,
+  applyFlushTable,
+  applyForgetTable,
+  applySetColumns,
+} from "./tables.ts";
 import { applyIssueToken, applyRevokeToken } from "./token.ts";
 import { applyCloseSegment, applyConfigureTopic, applyCreateTopic, applyGrowTopic, applyMarkTopic, applyRemoveSegment } from "./topic.ts";
 
@@ -84,6 +93,10 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   flush_table: applyFlushTable,
   fail_table: applyFailTable,
   forget_table: applyForgetTable,
+  start_backfill: applySetColumns,
+  count_backfill: applyCountBackfill,
+  commit_backfill: applyCommitTable,
+  fail_backfill: applyFailBackfill,
   issue_token: applyIssueToken,
   revoke_token: applyRevokeToken,
   enable_token_limits: () => done(),

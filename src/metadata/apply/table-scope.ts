@@ -1,6 +1,6 @@
 /** Finds and changes a scope's columns and table. A topic's own entry has them, because any of its segments may be removed. */
 import type { StreamEntry } from "../state/entries.ts";
-import type { ColumnSet, TableExport, TablePointer } from "../state/table-export.ts";
+import type { TableExport, TablePointer } from "../state/table-export.ts";
 import type { TopicEntry } from "../state/topic-entries.ts";
 import type { View } from "../state/view.ts";
 import type { MetadataState } from "../tables/state.ts";
@@ -13,21 +13,21 @@ export function tableExportOf(view: View, scopeId: number): TopicEntry | StreamE
   return entry === null || entry.isDeleted || entry.segment !== undefined ? null : entry;
 }
 
-/** An absent field stays as it is, and null removes it. */
+/** An absent field stays as it is, and null removes the table with its backfill. */
 export function changeTableExport(
   state: MetadataState,
   scopeId: number,
-  change: { readonly columns?: ColumnSet; readonly table?: TablePointer | null },
+  change: Omit<TableExport, "table"> & { readonly table?: TablePointer | null },
 ): void {
   const scope = tableExportOf(state, scopeId);
   if (scope === null) return;
-  const { table, ...others } = { ...scope, ...change };
-  const changed = table ? { ...others, table } : others;
+  const { table, backfill, ...others } = { ...scope, ...change };
+  const changed = table ? { ...others, table, ...(backfill && { backfill }) } : others;
   if ("topicId" in changed) state.putTopic(changed);
   else state.putStream(changed);
 }
 
 /** Separates the columns and the table from the rest of an entry. */
-export function splitTableExport({ columns, table, ...rest }: StreamEntry): [TableExport, StreamEntry] {
-  return [{ ...(columns && { columns }), ...(table && { table }) }, rest];
+export function splitTableExport({ columns, table, backfill, ...rest }: StreamEntry): [TableExport, StreamEntry] {
+  return [{ ...(columns && { columns }), ...(table && { table }), ...(backfill && { backfill }) }, rest];
 }

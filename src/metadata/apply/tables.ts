@@ -5,12 +5,13 @@
  * - A file starts to wait in the command that moves the watermark past its records, and stops in the command that points the table to
  *   a version that has it. So each record below the watermark is in the table or in one waiting file.
  * - The version increases by one with each commit.
- * - A column's type never changes.
+ * - The type of a column id never changes.
+ * - A backfill's `remainingRecords` is at least the number of rows in stale files, whether those are in the table or waiting.
  */
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { isTableProgress, NO_PROGRESS, scopeIdOf } from "../state/file-export.ts";
-import { type ColumnSet, NO_COLUMNS, type StoredColumn, type TablePointer } from "../state/table-export.ts";
+import { type Backfill, type ColumnSet, isStaleFile, NO_COLUMNS, type StoredColumn, type TablePointer } from "../state/table-export.ts";
 import type { ApplyContext } from "./context.ts";
 import { finishedFile, streamsOfScope } from "./files.ts";
 import { isRejection, ownedStream } from "./stream.ts";
@@ -20,18 +21,25 @@ import { changeTableExport, tableExportOf } from "./table-scope.ts";
 const COMMIT_DELAY_SHARE = 1 / 5;
 const COMMIT_DELAY_MS_MAX = 60_000;
 
-export function applySetColumns({ state }: ApplyContext, { scopeId, columns }: CommandOf<"set_columns">): Outcome {
+export function applySetColumns({ state }: ApplyContext, { type, scopeId, columns }: CommandOf<"set_columns" | "start_backfill">): Outcome {
   const scope = tableExportOf(state, scopeId);
   if (scope === null) return rejected("unknown_stream");
   const before = scope.columns ?? NO_COLUMNS;
+  const isBackfill = type === "start_backfill";
   let { nextColumnId } = before;
   const list: StoredColumn[] = [];
   for (const column of columns) {
-    const known = before.list.find(({ name }) => name === column.name);
+    const named = before.list.find(({ name }) => name === column.name);
+    const known = isBackfill && (named?.type !== column.type || named.path !== column.path) ? undefined : named;
     if (known !== undefined && known.type !== column.type) return rejected("topic_state");
-    list.push({ id: known?.id ?? nextColumnId++, ...column, misfitCount: known?.misfitCount ?? 0 });
+    // A backfill counts the misfits of all rows again.
+    list.push({ id: known?.id ?? nextColumnId++, ...column, misfitCount: isBackfill ? 0 : (known?.misfitCount ?? 0) });
   }
   changeTableExport(state, scopeId, { columns: { schemaId: before.schemaId + 1, nextColumnId, list } });
+  if (isBackfill && scope.table !== undefined) {
+    const backfill = { id: before.schemaId + 1, doneRecords: 0, remainingRecords: null, staleVersion: scope.table.version, error: null };
+    changeTableExport(state, scopeId, { backfill, table: withFilesDue(scope.table) });
+  }
   return done();
 }
 
@@ -46,32 +54,70 @@ export function applyFinishTypedFile(context: ApplyContext, command: CommandOf<"
   state.putStream({ ...entry, files });
   const { plan, exportedOffset, intervalMs } = entry.files;
   if (plan === null) return done();
-  const { columns, table } = scope;
-  if (columns !== undefined && command.misfits.length > 0) changeTableExport(state, scopeId, { columns: withMisfits(columns, command) });
+  const { columns, table, backfill } = scope;
+  const recordCount = plan.to - exportedOffset;
+  // A file that was begun before a backfill can arrive at any time, and then reopens it.
+  const isStale = command.isTable && backfill !== undefined && isStaleFile(plan.key, backfill);
+  if (isStale) changeTableExport(state, scopeId, { backfill: addRemaining(backfill, recordCount) });
+  else if (columns !== undefined && command.misfits.length > 0)
+    changeTableExport(state, scopeId, { columns: withMisfits(columns, command) });
   if (table === undefined || !command.isTable) return done();
-  const dueAtMs = atMs + Math.min(Math.floor(intervalMs * COMMIT_DELAY_SHARE), COMMIT_DELAY_MS_MAX);
-  const waiting = [...table.waiting, { key: plan.key, recordCount: plan.to - exportedOffset, dueAtMs }];
+  const dueAtMs = isStale ? 0 : atMs + Math.min(Math.floor(intervalMs * COMMIT_DELAY_SHARE), COMMIT_DELAY_MS_MAX);
+  const waiting = [...table.waiting, { key: plan.key, recordCount, dueAtMs }];
   changeTableExport(state, scopeId, { table: { ...table, waiting } });
   return done();
 }
 
-function withMisfits(columns: ColumnSet, { misfits }: CommandOf<"finish_typed_file">): ColumnSet {
+function withMisfits(columns: ColumnSet, { misfits }: Pick<CommandOf<"finish_typed_file">, "misfits">): ColumnSet {
   const countOf = (id: number) => misfits.find(({ columnId }) => columnId === id)?.count ?? 0;
   return { ...columns, list: columns.list.map((column) => ({ ...column, misfitCount: column.misfitCount + countOf(column.id) })) };
 }
 
 /** Any live registration can propose it, because only one metadata file can have that version. */
-export function applyCommitTable(context: ApplyContext, command: CommandOf<"commit_table">): Outcome {
+export function applyCommitTable(context: ApplyContext, command: CommandOf<"commit_table" | "commit_backfill">): Outcome {
+  const { state } = context;
   const { scopeId, tableId, version, schemaId, lastKey } = command;
   return updateTable(context, scopeId, (table) => {
     const count = table.waiting.findIndex(({ key }) => key === lastKey) + 1;
     if (table.tableId !== tableId || table.version + 1 !== version || (lastKey !== null && count === 0)) return null;
+    const { backfill, columns = NO_COLUMNS } = tableExportOf(state, scopeId) ?? {};
+    if (backfill !== undefined && table.waiting.slice(0, count).some(({ key }) => isStaleFile(key, backfill))) {
+      changeTableExport(state, scopeId, { backfill: { ...backfill, staleVersion: version } });
+    } else if (command.type === "commit_backfill" && command.filled.backfillId === backfill?.id) {
+      const { recordCount } = command.filled;
+      const advanced = { ...addRemaining(backfill, -recordCount), doneRecords: backfill.doneRecords + recordCount, error: null };
+      changeTableExport(state, scopeId, { backfill: advanced, columns: withMisfits(columns, command.filled) });
+    }
     return { tableId, version, schemaId, waiting: table.waiting.slice(count), error: null };
   });
 }
 
 export function applyFlushTable(context: ApplyContext, { scopeId }: CommandOf<"flush_table">): Outcome {
-  return updateTable(context, scopeId, (table) => ({ ...table, waiting: table.waiting.map((file) => ({ ...file, dueAtMs: 0 })) }));
+  return updateTable(context, scopeId, withFilesDue);
+}
+
+function withFilesDue(table: TablePointer): TablePointer {
+  return { ...table, waiting: table.waiting.map((file) => ({ ...file, dueAtMs: 0 })) };
+}
+
+function addRemaining(backfill: Backfill, count: number): Backfill {
+  return backfill.remainingRecords === null ? backfill : { ...backfill, remainingRecords: Math.max(0, backfill.remainingRecords + count) };
+}
+
+export function applyCountBackfill({ state }: ApplyContext, command: CommandOf<"count_backfill">): Outcome {
+  const { table, backfill } = tableExportOf(state, command.scopeId) ?? {};
+  if (table === undefined || backfill?.id !== command.backfillId || command.version < backfill.staleVersion) return rejected("not_due");
+  const waiting = table.waiting.filter(({ key }) => isStaleFile(key, backfill));
+  const remainingRecords = waiting.reduce((sum, { recordCount }) => sum + recordCount, command.remainingRecords);
+  changeTableExport(state, command.scopeId, { backfill: { ...backfill, remainingRecords, error: null } });
+  return done();
+}
+
+export function applyFailBackfill({ state }: ApplyContext, { scopeId, backfillId, reason }: CommandOf<"fail_backfill">): Outcome {
+  const { backfill } = tableExportOf(state, scopeId) ?? {};
+  if (backfill?.id !== backfillId || backfill.remainingRecords === 0) return rejected("not_due");
+  changeTableExport(state, scopeId, { backfill: { ...backfill, error: reason } });
+  return done();
 }
 
 export function applyFailTable(context: ApplyContext, { scopeId, reason }: CommandOf<"fail_table">): Outcome {

@@ -23,6 +23,7 @@ import { type Codec, type Fields, optional, readList, struct } from "./field-for
 import type { CommandOf } from "./outcome.ts";
 import { Retention, withRetention } from "./retention.ts";
 import { StreamOptions } from "./stream-options.ts";
+import { FIRST_TYPE_CODES } from "./table-commands.ts";
 
 interface CommandFormat extends Codec<Command> {
   readonly number: number;
@@ -75,8 +76,23 @@ const CREATE_WITH_OPTIONS: CommandFormat = {
 /** Likewise the change that starts a table. It keeps older nodes out before any other command or row has that format. */
 const SET_FILES_TO_TABLE: CommandFormat = { ...FORMATS.set_files, number: 150, feature: "tables" };
 
+/** Likewise columns of the later types, and the options for a schema registry, which an older node would ignore and export as nulls. */
+const SET_EXACT_COLUMNS: CommandFormat = { ...FORMATS.set_columns, number: 170, feature: "exactColumns" };
+const WITH_REGISTRY: Readonly<Record<"set_options" | "create_topic_with_options" | "create_stream", CommandFormat>> = {
+  set_options: { ...FORMATS.set_options, number: 175, feature: "schemaRegistry" },
+  create_topic_with_options: { ...FORMATS.create_topic_with_options, number: 176, feature: "schemaRegistry" },
+  create_stream: { ...CREATE_WITH_OPTIONS, number: 177, feature: "schemaRegistry" },
+};
+
 const FORMATS_BY_NUMBER: CommandFormat[] = [];
-for (const format of [...Object.values(FORMATS), CREATE_WITH_RETENTION, CREATE_WITH_OPTIONS, SET_FILES_TO_TABLE]) {
+for (const format of [
+  ...Object.values(FORMATS),
+  CREATE_WITH_RETENTION,
+  CREATE_WITH_OPTIONS,
+  SET_FILES_TO_TABLE,
+  SET_EXACT_COLUMNS,
+  ...Object.values(WITH_REGISTRY),
+]) {
   assert(FORMATS_BY_NUMBER[format.number] === undefined, `one command has the number ${format.number}`);
   FORMATS_BY_NUMBER[format.number] = format;
 }
@@ -91,6 +107,11 @@ export interface CommandBatch {
 
 function storedFormatOf(command: Command): CommandFormat {
   if (command.type === "set_files" && command.change.format === "iceberg") return SET_FILES_TO_TABLE;
+  if (command.type === "set_columns" && !command.columns.every(({ type }) => type in FIRST_TYPE_CODES)) return SET_EXACT_COLUMNS;
+  if (command.type === "set_options" || command.type === "create_topic_with_options" || command.type === "create_stream") {
+    const { options } = command.type === "create_stream" ? command.settings : command;
+    if (options?.valueFormat || options?.keyFormat) return WITH_REGISTRY[command.type];
+  }
   if (command.type !== "create_stream") return FORMATS[command.type];
   if (command.settings.options !== undefined) return CREATE_WITH_OPTIONS;
   return command.settings.retention === undefined ? FORMATS.create_stream : CREATE_WITH_RETENTION;

@@ -1,17 +1,36 @@
 /** The commands for typed columns and Iceberg tables. A scope is a plain stream or a whole topic. */
-import type { ColumnType } from "../../lib/typed-column.ts";
+import { type ColumnKind, type ColumnType, decimalDigitsOf, kindOf } from "../../lib/typed-column.ts";
 import type { CommandDefinitions, CommandIn } from "./definition.ts";
-import { enumeration, flag, list, optional, struct, text, type ValueOf, varint } from "./field-format.ts";
+import { type Codec, enumeration, flag, list, optional, struct, text, type ValueOf, varint } from "./field-format.ts";
 
-export const COLUMN_FIELDS = {
-  name: text,
-  type: enumeration<ColumnType>("column type", { string: 1, long: 2, double: 3, boolean: 4, timestamp: 5, json: 6 }),
-  path: text,
+/** The types that the feature `tables` knows. The others need `exactColumns`. */
+export const FIRST_TYPE_CODES = { string: 1, long: 2, double: 3, boolean: 4, timestamp: 5, json: 6 };
+const columnKind = enumeration<ColumnKind>("column type", { ...FIRST_TYPE_CODES, decimal: 7, date: 8, timestamp_ntz: 9 });
+
+/** A decimal's code is followed by its u8 precision and its u8 scale. */
+const columnType: Codec<ColumnType> = {
+  write(writer, type) {
+    const { precision, scale } = decimalDigitsOf(type);
+    columnKind.write(writer, kindOf(type));
+    if (precision > 0) writer.bytes(Uint8Array.of(precision, scale));
+  },
+  read(reader) {
+    const kind = columnKind.read(reader);
+    return kind === "decimal" ? `decimal(${reader.u8()},${reader.u8()})` : kind;
+  },
 };
+
+export const COLUMN_FIELDS = { name: text, type: columnType, path: text };
 
 /** How many values of a file did not fit a column. */
 const Misfits = struct({ columnId: varint, count: varint });
 export type Misfits = ValueOf<typeof Misfits>;
+
+/** The rows that one version of a table has rewritten for a backfill. */
+const FilledRows = struct({ backfillId: varint, recordCount: varint, misfits: list(Misfits) });
+export type FilledRows = ValueOf<typeof FilledRows>;
+
+const COMMIT_FIELDS = { scopeId: varint, tableId: varint, version: varint, schemaId: varint, lastKey: optional(text) };
 
 export const TABLE_COMMANDS = {
   /** Replaces the list. A column keeps its id for as long as its name is in the list. */
@@ -23,17 +42,25 @@ export const TABLE_COMMANDS = {
     fields: { streamId: varint, to: varint, flushedIndex: varint, isTable: flag, misfits: list(Misfits) },
   },
   /** Points the table to its next metadata file, which has the waiting files up to `lastKey`. */
-  commit_table: {
-    number: 153,
-    feature: "tables",
-    fields: { scopeId: varint, tableId: varint, version: varint, schemaId: varint, lastKey: optional(text) },
-  },
+  commit_table: { number: 153, feature: "tables", fields: COMMIT_FIELDS },
   /** Makes the waiting files due. */
   flush_table: { number: 154, feature: "tables", fields: { scopeId: varint } },
   /** Lets every node show why commits are failing, or with null that they no longer are. */
   fail_table: { number: 155, feature: "tables", fields: { scopeId: varint, reason: optional(text) } },
   /** Forgets a table whose directory is gone, so that the export starts another. The export must be off. */
   forget_table: { number: 156, feature: "tables", fields: { scopeId: varint, tableId: varint } },
+  /** Like `set_columns`, but a column with another type or field gets a new id, and the table's files are then rewritten. */
+  start_backfill: { number: 171, feature: "backfill", fields: { scopeId: varint, columns: list(struct(COLUMN_FIELDS)) } },
+  /** Notes how many rows of a version are still to be rewritten. */
+  count_backfill: {
+    number: 172,
+    feature: "backfill",
+    fields: { scopeId: varint, backfillId: varint, version: varint, remainingRecords: varint },
+  },
+  /** Like `commit_table`, for a version that a backfill has made. */
+  commit_backfill: { number: 173, feature: "backfill", fields: { ...COMMIT_FIELDS, filled: FilledRows } },
+  /** Lets every node show why the backfill is waiting. */
+  fail_backfill: { number: 174, feature: "backfill", fields: { scopeId: varint, backfillId: varint, reason: text } },
 } satisfies CommandDefinitions;
 
 export type TableCommand = CommandIn<typeof TABLE_COMMANDS>;

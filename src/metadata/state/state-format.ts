@@ -42,7 +42,7 @@ import { CompactedBase } from "./compacted-base.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "./entries.ts";
 import { FileExport, OtherFiles } from "./file-export.ts";
 import type { PayloadScopeEntry } from "./payload-scope.ts";
-import { ColumnSet, type TableExport, TablePointer } from "./table-export.ts";
+import { Backfill, ColumnSet, type TableExport, TablePointer } from "./table-export.ts";
 import type { TopicEntry } from "./topic-entries.ts";
 import { optionalRetention, segmentDetails, topicRow } from "./topic-format.ts";
 
@@ -115,11 +115,13 @@ const streamExtras = tagged<Pick<StreamEntry, "isRetyped" | "base" | "otherFiles
   otherFiles: [30, OtherFiles],
   columns: [31, ColumnSet],
   table: [32, TablePointer],
+  backfill: [33, Backfill],
 });
 const topicExtras = tagged<Pick<StreamSettings, "options"> & TableExport>({
   options: [1, StreamOptions],
   columns: [31, ColumnSet],
   table: [32, TablePointer],
+  backfill: [33, Backfill],
 });
 
 const countersRow = struct({ nextStreamId: varint, nextObjectId: varint, commandVersion: varint, appliedAtMs: varint });

@@ -33,9 +33,33 @@ export const TablePointer = struct({
 });
 export type TablePointer = ValueOf<typeof TablePointer>;
 
+export const Backfill = struct({
+  /** The schema id with which it started. */
+  id: varint,
+  doneRecords: varint,
+  /** Null until they are counted, and 0 once it has finished. */
+  remainingRecords: optional(varint),
+  /** The last version that got stale files. A count of an earlier version lacks them. */
+  staleVersion: varint,
+  error: optional(text),
+});
+export type Backfill = ValueOf<typeof Backfill>;
+
+/** Returns what the name of a data file has if the file was begun after the backfill. */
+export function backfillMark(backfill: Backfill | undefined): string {
+  return backfill === undefined ? "" : `-b${backfill.id}`;
+}
+
+/** Whether the backfill has to rewrite the data file with this key or URL. */
+export function isStaleFile(key: string, backfill: Backfill): boolean {
+  return !key.includes(`${backfillMark(backfill)}-`, key.lastIndexOf("/"));
+}
+
 export interface TableExport {
   /** Absent until typed columns are first set. */
   readonly columns?: ColumnSet;
   /** Absent until the format is first `iceberg`. It stays if the format changes. */
   readonly table?: TablePointer;
+  /** The table's latest backfill, also after it has finished. */
+  readonly backfill?: Backfill;
 }

@@ -2,7 +2,9 @@
  * All settings of a node, as one plain value. The CLI builds it from flags and the environment, and tests build it directly. A node
  * reads no other configuration. Values are validated once, when the settings are built.
  */
+
 import { dirname, isAbsolute, join, relative } from "node:path";
+import type { RegistryConfig } from "../../io/registry-connection.ts";
 import type { PostgresConfig } from "../../io/sql/postgres/config.ts";
 import type { S3Config } from "../../io/storage/s3/transport/config.ts";
 import type { TlsSettings } from "../../io/tls/sources.ts";
@@ -106,6 +108,8 @@ export interface Settings {
   readonly metadata: MetadataSettings;
   readonly storage: StorageSettings;
   readonly wal: WalSettings;
+  /** `--schema-registry`. @default none */
+  readonly schemaRegistry?: RegistryConfig | undefined;
   /** `--files`: the root of exported files. @default see `defaultFilesRoot` */
   readonly files?: StorageSettings | undefined;
 

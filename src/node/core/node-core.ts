@@ -49,6 +49,7 @@ import { Transfers } from "../../services/ownership/transfers.ts";
 import { ViewRouter } from "../../services/ownership/view-router.ts";
 import { Payloads } from "../../services/payloads/payloads.ts";
 import { Queues } from "../../services/queues/service/queues.ts";
+import { Schemas } from "../../services/schemas/schemas.ts";
 import { Cleaner } from "../../services/streams/cleaning/cleaner.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
 import { CommittedReads } from "../../services/streams/service/committed-reads.ts";
@@ -90,6 +91,7 @@ export class NodeCore {
   readonly topics: Topics;
   readonly payloads: Payloads;
   readonly files: Files;
+  readonly schemas: Schemas;
   readonly cleaner: Cleaner;
   readonly exporter: Exporter;
   readonly tableCommitter: TableCommitter;
@@ -275,7 +277,8 @@ export class NodeCore {
     const { fileStore: store = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
     const { clusterId, fileBytes, tableUpkeep } = settings;
     this.files = new Files({ ...shared, store });
-    const writing = { ...shared, store, openBuilder, largeFile: new Semaphore(1), isOwn, onFatal };
+    this.schemas = new Schemas({ ...shared, schemaRegistry: context.schemaRegistry });
+    const writing = { ...shared, schemas: this.schemas, store, openBuilder, largeFile: new Semaphore(1), isOwn, onFatal };
     this.exporter = new Exporter({ ...writing, clusterId, fileBytes, engine, router });
     this.tableCommitter = new TableCommitter({ ...writing, tableUpkeep });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);

@@ -4,6 +4,7 @@ import type { CleaningLimits } from "../../engine/cleaning/base-writer.ts";
 import type { EngineSettings } from "../../engine/engine.ts";
 import type { MergeSettings } from "../../engine/merging/settings.ts";
 import type { BlockCodec } from "../../engine/objects/block-codec.ts";
+import type { RegistryConnection } from "../../io/registry-connection.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
@@ -82,6 +83,8 @@ export interface NodeDeps extends Backends {
   readonly fileStore?: FileStore;
   /** Encodes them. @default on this thread */
   readonly openBuilder?: OpenFileBuilder;
+  /** @default none */
+  readonly schemaRegistry?: RegistryConnection | undefined;
   /** Delivers the webhooks of subscriptions. @default every URL is rejected */
   readonly webhooks?: WebhookTransport;
   /** Returns the cluster secret, or null until it is loaded. @default it is never loaded */

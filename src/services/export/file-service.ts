@@ -24,6 +24,8 @@ export interface FilesStatus {
   readonly error: string | null;
   /** Present if there are typed columns: how many values did not fit each of them. */
   readonly misfits?: Readonly<Record<string, number>>;
+  /** Present while a backfill runs: the rows that it has rewritten, and those that are left, or null until they are counted. */
+  readonly backfill?: { readonly doneRecords: number; readonly remainingRecords: number | null };
   /** Present for a table: the namespace and the name that it has in the catalog. Null if it cannot have one. */
   readonly table?: readonly string[] | null;
   /** Present while the stream has the default content type, with which queries do not see the bodies as JSON or text. */
@@ -38,8 +40,8 @@ export interface FileService {
   /** Turns the export on, unless it already has this format. A table counts as Parquet too. Throws `conflict` if it has another. */
   enable(name: string, format: ExportFormat): Promise<void>;
   configure(name: string, change: FilesChange): Promise<void>;
-  /** Replaces the typed columns. Throws `conflict` if that would change the type of one. */
-  setColumns(name: string, columns: readonly TypedColumn[]): Promise<void>;
+  /** Replaces the typed columns. Throws `conflict` if that would change the type of one without a backfill of the table. */
+  setColumns(name: string, columns: readonly TypedColumn[], isBackfill?: boolean): Promise<void>;
   /** Uses this node's view as it is. */
   columnsOf(name: string): readonly TypedColumn[];
   /** Returns the names of the streams and topics that have a table, in order. */

@@ -11,6 +11,7 @@
  * The plan's size tells its file from a foreign one with the same key. But the same records give other bytes in another version of
  * the program, or after the content type has changed, so a file is also accepted if it has the size that this node would write.
  */
+
 import type { Engine } from "../../engine/engine.ts";
 import type { PageSlice } from "../../engine/read/page-builder.ts";
 import type { Semaphore } from "../../lib/async/semaphore.ts";
@@ -27,7 +28,9 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
-import type { StoredColumn } from "../../metadata/state/table-export.ts";
+import { backfillMark, type StoredColumn } from "../../metadata/state/table-export.ts";
+import { framedPartsOf } from "../schemas/record-decoder.ts";
+import type { Schemas } from "../schemas/schemas.ts";
 import type { FileStore } from "./file-service.ts";
 import { FILE_BYTES_TARGET } from "./formats/encoder.ts";
 import { type BatchPage, createFile, type FileOptions, type OpenFileBuilder, sizeOf } from "./formats/file-builder.ts";
@@ -50,6 +53,7 @@ export interface FileWriterDeps {
   readonly engine: Pick<Engine, "read">;
   readonly random: Random;
   readonly store: FileStore;
+  readonly schemas: Pick<Schemas, "lookUpFor">;
   readonly openBuilder: OpenFileBuilder;
   /** Held by the node's one large file in memory, which may also be that of a table's merge. */
   readonly largeFile: Semaphore;
@@ -115,7 +119,7 @@ export class FileWriter {
     }
     const table = findTable(metadata, store, scopeIdOf(entry));
     if (table === null) throw new Superseded();
-    return dataFileKey(table.directory.key, firstTimestampMs, `${entry.streamId}-${from}`, random);
+    return dataFileKey(table.directory.key, firstTimestampMs, `${entry.streamId}-${from}${backfillMark(table.backfill)}`, random);
   }
 
   /** An older node that takes the plan over writes another size, and would then reject its own file unless the size is left open. */
@@ -179,15 +183,19 @@ export class FileWriter {
     { recordBytesMax, ...limits }: Pick<FileOptions, "format" | "endMs" | "bytesMax"> & { readonly recordBytesMax: number },
     use: (file: EncodedFile) => Promise<void>,
   ): Promise<WrittenFile> {
-    const { clusterId, engine, openBuilder, largeFile, stopping } = this.deps;
+    const { clusterId, engine, schemas, openBuilder, largeFile, stopping } = this.deps;
     const segment = entry.segment?.segmentId ?? 0;
-    const builder = await openBuilder({
+    // Like the columns, these must be at least as new as the key of the file.
+    const framedParts = framedPartsOf((tableExportOf(this.deps.metadata.view, scopeIdOf(entry)) ?? entry).settings);
+    const options = {
       ...limits,
-      contentType: entry.settings.contentType,
+      framedParts,
+      contentType: framedParts.includes("body") ? "application/json" : entry.settings.contentType,
       segment,
       columns: this.#columnsOf(entry),
       payloadPrefix: payloadsPrefix(clusterId),
-    });
+    };
+    const builder = await openBuilder(options, schemas.lookUpFor(scopeIdOf(entry)));
     const chunks: Uint8Array[] = [];
     let isLarge = false;
     try {

@@ -2,6 +2,7 @@
 import { decodeUtf8 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
+import { isJson } from "../../lib/json-text.ts";
 import { isDefaultType, OCTET_STREAM } from "../../lib/mime.ts";
 import type { TypedColumn } from "../../lib/typed-column.ts";
 import { streamsOfScope } from "../../metadata/apply/files.ts";
@@ -21,7 +22,6 @@ import { notFound } from "../streams/stream-service.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
 import type { FileService, FileStore, FilesStatus } from "./file-service.ts";
-import { isJson } from "./formats/json-text.ts";
 import { streamDirectory } from "./formats/paths.ts";
 import { tableNameOf } from "./iceberg/table-names.ts";
 import { findTable, type Table, tableScopeIds } from "./table-lookup.ts";
@@ -88,13 +88,15 @@ export class Files implements FileService {
     if (!exists) await this.#propose(name, (scopeId) => ({ type: "forget_table", scopeId, tableId: pointer.tableId }));
   }
 
-  async setColumns(name: string, columns: readonly TypedColumn[]): Promise<void> {
+  async setColumns(name: string, columns: readonly TypedColumn[], isBackfill = false): Promise<void> {
     await requireCurrentView(this.deps.metadata);
+    if (isBackfill) return void (await this.#propose(name, (scopeId) => ({ type: "start_backfill", scopeId, columns })));
     const current = this.columnsOf(name);
     if (Bun.deepEquals(current, columns)) return;
     for (const { name: column, type } of current) {
       if (!columns.some((other) => other.name === column && other.type !== type)) continue;
-      throw new PicoError("conflict", `column ${column} of ${name} has the type ${type}, which cannot change; add one with another name`);
+      const remedy = "add one with another name, or rewrite a table's rows with --backfill";
+      throw new PicoError("conflict", `column ${column} of ${name} has the type ${type}, which cannot change; ${remedy}`);
     }
     await this.#propose(name, (scopeId) => ({ type: "set_columns", scopeId, columns }));
   }
@@ -184,14 +186,17 @@ export class Files implements FileService {
     const lagRecords = [...lags, ...waitingRecords].reduce((sum, lag) => sum + lag, 0);
     const columns = format === "jsonl" ? [] : this.#storedColumnsOf(name);
     const tableName = tableNameOf(name);
-    const hasBinaryBodies = table === null && streams.some(({ settings }) => isDefaultType(settings.contentType));
+    const hasBinaryBodies =
+      table === null && streams.some(({ settings }) => isDefaultType(settings.contentType) && !settings.options?.valueFormat);
+    const { doneRecords = 0, remainingRecords = 0, error: backfillError = null } = table?.backfill ?? {};
     return {
       format,
       intervalMs,
       location: table?.directory.location ?? `${store.description}/${streamDirectory(name)}`,
       fileCount: streams.reduce((sum, { files }) => sum + files.fileCount, 0),
       lagRecords: Number.isNaN(lagRecords) ? null : lagRecords,
-      error: streams.find(({ files }) => files.error !== null)?.files.error ?? table?.pointer.error ?? null,
+      error: streams.find(({ files }) => files.error !== null)?.files.error ?? table?.pointer.error ?? backfillError,
+      ...(remainingRecords === 0 ? {} : { backfill: { doneRecords, remainingRecords } }),
       ...(columns.length === 0 ? {} : { misfits: Object.fromEntries(columns.map((column) => [column.name, column.misfitCount])) }),
       ...(table === null ? {} : { table: tableName && [...tableName.namespace, tableName.name] }),
       ...(hasBinaryBodies ? { warning: DEFAULT_TYPE_WARNING } : {}),

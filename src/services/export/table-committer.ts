@@ -2,18 +2,24 @@
  * Collects the finished files of all of a table's segments into snapshots, and keeps the table small. A table's committer is the owner
  * of its first segment, or the lease holder while that has none. Two at once only waste work (`iceberg/next-version.ts`).
  */
+
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { supports } from "../../metadata/commands/features.ts";
 import type { TableCommand } from "../../metadata/commands/table-commands.ts";
+import { tryEnableFeature } from "../../metadata/log/enable-feature.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { type DayMerge, type MergeDeps, mergeFiles, planMerge } from "./iceberg/day-merge.ts";
+import type { Backfill } from "../../metadata/state/table-export.ts";
+import type { Schemas } from "../schemas/schemas.ts";
+import { backfillFiles, planBackfill } from "./iceberg/backfill.ts";
+import { type MergeDeps, mergeFiles, planMerge, type Rewrite } from "./iceberg/day-merge.ts";
 import { discardVersions, findLaterVersions } from "./iceberg/later-versions.ts";
 import type { DataFile } from "./iceberg/manifest.ts";
 import { writeNextVersion } from "./iceberg/next-version.ts";
@@ -31,6 +37,7 @@ const RETRY_MS_MIN = 1000;
 const RETRY_MS_MAX = 60_000;
 /** Each merge makes a snapshot. A run of them must not push out the snapshots that queries are reading. */
 const MERGE_PAUSE_MS = 10_000;
+const BACKFILL_RETRY_MS = 10_000;
 const MERGE_RETRY_MS = 5 * 60_000;
 
 export interface TableCommitterDeps extends MergeDeps {
@@ -38,6 +45,7 @@ export interface TableCommitterDeps extends MergeDeps {
   readonly log: Logger;
   readonly metadata: Metadata & { readonly clusterIdentity: string };
   readonly store: TableStore;
+  readonly schemas: Pick<Schemas, "lookUpFor">;
   /** @default UPKEEP_LIMITS */
   readonly tableUpkeep?: UpkeepLimits | undefined;
   readonly isOwn: (registration: RegistrationName) => boolean;
@@ -62,13 +70,14 @@ interface Watch {
   nextDay: { readonly day: number; readonly atMs: number } | null;
   /** The first version whose expired files a failure or a GC hold has left, or null. They get another attempt before the next commit. */
   leftoversFrom: number | null;
-  /** A merge that waits for its commit. */
-  merge: DayMerge | null;
+  /** A merge or a step of a backfill that waits for its commit. */
+  merge: Rewrite | null;
   isRunning: boolean;
   failures: number;
   /** Monotonic times. */
   retryAtMs: number;
   mergeAtMs: number;
+  backfillAtMs: number;
 }
 
 export class TableCommitter {
@@ -121,7 +130,7 @@ export class TableCommitter {
       else if (this.#runningCount < CONCURRENT_TABLES_MAX && clock.monotonicMs() >= watch.retryAtMs) {
         const isStale = watch.version !== table.pointer.version || table.pointer.error !== null;
         if (isStale || this.#isCommitDue(table, watch)) this.#run(table, watch).catch(onFatal);
-        else if (this.#isMergeDue(watch)) this.#merge(table, watch).catch(onFatal);
+        else if (this.#isMergeDue(table, watch)) this.#merge(table, watch).catch(onFatal);
       }
     }
   }
@@ -139,9 +148,12 @@ export class TableCommitter {
     return nowMs >= watch.expiryAtMs || waiting.some(({ dueAtMs }) => nowMs >= dueAtMs);
   }
 
-  #isMergeDue({ nextDay, mergeAtMs }: Watch): boolean {
+  /** A backfill takes the place of the table's merges until it has finished. */
+  #isMergeDue({ backfill }: Table, { nextDay, mergeAtMs, backfillAtMs }: Watch): boolean {
     const { clock, metadata } = this.deps;
-    return !this.#isMerging && nextDay !== null && metadata.databaseNowMs() >= nextDay.atMs && clock.monotonicMs() >= mergeAtMs;
+    if (this.#isMerging) return false;
+    if (isRunning(backfill)) return clock.monotonicMs() >= backfillAtMs;
+    return nextDay !== null && metadata.databaseNowMs() >= nextDay.atMs && clock.monotonicMs() >= mergeAtMs;
   }
 
   /** No failure stops the node. The files keep waiting, and then the records do. */
@@ -196,10 +208,13 @@ export class TableCommitter {
     const keys = pointer.waiting.slice(0, COMMIT_FILES_MAX).map(({ key }) => key);
     const content = merge ?? { added: await describeFiles(directory, keys), lastKey: keys.at(-1) ?? null };
     const change = { version, base, nowMs: metadata.databaseNowMs(), snapshotsMax: this.#limits.snapshotsMax, columns, content };
-    const next = await writeNextVersion(directory, random, change);
+    await tryEnableFeature(metadata, "columnSizes");
+    const next = await writeNextVersion(directory, random, { ...change, hasColumnSizes: supports(metadata.view, "columnSizes") });
     const current = next.snapshots.at(-1);
     const schemaId = current?.["schema-id"] ?? 0;
-    if (await this.#propose({ type: "commit_table", scopeId, tableId, version, schemaId, lastKey: next.lastKey })) {
+    const { lastKey, filled } = next;
+    const commit = { scopeId, tableId, version, schemaId, lastKey };
+    if (await this.#propose(filled ? { type: "commit_backfill", ...commit, filled } : { type: "commit_table", ...commit })) {
       this.#totals.commitCount += 1;
       if (current?.["sequence-number"] === version) this.#totals.mergedFileCount += Number(current.summary["deleted-data-files"] ?? 0);
       return this.#settle(directory, watch, version, next, base);
@@ -240,22 +255,45 @@ export class TableCommitter {
   }
 
   /** Runs beside the table's commits, so that it delays no flush. */
-  async #merge({ scopeId, pointer, columns, directory }: Table, watch: Watch): Promise<void> {
+  async #merge(table: Table, watch: Watch): Promise<void> {
     const { clock } = this.deps;
+    const { scopeId, directory, backfill } = table;
     this.#isMerging = true;
     try {
-      const plan = await planMerge(directory, await directory.readVersion(pointer.version), watch.nextDay?.day ?? 0);
-      const merge = await mergeFiles(this.deps, directory, plan, columns.list);
+      const merge = await this.#rewrite(table, watch);
       watch.mergeAtMs = clock.monotonicMs() + MERGE_PAUSE_MS;
-      if (this.#watches.get(scopeId) === watch) watch.merge = merge;
-      else if (merge.output !== null) await directory.delete([merge.output.url]);
+      if (merge === null) watch.backfillAtMs = clock.monotonicMs() + RETRY_MS_MIN;
+      else if (this.#watches.get(scopeId) === watch) watch.merge = merge;
+      else await directory.delete(merge.outputs.map(({ url }) => url));
     } catch (error) {
       watch.mergeAtMs = clock.monotonicMs() + MERGE_RETRY_MS;
-      this.#noteUpkeepFailure("failed to merge a table's files; retrying", directory, error);
+      watch.backfillAtMs = clock.monotonicMs() + BACKFILL_RETRY_MS;
+      this.#noteUpkeepFailure(`failed to ${isRunning(backfill) ? "backfill" : "merge"} a table's files; retrying`, directory, error);
+      const reason = boundedText(messageOf(error), PROBLEM_CHARACTERS_MAX);
+      if (isRunning(backfill) && reason !== backfill.error && !this.deps.stopping.aborted) {
+        await this.#report({ type: "fail_backfill", scopeId, backfillId: backfill.id, reason });
+      }
     } finally {
       this.#isMerging = false;
       this.loop.wake();
     }
+  }
+
+  /** Returns null if a backfill finds no stale file in the table. */
+  async #rewrite(
+    { scopeId, pointer: { version }, columns, backfill, framedParts, directory }: Table,
+    watch: Watch,
+  ): Promise<Rewrite | null> {
+    const { deps } = this;
+    const base = await directory.readVersion(version);
+    const options = { columns: columns.list, backfill, framedParts, lookUp: deps.schemas.lookUpFor(scopeId) };
+    if (!isRunning(backfill)) return mergeFiles(deps, directory, await planMerge(directory, base, watch.nextDay?.day ?? 0), options);
+    const plan = await planBackfill(directory, base, backfill);
+    const { remainingRecords } = plan;
+    if (remainingRecords !== backfill.remainingRecords) {
+      await this.#propose({ type: "count_backfill", scopeId, backfillId: backfill.id, version, remainingRecords });
+    }
+    return remainingRecords === 0 ? null : backfillFiles(deps, directory, plan, { ...options, backfill });
   }
 
   #noteUpkeepFailure(message: string, { location }: TableDirectory, error: unknown): void {
@@ -275,7 +313,12 @@ export class TableCommitter {
     if (watch.failures === 1) log.warn("failed to commit to a table; retrying", { stream: name, error });
     const reason = boundedText(error.message, PROBLEM_CHARACTERS_MAX);
     if (reason === now.error) return;
-    await this.#propose({ type: "fail_table", scopeId, reason }).catch((failure: unknown) => {
+    await this.#report({ type: "fail_table", scopeId, reason });
+  }
+
+  /** If this fails, the next failure is reported instead. */
+  async #report(command: TableCommand): Promise<void> {
+    await this.#propose(command).catch((failure: unknown) => {
       if (!isPicoError(failure)) throw failure;
     });
   }
@@ -288,8 +331,12 @@ export class TableCommitter {
   }
 }
 
+function isRunning(backfill: Backfill | undefined): backfill is Backfill {
+  return backfill !== undefined && backfill.remainingRecords !== 0;
+}
+
 function newWatch(tableId: number): Watch {
-  const upkeep = { version: null, expiryAtMs: Number.POSITIVE_INFINITY, nextDay: null, merge: null, mergeAtMs: 0 };
+  const upkeep = { version: null, expiryAtMs: Number.POSITIVE_INFINITY, nextDay: null, merge: null, mergeAtMs: 0, backfillAtMs: 0 };
   return { tableId, ...upkeep, leftoversFrom: null, isRunning: false, failures: 0, retryAtMs: 0 };
 }
 

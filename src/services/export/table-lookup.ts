@@ -1,8 +1,10 @@
 /** Finds tables in the view. */
+
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
-import { type ColumnSet, NO_COLUMNS, type TablePointer } from "../../metadata/state/table-export.ts";
+import { type Backfill, type ColumnSet, NO_COLUMNS, type TablePointer } from "../../metadata/state/table-export.ts";
 import type { View } from "../../metadata/state/view.ts";
+import { framedPartsOf, type RecordPart } from "../schemas/record-decoder.ts";
 import { TableDirectory, type TableStore } from "./iceberg/table-directory.ts";
 import { tableDirectory } from "./iceberg/table-paths.ts";
 
@@ -12,6 +14,8 @@ export interface Table {
   readonly name: string;
   readonly pointer: TablePointer;
   readonly columns: ColumnSet;
+  readonly backfill: Backfill | undefined;
+  readonly framedParts: readonly RecordPart[];
   readonly directory: TableDirectory;
 }
 
@@ -23,9 +27,9 @@ export function findTable(
 ): Table | null {
   const scope = tableExportOf(metadata.view, scopeId);
   if (scope?.table === undefined) return null;
-  const { name, table: pointer, columns = NO_COLUMNS } = scope;
+  const { name, table: pointer, columns = NO_COLUMNS, backfill, settings } = scope;
   const directory = new TableDirectory(store, tableDirectory(name, metadata.clusterIdentity, pointer.tableId));
-  return { scopeId, name, pointer, columns, directory };
+  return { scopeId, name, pointer, columns, backfill, framedParts: framedPartsOf(settings), directory };
 }
 
 /** Includes every scope that has a table, and may include others. */

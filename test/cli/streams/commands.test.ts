@@ -231,6 +231,8 @@ describe("settings", () => {
       expiresAt: null,
       retentionMs: null,
       compact: false,
+      valueFormat: null,
+      keyFormat: null,
     };
     expect(parseLines(heads)).toEqual([
       { ...common, name: "/listed/a", ttlSeconds: 5400, retentionBytes: null },

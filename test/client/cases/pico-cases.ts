@@ -34,6 +34,8 @@ export const picoCases: readonly ClientCase[] = [
           retentionMs: null,
           retentionBytes: null,
           compact: false,
+          valueFormat: null,
+          keyFormat: null,
         },
         "created",
       );
@@ -52,7 +54,15 @@ export const picoCases: readonly ClientCase[] = [
       const state = { contentType: "application/octet-stream", start: 0, tail: 1, isClosed: true, ttlSeconds: null };
       equal(
         { ...(await stream.head()) },
-        { ...state, expiresAtMs: expiresAt.getTime(), retentionMs: null, retentionBytes: null, compact: false },
+        {
+          ...state,
+          expiresAtMs: expiresAt.getTime(),
+          retentionMs: null,
+          retentionBytes: null,
+          compact: false,
+          valueFormat: null,
+          keyFormat: null,
+        },
         "head",
       );
       const closed = await expectError(stream.append("late"), "closed");
@@ -255,6 +265,8 @@ export const picoCases: readonly ClientCase[] = [
           retentionMs: null,
           retentionBytes: null,
           compact: false,
+          valueFormat: null,
+          keyFormat: null,
           start: 0,
           tail: 1,
         },

@@ -129,6 +129,46 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "flush_table", scopeId: 7 }, "9a07"],
   [{ type: "fail_table", scopeId: 7, reason: null }, "9b0700"],
   [{ type: "forget_table", scopeId: 7, tableId: 5 }, "9c0705"],
+  [{ type: "set_columns", scopeId: 7, columns: [{ name: "a", type: "decimal(9,2)", path: "b" }] }, "aa070101610709020162"],
+  [{ type: "start_backfill", scopeId: 7, columns: [{ name: "a", type: "date", path: "b" }] }, "ab07010161080162"],
+  [{ type: "count_backfill", scopeId: 7, backfillId: 2, version: 3, remainingRecords: 9 }, "ac07020309"],
+  [
+    {
+      type: "commit_backfill",
+      scopeId: 7,
+      tableId: 5,
+      version: 3,
+      schemaId: 2,
+      lastKey: null,
+      filled: { backfillId: 2, recordCount: 9, misfits: [] },
+    },
+    "ad0705030200020900",
+  ],
+  [{ type: "fail_backfill", scopeId: 7, backfillId: 2, reason: "x" }, "ae07020178"],
+  [{ type: "set_options", scopeId: 7, options: { keyFormat: "x" }, retention: {} }, "af0701096b6579466f726d61740501780000"],
+  [
+    {
+      type: "create_topic_with_options",
+      name: "/",
+      contentType: "t",
+      retention: null,
+      scaling: null,
+      segments: [],
+      options: { keyFormat: "x" },
+    },
+    "b0012f0174000000" + "01096b6579466f726d6174050178",
+  ],
+  [
+    {
+      type: "create_stream",
+      streamId: 7,
+      name: "/",
+      settings: { contentType: "t", ttlSeconds: null, expiresAtMs: null, options: { keyFormat: "x" } },
+      isClosed: false,
+      fork: null,
+    },
+    "b107012f01740000000000" + "01096b6579466f726d6174050178",
+  ],
   [{ type: "mark_topic", topicId: 7, mark: "close" }, "330700"],
   [{ type: "skip_reshape", action: "split", streamIds: [7], reason: "r" }, "350001070172"],
   [{ type: "issue_token", token: { id: "é", verifier: "ab", scope: {} as Scope, issuedBy: "r" } }, "7002c3a9026162027b7d0172"],
@@ -221,7 +261,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [9],
     [29],
     [10, 120, 121, 122, 123, 127, 132, 140, 150, 151, 152, 153, 154, 155, 156],
-    [160],
+    [160, 170, 171, 172, 173, 174, 175, 176, 177],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -33,4 +33,9 @@ test("a stream with an export has a row of version 4, and of version 5 with a ta
   const tableHex = `05012f017400000601000002000000000000000101010501020109016b02030403010178${extras}`;
   expect(encodeRowValue(withTable).toHex()).toBe(tableHex);
   expect(decodeRow("s7", Uint8Array.fromHex(tableHex))).toEqual(withTable);
+
+  const backfill = { id: 1, doneRecords: 4, remainingRecords: 9, staleVersion: 2, error: null };
+  const withBackfill = { kind: "stream", entry: { ...withTable.entry, backfill } };
+  expect(encodeRowValue(withBackfill).toHex()).toBe(`${tableHex.slice(0, -2)}2101040109020000`);
+  expect(decodeRow("s7", encodeRowValue(withBackfill))).toEqual(withBackfill);
 });

@@ -1,4 +1,5 @@
 /** A node on a manual clock whose stream `/s` is a table, in a store that can fail. */
+
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import type { Digest } from "../../../src/io/storage/object-store.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
@@ -10,8 +11,10 @@ import { findTable, type Table } from "../../../src/services/export/table-lookup
 import { coreSettings } from "../../support/core-settings.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
+import { readParquetColumns } from "../../support/parquet-columns.ts";
+import { FakeRegistry } from "../schemas/fake-registry.ts";
 
-const { readRowGroups } = await loadParquet();
+await loadParquet();
 const STREAM = { contentType: "application/octet-stream", ttlSeconds: null, expiresAtMs: null, isClosed: false, records: [], fork: null };
 const { signal } = new AbortController();
 
@@ -69,10 +72,12 @@ export async function startTableStage({ root = "fake:", snapshotsMax = 100, form
   const clock = new ManualClock(Date.UTC(2030, 0, 1, 23, 58));
   const store = new TestFileStore(root);
   const tableUpkeep = { snapshotsMax, openDayMs: 86_400_000, dayQuietMs: 10_000 };
-  const deps = { ...memoryBackends(clock), fileStore: store, settings: { ...coreSettings(), tableUpkeep } };
+  const registry = new FakeRegistry();
+  const deps = { ...memoryBackends(clock), schemaRegistry: registry, fileStore: store, settings: { ...coreSettings(), tableUpkeep } };
   const stage = {
     clock,
     store,
+    registry,
     sql: deps.sql,
     core: await startMemoryCore(clock, deps),
     async append(...bodies: readonly (object | string | Uint8Array)[]): Promise<void> {
@@ -95,7 +100,7 @@ export async function startTableStage({ root = "fake:", snapshotsMax = 100, form
     },
     flush: () => stage.wait(stage.core.files.flush("/s", signal)),
     configure: (change: FilesChange) => settled(stage.core.files.configure("/s", change)),
-    setColumns: (columns: string) => settled(stage.core.files.setColumns("/s", readColumns(columns))),
+    setColumns: (columns: string, isBackfill = false) => settled(stage.core.files.setColumns("/s", readColumns(columns), isBackfill)),
     status: () => settled(stage.core.files.status("/s", "pico")),
     async restart(): Promise<void> {
       await stage.wait(stage.core.stop());
@@ -116,8 +121,7 @@ export async function startTableStage({ root = "fake:", snapshotsMax = 100, form
       const { directory, pointer } = stage.table();
       const manifests = await directory.readManifests((await directory.readVersion(pointer.version)).snapshots.at(-1));
       const entries = (await Promise.all(manifests.map((manifest) => directory.readEntries(manifest)))).flat();
-      const valuesOf = async (url: string) =>
-        (await Array.fromAsync(readRowGroups(await directory.read(url)))).flatMap(({ columns }) => columns.get(fieldId) ?? []);
+      const valuesOf = async (url: string) => (await readParquetColumns(await directory.read(url))).get(fieldId) ?? [];
       return Promise.all(entries.filter(({ status }) => status !== "deleted").map(({ file }) => valuesOf(file.url)));
     },
     [Symbol.dispose]: () => stage.core.abandon(),

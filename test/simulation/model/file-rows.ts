@@ -1,11 +1,13 @@
 /** Reads an exported file back into records, by the rules in docs/guides/files.md. */
+
 import type { StoredRecord } from "../../../src/engine/records/record.ts";
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
 import { COLUMNS } from "../../../src/services/export/formats/columns.ts";
 import { loadParquet } from "../../../src/services/export/formats/load-encoder.ts";
+import { readParquetColumns } from "../../support/parquet-columns.ts";
 
 // Before any run, because loading takes real time.
-const { readRowGroups } = await loadParquet();
+await loadParquet();
 
 export interface FileRow extends StoredRecord {
   readonly segmentId: number;
@@ -48,19 +50,18 @@ export async function readParquetRows(bytes: Uint8Array): Promise<FileRow[]> {
   const rows: FileRow[] = [];
   const either = (text: unknown, binary: unknown) =>
     typeof text === "string" ? utf8Encoder.encode(text) : binary instanceof Uint8Array ? new Uint8Array(binary) : null;
-  for await (const { rowCount, columns } of readRowGroups(bytes)) {
-    for (let at = 0; at < rowCount; at++) {
-      const row = Object.fromEntries(COLUMNS.map((name, index) => [name, columns.get(index + 1)?.[at]]));
-      rows.push({
-        segmentId: Number(row.segment),
-        offset: Number(row.seq),
-        timestampMs: Number(row.timestamp) / 1000,
-        key: either(row.key, row.key_binary),
-        headers: (row.headers as Line["headers"]).map(({ name, value, value_binary }) => ({ name, value: either(value, value_binary) })),
-        body: either(row.value, row.value_binary),
-        payloadKey: row.payload_key as string | null,
-      });
-    }
+  const columns = await readParquetColumns(bytes);
+  for (let at = 0; at < (columns.get(1)?.length ?? 0); at++) {
+    const row = Object.fromEntries(COLUMNS.map((name, index) => [name, columns.get(index + 1)?.[at]]));
+    rows.push({
+      segmentId: Number(row.segment),
+      offset: Number(row.seq),
+      timestampMs: Number(row.timestamp) / 1000,
+      key: either(row.key, row.key_binary),
+      headers: (row.headers as Line["headers"]).map(({ name, value, value_binary }) => ({ name, value: either(value, value_binary) })),
+      body: either(row.value, row.value_binary),
+      payloadKey: row.payload_key as string | null,
+    });
   }
   return rows;
 }

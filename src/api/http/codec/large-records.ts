@@ -10,11 +10,11 @@ import { encodePicoJsonRecord, encodePositionMembers } from "./pico-json-batch.t
 /** The length of the body ends a binary record that has an empty one. */
 const BODY_LENGTH_BYTES = 4;
 
-/** Like `encodePicoJsonRecord`. `opening` replaces the opening brace, so it can add members. */
-export function* picoJsonRecordChunks(record: StoredRecord, opening = "{"): Chunks {
+/** Like `encodePicoJsonRecord`. `opening` and `closing` replace the braces, so the caller can add members. */
+export function* picoJsonRecordChunks(record: StoredRecord, opening = "{", closing = "}"): Chunks {
   // A claim check is always small, and has a member of its own.
   if (record.isReference === true || sizeOf(record) <= CHUNK_BYTES) {
-    yield utf8Encoder.encode(`${opening}${encodePicoJsonRecord(record).slice(1)}`);
+    yield utf8Encoder.encode(`${opening}${encodePicoJsonRecord(record).slice(1, -1)}${closing}`);
     return;
   }
   yield utf8Encoder.encode(`${opening}${encodePositionMembers(record)}`);
@@ -25,7 +25,7 @@ export function* picoJsonRecordChunks(record: StoredRecord, opening = "{"): Chun
     yield utf8Encoder.encode(index === record.headers.length - 1 ? "}]" : "}");
   }
   yield* memberChunks("body", record.body);
-  yield utf8Encoder.encode("}");
+  yield utf8Encoder.encode(closing);
 }
 
 /** Like `encodePicoBinaryRecord`. The body is not copied. */

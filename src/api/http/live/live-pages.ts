@@ -20,6 +20,8 @@ export interface PageEvents {
   chunks(page: ReadPage): Chunks;
   /** Called before `chunks`, for work that takes too long to do synchronously. Resolves with the bytes that the chunks will hold. */
   prepare?(page: ReadPage): Promise<number>;
+  /** If present, it replaces the other encoders for each page that has records. After `unavailable` it is called again. */
+  load?(page: ReadPage): Promise<Chunks>;
   /** True ends the response before `page`, and the client reconnects. */
   needsNewResponse?(page: ReadPage): boolean;
   /** Called once per page, after its last encoding. */
@@ -134,7 +136,7 @@ class PageSource implements EventSource, Waiter {
   #encode(page: ReadPage | "wait" | null, reserve: ReserveBytes): MaybePromise<NextChunk> {
     if (page === null || page === "wait") return page;
     if (this.events.needsNewResponse?.(page)) return null;
-    if (isOversized(page)) return this.#encodeInPieces(page, reserve);
+    if (isOversized(page) || (this.events.load !== undefined && page.recordCount > 0)) return this.#encodeInPieces(page, reserve);
     const chunk = this.events.encode(page);
     this.#reserve(chunk.length, reserve);
     this.events.onSent?.(page);
@@ -146,7 +148,7 @@ class PageSource implements EventSource, Waiter {
     const { events, deps } = this;
     this.#reserve(page.sizeBytes, reserve);
     if (events.prepare !== undefined) this.#reserve(await events.prepare(page), reserve);
-    const pieces = piecesOf(deps.work, events.chunks(page));
+    const pieces = piecesOf(deps.work, events.load === undefined ? events.chunks(page) : await events.load(page));
     events.onSent?.(page);
     this.#advance(page);
     return pieces;

@@ -17,6 +17,7 @@ import { suspendIdleTimer } from "../server/listener.ts";
 import { EVENT_STREAM_CACHING, NO_STORE } from "../server/response.ts";
 import { budgetOf } from "../server/response-budget.ts";
 import type { PicoContext } from "./context.ts";
+import { decodedResponse, decodePage, limitCount } from "./decoded-read.ts";
 import { type PicoRead, pageHeaders, pageRequest, pageResponse, skippedCountOf } from "./page.ts";
 import { bodylessNotFound, picoResponse } from "./responses.ts";
 
@@ -63,6 +64,7 @@ function livePageResponse(context: PicoContext, exchange: Exchange, read: PicoRe
   head["cache-control"] = NO_STORE;
   head["Pico-Cursor"] = String(cursorFor(PICO_CURSOR, context.clock.nowMs(), read.cursor, context.random));
   if (page.recordCount === 0) return picoResponse(exchange, 204, null, head);
+  if (read.decode !== null) return decodedResponse(context, exchange, page, read.decode, head);
   return pageResponse(context.work, exchange, page, read.format, head);
 }
 
@@ -72,14 +74,23 @@ const EVENTS: PageEvents = { encode: (page) => sharedEvents.get(page), chunks: e
 
 export async function followPico(context: PicoContext, exchange: Exchange, name: string, read: PicoRead): Promise<Response> {
   exchange.operation = "sse";
-  const request = { ...pageRequest(name, read), recordsMax: 0, bytesMax: Math.min(context.settings.pageBytes, PAGE_BYTES_MAX) };
+  const { decode } = read;
+  const request = {
+    ...pageRequest(name, read),
+    recordsMax: limitCount(0, decode),
+    bytesMax: Math.min(context.settings.pageBytes, PAGE_BYTES_MAX),
+  };
   const head: ResponseHeaders = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
   const first = await readFirstPage(context, request);
   // 204 stops `EventSource`, which reconnects after every 200.
   if (read.isHeaderPosition && first?.isEnd && first.next === first.from) {
     return picoResponse(exchange, 204, null, { ...pageHeaders(first), "cache-control": NO_STORE });
   }
-  const source = first === null ? endAfterComment() : makePageSource(context, first, request, EVENTS);
+  const events: PageEvents =
+    decode === null ? EVENTS : { ...EVENTS, load: async (page) => eventChunks(page, await decodePage(context, page, decode)) };
+  // Only now can a response still say that the registry is down.
+  if (first !== null && decode !== null) await decodePage(context, first, decode);
+  const source = first === null ? endAfterComment() : makePageSource(context, first, request, events);
   context.liveReads.checkCapacity(exchange.grant);
   const resume = suspendIdleTimer(context, exchange);
   const body = context.liveReads.stream(source, {
@@ -122,8 +133,8 @@ function encodeEvents(page: ReadPage): Uint8Array {
   return out.copy();
 }
 
-function* eventChunks(page: ReadPage): Chunks {
-  yield* sseEventChunks("data", String(page.next), picoJsonChunks(page));
+function* eventChunks(page: ReadPage, json: Chunks = picoJsonChunks(page)): Chunks {
+  yield* sseEventChunks("data", String(page.next), json);
   yield encodeControl(page);
 }
 

@@ -18,6 +18,7 @@ import {
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { type Body, sharedBody } from "../server/response.ts";
 import { respondWhenEncoded } from "../server/response-budget.ts";
+import type { DecodeMode } from "./decoded-read.ts";
 import { picoResponse } from "./responses.ts";
 
 export type PicoFormat = "json" | "binary" | "raw";
@@ -44,6 +45,7 @@ export interface PicoRead {
   readonly pageBytesMax: number;
   /** Validated only when a page is encoded, because a 304 takes precedence over an invalid format. */
   readonly format: string;
+  readonly decode: DecodeMode | null;
   readonly live: string | undefined;
   readonly cursor: string | undefined;
   /** True if the position came from `Last-Event-ID`, which is not part of a cache key. */

@@ -18,6 +18,7 @@ import { CACHEABLE, NO_STORE } from "../server/response.ts";
 import { budgetOf } from "../server/response-budget.ts";
 import { type PageSources, streamPages } from "../server/streamed-pages.ts";
 import type { PicoContext } from "./context.ts";
+import { decodedResponse, limitCount, readDecodeMode } from "./decoded-read.ts";
 import { followPico, longPollPico } from "./live.ts";
 import { addContentHeaders, checkFormat, type PageSpan, type PicoRead, pageHeaders, pageRequest, pageResponse } from "./page.ts";
 import { picoResponse } from "./responses.ts";
@@ -58,12 +59,14 @@ function parseRead(context: PicoContext, exchange: Exchange): PicoRead {
   const isHeaderPosition = lastEventId !== "" && ((seq === undefined && relative === null) || live === "sse");
   const bytes = readU64("parameter", "bytes", query.get("bytes"));
   const pageBytesMax = bytes === null ? PAGE_BYTES_MAX : budgetOf(exchange).shareBytes;
+  const decode = readDecodeMode(query);
   return {
     from: isHeaderPosition ? readLastEventId(lastEventId) : (relative ?? (seq === undefined ? "default" : readSeq(seq))),
-    recordsMax: toCount(readU64("parameter", "count", query.get("count")) ?? 0n),
+    recordsMax: limitCount(toCount(readU64("parameter", "count", query.get("count")) ?? 0n), decode),
     bytesMax: bytes === null ? pageBytes : Math.min(toCount(bytes), pageBytesMax),
     pageBytesMax,
     format: query.get("format") || "json",
+    decode,
     live,
     cursor: query.get("cursor"),
     isHeaderPosition,
@@ -92,14 +95,22 @@ function catchUpResponse(
   page: ReadPage,
 ): MaybePromise<Response> {
   const recordsMax = recordsMaxOf(read.recordsMax, read.format);
-  if (read.bytesMax === 0 && !page.isUpToDate && page.recordCount < recordsMax && page.next < page.info.nextOffset) {
+  if (
+    read.decode === null &&
+    read.bytesMax === 0 &&
+    !page.isUpToDate &&
+    page.recordCount < recordsMax &&
+    page.next < page.info.nextOffset
+  ) {
     const respond = (span: PageSpan) => unboundedResponse(sources, exchange, read, page, span);
     if (page.info.mayHaveGaps !== true) return respond(denseSpanOf(page, recordsMax));
     const resume = suspendIdleTimer(context, exchange);
     return measureSpan(sources, exchange, page, recordsMax).finally(resume).then(respond);
   }
   const head = pageHeaders(page);
-  if (isUnchanged(exchange, read, page, page.next, head)) return picoResponse(exchange, 304, null, head);
+  const isKnown = isUnchanged(exchange, read, page, page.next, head);
+  if (read.decode !== null) return decodedResponse(context, exchange, page, read.decode, head);
+  if (isKnown) return picoResponse(exchange, 304, null, head);
   return pageResponse(sources.work, exchange, page, read.format, head);
 }
 

@@ -50,6 +50,9 @@ export const picoReadQuery = compileFields(
     count: U64Field("At most this many records; 0: no limit."),
     bytes: U64Field("At most this many bytes, but at least one record; 0: no limit."),
     format: TextField("json, binary or raw."),
+    decode: TextField(
+      "true adds the JSON of records that have a schema in the registry; text gives it as a string, and fields also its types.",
+    ),
     live: Type.Optional(
       Type.Union([Type.Literal("long-poll"), Type.Literal("sse")], {
         description: "long-poll or sse",

@@ -33,6 +33,8 @@ export class TopicEvents implements EventSource {
     private readonly request: TopicReadRequest,
     first: TopicPage,
     private readonly durationMs: number,
+    /** Replaces the JSON of the records. */
+    private readonly decode: ((page: TopicPage) => Promise<Chunks>) | null = null,
   ) {
     this.#first = first;
     this.#last = { ...first, records: [] };
@@ -87,7 +89,11 @@ export class TopicEvents implements EventSource {
 
   async #send(page: TopicPage, reserve: ReserveBytes): Promise<NextChunk> {
     reserve(page.sizeBytes);
-    const events = isOversized(page) ? piecesOf(this.deps.work, eventChunks(page)) : await this.#encodeShared(page, reserve);
+    const decoded = this.decode !== null && page.records.length > 0 ? await this.decode(page) : undefined;
+    const events =
+      decoded !== undefined || isOversized(page)
+        ? piecesOf(this.deps.work, eventChunks(page, decoded))
+        : await this.#encodeShared(page, reserve);
     this.#last = { ...page, records: [] };
     this.#isWoken = false;
     return events;
@@ -110,8 +116,8 @@ function* encodeEvents(page: TopicPage): Steps<Uint8Array> {
   return out.written();
 }
 
-function* eventChunks(page: TopicPage): Chunks {
-  yield* sseEventChunks("data", page.position, topicJsonChunks(page.records));
+function* eventChunks(page: TopicPage, json: Chunks = topicJsonChunks(page.records)): Chunks {
+  yield* sseEventChunks("data", page.position, json);
   yield encodeControl(page);
 }
 

@@ -21,6 +21,7 @@ import { suspendIdleTimer } from "../server/listener.ts";
 import { type Body, EVENT_STREAM_CACHING, NO_STORE, sharedBody } from "../server/response.ts";
 import { budgetOf, respondWhenEncoded } from "../server/response-budget.ts";
 import type { PicoContext } from "./context.ts";
+import { type DecodeMode, decodedResponse, decodePage, limitCount, readDecodeMode } from "./decoded-read.ts";
 import { checkFormat, FORMAT_TYPES, type PicoFormat } from "./page.ts";
 import { picoResponse } from "./responses.ts";
 import { PICO_READ_PARAMETERS, picoReadQuery } from "./schemas.ts";
@@ -36,6 +37,7 @@ export async function readPicoTopic(context: PicoContext, exchange: Exchange, to
   rejectUnsupportedParameters(query);
   const live = query.get("live");
   const format = checkFormat(query.get("format") || "json");
+  const decode = readDecodeMode(query);
   const lastEventId = exchange.headers["last-event-id"] || null;
   const named = parseStart(query, topic);
   // `EventSource` reconnects with its first URL, so there the header is newer than the parameter.
@@ -43,16 +45,20 @@ export async function readPicoTopic(context: PicoContext, exchange: Exchange, to
   const from = isReconnect ? { position: lastEventId } : (named ?? "start");
   const pageCount = Math.ceil(topic.active.length / SEGMENTS_PER_PAGE);
   const pageBytes = Math.min(context.settings.pageBytes * pageCount, pageCount === 1 ? PAGE_BYTES_MAX : budgetOf(exchange).shareBytes);
-  const request: TopicReadRequest = { name: topic.name, from, recordsMax: 0, bytesMax: pageBytes, listener: "pico" };
-  if (live === "sse") return follow(context, exchange, request, isReconnect);
+  const request: TopicReadRequest = { name: topic.name, from, recordsMax: limitCount(0, decode), bytesMax: pageBytes, listener: "pico" };
+  if (live === "sse") return follow(context, exchange, request, isReconnect, decode);
   const bytes = readU64("parameter", "bytes", query.get("bytes"));
   const bytesMax = bytes === null ? pageBytes : Math.min(toCount(bytes) || PAGE_BYTES_MAX, budgetOf(exchange).shareBytes);
-  const bounded = { ...request, recordsMax: toCount(readU64("parameter", "count", query.get("count")) ?? 0n), bytesMax };
+  const bounded = {
+    ...request,
+    recordsMax: limitCount(toCount(readU64("parameter", "count", query.get("count")) ?? 0n), decode),
+    bytesMax,
+  };
   const page = live === undefined ? await context.topics.read(bounded) : await longPoll(context, exchange, bounded);
   const head = pageHeaders(page);
-  if (live === undefined) return pageResponse(context, exchange, page, format, head);
-  head["Pico-Cursor"] = String(cursorFor(PICO_CURSOR, context.clock.nowMs(), query.get("cursor"), context.random));
-  return page.records.length === 0 ? picoResponse(exchange, 204, null, head) : pageResponse(context, exchange, page, format, head);
+  if (live !== undefined) head["Pico-Cursor"] = String(cursorFor(PICO_CURSOR, context.clock.nowMs(), query.get("cursor"), context.random));
+  if (live !== undefined && page.records.length === 0) return picoResponse(exchange, 204, null, head);
+  return decode !== null ? decodedResponse(context, exchange, page, decode, head) : pageResponse(context, exchange, page, format, head);
 }
 
 /** Returns null if the query does not say where to start. */
@@ -108,11 +114,20 @@ function rethrowDeleted(error: unknown, name: string): never {
   throw isForeign ? new PicoError("conflict", `topic ${name} was deleted and created again while the read waited`) : error;
 }
 
-async function follow(context: PicoContext, exchange: Exchange, request: TopicReadRequest, isReconnect: boolean): Promise<Response> {
+async function follow(
+  context: PicoContext,
+  exchange: Exchange,
+  request: TopicReadRequest,
+  isReconnect: boolean,
+  mode: DecodeMode | null,
+): Promise<Response> {
   exchange.operation = "sse";
   const first = await context.topics.read(request);
   // 204 stops `EventSource`, which reconnects after every 200.
   if (isReconnect && first.isEnd && first.records.length === 0) return picoResponse(exchange, 204, null, pageHeaders(first));
+  const decode = mode === null ? null : (page: TopicPage) => decodePage(context, page, mode);
+  // Only now can a response still say that the registry is down.
+  if (decode !== null) await decode(first);
   context.liveReads.checkCapacity(exchange.grant);
   const durationMs = context.settings.sseSeconds * 1000;
   const options = {
@@ -122,7 +137,7 @@ async function follow(context: PicoContext, exchange: Exchange, request: TopicRe
     grant: exchange.grant,
     onEnd: suspendIdleTimer(context, exchange),
   };
-  const body = context.liveReads.stream(new TopicEvents(context, request, first, durationMs), options);
+  const body = context.liveReads.stream(new TopicEvents(context, request, first, durationMs, decode), options);
   return picoResponse(exchange, 200, body, {
     "content-type": "text/event-stream",
     "cache-control": EVENT_STREAM_CACHING,

@@ -1,7 +1,7 @@
 /** The bodies of the requests and responses under `/_streams`, which follow from the table of settings. */
 
 import { Type as t } from "@sinclair/typebox";
-import { COLUMN_TYPES, TYPED_COLUMNS_MAX } from "../../../lib/typed-column.ts";
+import { COLUMN_KINDS, TYPED_COLUMNS_MAX } from "../../../lib/typed-column.ts";
 import { FILE_FORMATS } from "../../../metadata/commands/file-commands.ts";
 import type { FilesStatus } from "../../../services/export/file-service.ts";
 import { settingSchema, valueSchema } from "../../../wire/schemas/settings.ts";
@@ -12,7 +12,7 @@ const { contentType, partitions, files } = STREAM_SETTINGS;
 
 const Column = t.Object({
   name: t.String({ description: "Letters, digits and underscores" }),
-  type: t.Union(COLUMN_TYPES.map((type) => t.Literal(type))),
+  type: t.Union([...COLUMN_KINDS.map((kind) => t.Literal(kind)), t.String({ pattern: "^decimal\\(\\d+,\\d+\\)$" })]),
   path: t.Optional(t.String({ description: "The field of the JSON body, such as `user.id`. By default it is the name" })),
 });
 const Columns = t.Array(Column, {
@@ -53,6 +53,12 @@ const FILES_MEMBERS = {
         misfits: t.Optional(
           t.Object({}, { additionalProperties: t.Integer(), description: "Only with typed columns: how many values did not fit each" }),
         ),
+        backfill: t.Optional(
+          t.Object(
+            { doneRecords: t.Integer(), remainingRecords: t.Union([t.Integer(), t.Null()]) },
+            { description: "Only while a backfill runs: the rows that it has rewritten, and those that are left, once they are counted" },
+          ),
+        ),
         table: t.Optional(
           t.Union([t.Array(t.String()), t.Null()], {
             description: "Only for a table: its namespace and its name in the catalog, if it has one",
@@ -73,6 +79,7 @@ const FILES_PATCH_MEMBERS = {
   columns: t.Union([Columns, t.String(), t.Null()], {
     description: "Replaces the typed columns, given as a list or as in `page:string,user.id:long`; null drops them all",
   }),
+  backfill: t.Boolean({ description: "Lets a column change its type, and fills the typed columns of a table's rows in the background" }),
   filesStatus: t.Unknown({
     description: "Lets a configuration be sent back as it is: with this member, `files: parquet` leaves a table on",
   }),

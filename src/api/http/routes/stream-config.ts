@@ -19,6 +19,7 @@ import { byName, describeDefault, describeType, isValid, type Setting, type Sett
 import {
   COMMON_SETTINGS,
   FILES_SETTINGS,
+  FORMAT_SETTINGS,
   SCALING_SETTINGS,
   SETTINGS,
   type SettingsChange,
@@ -37,6 +38,7 @@ interface ConfigChange extends Omit<SettingsChange, "basics"> {
   readonly contentType: string | null;
   readonly partitions: number | null;
   readonly columns: readonly TypedColumn[] | null;
+  readonly isBackfill: boolean;
 }
 
 /** The error for any other request under `/_streams`. */
@@ -166,9 +168,15 @@ interface Config {
   readonly scaling: Scaling | null;
 }
 
-/** The type and the columns come first, so that the first file has them. A shorter retention comes later, so that it removes no unexported record. */
-async function changeTypeAndFiles({ context }: ConfigCall, name: string, { contentType, columns, files }: ConfigChange): Promise<void> {
-  if (columns !== null) await context.files.setColumns(name, columns);
+/** The formats, the type and the columns come first, so that the first file has them. A shorter retention comes later, so that it removes no unexported record. */
+async function changeTypeAndFiles({ context }: ConfigCall, name: string, change: ConfigChange): Promise<void> {
+  const { contentType, columns, files, options, isBackfill } = change;
+  if (isBackfill && (files.format ?? (await context.files.formatOf(name))) !== "iceberg") {
+    throw new PicoError("conflict", `a backfill rewrites the files of a table, and ${name} has none turned on; set files to iceberg`);
+  }
+  const formats = byName(FORMAT_SETTINGS, (setting) => options[setting.name]);
+  if (isBackfill || files.format) await context.topics.setOptions(name, { options: formats, retention: {} });
+  if (columns !== null || isBackfill) await context.files.setColumns(name, columns ?? context.files.columnsOf(name), isBackfill);
   if (contentType !== null) await context.topics.setContentType(name, contentType);
   if (Object.keys(files).length > 0) await context.files.configure(name, files);
 }
@@ -196,23 +204,25 @@ function kafkaTopicOf({ grant }: Exchange, name: string): string | null {
 }
 
 async function readChange(call: ConfigCall, name: string): Promise<ConfigChange> {
-  const { values, columns } = call.exchange.method === "PATCH" ? await readPatch(call, name) : { values: {}, columns: null };
+  const { values, ...table } =
+    call.exchange.method === "PATCH" ? await readPatch(call, name) : { values: {}, columns: null, isBackfill: false };
   const { basics, ...sections } = toChange(values);
-  return { ...sections, columns, contentType: basics.contentType ?? null, partitions: basics.partitions ?? null };
+  return { ...sections, ...table, contentType: basics.contentType ?? null, partitions: basics.partitions ?? null };
 }
 
 /** Throws `bad_request` unless every field is valid. */
 async function readPatch(
   { context, exchange, uncheckedBody }: ConfigCall,
   name: string,
-): Promise<{ values: Record<string, SettingValue>; columns: ConfigChange["columns"] }> {
+): Promise<{ values: Record<string, SettingValue> } & Pick<ConfigChange, "columns" | "isBackfill">> {
   // An error in receiving the body comes before one about the headers.
   await context.bodies.read(exchange);
   if (exchange.headers["if-match"] !== undefined || exchange.headers["if-none-match"] !== undefined) {
     throw new PicoError("bad_request", "a stream's configuration has no ETag; leave out If-Match and If-None-Match", { what: "if-match" });
   }
   const values: Record<string, SettingValue> = {};
-  const { columns, ...fields } = await uncheckedBody();
+  const { columns, backfill: isBackfill = false, ...fields } = await uncheckedBody();
+  if (typeof isBackfill !== "boolean") throw invalidMember("backfill", "true or false", isBackfill);
   for (const [field, value] of Object.entries(fields)) {
     if (isEchoed(field, value, kafkaTopicOf(exchange, name))) continue;
     const setting = SETTINGS.find((known) => known.name === field);
@@ -221,7 +231,7 @@ async function readPatch(
   }
   // A table is reported as Parquet files, so a configuration that is sent back as it is must not end it.
   if (values.files === "parquet" && "filesStatus" in fields && (await context.files.formatOf(name)) === "iceberg") delete values.files;
-  return { values, columns: columns === undefined ? null : readColumns(columns) };
+  return { values, isBackfill, columns: columns === undefined ? null : readColumns(columns) };
 }
 
 /** A configuration can be sent back as it is, so the fields that only report something are accepted and ignored. */

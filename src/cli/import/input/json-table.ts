@@ -7,7 +7,7 @@ import { OPEN_BRACE, OPEN_BRACKET } from "../../../lib/ascii.ts";
 import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
-import { isJson } from "../../../services/export/formats/json-text.ts";
+import { isJson } from "../../../lib/json-text.ts";
 import { decodeWindows1252 } from "../../append/input-encoding.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/input-lines.ts";
 import type { InputFile } from "./input-file.ts";

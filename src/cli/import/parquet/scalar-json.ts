@@ -1,7 +1,7 @@
 /** Formats Parquet's scalar types as JSON, with every digit. See docs/guides/import.md#parquet. */
 import type { SchemaElement, TimeUnit } from "hyparquet";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import { isJson, toJsonLine } from "../../../services/export/formats/json-text.ts";
+import { isJson, toJsonLine } from "../../../lib/json-text.ts";
 import type { PhysicalValue } from "./column-cursor.ts";
 
 /** A value does not match its column's type. The message completes "the column has". */

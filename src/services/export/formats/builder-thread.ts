@@ -1,6 +1,8 @@
 /** Builds files on a worker thread, so that encoding never delays a request. The thread exists only while it is used. */
+
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import type { LookUpSchemas, SchemaId, SchemaSources } from "../../schemas/schema.ts";
 import type { AddedPage, BatchPage, FileEnd, FileOptions, OpenFileBuilder } from "./file-builder.ts";
 
 const IDLE_MS = 10_000;
@@ -16,24 +18,37 @@ export interface BuilderRequest {
 
 export type BuilderResponse = { readonly fileId: number } & ({ readonly value: unknown } | { readonly problem: string });
 
+/** During a call, the thread asks for the schemas that it needs. It gets no reply if the lookup fails, because the call then fails. */
+export interface SchemasRequest {
+  readonly fileId: number;
+  readonly schemaIds: readonly SchemaId[];
+}
+
+export interface SchemasReply {
+  readonly fileId: number;
+  readonly sources: SchemaSources;
+}
+
 export class BuilderThread {
   #worker: Worker | null = null;
   /** By file. Each has at most one call at a time. */
   readonly #calls = new Map<number, PromiseWithResolvers<unknown>>();
   #lastFileId = 0;
-  #openCount = 0;
+  /** By open file. */
+  readonly #lookUps = new Map<number, LookUpSchemas>();
   #idleTimer: Timer | null = null;
 
   constructor(private readonly clock: Clock) {}
 
   /** The builder's calls reject with `internal` if the encoder or the thread fails. */
-  readonly open: OpenFileBuilder = async (options) => {
+  readonly open: OpenFileBuilder = async (options, lookUp) => {
     const fileId = ++this.#lastFileId;
     this.#idleTimer?.cancel();
-    this.#openCount += 1;
+    this.#lookUps.set(fileId, lookUp);
     const close = (): void => {
       this.#worker?.postMessage({ closedId: fileId });
-      if (--this.#openCount === 0 && this.#worker !== null) this.#idleTimer = this.clock.schedule(IDLE_MS, () => this.stop());
+      this.#lookUps.delete(fileId);
+      if (this.#lookUps.size === 0 && this.#worker !== null) this.#idleTimer = this.clock.schedule(IDLE_MS, () => this.stop());
     };
     await this.#call({ fileId, call: { method: "open", options } }).catch((error: unknown) => {
       close();
@@ -79,10 +94,21 @@ export class BuilderThread {
     const onExit = (reason: string): void => {
       if (this.#worker === worker) this.stop(reason);
     };
-    worker.onmessage = ({ data }: MessageEvent<BuilderResponse>) => this.#settle(data);
+    worker.onmessage = ({ data }: MessageEvent<BuilderResponse | SchemasRequest>) =>
+      "schemaIds" in data ? this.#lookUp(data) : this.#settle(data);
     worker.onerror = ({ message }) => onExit(message);
     worker.addEventListener("close", () => onExit("the thread ended"));
     return worker;
+  }
+
+  async #lookUp({ fileId, schemaIds }: SchemasRequest): Promise<void> {
+    try {
+      const sources = await this.#lookUps.get(fileId)?.(schemaIds);
+      if (sources !== undefined) this.#worker?.postMessage({ fileId, sources } satisfies SchemasReply);
+    } catch (error) {
+      this.#calls.get(fileId)?.reject(error);
+      this.#calls.delete(fileId);
+    }
   }
 
   #settle(response: BuilderResponse): void {

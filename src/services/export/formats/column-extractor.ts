@@ -1,12 +1,12 @@
 /** Takes the values of typed columns from JSON bodies, and counts those that do not fit. */
 import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { isShallowJson } from "../../../lib/json-text.ts";
 import type { TypedColumn } from "../../../lib/typed-column.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
-import { CONVERTERS, type ColumnValue } from "./column-values.ts";
+import { type ColumnValue, type Converter, converterOf } from "./column-values.ts";
 import type { FileRecord } from "./columns.ts";
 import { commonValue } from "./common-values.ts";
 import { FieldFinder, type FieldRange } from "./field-finder.ts";
-import { isShallowJson } from "./json-text.ts";
 
 export interface FileColumn extends TypedColumn {
   /** The field id in Parquet and Iceberg. */
@@ -16,6 +16,7 @@ export interface FileColumn extends TypedColumn {
 interface Slot {
   readonly column: FileColumn;
   readonly field: FieldRange;
+  readonly convert: Converter;
   values: (ColumnValue | null)[];
   misfitCount: number;
 }
@@ -26,14 +27,14 @@ const STRING_OR_NOT_FINITE = /"[^"\\]*(?:\\.[^"\\]*)*"?|NaN|-?Infinity/g;
 
 /**
  * Returns the text of a body, or null if it is not JSON. Windows programs often start it with a byte order mark. Python writes a bare
- * `NaN`, which becomes a string here so that the other fields can be read.
+ * `NaN`, which becomes `notFinite` here so that the other fields can be read.
  */
-export function jsonOf(body: Uint8Array): string | null {
+export function jsonOf(body: Uint8Array, notFinite: string = '"$&"'): string | null {
   const decoded = decodeUtf8(body);
   const text = decoded?.startsWith("\ufeff") ? decoded.slice(1) : decoded;
   if (text === null || isShallowJson(text)) return text;
   if (!NOT_FINITE.test(text)) return null;
-  const quoted = text.replace(STRING_OR_NOT_FINITE, (token) => (token[0] === '"' ? token : `"${token}"`));
+  const quoted = text.replace(STRING_OR_NOT_FINITE, (token) => (token[0] === '"' ? token : token.replace(NOT_FINITE, notFinite)));
   return isShallowJson(quoted) ? quoted : null;
 }
 
@@ -42,7 +43,13 @@ export class ColumnExtractor {
   readonly #slots: readonly Slot[];
 
   constructor(columns: readonly FileColumn[]) {
-    this.#slots = columns.map((column) => ({ column, field: this.#finder.add(column.path), values: [], misfitCount: 0 }));
+    this.#slots = columns.map((column) => ({
+      column,
+      field: this.#finder.add(column.path),
+      convert: converterOf(column.type),
+      values: [],
+      misfitCount: 0,
+    }));
   }
 
   /** For all records so far. A body that is not a JSON object fits no column. An absent or null field is no misfit. */
@@ -50,16 +57,16 @@ export class ColumnExtractor {
     return this.#slots.flatMap(({ column, misfitCount: count }) => (count === 0 ? [] : [{ columnId: column.id, count }]));
   }
 
-  /** Returns the values of each column. */
-  extract(records: readonly Pick<FileRecord, "body" | "payload">[]): (ColumnValue | null)[][] {
+  /** Returns the values of each column. A value that a row has already is kept. */
+  extract(records: readonly Pick<FileRecord, "body" | "payload" | "decodedBody" | "typedValues">[]): (ColumnValue | null)[][] {
     if (this.#slots.length === 0) return [];
     for (const slot of this.#slots) slot.values = [];
-    for (const { body, payload } of records) {
+    for (const { body, payload, decodedBody = body, typedValues } of records) {
       const hasBody = body !== null && payload === undefined;
-      const text = hasBody ? this.#findFields(body) : null;
+      const text = hasBody && decodedBody !== null ? this.#findFields(decodedBody) : null;
       for (const slot of this.#slots) {
         const isPresent = text !== null && hasValue(text, slot.field);
-        const value = isPresent ? convert(text, slot) : null;
+        const value = typedValues?.(slot.column.id) ?? (isPresent ? valueIn(text, slot) : null);
         if (value === null && (isPresent || (hasBody && text === null))) slot.misfitCount += 1;
         slot.values.push(value);
       }
@@ -80,6 +87,6 @@ function hasValue(text: string, { start, end }: FieldRange): boolean {
   return start < end && text[start] !== "n";
 }
 
-function convert(text: string, { column: { type }, field: { start, end, hasEscape } }: Slot): ColumnValue | null {
-  return (hasEscape ? null : commonValue(type, text, start, end)) ?? CONVERTERS[type](text.slice(start, end));
+function valueIn(text: string, { convert, column: { type }, field: { start, end, hasEscape } }: Slot): ColumnValue | null {
+  return (hasEscape ? null : commonValue(type, text, start, end)) ?? convert(text.slice(start, end));
 }

@@ -1,7 +1,7 @@
 /** Checks a list of typed columns as users give it: as objects, or as text such as `page:string,buyer=user.id:long`. */
 import { PicoError } from "../../../lib/errors.ts";
 import { isObject } from "../../../lib/json-value.ts";
-import { COLUMN_TYPES, TYPED_COLUMNS_MAX, type TypedColumn } from "../../../lib/typed-column.ts";
+import { COLUMN_KINDS, DECIMAL_PRECISION_MAX, parseColumnType, TYPED_COLUMNS_MAX, type TypedColumn } from "../../../lib/typed-column.ts";
 import { isText } from "../../../wire/json-object.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { COLUMNS } from "./columns.ts";
@@ -10,7 +10,9 @@ const NAME = /^\p{L}[\p{L}\p{M}\p{N}_]{0,127}$/u;
 export const PATH_BYTES_MAX = 256;
 /** Engines also make columns of the directories of plain files, and of a table's partitions. */
 const RESERVED_NAMES: readonly string[] = [...COLUMNS, "date", "timestamp_day"];
-const TYPES_TEXT = COLUMN_TYPES.join(", ");
+const TYPES_TEXT = `${COLUMN_KINDS.join(", ")}, or decimal(PRECISION,SCALE) with at most ${DECIMAL_PRECISION_MAX} digits`;
+/** Any comma but that of `decimal(12,2)`. */
+const SEPARATOR = /,(?! *\d+ *\) *(?:,|$))/;
 
 /** Returns the name that a field's column gets unless one is given: `user_id` for `user.id`, and `body_key` for `key`. */
 export function defaultColumnName(path: string): string {
@@ -25,7 +27,7 @@ export function formatColumns(columns: readonly TypedColumn[]): string {
 
 /** Null stands for no columns. Throws `bad_request`. */
 export function readColumns(given: unknown): TypedColumn[] {
-  const items = typeof given === "string" ? given.split(",").map(parseColumn) : (given ?? []);
+  const items = typeof given === "string" ? given.split(SEPARATOR).map(parseColumn) : (given ?? []);
   if (!Array.isArray(items)) throw invalid('columns must be a list such as [{"name":"page","type":"string"}], or null for none');
   if (items.length > TYPED_COLUMNS_MAX) throw invalid(`${items.length} columns are too many; use at most ${TYPED_COLUMNS_MAX}`);
   const columns = items.map(readColumn);
@@ -52,8 +54,8 @@ function readColumn(item: unknown): TypedColumn {
   const shown = quoteInput(path);
   if (!isText(path, PATH_BYTES_MAX)) throw invalid(`field ${shown} must have 1 to ${PATH_BYTES_MAX} bytes and no control characters`);
   if (/^\$\.|\[\d+\]/.test(path)) throw invalid(`field ${shown} must be a plain path such as user.id; use the type json for an array`);
-  const type = COLUMN_TYPES.find((known) => known === givenType);
-  if (type === undefined) throw invalid(`column ${shown} has the unknown type ${quoteInput(givenType)}; use one of ${TYPES_TEXT}`);
+  const type = parseColumnType(givenType);
+  if (type === null) throw invalid(`column ${shown} has the unknown type ${quoteInput(givenType)}; use one of ${TYPES_TEXT}`);
   const name = (givenPath ?? null) === null ? defaultColumnName(path) : (givenName ?? defaultColumnName(path));
   if (typeof name !== "string" || !NAME.test(name)) {
     throw invalid(`the name of column ${shown} must be a letter and at most 127 letters, digits and underscores`);

@@ -2,19 +2,22 @@
  * Converts the JSON text of a field to the value of a typed column. It works on the text, because `JSON.parse` rounds large integers.
  * A text that could mean two things is not converted.
  */
-import type { ColumnType } from "../../../lib/typed-column.ts";
-import { hasHalfSurrogate } from "./json-text.ts";
 
-/** A timestamp is a bigint of microseconds since 1970, and a JSON value is its text. */
+import { hasHalfSurrogate } from "../../../lib/json-text.ts";
+import { type ColumnKind, type ColumnType, DECIMAL_PRECISION_MAX, decimalDigitsOf, kindOf } from "../../../lib/typed-column.ts";
+
+/** A timestamp is a bigint of microseconds since 1970, a date a number of days, a decimal a bigint without its point, and JSON is text. */
 export type ColumnValue = string | bigint | number | boolean;
 
 const LONG_MAX = 2n ** 63n - 1n;
-const LONG_DIGITS_MAX = 19;
+const DAY_MICROSECONDS = 86_400_000_000n;
 const INTEGER = /^[+-]?\d{1,40}$/;
 const DECIMAL = /^([+-]?)(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
 /** RFC 3339, and what Java, Python, Go, Ruby and Postgres make of it. A time without an offset could be in any zone. */
 const DATE_TIME =
   /^(\d{4})-(\d\d)-(\d\d)[Tt ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:[Zz]|UTC|GMT|([+-])(\d\d)(?::?(\d\d))?(?: [A-Z]{3,5})?)(?:\[[\w/+:-]+\])?$/;
+const LOCAL_DATE_TIME = /^[\d-]{10}[Tt ][\d:.,]+$/;
+const FINER_THAN_MICROSECONDS = /[.,]\d{6}0*[1-9]/;
 /**
  * The numbers that are times since 1970, from 1980 to 2286, and the power of ten that turns them into microseconds. No number is in two
  * ranges. Nanoseconds start in 2001, because the ticks of .NET would pass for the years around 1990.
@@ -26,15 +29,55 @@ export const EPOCH_UNITS = [
   { name: "ns", min: 1e18, end: 1e19, power: -3 },
 ] as const;
 
-/** Each returns null if the value does not fit. `json` is valid JSON other than `null`. */
-export const CONVERTERS: Readonly<Record<ColumnType, (json: string) => ColumnValue | null>> = {
+/** Returns null if the value does not fit. `json` is valid JSON other than `null`. */
+export type Converter = (json: string) => ColumnValue | null;
+
+const CONVERTERS: Readonly<Record<Exclude<ColumnKind, "decimal">, Converter>> = {
   string: (json) => (json[0] === "{" || json[0] === "[" || hasHalfSurrogate(json) ? null : unquote(json)),
   long: toLong,
   double: toDouble,
   boolean: toBoolean,
   timestamp: (json) => parseDateTime(unquote(json)) ?? parseEpoch(unquote(json)),
   json: (json) => (hasHalfSurrogate(json) ? null : json),
+  date: (json) => parseDate(unquote(json)),
+  timestamp_ntz: (json) => parseLocalDateTime(unquote(json)),
 };
+
+export function converterOf(type: ColumnType): Converter {
+  const kind = kindOf(type);
+  if (kind !== "decimal") return CONVERTERS[kind];
+  const digits = decimalDigitsOf(type);
+  const end = 10n ** BigInt(digits.precision);
+  return (json) => {
+    const value = scale(unquote(json), digits.scale, true);
+    return value !== null && value < end && value > -end ? value : null;
+  };
+}
+
+/** Whether a column would hold the value unchanged. Only `double` and `timestamp` take values that they have to round. */
+export function holdsExactly(type: ColumnType, json: string): boolean {
+  const value = converterOf(type)(json);
+  if (value === null) return false;
+  const text = unquote(json);
+  if (type === "timestamp") return DATE_TIME.test(text) ? !FINER_THAN_MICROSECONDS.test(text) : hasSameDigits(text, String(value));
+  // A large double prints with zeros in place of its last digits.
+  return type !== "double" || hasSameDigits(text, String(INTEGER.test(text) ? BigInt(value) : value));
+}
+
+function hasSameDigits(left: string, right: string): boolean {
+  return digitsOf(left)?.digits === digitsOf(right)?.digits;
+}
+
+/** Returns the digits of a number without the zeros around them, and how many places of them are before the point. Null for other text. */
+export function digitsOf(text: string): { readonly sign: string; readonly digits: string; readonly point: number } | null {
+  const [, sign = "", whole, fraction = "", exponent = "0"] = DECIMAL.exec(text) ?? [];
+  if (whole === undefined) return null;
+  const all = whole + fraction;
+  let [start, end] = [0, all.length];
+  while (all[start] === "0") start++;
+  while (end > start && all[end - 1] === "0") end--;
+  return { sign, digits: all.slice(start, end), point: start === end ? 0 : whole.length - start + Number(exponent) };
+}
 
 /** Returns the content of a string, and any other value as it is written. */
 export function unquote(json: string): string {
@@ -62,13 +105,11 @@ function toBoolean(json: string): boolean | null {
 
 /** Returns a decimal number times 10^`power` without its fraction. Null if it is far too large, or has a fraction and must be exact. */
 function scale(text: string, power: number, mustBeExact: boolean): bigint | null {
-  const [, sign, whole, fraction = "", exponent = "0"] = DECIMAL.exec(text) ?? [];
-  if (whole === undefined) return null;
-  const all = whole + fraction;
-  const digits = all.replace(/^0+/, "");
-  if (digits === "") return 0n;
-  const point = Math.max(0, whole.length - (all.length - digits.length) + Number(exponent) + power);
-  if (point > LONG_DIGITS_MAX || (mustBeExact && /[1-9]/.test(digits.slice(point)))) return null;
+  const number = digitsOf(text);
+  if (number === null) return null;
+  const { sign, digits } = number;
+  const point = Math.max(0, number.point + power);
+  if (point > DECIMAL_PRECISION_MAX || (mustBeExact && digits.length > point)) return null;
   return BigInt(`${sign}0${digits.slice(0, point).padEnd(point, "0")}`);
 }
 
@@ -79,8 +120,17 @@ export function parseEpoch(text: string, unitName?: string): bigint | null {
   return unit === undefined ? null : scale(text, unit.power, false);
 }
 
+function parseDate(text: string): number | null {
+  const midnight = parseDateTime(`${text}T00:00Z`);
+  return midnight === null ? null : Number(midnight / DAY_MICROSECONDS);
+}
+
+function parseLocalDateTime(text: string): bigint | null {
+  return LOCAL_DATE_TIME.test(text) && !FINER_THAN_MICROSECONDS.test(text) ? parseDateTime(`${text}Z`) : null;
+}
+
 /** Returns microseconds, or null unless the text is a date and a time with an offset. */
-export function parseDateTime(text: string): bigint | null {
+function parseDateTime(text: string): bigint | null {
   const match = DATE_TIME.exec(text);
   if (match === null) return null;
   const part = (at: number): number => Number(match[at] ?? 0);

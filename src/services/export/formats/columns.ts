@@ -4,11 +4,13 @@
  * Keys, header values and bodies are arbitrary bytes, but a query fails on the first invalid string or JSON value. Each therefore has
  * a typed column and a `_binary` column, which holds the bytes that do not fit the type. Null in both means null.
  */
+
 import { isUtf8 } from "node:buffer";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { isPortableJson } from "../../../lib/json-text.ts";
 import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
-import { isPortableJson } from "./json-text.ts";
+import type { ColumnValue } from "./column-values.ts";
 
 /** The columns that hold what was appended. A file that has them all is an export. */
 export const RECORD_COLUMNS = ["key", "key_binary", "headers", "value", "value_binary"] as const;
@@ -28,6 +30,12 @@ export type Column = (typeof COLUMNS)[number];
 export interface FileRecord extends StoredRecord {
   /** Present if the record refers to a payload in the object store. */
   readonly payload?: FilePayload;
+  /** Present if the key or the body has a schema: its JSON, or null if it cannot be decoded. The `_binary` column then has the original. */
+  readonly decodedKey?: Uint8Array | null | undefined;
+  readonly decodedBody?: Uint8Array | null | undefined;
+  /** Present if the record was read back from a table, whose files can mix segments. */
+  readonly segment?: number;
+  readonly typedValues?: (columnId: number) => ColumnValue | null;
 }
 
 export interface FilePayload {
@@ -55,8 +63,12 @@ export function fitsValueType(body: Uint8Array, type: ValueType): boolean {
   return text !== null && isPortableJson(text);
 }
 
-/** Splits a key or a header value into its two columns, of which at most one is not null. */
-export function splitText(bytes: Uint8Array | null): { readonly text: string | null; readonly binary: Uint8Array | null } {
+/** Splits a key or a header value into its two columns. Only one that is decoded is in both. */
+export function splitText(
+  bytes: Uint8Array | null,
+  decoded?: Uint8Array | null,
+): { readonly text: string | null; readonly binary: Uint8Array | null } {
+  if (decoded !== undefined) return { text: decoded && decodeUtf8(decoded), binary: bytes };
   const text = bytes === null ? null : decodeUtf8(bytes);
   return { text, binary: text === null ? bytes : null };
 }

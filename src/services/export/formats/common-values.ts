@@ -1,5 +1,5 @@
 /**
- * Converts the usual forms of values where they stand in a body, which is several times faster than `CONVERTERS`. The results are the same.
+ * Converts the usual forms of values where they stand in a body, which is several times faster than `converterOf`. The results are the same.
  */
 import type { ColumnType } from "../../../lib/typed-column.ts";
 import { type ColumnValue, EPOCH_UNITS } from "./column-values.ts";
@@ -11,7 +11,7 @@ const RFC_3339 = /"20\d\d-(?:0[1-9]|1[0-2])-[0-3]\dT(?:[01]\d|2[0-3]):[0-5]\d:[0
 const FRACTION_AT = '"2000-01-01T00:00:00.'.length;
 const MICROSECOND_DIGITS = 6;
 
-/** The range holds valid JSON other than `null`, without escapes. Returns null for any form that is left to `CONVERTERS`. */
+/** The range holds valid JSON other than `null`, without escapes. Returns null for any form that is left to `converterOf`. */
 export function commonValue(type: ColumnType, text: string, start: number, end: number): ColumnValue | null {
   const first = text.charCodeAt(start);
   switch (type) {
@@ -25,7 +25,7 @@ export function commonValue(type: ColumnType, text: string, start: number, end: 
       return toBigInt(first === MINUS ? -digitsOf(text, start + 1, end) : digitsOf(text, start, end));
     case "timestamp":
       return toBigInt(first === QUOTE ? dateTimeMicroseconds(text, start, end) : epochMicroseconds(digitsOf(text, start, end)));
-    case "double":
+    default:
       return null;
   }
 }

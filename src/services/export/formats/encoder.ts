@@ -14,6 +14,8 @@ export interface EncoderOptions {
   readonly segment: number;
   /** Only Parquet has them. @default none */
   readonly columns?: readonly FileColumn[];
+  /** The typed columns get only the `typedValues` of the records, and nothing from their bodies. @default false */
+  readonly isCopy?: boolean;
 }
 
 /**
@@ -25,8 +27,6 @@ export interface FileEncoder {
   readonly bufferedBytes: number;
   /** The encoder may retain the record's bytes until it next returns output, so they must not change. */
   add(record: FileRecord): Uint8Array;
-  /** Adds the rows of one of a table's files as they are. A typed column that the file lacks is null. Do not mix it with `add`. */
-  addFile?(file: Uint8Array): Promise<Uint8Array[]>;
   /** The values that did not fit the typed columns. It is complete after `finish`. */
   readonly misfits?: readonly Misfits[];
   /** Encodes the buffered records now. A caller with many open files uses this to bound their total memory. */

@@ -1,4 +1,5 @@
 /** Builds one file from stored batches. It is given only plain data, so that it can run on another thread. */
+
 import { RecordBatchView } from "../../../engine/records/record-batch-view.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
 import { assert } from "../../../lib/assert.ts";
@@ -6,9 +7,11 @@ import { decodeClaimCheck, pathOfClaimCheck } from "../../../lib/claim-check.ts"
 import { freeBuffer } from "../../../lib/memory.ts";
 import type { ExportFormat } from "../../../metadata/commands/file-commands.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
-import type { FilePayload } from "./columns.ts";
+import { RecordDecoder, type RecordPart } from "../../schemas/record-decoder.ts";
+import type { LookUpSchemas } from "../../schemas/schema.ts";
+import type { FilePayload, FileRecord } from "./columns.ts";
 import type { EncoderOptions, FileEncoder } from "./encoder.ts";
-import { loadEncoder } from "./load-encoder.ts";
+import { loadEncoder, loadParquet } from "./load-encoder.ts";
 
 export interface FileOptions extends EncoderOptions {
   readonly format: ExportFormat;
@@ -18,6 +21,8 @@ export interface FileOptions extends EncoderOptions {
   readonly bytesMax: number;
   /** What precedes a payload's path in its object key. */
   readonly payloadPrefix: string;
+  /** What to decode with the schema registry. */
+  readonly framedParts: readonly RecordPart[];
 }
 
 /** Batches, one after another, that hold the records of a page, which ends at `to`. */
@@ -52,10 +57,14 @@ export interface FileBuilder {
   close(): void;
 }
 
-export type OpenFileBuilder = (options: FileOptions) => Promise<FileBuilder>;
+/** If `lookUp` rejects, so does the builder's call that needed it. */
+export type OpenFileBuilder = (options: FileOptions, lookUp: LookUpSchemas) => Promise<FileBuilder>;
 
-/** Builds the file on the calling thread. */
-export const openLocalBuilder: OpenFileBuilder = async (options) => new LocalBuilder((await loadEncoder(options.format))(options), options);
+/** Builds the file on the calling thread. While it adds a large file, it awaits `pause` after each row group that it writes. */
+export async function openLocalBuilder(options: FileOptions, lookUp: LookUpSchemas, pause?: () => Promise<void>): Promise<FileBuilder> {
+  const decoder = options.framedParts.length === 0 ? null : new RecordDecoder(options.framedParts, lookUp);
+  return new LocalBuilder((await loadEncoder(options.format))(options), options, decoder, pause);
+}
 
 class LocalBuilder implements FileBuilder {
   readonly #hasher = new Bun.CryptoHasher("sha256");
@@ -64,32 +73,41 @@ class LocalBuilder implements FileBuilder {
   constructor(
     private readonly encoder: FileEncoder,
     private readonly options: FileOptions,
+    private readonly decoder: RecordDecoder | null,
+    private readonly pause: (() => Promise<void>) | undefined,
   ) {}
 
-  async add({ bytes, parts, to }: BatchPage): Promise<AddedPage> {
+  async add(page: BatchPage): Promise<AddedPage> {
     const { endMs, bytesMax, payloadPrefix } = this.options;
     const chunks: Uint8Array[] = [];
-    let start = 0;
-    for (const part of parts) {
-      const batch = new RecordBatchView(bytes, start);
-      start = batch.end;
-      const cursor = batch.seek(part.from);
-      assert(cursor !== null, "each batch has a record of the page");
-      do {
-        const record = cursor.record();
-        if (record.timestampMs >= endMs || this.#sizeBytes >= bytesMax) return { chunks, next: cursor.offset, isFull: true };
-        const payload = cursor.isReference && record.body !== null ? payloadOf(record.body, payloadPrefix) : null;
-        this.#collect(this.encoder.add(payload === null ? record : { ...record, payload }), chunks);
-      } while (cursor.offset + 1 < part.to && cursor.next());
+    const records = recordsOf(page, payloadPrefix);
+    await this.decoder?.load(records);
+    for (const record of records) {
+      if (record.timestampMs >= endMs || this.#sizeBytes >= bytesMax) return { chunks, next: record.offset, isFull: true };
+      this.#collect(this.encoder.add(this.#decode(record)), chunks);
     }
-    return { chunks, next: to, isFull: false };
+    return { chunks, next: page.to, isFull: false };
   }
 
   async addFile(file: Uint8Array): Promise<Pick<AddedPage, "chunks">> {
-    assert(this.encoder.addFile !== undefined, "only the files of a table are merged");
     const chunks: Uint8Array[] = [];
-    for (const chunk of await this.encoder.addFile(file)) this.#collect(chunk, chunks);
+    for await (const records of (await loadParquet()).readRecords(file)) {
+      const chunkCount = chunks.length;
+      await this.decoder?.load(records);
+      for (const record of records) this.#collect(this.encoder.add(this.#decode(record)), chunks);
+      if (chunks.length > chunkCount) await this.pause?.();
+    }
     return { chunks };
+  }
+
+  /** A row of a table keeps the JSON that it has, because the registry may have lost its schema since. */
+  #decode(record: { -readonly [Field in keyof FileRecord]: FileRecord[Field] }): FileRecord {
+    if (this.decoder === null) return record;
+    const key = record.decodedKey ? null : this.decoder.decode(record, "key");
+    const body = record.decodedBody ? null : this.decoder.decode(record, "body");
+    if (key !== null) record.decodedKey = key.json ?? null;
+    if (body !== null) record.decodedBody = body.json ?? null;
+    return record;
   }
 
   async finish(): Promise<FileEnd> {
@@ -107,6 +125,22 @@ class LocalBuilder implements FileBuilder {
     // An encoder's buffer may be much larger than its output.
     chunks.push(chunk.length === chunk.buffer.byteLength ? chunk : chunk.slice());
   }
+}
+
+function recordsOf({ bytes, parts }: BatchPage, payloadPrefix: string): FileRecord[] {
+  const records: FileRecord[] = [];
+  let start = 0;
+  for (const part of parts) {
+    const batch = new RecordBatchView(bytes, start);
+    start = batch.end;
+    const cursor = batch.seek(part.from);
+    assert(cursor !== null, "each batch has a record of the page");
+    do {
+      const record = cursor.record();
+      records.push(cursor.isReference && record.body !== null ? { ...record, payload: payloadOf(record.body, payloadPrefix) } : record);
+    } while (cursor.offset + 1 < part.to && cursor.next());
+  }
+  return records;
 }
 
 function payloadOf(claimCheck: Uint8Array, prefix: string): FilePayload {

@@ -8,10 +8,10 @@
  */
 import type { RecordHeader } from "../../../engine/records/record.ts";
 import { decodeUtf8, EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
+import { isPortableJson, toJsonLine } from "../../../lib/json-text.ts";
 import { KIB } from "../../../lib/limits.ts";
 import { type FileRecord, splitText, type ValueType, valueTypeOf } from "./columns.ts";
 import type { EncoderOptions, FileEncoder } from "./encoder.ts";
-import { isPortableJson, toJsonLine } from "./json-text.ts";
 
 const CHUNK_CHARACTERS = 256 * KIB;
 
@@ -29,10 +29,10 @@ export class JsonLinesEncoder implements FileEncoder {
     return 2 * this.#lines.length;
   }
 
-  add({ offset, timestampMs, eventTimeMs, key, headers, body, payload }: FileRecord): Uint8Array {
+  add({ offset, timestampMs, eventTimeMs, key, headers, body, payload, decodedKey, decodedBody }: FileRecord): Uint8Array {
     this.#lines +=
       `{"segment":${this.#segment},"seq":${offset},"timestamp":${timeOf(timestampMs)},` +
-      `${textMembers("key", key)},"headers":[${headers.map(headerObject).join(",")}],${this.#valueMembers(body)},` +
+      `${textMembers("key", key, decodedKey)},"headers":[${headers.map(headerObject).join(",")}],${this.#valueMembers(body, decodedBody)},` +
       `"payload_key":${JSON.stringify(payload?.objectKey ?? null)},"payload_size":${payload?.sizeBytes ?? null},` +
       `"payload_sha256":${JSON.stringify(payload?.sha256 ?? null)},"event_time":${timeOf(eventTimeMs)}}\n`;
     return this.#lines.length >= CHUNK_CHARACTERS ? this.flush() : EMPTY_BYTES;
@@ -48,7 +48,8 @@ export class JsonLinesEncoder implements FileEncoder {
     return this.flush();
   }
 
-  #valueMembers(body: Uint8Array | null): string {
+  #valueMembers(body: Uint8Array | null, decoded: FileRecord["decodedBody"]): string {
+    if (decoded !== undefined) return `"value":${decoded && decodeUtf8(decoded)},"value_binary":${base64Of(body)}`;
     if (this.#valueType === "text") return textMembers("value", body);
     const text = this.#valueType === "json" && body !== null ? decodeUtf8(body) : null;
     if (text === null || !isPortableJson(text)) return `"value":null,"value_binary":${base64Of(body)}`;
@@ -62,8 +63,8 @@ function headerObject({ name, value }: RecordHeader): string {
   return `{"name":${JSON.stringify(name)},${textMembers("value", value)}}`;
 }
 
-function textMembers(name: string, bytes: Uint8Array | null): string {
-  const { text, binary } = splitText(bytes);
+function textMembers(name: string, bytes: Uint8Array | null, decoded?: Uint8Array | null): string {
+  const { text, binary } = splitText(bytes, decoded);
   return `"${name}":${JSON.stringify(text)},"${name}_binary":${base64Of(binary)}`;
 }
 

@@ -1,15 +1,13 @@
 /** Encodes records as Parquet with zstd, one row group at a time. Load it with `loadEncoder`. */
 import { ByteWriter, type ColumnSource, ParquetWriter, type SchemaElement } from "hyparquet-writer";
 import type { RecordHeader } from "../../../engine/records/record.ts";
-import { EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
+import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { MIB } from "../../../lib/limits.ts";
-import { systemHeap } from "../../../lib/memory-governor.ts";
-import type { ColumnType } from "../../../lib/typed-column.ts";
+import { type ColumnKind, type ColumnType, decimalDigitsOf, kindOf } from "../../../lib/typed-column.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { ColumnExtractor, type FileColumn } from "./column-extractor.ts";
 import { COLUMNS, type Column, type FileRecord, fitsValueType, splitText, type ValueType, valueTypeOf } from "./columns.ts";
 import type { EncoderOptions, FileEncoder } from "./encoder.ts";
-import { type RowGroup, readRowGroups } from "./parquet-input.ts";
 
 /** A row group is encoded in one synchronous call, so its size bounds both memory and the pause. */
 const ROW_GROUP_BYTES = 4 * MIB;
@@ -46,13 +44,18 @@ const PLAIN = { encoding: "PLAIN" } as const;
 /** Statistics of bodies would rarely exclude a row group, and would keep two bodies of each group in memory until the file ends. */
 const OPAQUE = { ...PLAIN, statistics: false } as const;
 
-const COLUMN_ELEMENTS: Readonly<Record<ColumnType, ElementType>> = {
+const COLUMN_ELEMENTS: Readonly<Record<Exclude<ColumnKind, "decimal" | "json">, ElementType>> = {
   string: TEXT,
   long: { ...INTEGER, repetition_type: "OPTIONAL" },
   double: { type: "DOUBLE", repetition_type: "OPTIONAL" },
   boolean: { type: "BOOLEAN", repetition_type: "OPTIONAL" },
   timestamp: { ...TIME, repetition_type: "OPTIONAL" },
-  json: TEXT,
+  timestamp_ntz: {
+    type: "INT64",
+    repetition_type: "OPTIONAL",
+    logical_type: { type: "TIMESTAMP", isAdjustedToUTC: false, unit: "MICROS" },
+  },
+  date: { type: "INT32", repetition_type: "OPTIONAL", converted_type: "DATE", logical_type: { type: "DATE" } },
 };
 
 type ColumnOptions = Omit<ColumnSource, "name" | "data">;
@@ -67,41 +70,33 @@ const OPTIONS: Readonly<Partial<Record<Column, ColumnOptions>>> = {
   value_binary: OPAQUE,
   event_time: PLAIN,
 };
-const TYPED_OPTIONS: Readonly<Record<ColumnType, ColumnOptions>> = {
-  string: {},
-  long: PLAIN,
-  double: PLAIN,
-  boolean: PLAIN,
-  timestamp: PLAIN,
-  json: OPAQUE,
-};
+const TYPED_OPTIONS: Readonly<Partial<Record<ColumnType, ColumnOptions>>> = { string: {}, json: OPAQUE };
 
 export class ParquetEncoder implements FileEncoder {
   readonly #segment: bigint;
   readonly #valueType: ValueType;
   readonly #typed: readonly FileColumn[];
   /** Every column, in the order of the file. */
-  readonly #columns: readonly (ColumnOptions & { readonly id: number; readonly name: string })[];
-  readonly #extractor: ColumnExtractor;
+  readonly #columns: readonly (ColumnOptions & { readonly name: string })[];
+  readonly #extractor: ColumnExtractor | null;
   readonly #output = new ByteWriter();
   readonly #writer: ParquetWriter;
   #records: FileRecord[] = [];
-  #copiedGroups: RowGroup[] = [];
   #bufferedBytes = 0;
 
   /** Iceberg has no JSON type, and a column's type cannot follow the content type. So in a table, bodies and JSON are strings. */
   constructor(
-    { contentType, segment, columns = [] }: EncoderOptions,
+    { contentType, segment, columns = [], isCopy = false }: EncoderOptions,
     private readonly isTable = false,
   ) {
     this.#segment = BigInt(segment);
     this.#valueType = isTable ? "text" : valueTypeOf(contentType);
     this.#typed = columns;
     this.#columns = [
-      ...COLUMNS.map((name, at) => ({ id: at + 1, name, ...OPTIONS[name] })),
-      ...columns.map(({ id, name, type }) => ({ id, name, ...TYPED_OPTIONS[type] })),
+      ...COLUMNS.map((name) => ({ name, ...OPTIONS[name] })),
+      ...columns.map(({ name, type }) => ({ name, ...(TYPED_OPTIONS[type] ?? PLAIN) })),
     ];
-    this.#extractor = new ColumnExtractor(columns);
+    this.#extractor = isCopy ? null : new ColumnExtractor(columns);
     this.#writer = new ParquetWriter({
       writer: this.#output,
       // The library would serialize the values of a JSON column again, so such a column gets its type only in the footer.
@@ -117,26 +112,13 @@ export class ParquetEncoder implements FileEncoder {
   }
 
   get misfits(): readonly Misfits[] {
-    return this.#extractor.misfits;
+    return this.#extractor?.misfits ?? [];
   }
 
   add(record: FileRecord): Uint8Array {
     this.#records.push(record);
     this.#bufferedBytes += memoryOf(record) + this.#typed.length * TYPED_VALUE_BYTES;
     return this.#bufferedBytes >= ROW_GROUP_BYTES ? this.flush() : EMPTY_BYTES;
-  }
-
-  async addFile(file: Uint8Array): Promise<Uint8Array[]> {
-    const chunks: Uint8Array[] = [];
-    for await (const group of readRowGroups(file)) {
-      this.#copiedGroups.push(group);
-      this.#bufferedBytes += group.sizeBytes + group.rowCount * (RECORD_OVERHEAD_BYTES + this.#typed.length * TYPED_VALUE_BYTES);
-      if (this.#bufferedBytes < ROW_GROUP_BYTES) continue;
-      chunks.push(this.flush());
-      // Decoding leaves hundreds of MiB of garbage otherwise. A node merges on a thread with a small heap, so this takes little time.
-      systemHeap.collect(true);
-    }
-    return chunks;
   }
 
   flush(): Uint8Array {
@@ -154,40 +136,36 @@ export class ParquetEncoder implements FileEncoder {
 
   #writeRowGroup(): void {
     if (this.#bufferedBytes === 0) return;
-    const values = this.#records.length > 0 ? this.#recordValues() : this.#copiedValues();
-    const columnData = this.#columns.map(({ id: _id, ...column }, at) => ({ ...column, data: values[at] ?? [] }));
+    const values = this.#recordValues();
+    const columnData = this.#columns.map((column, at) => ({ ...column, data: values[at] ?? [] }));
     void this.#writer.write({ columnData, rowGroupSize: values[0]?.length ?? 0 });
     this.#records = [];
-    this.#copiedGroups = [];
     this.#bufferedBytes = 0;
   }
 
   #recordValues(): unknown[][] {
     const records = this.#records;
-    const keys = records.map(({ key }) => splitText(key));
-    const values = records.map(({ body }) => (body !== null && fitsValueType(body, this.#valueType) ? body : null));
+    const keys = records.map(({ key, decodedKey }) => splitText(key, decodedKey));
+    const values = records.map(({ body, decodedBody }) =>
+      decodedBody !== undefined ? decodedBody : body !== null && fitsValueType(body, this.#valueType) ? body : null,
+    );
     const columns: Record<Column, unknown[]> = {
-      segment: records.map(() => this.#segment),
+      segment: records.map(({ segment }) => (segment === undefined ? this.#segment : BigInt(segment))),
       seq: records.map(({ offset }) => BigInt(offset)),
       timestamp: records.map(({ timestampMs }) => toMicroseconds(timestampMs)),
       key: keys.map(({ text }) => text),
       key_binary: keys.map(({ binary }) => binary),
       headers: records.map(({ headers }) => headers.map(headerStruct)),
       value: values,
-      value_binary: records.map(({ body }, row) => (values[row] === null ? body : null)),
+      value_binary: records.map(({ body }, row) => (values[row] === body ? null : body)),
       payload_key: records.map(({ payload }) => payload?.objectKey ?? null),
       payload_size: records.map(({ payload }) => (payload === undefined ? null : BigInt(payload.sizeBytes))),
       payload_sha256: records.map(({ payload }) => payload?.sha256 ?? null),
       event_time: records.map(({ eventTimeMs }) => (eventTimeMs === undefined ? null : toMicroseconds(eventTimeMs))),
     };
-    return [...COLUMNS.map((name) => columns[name]), ...this.#extractor.extract(records)];
-  }
-
-  #copiedValues(): unknown[][] {
-    return this.#columns.map(({ id, name }) => {
-      const values = this.#copiedGroups.flatMap(({ columns, rowCount }) => columns.get(id) ?? new Array(rowCount).fill(null));
-      return name === "value" ? values.map((text) => (typeof text === "string" ? utf8Encoder.encode(text) : null)) : values;
-    });
+    const typed =
+      this.#extractor?.extract(records) ?? this.#typed.map(({ id }) => records.map((record) => record.typedValues?.(id) ?? null));
+    return [...COLUMNS.map((name) => columns[name]), ...typed];
   }
 
   /** Hands the buffer over. `offset`, the position in the file, keeps counting. */
@@ -223,8 +201,19 @@ function schemaOf(valueType: ValueType, typed: readonly FileColumn[], jsonType: 
     { name: "payload_size", field_id: 10, ...INTEGER, repetition_type: "OPTIONAL" },
     { name: "payload_sha256", field_id: 11, ...TEXT },
     { name: "event_time", field_id: 12, ...TIME, repetition_type: "OPTIONAL" },
-    ...typed.map(({ id, name, type }) => ({ name, field_id: id, ...(type === "json" ? VALUE_TYPES[jsonType] : COLUMN_ELEMENTS[type]) })),
+    ...typed.map(({ id, name, type }) => ({ name, field_id: id, ...elementOf(type, jsonType) })),
   ];
+}
+
+function elementOf(type: ColumnType, jsonType: ValueType): ElementType {
+  const kind = kindOf(type);
+  if (kind !== "decimal") return kind === "json" ? VALUE_TYPES[jsonType] : COLUMN_ELEMENTS[kind];
+  const digits = decimalDigitsOf(type);
+  // Iceberg prescribes the smallest type that holds the digits and a sign.
+  const length = Math.ceil((digits.precision * Math.log2(10) + 1) / 8);
+  const physical: ElementType =
+    length > 8 ? { type: "FIXED_LEN_BYTE_ARRAY", type_length: length } : { type: length > 4 ? "INT64" : "INT32" };
+  return { ...physical, ...digits, repetition_type: "OPTIONAL", converted_type: "DECIMAL", logical_type: { type: "DECIMAL", ...digits } };
 }
 
 function toMicroseconds(ms: number): bigint {
@@ -236,8 +225,8 @@ function headerStruct({ name, value }: RecordHeader): object {
   return { name, value: text, value_binary: binary };
 }
 
-function memoryOf({ key, headers, body }: FileRecord): number {
-  let bytes = RECORD_OVERHEAD_BYTES + (key?.length ?? 0) + (body?.length ?? 0);
+function memoryOf({ key, headers, body, decodedKey, decodedBody }: FileRecord): number {
+  let bytes = RECORD_OVERHEAD_BYTES + (key?.length ?? 0) + (body?.length ?? 0) + (decodedKey?.length ?? 0) + (decodedBody?.length ?? 0);
   for (const { name, value } of headers) bytes += HEADER_OVERHEAD_BYTES + name.length + (value?.length ?? 0);
   return bytes;
 }

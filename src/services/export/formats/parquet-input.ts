@@ -1,5 +1,10 @@
-/** Reads the Parquet files of a table back: their statistics for a manifest, and their rows for a merge. Load it with `loadParquet`. */
-import { type FileMetaData, parquetMetadata, parquetReadObjects, parquetSchema } from "hyparquet";
+/** Reads the Parquet files of a table back: their statistics for a manifest, and their rows for a rewrite. Load it with `loadParquet`. */
+
+import { type FileMetaData, parquetMetadata, parquetReadObjects, parquetSchema, type SchemaElement } from "hyparquet";
+import { deserializeTCompactProtocol } from "hyparquet/src/thrift.js";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import type { ColumnValue } from "./column-values.ts";
+import type { FileRecord } from "./columns.ts";
 
 export interface ColumnStatistics {
   readonly id: number;
@@ -12,14 +17,24 @@ export interface ColumnStatistics {
 export interface FileStatistics {
   readonly recordCount: number;
   readonly columns: readonly ColumnStatistics[];
+  /** The compressed size of each column that is not nested, by field id. */
+  readonly columnBytes: ReadonlyMap<number, number>;
 }
 
-export interface RowGroup {
-  readonly rowCount: number;
-  /** Before compression. */
-  readonly sizeBytes: number;
-  /** By field id. */
-  readonly columns: ReadonlyMap<number, readonly unknown[]>;
+/** A row as the library returns it, with the typed columns under their names. */
+interface Row extends Record<string, unknown> {
+  readonly segment: bigint;
+  readonly seq: bigint;
+  readonly timestamp: bigint;
+  readonly key: string | null;
+  readonly key_binary: Uint8Array | null;
+  readonly headers?: readonly ({ readonly name: string } & Pick<Row, "value" | "value_binary">)[];
+  readonly value: string | null;
+  readonly value_binary: Uint8Array | null;
+  readonly payload_key: string | null;
+  readonly payload_size: bigint | null;
+  readonly payload_sha256: string | null;
+  readonly event_time: bigint | null;
 }
 
 type Bound = Uint8Array | bigint | number | boolean;
@@ -27,45 +42,105 @@ type Bound = Uint8Array | bigint | number | boolean;
 /** A bound is truncated unless that is impossible. Such a one is left out, so that a manifest stays small. */
 const BOUND_BYTES_MAX = 64;
 const same = <T>(value: T): T => value;
+const PARSERS = { timestampFromMicroseconds: same, dateFromDays: same };
 const COMPRESSORS = { ZSTD: (bytes: Uint8Array): Uint8Array => new Uint8Array(Bun.zstdDecompressSync(bytes)) };
 
 /** `tail` is the end of a file, and includes its footer. */
 export function readStatistics(tail: Uint8Array): FileStatistics {
-  const metadata = parquetMetadata(bufferOf(tail), { parsers: { timestampFromMicroseconds: same, stringFromBytes: same } });
-  const columns = topColumnsOf(metadata).flatMap(({ id, name, type }): ColumnStatistics[] => {
+  const file = bufferOf(tail);
+  const metadata = parquetMetadata(file, { parsers: { ...PARSERS, stringFromBytes: same } });
+  readDecimalBounds(file, metadata);
+  const columnBytes = new Map<number, number>();
+  const columns = topColumnsOf(metadata).flatMap((element): ColumnStatistics[] => {
+    const { field_id: id = 0, name, type } = element;
+    if (type === undefined) return [];
     const groups = metadata.row_groups.map(({ num_rows, columns: chunks }) => {
       const chunk = chunks.find(({ meta_data }) => meta_data?.path_in_schema[0] === name)?.meta_data;
+      columnBytes.set(id, (columnBytes.get(id) ?? 0) + Number(chunk?.total_compressed_size ?? 0));
       return { num_rows, ...chunk?.statistics };
     });
-    if (type === undefined || groups.some(({ null_count }) => null_count === undefined)) return [];
+    if (groups.some(({ null_count }) => null_count === undefined)) return [];
     const filled = groups.filter(({ num_rows, null_count }) => null_count !== num_rows);
     const values = filled.flatMap(({ min_value, max_value }) => [min_value, max_value] as (Bound | undefined)[]);
-    const sorted = values.every(isUsable) ? values.sort(compare).map(encodeBound) : [];
+    const sorted = values.every(isUsable) ? values.sort(compare).map((value) => encodeBound(value, element)) : [];
     const [lower, upper] = [sorted[0], sorted.at(-1)];
     const nullCount = groups.reduce((sum, { null_count }) => sum + Number(null_count), 0);
     return [{ id, nullCount, isFloat: type === "DOUBLE", bounds: lower && upper ? { lower, upper } : null }];
   });
-  return { recordCount: Number(metadata.num_rows), columns };
+  return { recordCount: Number(metadata.num_rows), columns, columnBytes };
 }
 
-/** Yields strings as text, binary values as bytes, and timestamps as microseconds. */
-export async function* readRowGroups(bytes: Uint8Array): AsyncGenerator<RowGroup> {
-  const file = bufferOf(bytes);
-  const metadata = parquetMetadata(file);
-  const options = { file, metadata, utf8: false, compressors: COMPRESSORS, parsers: { timestampFromMicroseconds: same } };
-  const fields = topColumnsOf(metadata);
-  let rowStart = 0;
-  for (const { num_rows, total_byte_size } of metadata.row_groups) {
-    const rowCount = Number(num_rows);
-    const rows = await parquetReadObjects({ ...options, rowStart, rowEnd: rowStart + rowCount });
-    rowStart += rowCount;
-    const columns = new Map(fields.map(({ id, name }) => [id, rows.map((row) => row[name] ?? null)]));
-    yield { rowCount, sizeBytes: Number(total_byte_size), columns };
+/** The library rounds the bounds of decimals to doubles, with which an engine would skip files that it needs. This replaces them. */
+function readDecimalBounds(file: ArrayBuffer, metadata: FileMetaData): void {
+  const leaves = metadata.schema.filter(({ type }) => type !== undefined);
+  if (!leaves.some(isDecimal)) return;
+  const footer = deserializeTCompactProtocol({ view: new DataView(file), offset: file.byteLength - 8 - metadata.metadata_length });
+  for (const [group, { columns }] of metadata.row_groups.entries()) {
+    for (const [at, leaf] of leaves.entries()) {
+      const statistics = columns[at]?.meta_data?.statistics;
+      if (!isDecimal(leaf) || statistics?.min_value === undefined) continue;
+      // FileMetaData.row_groups, RowGroup.columns, ColumnChunk.meta_data and ColumnMetaData.statistics.
+      const { field_5: max, field_6: min } = footer.field_4[group].field_1[at].field_3.field_12;
+      const read = (bytes: Uint8Array): bigint => unscaledOf(leaf.type === "FIXED_LEN_BYTE_ARRAY" ? bytes : bytes.toReversed());
+      Object.assign(statistics, { min_value: read(min), max_value: read(max) });
+    }
   }
 }
 
-function topColumnsOf(metadata: FileMetaData): { id: number; name: string; type: string | undefined }[] {
-  return parquetSchema(metadata).children.map(({ element: { field_id = 0, name, type } }) => ({ id: field_id, name, type }));
+/** Yields the records of each row group. Encoding them gives the same rows again. */
+export async function* readRecords(bytes: Uint8Array): AsyncGenerator<FileRecord[]> {
+  const file = bufferOf(bytes);
+  const stored = parquetMetadata(file);
+  const elements = new Map(topColumnsOf(stored).map((element) => [element.field_id, element]));
+  // Without its annotation, a decimal is read as it is stored instead of as a double.
+  const schema = stored.schema.map((element) => {
+    const { converted_type: _converted, logical_type: _logical, ...physical } = element;
+    return isDecimal(element) ? physical : element;
+  });
+  const typedValueOf = (row: Row, element: SchemaElement | undefined): ColumnValue | null => {
+    const value = (element && row[element.name]) ?? null;
+    return element && value !== null && isDecimal(element) ? unscaledOf(value as Bound) : (value as ColumnValue | null);
+  };
+  const options = { file, metadata: { ...stored, schema }, utf8: false, compressors: COMPRESSORS, parsers: PARSERS };
+  let rowStart = 0;
+  for (const { num_rows } of stored.row_groups) {
+    const rowEnd = rowStart + Number(num_rows);
+    const rows = (await parquetReadObjects({ ...options, rowStart, rowEnd })) as Row[];
+    rowStart = rowEnd;
+    yield rows.map((row) => recordOf(row, (id) => typedValueOf(row, elements.get(id))));
+  }
+}
+
+function recordOf(row: Row, typedValues: (columnId: number) => ColumnValue | null): FileRecord {
+  const bytesOf = (text: string | null): Uint8Array | null => (typeof text === "string" ? utf8Encoder.encode(text) : null);
+  return {
+    segment: Number(row.segment),
+    offset: Number(row.seq),
+    timestampMs: Number(row.timestamp / 1000n),
+    eventTimeMs: typeof row.event_time === "bigint" ? Number(row.event_time / 1000n) : undefined,
+    key: row.key_binary ?? bytesOf(row.key),
+    decodedKey: row.key_binary ? bytesOf(row.key) : undefined,
+    headers: (row.headers ?? []).map(({ name, value, value_binary }) => ({ name, value: value_binary ?? bytesOf(value) })),
+    body: row.value_binary ?? bytesOf(row.value),
+    decodedBody: row.value_binary ? bytesOf(row.value) : undefined,
+    typedValues,
+    ...(row.payload_key && {
+      payload: { objectKey: row.payload_key, sizeBytes: Number(row.payload_size), sha256: row.payload_sha256 ?? "" },
+    }),
+  };
+}
+
+function topColumnsOf(metadata: FileMetaData): SchemaElement[] {
+  return parquetSchema(metadata).children.map(({ element }) => element);
+}
+
+function isDecimal({ converted_type }: SchemaElement): boolean {
+  return converted_type === "DECIMAL";
+}
+
+/** Bytes are big-endian two's complement. */
+function unscaledOf(value: Bound): bigint {
+  return value instanceof Uint8Array ? BigInt.asIntN(8 * value.length, BigInt(`0x0${value.toHex()}`)) : BigInt(value);
 }
 
 function bufferOf(bytes: Uint8Array): ArrayBuffer {
@@ -82,11 +157,18 @@ function compare(left: Bound, right: Bound): number {
   return left < right ? -1 : left > right ? 1 : Number(Object.is(right, -0)) - Number(Object.is(left, -0));
 }
 
-function encodeBound(value: Bound): Uint8Array {
+function encodeBound(value: Bound, element: SchemaElement): Uint8Array {
   if (value instanceof Uint8Array) return value;
   if (typeof value === "boolean") return Uint8Array.of(Number(value));
-  const view = new DataView(new ArrayBuffer(8));
+  if (typeof value === "bigint" && isDecimal(element)) {
+    let bits = 8;
+    while (BigInt.asIntN(bits, value) !== value) bits += 8;
+    const hex = BigInt.asUintN(bits, value).toString(16);
+    return Uint8Array.fromHex(hex.padStart(bits / 4, "0"));
+  }
+  const view = new DataView(new ArrayBuffer(element.type === "INT32" ? 4 : 8));
   if (typeof value === "bigint") view.setBigInt64(0, value, true);
+  else if (element.type === "INT32") view.setInt32(0, value, true);
   else view.setFloat64(0, value, true);
   return new Uint8Array(view.buffer);
 }

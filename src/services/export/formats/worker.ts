@@ -1,8 +1,10 @@
 /** The thread that builds files for `BuilderThread`. In a compiled executable this is a separate entry point. */
+import { sleep, systemClock } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import { systemHeap } from "../../../lib/memory-governor.ts";
-import type { BuilderRequest, BuilderResponse } from "./builder-thread.ts";
+import type { SchemaSources } from "../../schemas/schema.ts";
+import type { BuilderRequest, BuilderResponse, SchemasReply, SchemasRequest } from "./builder-thread.ts";
 import { type AddedPage, type FileBuilder, type FileEnd, openLocalBuilder } from "./file-builder.ts";
 
 declare const self: Worker;
@@ -11,11 +13,24 @@ declare const self: Worker;
 const COLLECTION_BYTES = 6 * MIB;
 
 const builders = new Map<number, FileBuilder>();
+/** By file: takes the reply to its latest request for schemas. */
+const schemaWaiters = new Map<number, (sources: SchemaSources) => void>();
 let uncollectedBytes = 0;
+
+function lookUp(request: SchemasRequest): Promise<SchemaSources> {
+  self.postMessage(request);
+  return new Promise((resolve) => schemaWaiters.set(request.fileId, resolve));
+}
+
+/** Reading a file back would leave hundreds of MiB of garbage, and keep the other files waiting. */
+function pause(): Promise<void> {
+  systemHeap.collect(true);
+  return sleep(systemClock, 1);
+}
 
 async function run({ fileId, call }: BuilderRequest): Promise<Pick<AddedPage, "chunks"> | FileEnd | null> {
   if (call.method === "open") {
-    builders.set(fileId, await openLocalBuilder(call.options));
+    builders.set(fileId, await openLocalBuilder(call.options, (schemaIds) => lookUp({ fileId, schemaIds }), pause));
     return null;
   }
   const builder = builders.get(fileId);
@@ -24,12 +39,14 @@ async function run({ fileId, call }: BuilderRequest): Promise<Pick<AddedPage, "c
   return call.method === "add" ? builder.add(call.page) : builder.finish();
 }
 
-self.onmessage = async ({ data }: MessageEvent<BuilderRequest | { readonly closedId: number }>): Promise<void> => {
+self.onmessage = async ({ data }: MessageEvent<BuilderRequest | SchemasReply | { readonly closedId: number }>): Promise<void> => {
   if ("closedId" in data) {
+    schemaWaiters.delete(data.closedId);
     builders.delete(data.closedId);
     return;
   }
   const { fileId } = data;
+  if ("sources" in data) return schemaWaiters.get(fileId)?.(data.sources);
   try {
     const value = await run(data);
     self.postMessage({ fileId, value } satisfies BuilderResponse, value?.chunks.map(({ buffer }) => buffer as ArrayBuffer) ?? []);

@@ -98,16 +98,21 @@ export function encodeContainer<T>(
 }
 
 /** Throws `corrupt`. `what` names the file. */
-export function decodeContainer<T>(bytes: Uint8Array, what: string, read: (reader: AvroReader) => T): T[] {
+export function decodeContainer<T>(
+  bytes: Uint8Array,
+  what: string,
+  read: (reader: AvroReader, header: ReadonlyMap<string, string>) => T,
+): T[] {
   const reader = new AvroReader(bytes, 0, bytes.length, what);
   if (!reader.skipIf(MAGIC)) throw foreignFile(what);
-  reader.array(() => [reader.blob(), reader.blob()]);
+  const header = new Map<string, string>();
+  reader.array(() => header.set(reader.string(), reader.string()));
   if (!reader.skipIf(SYNC_MARKER)) throw foreignFile(what);
   if (reader.remaining === 0) return [];
   const [count] = [reader.long(), reader.long()];
   const items: T[] = [];
   try {
-    while (items.length < count) items.push(read(reader));
+    while (items.length < count) items.push(read(reader, header));
   } catch (error) {
     throw foreignFile(what, error);
   }

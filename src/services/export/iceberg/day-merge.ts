@@ -1,9 +1,13 @@
-/** Rewrites small files of a finished day as one, with the same rows. A commit then swaps them. */
+/** Rewrites files of one day as one, with the same rows, which merges the small files of a finished day. A commit then swaps them. */
+
 import type { Semaphore } from "../../../lib/async/semaphore.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
+import type { FilledRows, Misfits } from "../../../metadata/commands/table-commands.ts";
+import { type Backfill, backfillMark } from "../../../metadata/state/table-export.ts";
+import type { LookUpSchemas } from "../../schemas/schema.ts";
 import type { FileColumn } from "../formats/column-extractor.ts";
-import { createFile, type OpenFileBuilder } from "../formats/file-builder.ts";
+import { createFile, type FileOptions, type OpenFileBuilder } from "../formats/file-builder.ts";
 import { DAY_MS } from "../formats/paths.ts";
 import type { DataFile } from "./manifest.ts";
 import type { ManifestFile } from "./manifest-list.ts";
@@ -23,17 +27,31 @@ export interface MergeDeps {
   readonly stopping: AbortSignal;
 }
 
+export type InputFile = Omit<DataFile, "metrics">;
+
+export interface RewriteOptions extends Pick<FileOptions, "framedParts" | "isCopy"> {
+  /** They must be at least as new as the files. */
+  readonly columns: readonly FileColumn[];
+  /** The table's latest, which must have finished unless this rewrite is a part of it. */
+  readonly backfill: Backfill | undefined;
+  readonly lookUp: LookUpSchemas;
+}
+
 /** The files of the next merge. */
 export interface MergePlan {
   readonly day: number;
-  readonly inputs: readonly Omit<DataFile, "metrics">[];
+  readonly inputs: readonly InputFile[];
   /** The day's entry in `unmergedDays` if this merge leaves it no other small file, else null. */
   readonly completedAtMs: number | null;
 }
 
-export interface DayMerge extends MergePlan {
-  /** Null if there were too few files to merge. */
-  readonly output: DataFile | null;
+/** Files that a commit swaps for others with the same rows. */
+export interface Rewrite extends Partial<MergePlan> {
+  readonly inputs: readonly InputFile[];
+  /** Empty if there were too few files to merge. */
+  readonly outputs: readonly DataFile[];
+  /** Present for a step of a backfill. */
+  readonly filled?: FilledRows;
 }
 
 export function coversDay({ firstDay, lastDay }: ManifestFile, day: number): boolean {
@@ -41,7 +59,7 @@ export function coversDay({ firstDay, lastDay }: ManifestFile, day: number): boo
 }
 
 export async function planMerge(directory: TableDirectory, table: TableVersion, day: number): Promise<MergePlan> {
-  const inputs: Omit<DataFile, "metrics">[] = [];
+  const inputs: InputFile[] = [];
   let sizeBytes = 0;
   const manifests = (await directory.readManifests(table.snapshots.at(-1))).filter((manifest) => coversDay(manifest, day));
   // In the order of time, so that the bounds of the merged files stay narrow.
@@ -57,17 +75,26 @@ export async function planMerge(directory: TableDirectory, table: TableVersion, 
   return { day, inputs, completedAtMs: table.unmergedDays[day] ?? null };
 }
 
-/** `columns` must be at least as new as the files. */
-export async function mergeFiles(
+export async function mergeFiles(deps: MergeDeps, directory: TableDirectory, plan: MergePlan, options: RewriteOptions): Promise<Rewrite> {
+  if (plan.inputs.length < 2) return { ...plan, outputs: [] };
+  const { output } = await rewriteFiles(deps, directory, plan.inputs, { ...options, framedParts: [], isCopy: true });
+  return { ...plan, outputs: [output] };
+}
+
+interface RewrittenFile {
+  readonly output: DataFile;
+  readonly misfits: readonly Misfits[];
+}
+
+export async function rewriteFiles(
   deps: MergeDeps,
   directory: TableDirectory,
-  plan: MergePlan,
-  columns: readonly FileColumn[],
-): Promise<DayMerge> {
-  if (plan.inputs.length < 2) return { ...plan, output: null };
-  const isLarge = bytesOf(plan.inputs) > SMALL_FILE_BYTES && (await deps.largeFile.acquire(deps.stopping));
+  inputs: readonly InputFile[],
+  options: RewriteOptions,
+): Promise<RewrittenFile> {
+  const isLarge = bytesOf(inputs) > SMALL_FILE_BYTES && (await deps.largeFile.acquire(deps.stopping));
   try {
-    return { ...plan, output: await writeMergedFile(deps, directory, plan, columns) };
+    return await writeMergedFile(deps, directory, inputs, options);
   } finally {
     if (isLarge) deps.largeFile.release();
   }
@@ -76,17 +103,19 @@ export async function mergeFiles(
 async function writeMergedFile(
   { random, openBuilder, stopping }: MergeDeps,
   directory: TableDirectory,
-  { day, inputs }: MergePlan,
-  columns: readonly FileColumn[],
-): Promise<DataFile> {
-  const key = dataFileKey(directory.key, day * DAY_MS, "merged", random);
-  const builder = await openBuilder({ format: "iceberg", columns, contentType: "", segment: 0, payloadPrefix: "", ...UNLIMITED });
+  inputs: readonly InputFile[],
+  { backfill, lookUp, ...options }: RewriteOptions,
+): Promise<RewrittenFile> {
+  const key = dataFileKey(directory.key, (inputs[0]?.day ?? 0) * DAY_MS, `merged${backfillMark(backfill)}`, random);
+  const builder = await openBuilder(
+    { format: "iceberg", ...options, contentType: "", segment: 0, payloadPrefix: "", ...UNLIMITED },
+    lookUp,
+  );
   try {
     const chunks: Uint8Array[] = [];
     for (let at = 0; at < inputs.length; ) {
       const next = inputs.slice(at, at + CONCURRENT_READS);
-      // This leaves at least one, because each input is smaller.
-      while (bytesOf(next) > SMALL_FILE_BYTES) next.pop();
+      while (next.length > 1 && bytesOf(next) > SMALL_FILE_BYTES) next.pop();
       at += next.length;
       const files = await Promise.all(next.map(({ url }) => directory.read(url)));
       for (const file of files) {
@@ -94,12 +123,12 @@ async function writeMergedFile(
         chunks.push(...(await builder.addFile(file)).chunks);
       }
     }
-    const { chunks: rest, sha256 } = await builder.finish();
+    const { chunks: rest, sha256, misfits } = await builder.finish();
     chunks.push(...rest);
     await createFile(directory.store, key, { chunks, sha256 });
     const output = await directory.describeDataFile(key);
-    const recordCount = inputs.reduce((sum, input) => sum + input.recordCount, 0);
-    if (output.recordCount === recordCount) return output;
+    const recordCount = recordsOf(inputs);
+    if (output.recordCount === recordCount) return { output, misfits };
     throw new PicoError("corrupt", `${output.url} has ${output.recordCount} records instead of ${recordCount}`, { where: output.url });
   } catch (error) {
     await directory.delete([directory.urlOf(key)]).catch((failure: unknown) => {
@@ -111,6 +140,10 @@ async function writeMergedFile(
   }
 }
 
-function bytesOf(files: MergePlan["inputs"]): number {
+export function recordsOf(files: readonly InputFile[]): number {
+  return files.reduce((sum, { recordCount }) => sum + recordCount, 0);
+}
+
+export function bytesOf(files: readonly InputFile[]): number {
   return files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 }

@@ -10,7 +10,7 @@ export interface DataFile {
   readonly recordCount: number;
   readonly sizeBytes: number;
   /** The result of `encodeMetrics`. It stays encoded, because upkeep only copies it. */
-  readonly metrics: Uint8Array;
+  readonly metrics: { readonly columnSizes: Uint8Array; readonly countsAndBounds: Uint8Array };
 }
 
 /** In the order of their codes. */
@@ -31,32 +31,42 @@ function mapField(id: number, name: string, keyId: number, valueType: string): o
 }
 
 const PARTITION = record("r102", [optionalField(DAY_FIELD["field-id"], DAY_FIELD.name, { type: "int", logicalType: "date" })]);
-const DATA_FILE = record("r2", [
+const DATA_FILE_FIELDS = [
   field(134, "content", "int"),
   field(100, "file_path", "string"),
   field(101, "file_format", "string"),
   field(102, "partition", PARTITION),
   field(103, "record_count", "long"),
   field(104, "file_size_in_bytes", "long"),
+];
+const COUNTS_AND_BOUNDS = [
   mapField(109, "value_counts", 119, "long"),
   mapField(110, "null_value_counts", 121, "long"),
   mapField(137, "nan_value_counts", 138, "long"),
   mapField(125, "lower_bounds", 126, "bytes"),
   mapField(128, "upper_bounds", 129, "bytes"),
-]);
-const SCHEMA = record("manifest_entry", [
+];
+/** The second layout adds this field, and says so in its header. */
+const COLUMN_SIZES = mapField(108, "column_sizes", 117, "long");
+const LAYOUT = "picomq.layout";
+/** PyIceberg needs the map to be present, also for the files of the first layout. */
+const NO_COLUMN_SIZES = Uint8Array.of(2, 0);
+const ENTRY_FIELDS = [
   field(0, "status", "int"),
   optionalField(1, "snapshot_id", "long"),
   optionalField(3, "sequence_number", "long"),
   optionalField(4, "file_sequence_number", "long"),
-  field(2, "data_file", DATA_FILE),
-]);
+];
 const COUNT_MAPS = 3;
-const BOUND_MAPS = 2;
 const CONTENT_DATA = 0;
 
-/** Encodes the five maps that end an entry. No column holds a NaN. */
-export function encodeMetrics({ recordCount, columns }: FileStatistics): Uint8Array {
+/** Encodes the maps that end an entry. No column holds a NaN. */
+export function encodeMetrics({ recordCount, columns, columnBytes }: FileStatistics): DataFile["metrics"] {
+  const sizes = new AvroWriter();
+  sizes.present().array([...columnBytes], ([id, sizeBytes]) => {
+    sizes.long(id);
+    sizes.long(sizeBytes);
+  });
   const writer = new AvroWriter();
   const writeMap = (read: (column: ColumnStatistics) => number | Uint8Array | undefined): void => {
     const entries = columns.flatMap((column) => {
@@ -74,10 +84,10 @@ export function encodeMetrics({ recordCount, columns }: FileStatistics): Uint8Ar
   writeMap(({ isFloat }) => (isFloat ? 0 : undefined));
   writeMap(({ bounds }) => bounds?.lower);
   writeMap(({ bounds }) => bounds?.upper);
-  return writer.copy();
+  return { columnSizes: sizes.copy(), countsAndBounds: writer.copy() };
 }
 
-export function encodeManifest(entries: readonly ManifestEntry[], schema: TableSchema): Uint8Array {
+export function encodeManifest(entries: readonly ManifestEntry[], schema: TableSchema, hasColumnSizes: boolean): Uint8Array {
   const header = {
     schema: JSON.stringify(schema),
     "schema-id": String(schema["schema-id"]),
@@ -85,8 +95,11 @@ export function encodeManifest(entries: readonly ManifestEntry[], schema: TableS
     "partition-spec-id": "0",
     "format-version": "2",
     content: "data",
+    ...(hasColumnSizes && { [LAYOUT]: "2" }),
   };
-  return encodeContainer(SCHEMA, header, entries, (writer, { status, snapshotId, sequenceNumber, file }) => {
+  const dataFile = record("r2", [...DATA_FILE_FIELDS, ...(hasColumnSizes ? [COLUMN_SIZES] : []), ...COUNTS_AND_BOUNDS]);
+  const entry = record("manifest_entry", [...ENTRY_FIELDS, field(2, "data_file", dataFile)]);
+  return encodeContainer(entry, header, entries, (writer, { status, snapshotId, sequenceNumber, file }) => {
     writer.long(STATUSES.indexOf(status));
     for (const value of [snapshotId, sequenceNumber, sequenceNumber]) writer.present().long(value);
     writer.long(CONTENT_DATA);
@@ -95,24 +108,27 @@ export function encodeManifest(entries: readonly ManifestEntry[], schema: TableS
     writer.present().long(file.day);
     writer.long(file.recordCount);
     writer.long(file.sizeBytes);
-    writer.bytes(file.metrics);
+    if (hasColumnSizes) writer.bytes(file.metrics.columnSizes);
+    writer.bytes(file.metrics.countsAndBounds);
   });
 }
 
 /** The entries share their metrics with `bytes`. Throws `corrupt`. */
 export function decodeManifest(bytes: Uint8Array, what: string): ManifestEntry[] {
-  return decodeContainer(bytes, what, (reader) => {
+  return decodeContainer(bytes, what, (reader, header) => {
     const status = STATUSES[reader.long()] ?? "existing";
     const [snapshotId, sequenceNumber] = [reader.present().long(), reader.present().long(), reader.present().long()];
     const [, url] = [reader.long(), reader.string(), reader.blob()];
     const [day, recordCount, sizeBytes] = [reader.present().long(), reader.long(), reader.long()];
-    return { status, snapshotId, sequenceNumber, file: { url, day, recordCount, sizeBytes, metrics: readMetrics(reader) } };
+    const columnSizes = header.has(LAYOUT) ? readMaps(reader, 1) : NO_COLUMN_SIZES;
+    const metrics = { columnSizes, countsAndBounds: readMaps(reader, COUNTS_AND_BOUNDS.length) };
+    return { status, snapshotId, sequenceNumber, file: { url, day, recordCount, sizeBytes, metrics } };
   });
 }
 
-function readMetrics(reader: AvroReader): Uint8Array {
+function readMaps(reader: AvroReader, count: number): Uint8Array {
   const start = reader.at;
-  for (let map = 0; map < COUNT_MAPS + BOUND_MAPS; map++) {
+  for (let map = 0; map < count; map++) {
     reader.present().array(() => {
       reader.long();
       const countOrLength = reader.long();

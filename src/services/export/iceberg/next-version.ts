@@ -12,7 +12,7 @@ import { utf8Encoder } from "../../../lib/bytes.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { type Random, randomBelow, randomHex } from "../../../lib/random.ts";
 import type { ColumnSet } from "../../../metadata/state/table-export.ts";
-import { coversDay, type DayMerge } from "./day-merge.ts";
+import { coversDay, type Rewrite } from "./day-merge.ts";
 import { type DataFile, encodeManifest, type ManifestEntry } from "./manifest.ts";
 import { describeManifest, encodeManifestList, liveFileCount, type ManifestFile, type SnapshotName } from "./manifest-list.ts";
 import type { TableDirectory } from "./table-directory.ts";
@@ -31,8 +31,10 @@ export interface TableChange {
   readonly nowMs: number;
   readonly snapshotsMax: number;
   readonly columns: ColumnSet;
-  /** Engines skip a snapshot that replaces files when they read what is new, so a change either adds files or has a merge. */
-  readonly content: { readonly added: readonly DataFile[]; readonly lastKey: string | null } | DayMerge;
+  /** Whether the manifests get the layout that has the sizes of columns. */
+  readonly hasColumnSizes: boolean;
+  /** Engines skip a snapshot that replaces files when they read what is new, so a change either adds files or rewrites some. */
+  readonly content: { readonly added: readonly DataFile[]; readonly lastKey: string | null } | Rewrite;
 }
 
 /** Returns the version as it is in the directory, which is not the given change if another attempt came first. */
@@ -53,7 +55,7 @@ class VersionWriter {
   ) {
     this.#name = { snapshotId: 1 + randomBelow(random, SNAPSHOT_ID_END), sequenceNumber: change.version };
     this.#nowMs = Math.max(Math.floor(change.nowMs), (change.base?.updatedAtMs ?? 0) + 1);
-    if ("output" in change.content && change.content.output !== null) this.#written.push(change.content.output.url);
+    if ("outputs" in change.content) this.#written.push(...change.content.outputs.map(({ url }) => url));
   }
 
   async write(): Promise<TableVersion> {
@@ -87,7 +89,7 @@ class VersionWriter {
     const parent = base?.snapshots.at(-1);
     const unmergedDays = { ...base?.unmergedDays };
     if ("added" in content) for (const { day } of content.added) unmergedDays[day] = this.#nowMs;
-    else if (content.completedAtMs === unmergedDays[content.day]) delete unmergedDays[content.day];
+    else if (content.day !== undefined && content.completedAtMs === unmergedDays[content.day]) delete unmergedDays[content.day];
     const snapshot = await this.#writeSnapshot(parent);
     return {
       uuid: base?.uuid ?? randomUuid(this.random),
@@ -100,6 +102,7 @@ class VersionWriter {
       schemas: base?.schemas ?? [],
       lastKey: "added" in content ? content.lastKey : null,
       unmergedDays,
+      filled: "outputs" in content && snapshot?.summary.operation === "replace" ? content.filled : undefined,
     };
   }
 
@@ -137,20 +140,21 @@ class VersionWriter {
   /** Changes nothing unless the table still has all inputs, because another node may have merged some of them. */
   async #swapFiles(
     current: readonly ManifestFile[],
-    { day, inputs, output }: DayMerge,
+    { inputs, outputs }: Rewrite,
   ): Promise<{ manifests: readonly ManifestFile[]; added: readonly DataFile[]; deleted: readonly ManifestEntry[] }> {
     const unchanged = { manifests: current, added: [], deleted: [] };
-    if (output === null) return unchanged;
+    if (outputs.length === 0) return unchanged;
     const urls = new Set(inputs.map(({ url }) => url));
     const manifests: ManifestFile[] = [];
     const deleted: ManifestEntry[] = [];
     for (const manifest of current) {
-      const entries = coversDay(manifest, day) && deleted.length < urls.size ? await this.directory.readEntries(manifest) : [];
+      const entries =
+        outputs.some(({ day }) => coversDay(manifest, day)) && deleted.length < urls.size ? await this.directory.readEntries(manifest) : [];
       const { merged = [], kept = [] } = Object.groupBy(entries, ({ file }) => (urls.has(file.url) ? "merged" : "kept"));
       manifests.push(...(merged.length === 0 ? [manifest] : await this.#writeManifest(kept.map(asExisting))));
       for (const entry of merged) deleted.push({ ...entry, status: "deleted", snapshotId: this.#name.snapshotId });
     }
-    if (deleted.length === urls.size) return { manifests, added: [output], deleted };
+    if (deleted.length === urls.size) return { manifests, added: outputs, deleted };
     await this.#deleteUnused();
     return unchanged;
   }
@@ -158,7 +162,7 @@ class VersionWriter {
   /** Writes none if there are no entries. */
   async #writeManifest(entries: readonly ManifestEntry[]): Promise<ManifestFile[]> {
     if (entries.length === 0) return [];
-    const bytes = encodeManifest(entries, tableSchemaOf(this.change.columns));
+    const bytes = encodeManifest(entries, tableSchemaOf(this.change.columns), this.change.hasColumnSizes);
     return [describeManifest(await this.#writeAvro("manifest", bytes), bytes.length, this.#name, entries)];
   }
 

@@ -1,8 +1,10 @@
 /** A table's metadata file, in version 2 of Iceberg's format (https://iceberg.apache.org/spec/#table-metadata). */
+
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import { isJson } from "../../../lib/json-text.ts";
+import type { FilledRows } from "../../../metadata/commands/table-commands.ts";
 import type { ColumnSet } from "../../../metadata/state/table-export.ts";
-import { isJson } from "../formats/json-text.ts";
 import type { DataFile } from "./manifest.ts";
 import { DAY_FIELD, type TableSchema, tableSchemaOf } from "./table-schema.ts";
 
@@ -28,9 +30,12 @@ export interface TableVersion {
   readonly lastKey: string | null;
   /** The days that may have small files to merge, each with the time at which it last got a file. */
   readonly unmergedDays: Readonly<Record<number, number>>;
+  /** Present if a backfill made this version. */
+  readonly filled?: FilledRows | undefined;
 }
 
 const LAST_KEY = "picomq.last-added-file";
+const FILLED = "picomq.backfilled-rows";
 const UNMERGED_DAYS = "picomq.unmerged-days";
 
 export function encodeTableMetadata(table: TableVersion, location: string, columns: ColumnSet): string {
@@ -53,7 +58,12 @@ export function encodeTableMetadata(table: TableVersion, location: string, colum
     "default-sort-order-id": 0,
     "sort-orders": [{ "order-id": 0, fields: [] }],
     // The first keeps engines from deleting files in their own maintenance.
-    properties: { "gc.enabled": "false", [LAST_KEY]: table.lastKey ?? undefined, [UNMERGED_DAYS]: JSON.stringify(table.unmergedDays) },
+    properties: {
+      "gc.enabled": "false",
+      [LAST_KEY]: table.lastKey ?? undefined,
+      [UNMERGED_DAYS]: JSON.stringify(table.unmergedDays),
+      [FILLED]: JSON.stringify(table.filled),
+    },
     "current-snapshot-id": current?.["snapshot-id"],
     refs: { main: { "snapshot-id": current?.["snapshot-id"], type: "branch" } },
     snapshots,
@@ -70,7 +80,8 @@ export function decodeTableMetadata(bytes: Uint8Array, what: string): TableVersi
     throw new PicoError("corrupt", `${what} is damaged, or another program has written it`, { where: what });
   }
   const [lastKey, unmergedDays] = [properties[LAST_KEY] ?? null, JSON.parse(properties[UNMERGED_DAYS])];
-  return { uuid: file["table-uuid"], updatedAtMs: file["last-updated-ms"], snapshots, schemas, lastKey, unmergedDays };
+  const filled = isJson(properties[FILLED]) ? JSON.parse(properties[FILLED]) : undefined;
+  return { uuid: file["table-uuid"], updatedAtMs: file["last-updated-ms"], snapshots, schemas, lastKey, unmergedDays, filled };
 }
 
 /** Engines take the size of a table from these totals. */

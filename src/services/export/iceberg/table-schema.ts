@@ -10,14 +10,8 @@ export interface TableSchema {
 
 export const DAY_FIELD = { "source-id": 3, "field-id": 1000, name: "timestamp_day", transform: "day" } as const;
 
-const TYPES: Readonly<Record<ColumnType, string>> = {
-  string: "string",
-  long: "long",
-  double: "double",
-  boolean: "boolean",
-  timestamp: "timestamptz",
-  json: "string",
-};
+/** The types that have another name in Iceberg. */
+const TYPES: Readonly<Partial<Record<ColumnType, string>>> = { timestamp: "timestamptz", timestamp_ntz: "timestamp", json: "string" };
 
 const required = (id: number, name: string, type: unknown): object => ({ id, name, required: true, type });
 const optional = (id: number, name: string, type: unknown): object => ({ id, name, required: false, type });
@@ -42,6 +36,6 @@ const COMMON_FIELDS = [
 ];
 
 export function tableSchemaOf({ schemaId, list }: ColumnSet): TableSchema {
-  const typed = list.map(({ id, name, type }) => optional(id, name, TYPES[type]));
+  const typed = list.map(({ id, name, type }) => optional(id, name, TYPES[type] ?? type.replace(",", ", ")));
   return { type: "struct", "schema-id": schemaId, fields: [...COMMON_FIELDS, ...typed] };
 }

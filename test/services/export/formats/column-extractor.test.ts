@@ -1,12 +1,14 @@
 /** Compares the extractor, which has its own parser and shortcuts, with `JSON.parse` and the general conversions. */
+
 import { expect, test } from "bun:test";
+import { COLUMN_KINDS, parseColumnType } from "../../../../src/lib/typed-column.ts";
 import { ColumnExtractor, jsonOf } from "../../../../src/services/export/formats/column-extractor.ts";
-import { CONVERTERS } from "../../../../src/services/export/formats/column-values.ts";
+import { converterOf } from "../../../../src/services/export/formats/column-values.ts";
 import { visitFields } from "../../../../src/services/export/formats/json-fields.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 
 const BODY_COUNT = 10_000;
-const TYPES = Object.keys(CONVERTERS) as (keyof typeof CONVERTERS)[];
+const TYPES = COLUMN_KINDS.flatMap((kind) => parseColumnType(kind) ?? []);
 const COLUMNS = ["a", "ab", "a.é"]
   .flatMap((path) => TYPES.map((type) => ({ name: "", path, type })))
   .map((column, id) => ({ ...column, id }));
@@ -31,7 +33,7 @@ function expectedOf(body: Uint8Array): unknown[] {
   const [text, fields] = [jsonOf(body), new Map<string, string>()];
   const isObject = text !== null && visitFields(text, (path, start, end) => Boolean(fields.set(path, text.slice(start, end))));
   const jsons = COLUMNS.map(({ path }) => fields.get(path) ?? "null");
-  const values = COLUMNS.map(({ id, type }) => (jsons[id] === "null" ? null : CONVERTERS[type](jsons[id] ?? "")));
+  const values = COLUMNS.map(({ id, type }) => (jsons[id] === "null" ? null : converterOf(type)(jsons[id] ?? "")));
   return [values, COLUMNS.flatMap(({ id }) => (!isObject || (jsons[id] !== "null" && values[id] === null) ? [id] : []))];
 }
 

@@ -4,9 +4,9 @@ import type { ColumnType } from "../../../../src/lib/typed-column.ts";
 import { ColumnExtractor } from "../../../../src/services/export/formats/column-extractor.ts";
 import { formatColumns, readColumns } from "../../../../src/services/export/formats/column-list.ts";
 import { proposeColumns } from "../../../../src/services/export/formats/column-proposal.ts";
-import { CONVERTERS } from "../../../../src/services/export/formats/column-values.ts";
+import { converterOf } from "../../../../src/services/export/formats/column-values.ts";
 import { ParquetEncoder } from "../../../../src/services/export/formats/parquet-encoder.ts";
-import { readStatistics } from "../../../../src/services/export/formats/parquet-input.ts";
+import { readRecords, readStatistics } from "../../../../src/services/export/formats/parquet-input.ts";
 
 const NOON = BigInt(Date.UTC(2030, 0, 31, 12)) * 1000n;
 const SECONDS = NOON / 1_000_000n;
@@ -31,6 +31,10 @@ describe("a value", () => {
     ["long", -(2n ** 63n), "-9223372036854775808"],
     ["long", 1200n, "1200.0", "1.2e3", "12000e-1", '"+1200"'],
     ["double", -12.5, "-12.5", '"-12.50"', "-125e-1"],
+    ["decimal(16,2)", 9_999_999_999_999_999n, "99999999999999.99", '"99999999999999.990"', "9999999999999999e-2"],
+    ["decimal(38,38)", 0n, "0", "-0.0", "0e999"],
+    ["date", -1, '"1969-12-31"'],
+    ["timestamp_ntz", NOON, '"2030-01-31T12:00"', '"2030-01-31 12:00:00.000000000"'],
     ["boolean", true, "true", '"True"'],
     ["string", "9007199254740993", "9007199254740993", '"9007199254740993"'],
     ["string", 'é"', '"\\u00e9\\""'],
@@ -38,7 +42,7 @@ describe("a value", () => {
   test.each(FITS.flatMap(([type, value, ...texts]) => texts.map((text) => [text, type, value] as const)))(
     "%s is read as a %s",
     (text, type, value) => {
-      expect<unknown>(CONVERTERS[type](text)).toBe(value);
+      expect<unknown>(converterOf(type)(text)).toBe(value);
     },
   );
 
@@ -58,11 +62,14 @@ describe("a value", () => {
     ["timestamp", "640316880000000000"],
     ["long", "9223372036854775808", "1.5", "9007199254740990.5", "1e19", "1e999999999", "1e-999999999", '"1.000"', '"1,000"', '""', "true"],
     ["double", "1e999", '"NaN"', '"12,5"', '""', '" "', '"0x10"', "true", "[]", "[1]"],
+    ["decimal(4,2)", "100", "-100", "0.001", "1e999999999", '"1,5"', "true"],
+    ["date", "20300131", '"2030-02-30"', '"2030-01-31T00:00:00Z"'],
+    ["timestamp_ntz", `${SECONDS}`, '"2030-01-31T12:00:00Z"', '"2030-01-31T12:00:00.0000001"', '"2030-01-31"'],
     ["boolean", "1", '"yes"'],
     ["string", "{}", "[]"],
   ];
   test.each(MISFITS.flatMap(([type, ...texts]) => texts.map((text) => [text, type] as const)))("%s does not fit a %s", (text, type) => {
-    expect(CONVERTERS[type](text)).toBeNull();
+    expect(converterOf(type)(text)).toBeNull();
   });
 });
 
@@ -112,6 +119,8 @@ describe("a list of columns", () => {
   test.each<[unknown, string]>([
     ["page", 'column "page" has no type'],
     ["n:int", 'unknown type "int"; use one of string, long'],
+    ["n:decimal(39,2)", "at most 38 digits"],
+    ["n:decimal(2,3)", "unknown type"],
     ["a:long,A:long", 'two columns have the name "a"'],
     ["seq=n:long", 'every file has a column "seq"'],
     ["a b=n:long", "must be a letter"],
@@ -138,7 +147,7 @@ test("a proposal has the narrowest type that fits every value, and takes no id f
   );
   expect([objectCount, formatColumns(readColumns(columns))]).toEqual([
     3,
-    "id:long,createdAt:timestamp,at:timestamp,zip:string,price:double,user.id:long,user_id_2=user_id:long,tags:json,ok:boolean,mixed:string,big:string,local:string",
+    "id:long,createdAt:timestamp,at:timestamp,zip:string,price:double,user_id_2=user.id:long,user_id:long,tags:json,ok:boolean,mixed:string,big:string,local:timestamp_ntz",
   ]);
 });
 
@@ -158,6 +167,8 @@ test.each([
     ['{"at":NaN,"ok":NaN,"x":NaN}', '{"at":1900000000,"ok":true}'],
     "at:timestamp,ok:boolean,x:double",
   ],
+  ["the name id for the field id", ['{"_id":"65f0","ID":1,"id":17,"id_2":1}'], "id_3=_id:string,ID_4=ID:long,id:long,id_2:long"],
+  ["no name of a field that is null so far", ['{"_id":"65f0","id":null}'], "id_2=_id:string"],
 ])("a proposal takes %s", (_, texts, expected) => {
   const bodies = texts.map((text) => Buffer.from(text));
   expect(formatColumns(proposeColumns(bodies, []).columns)).toBe(expected);
@@ -181,4 +192,52 @@ test("a plain Parquet file has the typed columns last, and its bounds cover all 
     [102, 1, "efbfbf", "f0908080"],
     [104, 3, undefined, undefined],
   ]);
+});
+
+test.each([
+  ["long", "1234567890123456789 1234567890123456790 1.0"],
+  ["long", "1234567890123456800 NaN"],
+  ["decimal(38,9)", "99999999999999.99 1"],
+  ["decimal(38,20)", "0.12345678901234567891"],
+  ["double", "0.1 19.99 1e300"],
+  ["string", "1e400 0.5"],
+  ["string", "1e-400"],
+  ["string", '"NaN"'],
+  ["string", '"2026033103"'],
+  ["string", '"1900000000"'],
+  ["long", "2026033103 2603310359"],
+  ["long", "1900000000123456789"],
+  ["string", '"2030-01-31T12:00:00.123456789Z"'],
+  ["string", '"2030-01-31T12:00:00Z" "2030-01-31T12:00:00"'],
+  ["date", '"2030-01-31"'],
+])("a proposal changes no value: it takes %s for %s", (type, values) => {
+  const bodies = values.split(" ").map((value) => Buffer.from(`{"log_date":${value}}`));
+  expect(formatColumns(proposeColumns(bodies, []).columns)).toBe(`log_date:${type}`);
+});
+
+test("a proposal takes a schema's type unless that would change a value", () => {
+  const body = Buffer.from('{"a":1,"b":"2030-01-31T12:00:00.000000001Z","c":{"k":1},"d":1.5,"f":true}');
+  const declared = [...readColumns("a:double,b:timestamp,c:json,d:double,e.x:date"), ...readColumns("d:long")];
+  expect(formatColumns(proposeColumns([body], [], declared).columns)).toBe("a:double,b:string,c:json,d:double,e.x:date,f:boolean");
+});
+
+test.each([9, 18, 19, 38])("a decimal of %d digits has exact bounds, and a copy of its file has the same bytes", async (precision) => {
+  const options = { contentType: "", segment: 3, columns: withIds(`n:decimal(${precision},0),day:date,at:timestamp_ntz`) };
+  const encoder = new ParquetEncoder(options, true);
+  const largest = 10n ** BigInt(precision) - 1n;
+  const headers = [
+    { name: "h", value: null },
+    { name: "", value: Uint8Array.of(0xff) },
+  ];
+  const record = { offset: 1, timestampMs: 2, eventTimeMs: 0, key: Buffer.from("\ufeff"), headers };
+  for (const n of [largest, -129]) encoder.add({ ...record, body: Buffer.from(`{"n":${n},"day":"1969-12-31","at":"2030-01-31 12:00"}`) });
+  encoder.add({ ...record, key: Buffer.of(), headers: [], body: null });
+  encoder.add({ ...record, body: Buffer.of(0), decodedBody: null, decodedKey: Buffer.from("1") });
+  encoder.add({ ...record, body: Buffer.of(), payload: { objectKey: "k", sizeBytes: 1, sha256: "00" } });
+  const file = encoder.finish();
+  const [decimal, day] = readStatistics(file).columns.flatMap(({ id, bounds }) => (id > 100 ? [bounds] : []));
+  expect([decimal?.lower.toHex(), BigInt(`0x${decimal?.upper.toHex()}`), day?.lower.toHex()]).toEqual(["ff7f", largest, "ffffffff"]);
+  const copier = new ParquetEncoder({ ...options, segment: 0, isCopy: true }, true);
+  for await (const records of readRecords(file)) for (const read of records) copier.add(read);
+  expect(copier.finish()).toEqual(file);
 });

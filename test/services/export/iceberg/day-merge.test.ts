@@ -11,6 +11,7 @@ import { SeededRandom } from "../../../support/seeded-random.ts";
 import { TestFileStore } from "../table-stage.ts";
 
 const { signal } = new AbortController();
+const OPTIONS = { columns: [], backfill: undefined, framedParts: [], lookUp: async () => new Map() };
 
 /** The files have one random record each, and the plan claims these sizes for them. */
 async function prepare(sizesMib: readonly number[]) {
@@ -28,8 +29,8 @@ async function prepare(sizesMib: readonly number[]) {
   const reads = spyOn(directory, "read");
   const readCounts: number[] = [];
   const chunks: Uint8Array[] = [];
-  const openBuilder: OpenFileBuilder = async (options) => {
-    const builder = await openLocalBuilder(options);
+  const openBuilder: OpenFileBuilder = async (options, lookUp) => {
+    const builder = await openLocalBuilder(options, lookUp);
     return {
       add: (page) => builder.add(page),
       addFile(file) {
@@ -46,13 +47,13 @@ async function prepare(sizesMib: readonly number[]) {
   };
   const largeFile = new Semaphore(1);
   const merge = () =>
-    mergeFiles({ random, openBuilder, largeFile, stopping: signal }, directory, { day: 0, inputs, completedAtMs: null }, []);
+    mergeFiles({ random, openBuilder, largeFile, stopping: signal }, directory, { day: 0, inputs, completedAtMs: null }, OPTIONS);
   return { merge, largeFile, reads, readCounts, chunks };
 }
 
 test("a merge reads 8 MiB at a time, and frees its output once that is written", async () => {
   const { merge, readCounts, chunks } = await prepare([7, 7, 3, 3, 1, 5]);
-  expect((await merge()).output).toMatchObject({ recordCount: 6 });
+  expect((await merge()).outputs[0]).toMatchObject({ recordCount: 6 });
   expect(readCounts).toEqual([1, 2, 5, 5, 5, 6]);
   expect(chunks.map(({ length }) => length)).toEqual([0]);
 });
@@ -64,7 +65,7 @@ test("a large merge waits for the node's other large file, and a small one does 
   await small.merge();
   expect(large.reads).not.toHaveBeenCalled();
   large.largeFile.release();
-  expect((await merging).output).toMatchObject({ recordCount: 2 });
+  expect((await merging).outputs[0]).toMatchObject({ recordCount: 2 });
   expect(await large.largeFile.acquire(signal)).toBe(true);
 });
 

@@ -50,7 +50,7 @@ export class SimulatedDays {
       const dayMs = next.day * DAY_MS;
       await this.#commit({
         ...plan,
-        output: plan.inputs.length < 2 ? null : await this.#describe(dayMs, fileCount, metricsOf(dayMs, dayMs + DAY_MS - 1)),
+        outputs: plan.inputs.length < 2 ? [] : [await this.#describe(dayMs, fileCount, metricsOf(dayMs, dayMs + DAY_MS - 1))],
       });
     }
   }
@@ -61,7 +61,7 @@ export class SimulatedDays {
     return entries.flat().flatMap(({ status, file }) => (status === "deleted" ? [] : [file]));
   }
 
-  async #describe(atMs: number, fileCount: number, metrics: Uint8Array): Promise<DataFile> {
+  async #describe(atMs: number, fileCount: number, metrics: DataFile["metrics"]): Promise<DataFile> {
     const key = dataFileKey(this.directory.key, atMs, "file", this.#random);
     await this.store.create(key, new Uint8Array());
     const url = this.directory.urlOf(key);
@@ -77,13 +77,15 @@ export class SimulatedDays {
       nowMs: this.#nowMs,
       snapshotsMax,
       columns: NO_COLUMNS,
+      // As in an upgrade, so that manifests of both layouts are merged.
+      hasColumnSizes: version > 3,
       content,
     });
     if (base !== null) await this.directory.deleteExpired(version, this.table, base, snapshotsMax);
   }
 }
 
-function metricsOf(firstMs: number, lastMs: number): Uint8Array {
+function metricsOf(firstMs: number, lastMs: number): DataFile["metrics"] {
   const encoder = new ParquetEncoder({ contentType: "", segment: 0 }, true);
   const chunks = [firstMs, lastMs].map((timestampMs, offset) => encoder.add({ offset, timestampMs, key: null, headers: [], body: null }));
   return encodeMetrics(readStatistics(Buffer.concat([...chunks, encoder.finish()])));

@@ -1,5 +1,5 @@
 /** Turns the files of streams and topics on and off, and changes their formats, intervals and columns. */
-import { COLUMN_TYPES } from "../../../../src/lib/typed-column.ts";
+import { COLUMN_KINDS, DEFAULT_DECIMAL, type TypedColumn } from "../../../../src/lib/typed-column.ts";
 import type { FilesChange } from "../../../../src/metadata/commands/file-commands.ts";
 import { ClientActor } from "../../clients/stage.ts";
 import type { FileStage } from "./file-stage.ts";
@@ -21,7 +21,12 @@ export class FileSwitcher extends ClientActor {
     const anyNode = { name: "", detail: `${name} ${JSON.stringify(change)}` };
     await client.ask("set files", anyNode, (_service, _topics, { files }) => files.configure(name, change));
     if (format !== "iceberg" || !this.prng.chance(COLUMNS_CHANCE)) return;
-    const columns = COLUMN_TYPES.filter(() => this.prng.chance(0.3)).map((type) => ({ name: `${type}_field`, type, path: "n" }));
-    await client.ask("set columns", { name: "", detail: name }, (_service, _topics, { files }) => files.setColumns(name, columns));
+    const columns = COLUMN_KINDS.filter(() => this.prng.chance(0.3)).map(
+      (kind): TypedColumn => ({ name: `${kind}_field`, type: kind === "decimal" ? DEFAULT_DECIMAL : kind, path: "n" }),
+    );
+    const isBackfill = this.prng.chance(0.5);
+    await client.ask("set columns", { name: "", detail: name }, (_service, _topics, { files }) =>
+      files.setColumns(name, columns, isBackfill),
+    );
   }
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { isPortableJson } from "../../../../src/services/export/formats/json-text.ts";
-import { SeededRandom } from "../../../support/seeded-random.ts";
+import { isPortableJson } from "../../src/lib/json-text.ts";
+import { SeededRandom } from "../support/seeded-random.ts";
 
 /** Makes a text too long to be parsed. */
 const PADDING = " ".repeat(256 * 1024);

@@ -1,0 +1,56 @@
+/** Records with a JSON Schema are JSON already. The schema only gives the types of their columns. */
+import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
+import { isPortableJson, toJsonLine } from "../../lib/json-text.ts";
+import { isObject } from "../../lib/json-value.ts";
+import { Undecodable } from "./binary-input.ts";
+import { type CompiledSchema, type SchemaSource, type Shape, unionShape, type ValueDecoder } from "./schema.ts";
+
+const TYPE_SHAPES = new Map<unknown, Shape>([
+  ["string", "string"],
+  ["integer", "long"],
+  ["number", "double"],
+  ["boolean", "boolean"],
+  ["array", "json"],
+  ["object", "json"],
+]);
+
+export function compileJsonSchema({ text, references }: SchemaSource): CompiledSchema {
+  const documents = new Map<string, unknown>(references.map((reference) => [reference.name, JSON.parse(reference.text)]));
+  const shapes = new Map<object, Shape>();
+
+  function shapeOf(schema: unknown, document: unknown): Shape {
+    if (!isObject(schema)) return null;
+    // The first entry ends a cycle of references.
+    if (!shapes.has(schema)) shapes.set(schema, null).set(schema, findShape(schema, document));
+    return shapes.get(schema) ?? null;
+  }
+
+  function findShape({ $ref, properties, oneOf, anyOf, type, format }: Readonly<Record<string, unknown>>, document: unknown): Shape {
+    if (typeof $ref === "string") {
+      const [name = "", pointer = ""] = $ref.split("#");
+      const target = name === "" ? document : documents.get(name);
+      const path = pointer.split("/").slice(1);
+      return shapeOf(path.reduce(memberOf, target), target);
+    }
+    if (isObject(properties)) return () => Object.entries(properties).map(([name, property]) => [name, shapeOf(property, document)]);
+    const branches = oneOf ?? anyOf;
+    if (Array.isArray(branches)) return unionShape(branches.flatMap((branch) => shapeOf(branch, document) ?? []));
+    if (format === "date-time") return "timestamp";
+    return format === "date" ? "date" : unionShape([type].flat().flatMap((name) => TYPE_SHAPES.get(name) ?? []));
+  }
+
+  const root: unknown = JSON.parse(text);
+  const decoder: ValueDecoder = {
+    shape: shapeOf(root, root),
+    write(input, output) {
+      const json = decodeUtf8(input.rest());
+      if (json === null || !isPortableJson(json)) throw new Undecodable("it is not valid JSON");
+      output.raw(utf8Encoder.encode(toJsonLine(json)));
+    },
+  };
+  return () => decoder;
+}
+
+function memberOf(value: unknown, name: string): unknown {
+  return isObject(value) ? value[name] : undefined;
+}

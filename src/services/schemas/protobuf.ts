@@ -1,0 +1,198 @@
+/**
+ * Turns Protobuf straight into JSON. protobufjs only parses the schema: its decoder would build every object of a record before the
+ * limit on the output could apply. Import this file on first use.
+ */
+import protobuf from "protobufjs";
+import { utf8Encoder } from "../../lib/bytes.ts";
+import { DEFAULT_DECIMAL, decimalType } from "../../lib/typed-column.ts";
+import { type BinaryInput, Undecodable } from "./binary-input.ts";
+import { type JsonOutput, memberPrefix } from "./json-output.ts";
+import { addBuiltInTypes } from "./protobuf-imports.ts";
+import { LENGTH, MessageFields, SCALARS, signed, VARINT, type WireDecoder } from "./protobuf-wire.ts";
+import type { CompiledSchema, SchemaSource, Shape } from "./schema.ts";
+
+/** Writes a message, or one of its fields. */
+interface FieldsDecoder {
+  readonly shape: Shape;
+  write(fields: MessageFields, output: JsonOutput): void;
+}
+
+const DECIMAL_NAME = ".confluent.type.Decimal";
+/** The messages that stand for their only field. */
+const WRAPPER_NAME = /^\.google\.protobuf\.(?:Struct|(?:Double|Float|U?Int(?:32|64)|Bool|String|Bytes|List)Value)$/;
+const WELL_KNOWN: Readonly<Record<string, FieldsDecoder>> = {
+  ".google.protobuf.Timestamp": {
+    shape: "timestamp",
+    write: (fields, output) => output.timestamp(BigInt(fields.integer(1, 64)) * 1_000_000_000n + BigInt(fields.integer(2, 32)), 9, "Z"),
+  },
+  ".google.type.Date": {
+    shape: "date",
+    write: (fields, output) =>
+      output.ascii(`"${[4, 2, 2].map((digits, at) => String(fields.integer(at + 1, 32)).padStart(digits, "0")).join("-")}"`),
+  },
+  [DECIMAL_NAME]: {
+    shape: DEFAULT_DECIMAL,
+    write: (fields, output) => output.decimal(fields.last(1, LENGTH).rest(), Number(fields.integer(3, 32))),
+  },
+};
+
+/** Throws if the schema is invalid. */
+export function compileProtobuf({ text, references }: SchemaSource): CompiledSchema {
+  const root = new protobuf.Root();
+  const parse = (source: string) => protobuf.parse(source, root, { keepCase: true });
+  const file = parse(text);
+  // Taken before other files add their messages to the same package.
+  const messages = messagesIn(file.package ? root.define(file.package) : root);
+  const files = [file, ...references.map((reference) => parse(reference.text))];
+  addBuiltInTypes(
+    root,
+    files.flatMap(({ imports = [] }) => imports),
+  );
+  // Extensions of unknown messages declare options, which do not affect records.
+  root.deferred = [];
+  root.resolveAll();
+  const types = new ProtobufTypes();
+  return (frame) => types.message(selectMessage(messages, frame));
+}
+
+function messagesIn({ nestedArray }: protobuf.NamespaceBase): protobuf.Type[] {
+  return nestedArray.filter((nested) => nested instanceof protobuf.Type);
+}
+
+/** The frame has a list of indexes that leads to a message of the file. An empty list stands for the first. */
+function selectMessage(messages: readonly protobuf.Type[], frame: BinaryInput): protobuf.Type {
+  const count = frame.zigzag();
+  let type = messages[count === 0 ? 0 : Number(frame.zigzag())];
+  for (let level = 1; level < count && type !== undefined; level++) type = messagesIn(type)[Number(frame.zigzag())];
+  if (type === undefined || count < 0) throw new Undecodable("it names a message that the schema does not have");
+  return type;
+}
+
+class ProtobufTypes {
+  readonly #messages = new Map<protobuf.Type, WireDecoder>();
+
+  message(type: protobuf.Type): WireDecoder {
+    const known = this.#messages.get(type);
+    if (known !== undefined) return known;
+    const { shape, write } = WELL_KNOWN[type.fullName] ?? this.#body(type);
+    const decoder: WireDecoder = { wireType: LENGTH, shape, write: (input, output) => write(new MessageFields(input), output) };
+    this.#messages.set(type, decoder);
+    return decoder;
+  }
+
+  #body({ fullName, fieldsArray }: protobuf.Type): FieldsDecoder {
+    const [first] = fieldsArray;
+    if (first !== undefined && WRAPPER_NAME.test(fullName)) return this.#field(first);
+    const compile = () => fieldsArray.map((field, at) => ({ field, prefix: memberPrefix(field.name, at), ...this.#field(field) }));
+    let compiled: ReturnType<typeof compile> | undefined;
+    // On first use, because a field may have this type again.
+    const members = () => (compiled ??= compile());
+    if (fullName === ".google.protobuf.Value") {
+      const write: FieldsDecoder["write"] = (fields, output) => {
+        const member = members().find(({ field }) => field !== first && isSet(field, fields));
+        if (member === undefined) output.ascii("null");
+        else member.write(fields, output);
+      };
+      return { shape: "json", write };
+    }
+    return {
+      shape: () => members().map(({ field, shape }) => [field.name, shape]),
+      write(fields, output) {
+        output.open("{");
+        for (const { prefix, write } of members()) {
+          output.raw(prefix);
+          write(fields, output);
+        }
+        output.close("}");
+      },
+    };
+  }
+
+  /** An absent field is null if the schema can tell it from a zero, and else that zero. */
+  #field(field: protobuf.Field): FieldsDecoder {
+    const { id, resolvedType } = field;
+    const isMessage = resolvedType instanceof protobuf.Type;
+    if (field instanceof protobuf.MapField) return map(id, field.keyType, this.#value(field));
+    // A registry that was given a compiled schema may spell a map out as a list of entries.
+    const { 1: key, 2: entryValue } = isMessage && resolvedType.getOption("map_entry") ? resolvedType.fieldsById : {};
+    if (key !== undefined && entryValue !== undefined) return map(id, key.type, this.#value(entryValue));
+    const value = this.#value(field);
+    if (field.repeated) return repeated(id, value, "[", "]");
+    const isNullable = isMessage || Boolean(field.hasPresence);
+    return {
+      shape: resolvedType?.fullName === DECIMAL_NAME ? decimalShapeOf(field) : value.shape,
+      write(fields, output) {
+        if (isNullable && !isSet(field, fields)) output.ascii("null");
+        else value.write(isMessage ? fields.merged(id) : fields.last(id, value.wireType), output);
+      },
+    };
+  }
+
+  #value({ type, resolvedType }: protobuf.FieldBase): WireDecoder {
+    if (resolvedType === null) return scalar(type);
+    return resolvedType instanceof protobuf.Type ? this.message(resolvedType) : enumeration(resolvedType);
+  }
+}
+
+/** Of the fields of a `oneof`, only the last in the message counts. */
+function isSet({ id, partOf }: protobuf.Field, fields: MessageFields): boolean {
+  const position = fields.positionOf(id);
+  return position >= 0 && (partOf?.fieldsArray.every((other) => fields.positionOf(other.id) <= position) ?? true);
+}
+
+/** Confluent's converter gives the digits of a decimal in an option of its field. */
+function decimalShapeOf({ parsedOptions }: protobuf.Field): Shape {
+  const parameters = (parsedOptions ?? []).flatMap((option) => option["(confluent.field_meta)"]?.params ?? []);
+  const numberOf = (name: string): number => Number(parameters.find(({ key }) => String(key).endsWith(name))?.value);
+  return decimalType(numberOf("precision"), numberOf("scale")) ?? DEFAULT_DECIMAL;
+}
+
+function scalar(type: string): WireDecoder {
+  const decoder = SCALARS[type];
+  if (decoder === undefined) throw new Undecodable(`the type ${type} is not defined`);
+  return decoder;
+}
+
+/** A value without a name is written as its number. */
+function enumeration({ valuesById }: protobuf.Enum): WireDecoder {
+  const names = new Map(Object.entries(valuesById).map(([id, name]) => [Number(id), utf8Encoder.encode(JSON.stringify(name))]));
+  return {
+    wireType: VARINT,
+    shape: "string",
+    write(input, output) {
+      const id = Number(signed(input.varint(), 32));
+      const name = names.get(id);
+      if (name === undefined) output.ascii(String(id));
+      else output.raw(name);
+    },
+  };
+}
+
+function repeated(id: number, item: Omit<WireDecoder, "shape">, opening: "[" | "{", closing: "]" | "}"): FieldsDecoder {
+  return {
+    shape: "json",
+    write(fields, output) {
+      let separator = "";
+      output.open(opening);
+      fields.each(id, item.wireType, (input) => {
+        output.ascii(separator);
+        separator = ",";
+        item.write(input, output);
+      });
+      output.close(closing);
+    },
+  };
+}
+
+function map(id: number, keyType: string, value: WireDecoder): FieldsDecoder {
+  const key = scalar(keyType);
+  const quote = keyType === "string" ? "" : '"';
+  const write: WireDecoder["write"] = (input, output) => {
+    const entry = new MessageFields(input);
+    output.ascii(quote);
+    key.write(entry.last(1, key.wireType), output);
+    output.ascii(`${quote}:`);
+    value.write(entry.last(2, value.wireType), output);
+  };
+  return repeated(id, { wireType: LENGTH, write }, "{", "}");
+}

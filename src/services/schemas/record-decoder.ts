@@ -1,0 +1,132 @@
+/**
+ * Turns the keys and bodies that a schema registry's serializers write into JSON. `load` fetches the schemas of some records, and
+ * `decode` is then synchronous. Its time and memory are proportional to the size of the record and its schema.
+ *
+ * A frame is a zero byte and a 32-bit id, or a one and a GUID. It starts the key or the body, or is in a header.
+ */
+import type { StoredRecord } from "../../engine/records/record.ts";
+import { messageOf } from "../../lib/errors.ts";
+import { KIB, MIB, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
+import { boundedText } from "../../lib/plain-text.ts";
+import type { ColumnType } from "../../lib/typed-column.ts";
+import { optionOf, type StoredSections } from "../../wire/stream-settings.ts";
+import { compileAvro } from "./avro.ts";
+import { BinaryInput, Undecodable } from "./binary-input.ts";
+import { JsonOutput } from "./json-output.ts";
+import { compileJsonSchema } from "./json-schema.ts";
+import { type CompiledSchema, type LookUpSchemas, lengthOf, type SchemaId, type SchemaSource, type Shape } from "./schema.ts";
+
+export type RecordPart = "key" | "body";
+export type EncodedRecord = Pick<StoredRecord, "key" | "headers" | "body">;
+
+export type Decoded =
+  /** `json` is UTF-8 on one line. */
+  | { readonly json: Uint8Array; readonly shape: Shape; readonly problem?: undefined }
+  | { readonly json?: undefined; readonly problem: string };
+
+const HEADER_NAMES: Readonly<Record<RecordPart, string>> = { key: "__key_schema_id", body: "__value_schema_id" };
+const INPUT_BYTES_MAX = 4 * MIB;
+const OUTPUT_BYTES_MAX = 16 * MIB;
+/** JSON repeats the names of fields, and spells out the nulls and zeros for which a record has one byte or none. */
+const OUTPUT_PER_INPUT_BYTE = 256;
+const OUTPUT_PER_SCHEMA_CHARACTER = 4;
+const FIELD_DEPTH_MAX = 3;
+const FIELDS_MAX = 1000;
+
+/** A compiled schema lives as long as the cache holds its source. */
+const compiledSchemas = new WeakMap<SchemaSource, Promise<CompiledSchema>>();
+
+/** Returns the parts of a stream's records that its settings declare as framed. */
+export function framedPartsOf(settings: Partial<StoredSections>): readonly RecordPart[] {
+  return (["key", "body"] as const).filter((part) => optionOf(settings, part === "key" ? "keyFormat" : "valueFormat") === "registry");
+}
+
+export class RecordDecoder {
+  readonly #schemas = new Map<SchemaId, { readonly select: CompiledSchema; readonly spareBytes: number }>();
+  readonly #output = new JsonOutput();
+
+  constructor(
+    private readonly parts: readonly RecordPart[],
+    private readonly lookUp: LookUpSchemas,
+  ) {}
+
+  /** Rejects like `lookUp`. */
+  async load(records: Iterable<EncodedRecord>): Promise<void> {
+    const ids = new Set<SchemaId>();
+    for (const record of records) {
+      for (const part of this.parts) {
+        const bytes = record[part];
+        const id = bytes === null ? null : readId(headerFrameOf(record, part) ?? new BinaryInput(bytes));
+        if (id !== null && !this.#schemas.has(id)) ids.add(id);
+      }
+    }
+    if (ids.size === 0) return;
+    for (const [id, source] of await this.lookUp([...ids])) {
+      const compiled = compiledSchemas.get(source) ?? compile(source).catch(rejectRecords);
+      compiledSchemas.set(source, compiled);
+      this.#schemas.set(id, { select: await compiled, spareBytes: KIB + OUTPUT_PER_SCHEMA_CHARACTER * lengthOf(source) });
+    }
+  }
+
+  /** The record must have been loaded. Returns null if the part is null, has no frame, or is not one to decode. Never throws. */
+  decode(record: EncodedRecord, part: RecordPart): Decoded | null {
+    const bytes = record[part];
+    if (bytes === null || !this.parts.includes(part)) return null;
+    const input = new BinaryInput(bytes);
+    const frame = headerFrameOf(record, part) ?? input;
+    const id = readId(frame);
+    if (id === null) return null;
+    const schema = this.#schemas.get(id);
+    if (schema === undefined) return { problem: `the ${part} has the schema ${id}, which was not found in the registry` };
+    try {
+      if (bytes.length > INPUT_BYTES_MAX) throw new Undecodable(`it has more than ${INPUT_BYTES_MAX} bytes`);
+      const { shape, write } = schema.select(frame);
+      this.#output.begin(Math.min(OUTPUT_BYTES_MAX, OUTPUT_PER_INPUT_BYTE * bytes.length + schema.spareBytes));
+      write(input, this.#output);
+      if (input.at < input.end) throw new Undecodable("more bytes follow its last field");
+      return { json: this.#output.end(), shape };
+    } catch (error) {
+      // Any error counts, because a schema is input too, and can for example exhaust the stack.
+      return { problem: boundedText(`the ${part} cannot be decoded with the schema ${id}: ${messageOf(error)}`, PROBLEM_CHARACTERS_MAX) };
+    }
+  }
+}
+
+function headerFrameOf({ headers }: EncodedRecord, part: RecordPart): BinaryInput | null {
+  const value = headers.findLast(({ name }) => name === HEADER_NAMES[part])?.value ?? null;
+  return value === null ? null : new BinaryInput(value);
+}
+
+function readId(frame: BinaryInput): SchemaId | null {
+  const version = frame.end > 4 ? frame.byte() : null;
+  if (version === 1 && frame.end > 16) return frame.uuid();
+  const id = version === 0 ? frame.fixed(4).getInt32(0) : -1;
+  return id < 0 ? null : id;
+}
+
+async function compile(source: SchemaSource): Promise<CompiledSchema> {
+  if (source.type === "AVRO") return compileAvro(source);
+  if (source.type === "JSON") return compileJsonSchema(source);
+  if (source.type === "PROTOBUF") return (await import("./protobuf.ts")).compileProtobuf(source);
+  throw new Error(`its type ${source.type} is not supported`);
+}
+
+function rejectRecords(cause: unknown): CompiledSchema {
+  const error = new Undecodable(`the schema cannot be used: ${messageOf(cause)}`);
+  return () => {
+    throw error;
+  };
+}
+
+/** Lists the paths of an object's fields with the types of their columns. A deeper object is one JSON column. */
+export function fieldsOf(root: Shape): { readonly path: string; readonly type: ColumnType }[] {
+  const fields: ReturnType<typeof fieldsOf> = [];
+  let visitCount = 0;
+  const visit = (shape: Shape, path: readonly string[]): void => {
+    if (++visitCount > FIELDS_MAX || shape === null) return;
+    if (typeof shape === "function" && path.length < FIELD_DEPTH_MAX) for (const [name, field] of shape()) visit(field, [...path, name]);
+    else if (path.length > 0) fields.push({ path: path.join("."), type: typeof shape === "function" ? "json" : shape });
+  };
+  visit(root, []);
+  return fields;
+}

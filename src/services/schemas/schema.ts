@@ -1,0 +1,46 @@
+/** What the decoders of Avro, Protobuf and JSON Schema have in common. */
+import type { ColumnType } from "../../lib/typed-column.ts";
+import type { BinaryInput } from "./binary-input.ts";
+import type { JsonOutput } from "./json-output.ts";
+
+/** A number, or the GUID that newer serializers can put in a header. */
+export type SchemaId = number | string;
+
+/** A schema as the registry has it. It is plain data, so that it can go to another thread. */
+export interface SchemaSource {
+  /** `AVRO`, `PROTOBUF` or `JSON`. */
+  readonly type: string;
+  readonly text: string;
+  /** All that it refers to, also indirectly. Each comes after those that it needs. */
+  readonly references: readonly { readonly name: string; readonly text: string }[];
+}
+
+/** An id that the registry does not have is absent. */
+export type SchemaSources = ReadonlyMap<SchemaId, SchemaSource>;
+
+/** Rejects if the registry cannot say whether it has one of the ids. */
+export type LookUpSchemas = (ids: readonly SchemaId[]) => Promise<SchemaSources>;
+
+/** A column's type, null if the schema does not determine one, or an object. Its fields are listed on demand, because types can be recursive. */
+export type Shape = ColumnType | null | (() => readonly (readonly [name: string, shape: Shape])[]);
+
+export interface ValueDecoder {
+  readonly shape: Shape;
+  /** Reads one value and writes it as JSON. Throws `Undecodable`. */
+  write(input: BinaryInput, output: JsonOutput): void;
+}
+
+/** Selects the type of one record. Only Protobuf has several in a schema, and reads from the frame which it is. */
+export type CompiledSchema = (frame: BinaryInput) => ValueDecoder;
+
+export function lengthOf({ text, references }: SchemaSource): number {
+  return references.reduce((sum, reference) => sum + reference.text.length, text.length);
+}
+
+/** Returns the shape of a value that has any one of these shapes. */
+export function unionShape(shapes: readonly Shape[]): Shape {
+  const distinct = [...new Set(shapes)];
+  if (distinct.length <= 1) return distinct[0] ?? null;
+  if (distinct.every((shape) => typeof shape === "function")) return () => distinct.flatMap((fields) => fields());
+  return distinct.some((shape) => typeof shape === "function" || shape === "json") ? "json" : "string";
+}

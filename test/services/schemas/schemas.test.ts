@@ -1,0 +1,60 @@
+import { expect, test } from "bun:test";
+import type { SchemaId } from "../../../src/services/schemas/schema.ts";
+import { Schemas } from "../../../src/services/schemas/schemas.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
+import { FakeRegistry, guidOf } from "./fake-registry.ts";
+
+function start() {
+  const [clock, registry] = [new ManualClock(), new FakeRegistry()];
+  const schemas = new Schemas({ clock, schemaRegistry: registry, stopping: new AbortController().signal });
+  const lookUp = schemas.lookUpFor(1);
+  const find = async (...ids: SchemaId[]): Promise<SchemaId[]> => {
+    const found = lookUp(ids);
+    while (Bun.peek.status(found) === "pending") await clock.advance(500);
+    return [...(await found).keys()];
+  };
+  return { clock, registry, lookUp, find };
+}
+
+test("concurrent and later lookups share one request, and work while the registry is down", async () => {
+  const { registry, lookUp, find } = start();
+  registry.add({ type: "int" });
+  await Promise.all([lookUp([1]), lookUp([1])]);
+  registry.fault = "down";
+  expect([await find(1), registry.requests]).toEqual([[1], ["/schemas/ids/1"]]);
+});
+
+test.each([
+  ["down", "connection refused"],
+  [404, "check --schema-registry"],
+  [200, "check --schema-registry"],
+  [401, "check PICO_SCHEMA_REGISTRY_AUTH"],
+  [503, "status 503"],
+] as const)("the fault %p is not taken for an unknown id", async (fault, message) => {
+  const { registry, lookUp } = start();
+  registry.fault = fault;
+  for (const id of [1, guidOf(1)]) await expect(lookUp([id])).rejects.toThrow(message);
+});
+
+test("an id is found if it appears during the retries, or after them", async () => {
+  const { clock, registry, find } = start();
+  clock.schedule(2000, () => registry.add({ type: "int" }));
+  expect(await find(1, 2)).toEqual([1]);
+  registry.add({ type: "int" });
+  expect(await find(2)).toEqual([2]);
+});
+
+test("made-up ids cause a bounded number of requests, and do not hide the next real one", async () => {
+  const { registry, find } = start();
+  const madeUp = Array.from({ length: 5000 }, (_, at) => 1_000_000 + at);
+  for (let round = 0; round < 5; round++) expect(await find(...madeUp)).toEqual([]);
+  expect(registry.requests.length).toBeLessThanOrEqual(600);
+  expect(await find(...madeUp, registry.add({ type: "int" }))).toEqual([1]);
+});
+
+test("the cache drops its oldest schemas when it is full", async () => {
+  const { registry, find } = start();
+  for (let count = 0; count < 3; count++) await find(registry.add(" ".repeat(3_000_000)));
+  await find(1, 3);
+  expect(registry.requests.slice(3)).toEqual(["/schemas/ids/1"]);
+});
