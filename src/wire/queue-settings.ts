@@ -3,6 +3,7 @@
  * and the CLI all read this file, which has no server dependencies.
  */
 import { KIB } from "../lib/limits.ts";
+import type { Declaration } from "./setting.ts";
 
 const HOUR_MS = 3600 * 1000;
 
@@ -78,85 +79,81 @@ export type QueueSettingsInput = Partial<Omit<QueueSettings, "deadLetters" | "la
   readonly labels?: Readonly<Record<string, string | null>>;
 };
 
-export interface QueueSetting {
-  readonly type:
-    | { readonly kind: "number" | "duration"; readonly min: number; readonly max: number }
-    | { readonly kind: "choice"; readonly choices: readonly string[] }
-    /** `name` is the name of a stream or topic. */
-    | { readonly kind: "name" | "boolean" | "labels" };
-  /** Absent if the default depends on the queue; the description then states it. */
-  readonly default?: number | string | boolean;
-  /** Completes the phrase "null ...", if the setting accepts null. */
-  readonly ifNull?: string;
-  /** The setting cannot be changed after the queue is created. */
-  readonly isFixed?: true;
-  /** One or two sentences, without the last full stop. */
-  readonly description: string;
-}
-
+/** `setting.ts` explains the fields. If a default depends on the queue, the description states it. */
 export const QUEUE_SETTINGS = {
   source: {
-    type: { kind: "name" },
+    type: { kind: "stream" },
     isFixed: true,
     description: "The stream or topic that holds the messages; `/{queue}` by default. It is created if it does not exist",
+    flag: { name: "--source" },
   },
   start: {
     type: { kind: "choice", choices: ["oldest", "now"] },
     default: "oldest",
     isFixed: true,
     description: "Whether the records that the source already has are messages too",
+    flag: { name: "--start" },
   },
   leaseMs: {
     type: { kind: "duration", min: QUEUE_LEASE_MS_MIN, max: QUEUE_LEASE_MS_MAX },
     default: 30_000,
     description: "How long a worker has to settle a message or extend its lease",
+    flag: { name: "--lease" },
   },
   attemptsMax: {
     type: { kind: "number", min: 1, max: 1_000_000 },
     default: 5,
     ifNull: "for no limit",
     description: "A message becomes a dead letter after this many failed attempts",
+    flag: { name: "--attempts-max" },
   },
   backoffMs: {
     type: { kind: "duration", min: 0, max: QUEUE_DELAY_MS_MAX },
     default: 1000,
     description: "The wait before the first retry. It doubles with each attempt, with jitter",
+    flag: { name: "--backoff" },
   },
   backoffMaxMs: {
     type: { kind: "duration", min: 0, max: QUEUE_DELAY_MS_MAX },
     default: 300_000,
     description: "The wait before a retry stops doubling here",
+    flag: { name: "--backoff-max" },
   },
   deadLetters: {
-    type: { kind: "name" },
+    type: { kind: "stream" },
     ifNull: "for the default",
     description: "The stream or topic that gets the dead letters; `{source}/dead` by default. It is created when it is first needed",
+    flag: { name: "--dead-letters" },
   },
   ordered: {
     type: { kind: "boolean" },
     default: false,
     isFixed: true,
     description: "Delivers the messages of each key in order, one at a time",
+    flag: { name: "--ordered" },
   },
   trim: {
     type: { kind: "boolean" },
     description: "Trims settled messages from the source. By default it is true if the queue created its source",
+    flag: { name: "--trim", takesOnOff: true },
   },
   delayMs: {
     type: { kind: "duration", min: 0, max: QUEUE_DELAY_MS_MAX },
     default: 0,
     description: "Delays each message that has no delay of its own",
+    flag: { name: "--delay" },
   },
   deduplicationMs: {
     type: { kind: "duration", min: 0, max: 24 * HOUR_MS },
     default: 300_000,
     description: "A message is dropped if one with the same id was sent less than this long before it",
+    flag: { name: "--deduplication" },
   },
   labels: {
     type: { kind: "labels" },
     description: "Texts that are stored with the queue and have no effect on it. A change keeps the labels that it does not name",
   },
-} as const satisfies Record<keyof QueueSettings, QueueSetting>;
+} as const satisfies Record<keyof QueueSettings, Declaration>;
 
 /** Whether SQS clients see the queue as a FIFO queue. */
 export function isFifoQueue(queue: string, { ordered }: QueueSettings): boolean {

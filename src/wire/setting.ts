@@ -1,7 +1,8 @@
 /**
- * What the declaration of a setting consists of, and the conversions that follow from it. `stream-settings.ts` has the declarations.
+ * What the declaration of a setting consists of, and the conversions that follow from it. Streams, queues and token limits each
+ * have a table of declarations, from which their schemas and flags are made.
  *
- * Users see a flat set of names, such as `retentionMs`. The server stores and changes settings in sections, such as
+ * Users see a flat set of names, such as `retentionMs`. The server stores and changes a stream's settings in sections, such as
  * `{ retention: { ms } }`, except for options, which it stores by name. This file has no server dependencies, so that clients can import it.
  */
 import { parseStrictSize } from "./integers.ts";
@@ -22,18 +23,24 @@ export type SettingType =
   | { readonly kind: "fraction" }
   | { readonly kind: "choice"; readonly choices: readonly string[] }
   /** Printable ASCII, not empty. `noun` says what the text is, as in "a media type". */
-  | { readonly kind: "text"; readonly noun: string; readonly lengthMax: number };
+  | { readonly kind: "text"; readonly noun: string; readonly lengthMax: number }
+  /** The name of a stream or topic, texts by name, or a list of typed columns. Each is checked by the service that uses it. */
+  | { readonly kind: "stream" | "labels" | "columns" };
 
 export type SettingValue = boolean | number | string | null;
 
 export interface Declaration {
-  /** Groups related settings. Every section holds options, except for those that `stream-settings.ts` lists. */
-  readonly section: string;
+  /** Groups related settings of a stream. Every section holds options, except for those that `stream-settings.ts` lists. */
+  readonly section?: string;
   /** The setting's field in its section. @default the setting's name */
   readonly key?: string;
   readonly type: SettingType;
-  /** The value until another is set. Null in a request restores it. A setting without a default cannot be null. */
+  /** The value until another is set. For a stream, null in a request restores it, so a setting without a default cannot be null. */
   readonly default?: SettingValue;
+  /** Completes the phrase "null ...", for a setting of a queue that accepts null. */
+  readonly ifNull?: string;
+  /** It cannot be changed after the queue is created. */
+  readonly isFixed?: true;
   /** One sentence without a full stop, for OpenAPI. */
   readonly description: string;
   /**
@@ -41,8 +48,16 @@ export interface Declaration {
    * state is: in the response to HEAD, the list of streams, the admin API and `pico head`. The two texts default to `description`.
    */
   readonly header?: { readonly name: string; readonly requestText?: string; readonly responseText?: string };
-  /** The flag of `pico create` and `pico topic set`. For an invalid value, the error shows `example`, or says `problem`. A boolean also gets `--no-`. */
-  readonly flag?: { readonly name: string; readonly help: string; readonly example?: string; readonly problem?: string };
+  readonly flag?: {
+    readonly name: string;
+    /** @default the description */
+    readonly help?: string;
+    /** For an invalid value, the error shows `example`, or says `problem`. */
+    readonly example?: string;
+    readonly problem?: string;
+    /** A boolean takes `on` or `off`. Otherwise it is a switch, which `--no-` undoes. */
+    readonly takesOnOff?: true;
+  };
   /**
    * The topic config. `min` is the lowest number that Kafka accepts, `noLimit` is how it shows null if not as -1, and `broker` is the
    * broker config that shows the default.
@@ -59,6 +74,7 @@ export interface Declaration {
 export interface Setting extends Declaration {
   /** The JSON field, which is also the client's option. */
   readonly name: string;
+  readonly section: string;
   readonly key: string;
 }
 
@@ -77,7 +93,7 @@ export type Values<T extends Table, Filter = unknown> = { [Name in keyof T as T[
 
 /** The same values in their sections. */
 export type Sections<T extends Table> = {
-  [Section in T[keyof T]["section"]]: {
+  [Section in T[keyof T]["section"] & string]: {
     [Name in keyof Values<T, { section: Section }> & keyof T as T[Name] extends { key: infer Key extends string } ? Key : Name]: ValueOf<
       T[Name]
     >;
@@ -85,7 +101,7 @@ export type Sections<T extends Table> = {
 };
 
 export function listSettings(table: Table): readonly Setting[] {
-  return Object.entries(table).map(([name, declaration]) => ({ name, key: name, ...declaration }));
+  return Object.entries(table).map(([name, declaration]) => ({ name, section: "", key: name, ...declaration }));
 }
 
 /** Selects the settings that declare `part`. */
@@ -127,6 +143,7 @@ export function isValid(type: SettingType, value: unknown): value is NonNullable
   if (type.kind === "fraction") return typeof value === "number" && value >= 0 && value <= 1;
   if (type.kind === "choice") return typeof value === "string" && type.choices.includes(value);
   if (type.kind === "text") return typeof value === "string" && value.length <= type.lengthMax && /^[\x20-\x7e]+$/.test(value);
+  if (!isNumberType(type)) return false;
   return typeof value === "number" && Number.isSafeInteger(value) && value >= (type.min ?? 0) && value <= (type.max ?? value);
 }
 
@@ -144,6 +161,7 @@ export function describeType(type: SettingType): string {
   if (type.kind === "fraction") return "a number from 0 to 1";
   if (type.kind === "choice") return type.choices.map((choice) => `"${choice}"`).join(" or ");
   if (type.kind === "text") return `${type.noun}, of at most ${type.lengthMax} ASCII characters`;
+  if (!isNumberType(type)) return type.kind === "stream" ? "the name of a stream or topic" : `a list of ${type.kind}`;
   return `a whole number from ${type.min ?? 0} to ${type.max ?? "2^53-1"}`;
 }
 

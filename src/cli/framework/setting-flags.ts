@@ -1,8 +1,9 @@
-/** The flags of `pico create` and `pico topic set` that the table of settings declares, and settings written like those flags. */
+/** The flags that a table of settings declares, and settings written like those flags. */
 import {
   byName,
   describeDefault,
   describeType,
+  isNumberType,
   isValid,
   parseText,
   type Setting,
@@ -25,24 +26,37 @@ const QUANTITIES = {
 /** The help shows `defaultText` if it is given, and otherwise each setting's own default. With it, a boolean can also be turned off. */
 export function settingFlags(settings: readonly Setting[], defaultText?: string | null): readonly FlagDefinition[] {
   return settingsWith("flag", settings).flatMap((setting) => {
-    const { type, flag } = setting;
-    if (type.kind === "boolean") {
-      const on = defineCallFlag(flag.name, null, flag.help, null);
+    const { flag, description, ifNull, default: fallback } = setting;
+    const text = flag.help ?? description.replace(/^./, (letter) => letter.toLowerCase()).replaceAll("`", "");
+    const help = ifNull === undefined ? text : `${text}; write "${nullWord(setting)}" ${ifNull}`;
+    const placeholder = placeholderOf(setting);
+    if (placeholder === null) {
+      const on = defineCallFlag(flag.name, null, help, null);
       return defaultText === undefined ? on : [on, defineCallFlag(negationOf(flag.name), null, `undo ${flag.name}`, null)];
     }
-    const placeholder = type.kind === "choice" ? choicesOf(setting, type.choices).join("|") : type.kind.toUpperCase();
-    return defineCallFlag(flag.name, placeholder, flag.help, defaultText === undefined ? format(setting, setting.default) : defaultText);
+    const ownDefault = fallback === undefined ? null : format(setting, fallback);
+    return defineCallFlag(flag.name, placeholder, help, defaultText === undefined ? ownDefault : defaultText);
   });
+}
+
+/** Returns null for a switch. */
+function placeholderOf(setting: FlagSetting): string | null {
+  const { type, flag } = setting;
+  if (type.kind === "boolean") return flag.takesOnOff === true ? "on|off" : null;
+  if (type.kind === "choice") return choicesOf(setting, type.choices).join("|");
+  return type.kind === "columns" ? "LIST" : type.kind.toUpperCase();
 }
 
 /** A flag that is not given is absent from the result, and one that restores the default is null. Throws `settings`. */
 export function readSettingFlags(settings: readonly Setting[], values: FlagValues): Record<string, SettingValue> {
   return byName(settingsWith("flag", settings), (setting) => {
     const { type, flag } = setting;
-    if (type.kind === "boolean") return readSwitch(flag.name, values);
+    if (placeholderOf(setting) === null) return readSwitch(flag.name, values);
     const given = values.text(flag.name);
     if (given === null) return undefined;
-    if (given.text === resetWord(setting)) return null;
+    if (given.text === nullWord(setting) && (setting.default !== undefined || setting.ifNull !== undefined)) return null;
+    if (type.kind === "stream") return given.text;
+    if (type.kind === "boolean") return values.choice(flag.name, ["on", "off"]) === "on";
     if (type.kind === "choice") return values.choice(flag.name, choicesOf(setting, type.choices));
     if (type.kind === "duration" && /b$/i.test(given.text) && parseSize(given.text) !== null) {
       const sizeFlag = `${flag.name}-bytes`;
@@ -76,31 +90,35 @@ export function sectionsInUse(settings: readonly Setting[], values: object): rea
 
 function parse(setting: FlagSetting, given: RawValue): SettingValue {
   const { type, flag } = setting;
-  const reset = `or ${resetWord(setting)}${setting.default === null && type.kind !== "text" ? ` for ${describeDefault(setting)}` : ""}`;
-  const invalid = (problem: string) => invalidFlagValue(given, `${flag.problem ?? problem}, ${reset}`);
+  const meaning = setting.ifNull ?? (setting.default === null && type.kind !== "text" ? `for ${describeDefault(setting)}` : "");
+  const reset = setting.default === undefined ? "" : `, or ${nullWord(setting)} ${meaning}`.trimEnd();
+  const invalid = (problem: string) => invalidFlagValue(given, `${flag.problem ?? problem}${reset}`);
   if (type.kind !== "duration" && type.kind !== "size") {
     const value = parseText(type, given.text);
     if (value === undefined) throw invalid(`is not valid; use ${describeType(type)}`);
     return value;
   }
   const quantity = QUANTITIES[type.kind];
-  const value = quantity.parse(given.text);
+  // Zero needs no unit, except where it could be mistaken for "no limit".
+  const value = given.text === "0" && setting.default !== null ? 0 : quantity.parse(given.text);
   if (value === null) throw invalid(`is not a ${type.kind}; use ${quantity.syntax}, such as ${flag.example ?? quantity.example}`);
-  if (type.max === undefined || isValid(type, value)) return value;
+  if (isValid(type, value)) return value;
+  if (type.max === undefined) throw invalid(`is too small; use at least ${quantity.format(type.min ?? 0)}`);
   throw invalid(`is out of range; use ${quantity.format(type.min ?? 0)} to ${quantity.format(type.max)}`);
 }
 
 function format(setting: Setting, value: SettingValue = null): string {
   const { kind } = setting.type;
-  if (value === null) return resetWord(setting);
+  if (value === null) return nullWord(setting);
   return kind === "duration" || kind === "size" ? QUANTITIES[kind].format(Number(value)) : String(value);
 }
 
 /** The word that stands for null. */
-function resetWord({ type, default: value }: Setting): string {
+function nullWord({ type, default: value, ifNull }: Setting): string {
+  if (ifNull !== undefined) return isNumberType(type) ? "none" : "default";
   return value === null ? (type.kind === "choice" ? "off" : "none") : "default";
 }
 
 function choicesOf(setting: Setting, choices: readonly string[]): readonly string[] {
-  return setting.default === null ? [...choices, resetWord(setting)] : choices;
+  return setting.default === null ? [...choices, nullWord(setting)] : choices;
 }

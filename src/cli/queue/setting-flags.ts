@@ -1,48 +1,35 @@
 /** The flags for a queue's settings, derived from their table, and settings written like those flags. */
-import { QUEUE_SETTINGS, type QueueSetting, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { QUEUE_SETTINGS, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { byName, listSettings, settingsWith } from "../../wire/setting.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
-import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
+import type { FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { formatDuration, parseDuration } from "../framework/quantities.ts";
+import { describeSettings, readSettingFlags, settingFlags } from "../framework/setting-flags.ts";
 
-/** `backoffMaxMs` has the flag `--backoff-max`. Labels are for programs, and have none. */
-const SETTINGS = Object.entries<QueueSetting>(QUEUE_SETTINGS)
-  .filter(([, { type }]) => type.kind !== "labels")
-  .map(([name, setting]) => ({
-    ...setting,
-    name,
-    flag: `--${name.replace(/Ms$/, "").replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`,
-  }));
+const SETTINGS = listSettings(QUEUE_SETTINGS);
+const CHANGEABLE = SETTINGS.filter(({ isFixed }) => isFixed !== true);
 
-type FlagSetting = (typeof SETTINGS)[number];
-
-/** The flags of `create`, or of `set`, which has no defaults and cannot change a fixed setting. */
 export function queueSettingFlags(command: "create" | "set"): readonly FlagDefinition[] {
-  return SETTINGS.filter(({ isFixed }) => command === "create" || isFixed !== true).map((setting) => {
-    const { flag, description, ifNull, default: value = false } = setting;
-    const help = description.replace(/^./, (letter) => letter.toLowerCase()).replaceAll("`", "");
-    const defaultText = command === "set" || value === false ? null : formatValue(setting, value);
-    return defineCallFlag(
-      flag,
-      placeholderOf(setting),
-      ifNull === undefined ? help : `${help}; write "${nullWord(setting)}" ${ifNull}`,
-      defaultText,
-    );
-  });
+  return command === "create" ? settingFlags(SETTINGS) : settingFlags(CHANGEABLE, null);
 }
 
 /** A flag that is not given is absent from the result. Throws `settings`. */
 export function readQueueSettings(values: FlagValues): QueueSettingsInput {
-  return Object.fromEntries(
-    SETTINGS.filter(({ flag }) => values.isGiven(flag)).map((setting) => [setting.name, readValue(setting, values)]),
-  );
+  // Only the command line counts, so that a variable such as PICO_SOURCE does not change a queue.
+  const named = settingsWith("flag", SETTINGS).filter(({ flag }) => values.isGiven(flag.name));
+  const given = readSettingFlags(named, values);
+  return byName(SETTINGS, ({ name, type, ifNull, default: fallback }) => {
+    const value = given[name];
+    if (value === null && ifNull === undefined) return fallback;
+    return type.kind === "stream" && typeof value === "string" ? parseStreamOperand(value) : value;
+  });
 }
 
-/** Returns words such as `lease=30s`. */
+/** Returns words such as `lease=30s` and `ordered=off`. */
 export function describeQueueSettings(settings: QueueSettings): string {
-  return SETTINGS.map((setting) => `${setting.flag.slice("--".length)}=${formatValue(setting, Reflect.get(settings, setting.name))}`).join(
-    " ",
-  );
+  const shown = Object.entries(settings).map(([name, value]) => [name, typeof value === "boolean" ? (value ? "on" : "off") : value]);
+  return describeSettings(SETTINGS, Object.fromEntries(shown)).join(" ");
 }
 
 /** Returns milliseconds, or undefined if the flag is not given. A bare number could be either unit, so it is an error. */
@@ -53,32 +40,4 @@ export function readDuration(values: FlagValues, flag: string, minMs: number, ma
   if (ms === null) throw invalidFlagValue(given, "is not a duration; use a number with ms, s, m, h or d, such as 30s");
   if (ms < minMs || ms > maxMs) throw invalidFlagValue(given, `is out of range; use ${formatDuration(minMs)} to ${formatDuration(maxMs)}`);
   return ms;
-}
-
-function readValue(setting: FlagSetting, values: FlagValues): unknown {
-  const { flag, type, ifNull } = setting;
-  if (placeholderOf(setting) === null) return true;
-  const text = values.text(flag)?.text ?? "";
-  if (ifNull !== undefined && text === nullWord(setting)) return null;
-  if (type.kind === "duration") return readDuration(values, flag, type.min, type.max);
-  if (type.kind === "number") return values.number(flag, type.min, type.max);
-  if (type.kind === "choice") return values.choice(flag, type.choices);
-  return type.kind === "name" ? parseStreamOperand(text) : values.choice(flag, ["on", "off"]) === "on";
-}
-
-/** A boolean that is fixed and off by default is a switch. */
-function placeholderOf({ type, isFixed }: FlagSetting): string | null {
-  if (type.kind === "choice") return type.choices.join("|");
-  if (type.kind === "boolean") return isFixed === true ? null : "on|off";
-  return type.kind === "name" ? "STREAM" : type.kind.toUpperCase();
-}
-
-function nullWord({ type }: FlagSetting): string {
-  return type.kind === "name" ? "default" : "none";
-}
-
-function formatValue(setting: FlagSetting, value: unknown): string {
-  if (value === null) return nullWord(setting);
-  if (typeof value === "boolean") return value ? "on" : "off";
-  return setting.type.kind === "duration" ? formatDuration(Number(value)) : String(value);
 }

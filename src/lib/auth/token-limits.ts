@@ -1,11 +1,28 @@
 /** The limits that a token can have. The admin API, signed tokens, the command line and the metrics all read this table. */
 
+/** `wire/setting.ts` explains the fields. */
 export const TOKEN_LIMITS = {
-  requestsPerSec: { flag: "--requests-per-sec", isBytes: false, minimum: 1, description: "requests per second" },
-  appendBytesPerSec: { flag: "--append-bytes-per-sec", isBytes: true, minimum: 1, description: "bytes appended per second" },
-  readBytesPerSec: { flag: "--read-bytes-per-sec", isBytes: true, minimum: 1, description: "bytes read per second" },
-  connections: { flag: "--connections", isBytes: false, minimum: 1, description: "open requests, live reads and Kafka connections" },
-  payloadBytesMax: { flag: "--payload-bytes-max", isBytes: true, minimum: 0, description: "bytes in one payload" },
+  requestsPerSec: {
+    type: { kind: "number", min: 1 },
+    description: "The most requests per second, on each node",
+    flag: { name: "--requests-per-sec" },
+  },
+  appendBytesPerSec: {
+    type: { kind: "size", min: 1 },
+    description: "The most bytes appended per second, on each node",
+    flag: { name: "--append-bytes-per-sec" },
+  },
+  readBytesPerSec: {
+    type: { kind: "size", min: 1 },
+    description: "The most bytes read per second, on each node",
+    flag: { name: "--read-bytes-per-sec" },
+  },
+  connections: {
+    type: { kind: "number", min: 1 },
+    description: "The most open requests, live reads and Kafka connections, on each node",
+    flag: { name: "--connections" },
+  },
+  payloadBytesMax: { type: { kind: "size", min: 0 }, description: "The most bytes in one payload", flag: { name: "--payload-bytes-max" } },
 } as const;
 
 export type LimitName = keyof typeof TOKEN_LIMITS;

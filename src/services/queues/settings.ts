@@ -4,14 +4,14 @@ import {
   defaultDeadLetters,
   QUEUE_LABELS_BYTES_MAX,
   QUEUE_SETTINGS,
-  type QueueSetting,
   type QueueSettings,
   type QueueSettingsInput,
 } from "../../wire/queue-settings.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
+import type { Declaration } from "../../wire/setting.ts";
 import { checkStreamName, reservedSegmentOf, SUBSCRIPTIONS_PATH } from "../../wire/stream-name.ts";
 
-const DECLARED = Object.entries(QUEUE_SETTINGS) as [keyof QueueSettings, QueueSetting][];
+const DECLARED = Object.entries(QUEUE_SETTINGS) as [keyof QueueSettings, Declaration][];
 
 export function newSettings(source: string, isSourceNew: boolean, input: QueueSettingsInput): QueueSettings {
   const defaults = Object.fromEntries(DECLARED.map(([name, setting]) => [name, setting.default]));

@@ -9,38 +9,34 @@ import {
   QUEUE_SETTINGS,
   QUEUE_SETTLE_MAX,
   QUEUE_WAIT_MS_MAX,
-  type QueueSetting,
   type QueueSettings,
   type QueueSettingsInput,
 } from "../queue-settings.ts";
+import { byName, isNumberType, listSettings, type Setting } from "../setting.ts";
 import { Count, Nullable, OneOf, Timestamp } from "./parts.ts";
 import { Expecting, Omissible } from "./read-value.ts";
+import { valueSchema } from "./settings.ts";
 
 const Text = (description: string) => t.String({ description });
 const CLOSED = { additionalProperties: false };
 
 /** A response has no bounds, because a queue that an SQS client created may have a shorter lease than these routes accept. */
-function settingSchema({ type, description, default: fallback, ifNull }: QueueSetting, isInput: boolean): TSchema {
-  const options = { description, ...(isInput && fallback !== undefined && { default: fallback }) };
-  const value = ((): TSchema => {
-    if (type.kind === "choice") return OneOf(type.choices, description);
-    if ("min" in type) return t.Integer({ ...options, ...(isInput && { minimum: type.min, maximum: type.max }) });
-    if (type.kind === "labels") return t.Record(t.String(), isInput ? t.Union([t.String(), t.Null()]) : t.String(), options);
-    return type.kind === "name" ? t.String(options) : t.Boolean(options);
-  })();
-  return ifNull === undefined || (!isInput && type.kind === "name") ? value : Nullable(value, ifNull);
+function reportedSchema({ type, description, ifNull }: Setting): TSchema {
+  if (type.kind === "choice") return OneOf(type.choices, description);
+  const value = isNumberType(type) ? t.Integer({ description }) : valueSchema(type, { description });
+  return ifNull === undefined || type.kind === "stream" ? value : Nullable(value, ifNull);
 }
 
-function settingFields(toSchema: (setting: QueueSetting) => TSchema): Record<string, TSchema> {
-  return Object.fromEntries(Object.entries(QUEUE_SETTINGS).map(([name, setting]) => [name, toSchema(setting)]));
+function inputSchema({ type, description, default: fallback, ifNull }: Setting): TSchema {
+  if (type.kind === "choice") return OneOf(type.choices, description);
+  if (type.kind === "labels") return t.Record(t.String(), t.Union([t.String(), t.Null()]), { description });
+  const value = valueSchema(type, { description, ...(fallback !== undefined && { default: fallback }) });
+  return ifNull === undefined ? value : Nullable(value, ifNull);
 }
 
-export const SettingsInput = t.Unsafe<QueueSettingsInput>(
-  t.Object(
-    settingFields((setting) => t.Optional(settingSchema(setting, true))),
-    CLOSED,
-  ),
-);
+const SETTINGS = listSettings(QUEUE_SETTINGS);
+
+export const SettingsInput = t.Unsafe<QueueSettingsInput>(t.Partial(t.Object(byName(SETTINGS, inputSchema)), CLOSED));
 
 const Receipt = Text("As the receive returned it");
 const LeaseMs = (description: string) => t.Integer({ minimum: QUEUE_LEASE_MS_MIN, maximum: QUEUE_LEASE_MS_MAX, description });
@@ -154,7 +150,7 @@ const statusFields = {
 const Status = t.Object(statusFields);
 
 export const Queue = t.Unsafe<typeof Status.static & QueueSettings>(
-  t.Object({ ...statusFields, ...settingFields((setting) => settingSchema(setting, false)) }, { $id: "Queue" }),
+  t.Object({ ...statusFields, ...byName(SETTINGS, reportedSchema) }, { $id: "Queue" }),
 );
 
 export const QueueList = t.Object(

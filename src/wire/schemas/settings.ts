@@ -7,7 +7,9 @@ export function valueSchema(type: SettingType, options: SchemaOptions = {}): TSc
   if (type.kind === "boolean") return Type.Boolean(options);
   if (type.kind === "fraction") return Type.Number({ minimum: 0, maximum: 1, ...options });
   if (type.kind === "text") return Type.String({ maxLength: type.lengthMax, ...options });
-  if (type.kind !== "choice") return Type.Integer({ minimum: type.min ?? 0, ...(type.max && { maximum: type.max }), ...options });
+  if (isNumberType(type)) return Type.Integer({ minimum: type.min ?? 0, ...(type.max && { maximum: type.max }), ...options });
+  if (type.kind === "labels") return Type.Record(Type.String(), Type.String(), options);
+  if (type.kind !== "choice") return Type.String(options);
   const literals = type.choices.map((choice) => Type.Literal(choice));
   return Type.Union(literals, options);
 }
