@@ -1,5 +1,4 @@
 /** Builds the Kafka listener on a node's core, and binds it. */
-
 import type { StartGate } from "../api/http/pipeline/start-gate.ts";
 import { bindError } from "../api/http/server/listener.ts";
 import { Brokers } from "../api/kafka/brokers.ts";
@@ -81,7 +80,7 @@ function createContext({ createsTopics, partitionsDefault = 1 }: KafkaListenerSe
     groups: core.groups,
     transactions: core.transactions,
     enlist: partitionEnlister(core.transactions),
-    partitions: new Partitions({ clock: systemClock, metadata, router, gate }),
+    partitions: new Partitions({ metadata, router, gate }),
     brokers: new Brokers({ clock: systemClock, metadata, router, liveness, notices, addressOf: (node) => core.kafkaAddressOf(node) }),
     work,
     stopping,

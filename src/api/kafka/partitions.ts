@@ -1,11 +1,7 @@
 /** Finds the streams behind Kafka's topics and partitions, and checks that the client may use them and that this node leads them. */
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Permission } from "../../lib/auth/scope.ts";
-import type { Clock } from "../../lib/clock.ts";
-import { unavailable } from "../../lib/errors.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
-import { supports } from "../../metadata/commands/features.ts";
-import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
@@ -31,8 +27,7 @@ export interface KafkaTopic {
 export type Permissions = Permission | readonly Permission[];
 
 export interface PartitionsDeps {
-  readonly clock: Clock;
-  readonly metadata: Pick<Metadata, "view" | "registration" | "catchUp" | "propose">;
+  readonly metadata: Pick<Metadata, "view" | "registration" | "catchUp">;
   readonly router: Pick<Router, "route">;
   readonly gate: OwnershipGate;
 }
@@ -59,8 +54,6 @@ export function unknownTopic(topic: string): KafkaError {
 
 /** Methods throw or reject with `KafkaError`. */
 export class Partitions {
-  #enabling: Promise<unknown> | null = null;
-
   constructor(private readonly deps: PartitionsDeps) {}
 
   /** Looks an absolute name up in this node's view, which may lag. Throws `INVALID_TOPIC_EXCEPTION` for an elastic topic. */
@@ -135,23 +128,6 @@ export class Partitions {
     const { view } = this.deps.metadata;
     const entry = view.streamByName(name);
     return entry !== null && entry.transfer === null && view.ownerOf(entry) === null;
-  }
-
-  /**
-   * Call it before storing anything in Kafka's formats in the stream `name`. From then on, a node that cannot read them cannot join the
-   * cluster. Returns null if that is already so, and rejects with a `PicoError` that clients retry.
-   */
-  enableFormats(name: string): Promise<unknown> | null {
-    const { clock, metadata } = this.deps;
-    if (supports(metadata.view, "kafka")) return null;
-    this.#enabling ??= awaitOutcome(clock, metadata.propose({ type: "enable_kafka" }), name)
-      .then(({ applied }) => {
-        if (!applied) throw unavailable("this node cannot accept Kafka records now");
-      })
-      .finally(() => {
-        this.#enabling = null;
-      });
-    return this.#enabling;
   }
 
   /**

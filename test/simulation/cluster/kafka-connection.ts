@@ -1,5 +1,4 @@
 /** Runs Produce requests through the real handler of a simulated node, as one connection would. */
-
 import { Producing } from "../../../src/api/kafka/data/produce.ts";
 import { Partitions } from "../../../src/api/kafka/partitions.ts";
 import { partitionEnlister } from "../../../src/api/kafka/transactions/producers.ts";
@@ -39,7 +38,7 @@ export function kafkaContextOf(core: NodeCore, clock: Clock, world: World) {
     streams,
     transactions,
     enlist: partitionEnlister(transactions),
-    partitions: new Partitions({ clock, metadata, router, gate }),
+    partitions: new Partitions({ metadata, router, gate }),
     work: new WorkQueue(clock),
     log: {
       error: (_message: string, fields?: { readonly error?: unknown }) =>

@@ -3,7 +3,6 @@
  * without waiting for the WAL. The connection's next request starts once all have their offsets. So a request takes at most one WAL
  * write, and each partition gets its batches in the order sent.
  */
-
 import { BackgroundDecompressor } from "../../../engine/kafka-batch/compression.ts";
 import { type PackedRecords, WrappedBatch } from "../../../engine/records/packed-records.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
@@ -11,7 +10,8 @@ import { type Job, runInline, type Steps } from "../../../lib/async/work-queue.t
 import { isPicoError } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
-import { CompressionGate } from "../../../metadata/log/compression-gate.ts";
+import { supports } from "../../../metadata/commands/features.ts";
+import { enableFeature, tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { SubmittedAppend, TransactionTerms } from "../../../services/streams/stream-service.ts";
 import { optionOf } from "../../../wire/stream-settings.ts";
@@ -107,14 +107,12 @@ export class Producing {
   readonly #retries: PendingRetries;
   readonly #backpressure: Backpressure;
   readonly #background = new BackgroundDecompressor();
-  readonly #compression: CompressionGate;
   #heldBytes = 0;
 
   constructor(private readonly context: ProduceContext) {
     this.#rejected = new RejectedBatches(context.clock);
     this.#retries = new PendingRetries(context.clock);
     this.#backpressure = new Backpressure(context);
-    this.#compression = new CompressionGate(context.metadata);
   }
 
   async produce(request: ProduceRequest, call: ProduceCall): Promise<ResponseBody<"Produce"> | null> {
@@ -169,8 +167,8 @@ export class Producing {
       const resolved = partitions.resolve(part.topic, part.partition, call.grant, "append");
       const entry = resolved instanceof Promise ? await resolved : resolved;
       // Batches are converted until the gate is open.
-      if (mayBeWrapped(part.bytes)) void this.#compression.open();
-      const opening = partitions.enableFormats(entry.name);
+      if (mayBeWrapped(part.bytes)) void tryEnableFeature(this.context.metadata, "compression");
+      const opening = enableFeature(this.context.metadata, "kafka", this.context.clock);
       if (opening !== null) await opening;
       return { ...part, entry };
     } catch (error) {
@@ -219,7 +217,8 @@ export class Producing {
       );
     }
     progress.decompressedBytesLeft -= chargedBytes;
-    const options = { background: this.#background, mayWrap: this.#compression.isOpen, isAppendTime: usesAppendTime(entry.settings) };
+    const mayWrap = supports(this.context.metadata.view, "compression");
+    const options = { background: this.#background, mayWrap, isAppendTime: usesAppendTime(entry.settings) };
     const batch = yield* decodeProduceBatch(bytes, progress.request.version, limits, options);
     if (chargedBytes > 0) progress.decompressedBytesLeft += chargedBytes - batch.decompressedBytes;
     this.#heldBytes += heldBytesOf(batch);

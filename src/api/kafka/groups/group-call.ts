@@ -2,6 +2,7 @@
 import { isPicoError } from "../../../lib/errors.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { GROUP_NAME_BYTES_MAX } from "../../../lib/limits.ts";
+import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { requireConsume } from "../../../services/auth/grant.ts";
 import { GroupAccess, isGroupName } from "../../../services/groups/group-access.ts";
@@ -82,8 +83,8 @@ export class GroupCall {
   }
 
   /** Call it before storing members or deleting offsets. From then on, a node that cannot read such records cannot join the cluster. */
-  async enableKafkaFormats(group: string): Promise<void> {
-    await this.context.partitions.enableFormats(groupStreamName(group));
+  async enableKafkaFormats(): Promise<void> {
+    await enableFeature(this.context.metadata, "kafka", this.context.clock);
   }
 
   /** By this node's view. Null while the group's owner is being recovered. */

@@ -1,5 +1,4 @@
 /** The requests of a group's members: JoinGroup, SyncGroup, Heartbeat and LeaveGroup. */
-
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import {
   GROUP_NAME_BYTES_MAX,
@@ -29,7 +28,7 @@ export async function joinGroup(request: KafkaRequest<"JoinGroup">, call: GroupC
   try {
     const group = await call.open(body.groupId);
     const join = readJoin(request, call);
-    await call.enableKafkaFormats(group);
+    await call.enableKafkaFormats();
     const result = await call.groups.classic.join(group, join, call.client.signal);
     if (result.kind === "id_required") return reject(ERROR_CODES.MEMBER_ID_REQUIRED, result.memberId);
     const { memberId, generation, protocolType, protocolName, leaderId, skipsAssignment } = result;

@@ -48,7 +48,7 @@ export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call:
     });
     const changes = await toChanges(offsets, call);
     const claim = claimOf({ ...body, generationId: body.generationIdOrMemberEpoch });
-    if (changes.deletedOffsets.length > 0) await call.enableKafkaFormats(group);
+    if (changes.deletedOffsets.length > 0) await call.enableKafkaFormats();
     if (latest.size > 0) await call.groups.classic.commit(group, changes, claim);
     return { topics };
   } catch (error) {
@@ -143,7 +143,7 @@ export async function offsetDelete({ body }: KafkaRequest<"OffsetDelete">, call:
   try {
     const group = await call.open(body.groupId);
     const topics = await resolvePartitions(body.topics, call, "read");
-    await call.enableKafkaFormats(group);
+    await call.enableKafkaFormats();
     const kept = await call.groups.classic.deleteOffsets(
       group,
       usable(topics).map(({ streamId }) => streamId),
