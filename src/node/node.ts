@@ -9,7 +9,6 @@
  * then close the admin listener. If this exceeds the stop timeout, the node stops as in a crash. A cluster node responds with `503`
  * until its peers know that it has ended, and only then stops accepting connections.
  */
-
 import { RequestAuthenticator } from "../api/http/access/request-authenticator.ts";
 import { createDurableStreamsListener } from "../api/http/durable-streams/listener.ts";
 import { createPicoListener } from "../api/http/pico/listener.ts";
@@ -40,7 +39,7 @@ import { PicoMount } from "./admin/http/pico-mount.ts";
 import { createAdminListener } from "./admin/listener.ts";
 import { MetricsCollector } from "./admin/metrics/collector.ts";
 import { RecentErrorLogger } from "./admin/metrics/recent-errors.ts";
-import { createAdminService } from "./admin/service/node-admin-service.ts";
+import { createAdminService } from "./admin/service/admin-service.ts";
 import { awaitDatabase } from "./backends/await-database.ts";
 import { type OpenedBackends, openBackends } from "./backends/open.ts";
 import { makeDatabasePrivate } from "./backends/private-database.ts";

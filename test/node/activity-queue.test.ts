@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { LANE_JOBS_MAX, WorkQueue } from "../../src/lib/async/work-queue.ts";
-import { type AdminServiceDeps, createAdminService } from "../../src/node/admin/service/node-admin-service.ts";
+import { type AdminServiceDeps, createAdminService } from "../../src/node/admin/service/admin-service.ts";
 import { quiet } from "../support/manual-clock.ts";
 import { SteppedLoop } from "../support/stepped-loop.ts";
 

@@ -8,7 +8,7 @@ import { PicoError } from "../../src/lib/errors.ts";
 import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { MIB } from "../../src/lib/limits.ts";
 import type { ReadyResponse } from "../../src/node/admin/schemas/cluster.ts";
-import { describeReadiness } from "../../src/node/admin/service/node-admin-service.ts";
+import { describeReadiness } from "../../src/node/admin/service/admin-service.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/node/core/node-core.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";

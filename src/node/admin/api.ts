@@ -5,15 +5,11 @@ import { exchangeOf, grantOf } from "./http/api-request.ts";
 import type { AdminContext } from "./http/context.ts";
 import { invalidValue } from "./http/json-body.ts";
 import { adminResponse, jsonResponse, methodNotAllowedResponse, thrownErrorResponse } from "./http/responses.ts";
-import { checkRoute } from "./http/route-permissions.ts";
-import { adminRoutes } from "./routes/all.ts";
+import { checkRoute, permissionsOf } from "./http/route-permissions.ts";
 
 /** Pass requests to the app as `app.handle(toApiRequest(exchange))`. */
-export function createAdminApi(
-  { service, log, access }: Pick<AdminContext, "service" | "log" | "access">,
-  routes: AnyElysia = adminRoutes(service),
-): AnyElysia {
-  const served = new Set(routes.routes.map(({ method, path }) => `${method} ${path}`));
+export function createAdminApi({ log, access }: Pick<AdminContext, "log" | "access">, routes: AnyElysia): AnyElysia {
+  const permissions = permissionsOf(routes);
   // By default Elysia ignores a trailing slash, and silently removes the fields that a schema does not list.
   const app = new Elysia({ strictPath: true, normalize: false })
     .onError(({ request, set, error }) => {
@@ -24,7 +20,7 @@ export function createAdminApi(
     .onTransform(({ request, route }) => {
       const matched = `${request.method} ${route}`;
       // Any other request gets a 405.
-      if (access !== undefined && served.has(matched)) checkRoute(matched, grantOf(request));
+      if (access !== undefined && permissions.has(matched)) checkRoute(matched, permissions.get(matched), grantOf(request));
     })
     .use(routes);
 

@@ -3,7 +3,6 @@
  * the dashboard's pages. The probes, the pages and the reports on the node respond from the first moment of
  * startup, however long the WAL replay takes. Other requests wait for the start.
  */
-
 import { Pipeline, type PipelineProtocol } from "../../api/http/pipeline/pipeline.ts";
 import type { Exchange, ExchangeHandler } from "../../api/http/server/exchange.ts";
 import { createHttpListener, type HttpListener } from "../../api/http/server/listener.ts";
@@ -13,18 +12,21 @@ import { toApiRequest } from "./http/api-request.ts";
 import type { AdminContext } from "./http/context.ts";
 import { isBelowPico } from "./http/pico-mount.ts";
 import { errorResponse, preflightResponse, thrownErrorResponse } from "./http/responses.ts";
-import { isOpenPath } from "./http/route-permissions.ts";
+import { permissionsOf } from "./http/route-permissions.ts";
 import { StaticFiles } from "./http/static-files.ts";
+import { adminRoutes } from "./routes/all.ts";
 
 /** The routes that read streams or tokens, unlike the reports on the node. */
 const METADATA_PATHS = /^\/admin\/(catalog|streams|tokens)(\/|$)/;
 
 export function createAdminListener(context: AdminContext): HttpListener {
   const { policy, clock, log, pico, startGate } = context;
-  const api = createAdminApi(context);
+  const routes = adminRoutes(context.service);
+  const permissions = permissionsOf(routes);
+  const api = createAdminApi(context, routes);
   const files = new StaticFiles(context.files);
 
-  const needsNoToken = ({ rawPath }: Exchange): boolean => isOpenPath(rawPath) || files.has(rawPath);
+  const needsNoToken = ({ rawPath }: Exchange): boolean => permissions.get(`GET ${rawPath}`) === "open" || files.has(rawPath);
   const protocol: PipelineProtocol = {
     authorize: (exchange) => (needsNoToken(exchange) ? null : authenticate(context, exchange)),
     waitsForStart: (exchange) => !needsNoToken(exchange) && (!isReport(exchange) || context.access?.() === null),

@@ -1,5 +1,4 @@
 /** Compares the admin API's table of permissions with its routes, and checks which operation each request needs. */
-
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { Elysia } from "elysia";
 import { openExchange } from "../../../src/api/http/server/exchange.ts";
@@ -7,7 +6,7 @@ import { AUDIENCES, PERMISSIONS, type Permission, ROOT_SCOPE, type ScopeInput } 
 import { systemClock } from "../../../src/lib/clock.ts";
 import { createAdminApi } from "../../../src/node/admin/api.ts";
 import { toApiRequest } from "../../../src/node/admin/http/api-request.ts";
-import { ADMIN_ROUTES } from "../../../src/node/admin/http/route-permissions.ts";
+import { permissionsOf } from "../../../src/node/admin/http/route-permissions.ts";
 import { durableStreamsOperations } from "../../../src/node/admin/openapi/streams/durable-streams.ts";
 import { picoOperations } from "../../../src/node/admin/openapi/streams/pico.ts";
 import { adminRoutes } from "../../../src/node/admin/routes/all.ts";
@@ -31,8 +30,10 @@ const STREAM_OPERATIONS = [
 ];
 const ADMIN_OPERATIONS = adminRoutes(testAdminContext().service).routes.map(({ method, path }) => [method, path] as const);
 
-test("the table of the admin API lists exactly its routes", () => {
-  expect(Object.keys(ADMIN_ROUTES).sort()).toEqual(ADMIN_OPERATIONS.map((route) => route.join(" ")).sort());
+test("every admin route declares its permission", () => {
+  const permissions = permissionsOf(adminRoutes(testAdminContext().service));
+  expect([...permissions].filter(([, need]) => need === undefined)).toEqual([]);
+  expect(permissions.get("DELETE /admin/tokens/:id")).toBe("revoke_token");
 });
 
 test("a new admin route is denied even to the root token", async () => {

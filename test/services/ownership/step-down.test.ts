@@ -6,7 +6,7 @@ import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.t
 import type { ObjectStore } from "../../../src/io/storage/object-store.ts";
 import { type Clock, sleep } from "../../../src/lib/clock.ts";
 import { messageOf, PicoError } from "../../../src/lib/errors.ts";
-import { describeReadiness } from "../../../src/node/admin/service/node-admin-service.ts";
+import { describeReadiness } from "../../../src/node/admin/service/admin-service.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { NodeCoreSettings } from "../../../src/node/core/options.ts";
 import { codeOf } from "../../support/code-of.ts";

@@ -5,6 +5,7 @@ import { queryOf } from "../../../api/http/server/exchange.ts";
 import { OFFSET_MAX } from "../../../lib/limits.ts";
 import { STRICT_U64_PATTERN } from "../../../wire/integers.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
+import { requires } from "../http/route-permissions.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
 import { type Activity, ActivityResponse } from "../schemas/activity.ts";
 import { response } from "../schemas/response-schema.ts";
@@ -98,6 +99,7 @@ export function activityRoutes(source: AdminService) {
         await source.activity(query.since === undefined ? null : Math.min(Number(query.since), OFFSET_MAX)),
       ),
     {
+      ...requires("cluster_read"),
       query: ActivityQuery,
       // As in the Pico protocol, the first value of a repeated parameter counts. Elysia would take the last.
       transform(context) {

@@ -6,6 +6,7 @@ import { ROOT_SCOPE } from "../../../lib/auth/scope.ts";
 import { STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
 import { type CatalogPosition, SCANNED_NAMES_MAX } from "../../../services/streams/listing/catalog.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
+import { requires } from "../http/route-permissions.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
 import { CATALOG_ITEMS_MAX, CatalogResponse } from "../schemas/catalog.ts";
 import { response } from "../schemas/response-schema.ts";
@@ -75,6 +76,7 @@ export function catalogRoutes(source: AdminService) {
       return { ...page, next: page.next === null ? null : encodeCursor(page.next) };
     },
     {
+      ...requires("list"),
       query: CatalogQuery,
       // As in the Pico protocol, the first value of a repeated parameter counts. Elysia would take the last.
       transform(context) {

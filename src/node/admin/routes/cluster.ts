@@ -1,6 +1,7 @@
 /** The cluster state that this node has applied, served from memory. */
 import { Elysia } from "elysia";
 import { grantOf } from "../http/api-request.ts";
+import { requires } from "../http/route-permissions.ts";
 import { ClusterResponse } from "../schemas/cluster.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";
@@ -60,6 +61,7 @@ const CLUSTER_EXAMPLE: typeof ClusterResponse.static = {
 
 export function clusterRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).get("/admin/cluster", ({ request }) => confineCluster(grantOf(request), source.cluster()), {
+    ...requires("cluster_read"),
     response: { 200: response(ClusterResponse, "The state as of `appliedIndex`", CLUSTER_EXAMPLE) },
     detail: {
       summary: "Get the cluster state as this node sees it",

@@ -1,6 +1,7 @@
 /** The GC hold, which pauses all deletion from the object store, for example while an operator copies the store. */
 import { Elysia } from "elysia";
 import { jsonBody } from "../http/json-body.ts";
+import { requires } from "../http/route-permissions.ts";
 import { BODY_TOO_LARGE, invalidBody, unavailable } from "../openapi/error-responses.ts";
 import { GcRequest, GcResponse } from "../schemas/gc.ts";
 import { response } from "../schemas/response-schema.ts";
@@ -9,6 +10,7 @@ import type { AdminService } from "../service/admin-service.ts";
 export function gcRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] })
     .get("/admin/gc", () => source.gcHold(), {
+      ...requires("cluster_read"),
       response: { 200: response(GcResponse, "The current hold", { heldUntilMs: null }) },
       detail: {
         summary: "Get the garbage collection hold",
@@ -16,6 +18,7 @@ export function gcRoutes(source: AdminService) {
       },
     })
     .post("/admin/gc", async ({ body }) => source.setGcHold(body), {
+      ...requires("update_node_slots"),
       ...jsonBody(GcRequest, {
         description: "The duration of the hold, or its release",
         example: { holdSeconds: 3600 },

@@ -1,6 +1,7 @@
 /** The liveness and readiness probes. */
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
+import { requires } from "../http/route-permissions.ts";
 import { ReadyResponse } from "../schemas/cluster.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";
@@ -33,6 +34,7 @@ export function healthRoutes(source: AdminService) {
         return "ok" as const;
       },
       {
+        ...requires("open"),
         response: { 200: response(t.Literal("ok"), "The process is alive", "ok") },
         detail: {
           summary: "Check that the process is alive",
@@ -49,6 +51,7 @@ export function healthRoutes(source: AdminService) {
         return readiness.ready ? readiness : status(503, readiness);
       },
       {
+        ...requires("open"),
         response: {
           200: response(ReadyResponse, "The node is ready", READY_EXAMPLE),
           503: response(ReadyResponse, "The node is not ready; `phase` and `recovery` show its progress", NOT_READY_EXAMPLE),

@@ -2,6 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { grantOf } from "../http/api-request.ts";
+import { requires } from "../http/route-permissions.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";
 
@@ -24,6 +25,7 @@ export function metricsRoutes(source: AdminService) {
       return source.metrics();
     },
     {
+      ...requires("cluster_read"),
       response: { 200: response(t.String(), "The metrics", EXAMPLE) },
       detail: {
         summary: "Get metrics for Prometheus",

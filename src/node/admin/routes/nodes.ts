@@ -5,6 +5,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import { NODE_ID_MAX, NODE_ID_MIN, SLOTS_MAX } from "../../../lib/limits.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { jsonBody } from "../http/json-body.ts";
+import { requires } from "../http/route-permissions.ts";
 import { BODY_TOO_LARGE, failure, invalidBody, unavailable } from "../openapi/error-responses.ts";
 import { NodeResponse, NodesResponse } from "../schemas/cluster.ts";
 import { response } from "../schemas/response-schema.ts";
@@ -40,6 +41,7 @@ const UNAVAILABLE = unavailable("This node is not serving, or the database does 
 export function nodeRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] })
     .get("/admin/nodes", () => source.nodes(), {
+      ...requires("node_read"),
       response: {
         200: response(NodesResponse, "The nodes, ordered by id; empty until the metadata is loaded", {
           nodes: [NODE_EXAMPLE],
@@ -52,6 +54,7 @@ export function nodeRoutes(source: AdminService) {
       },
     })
     .post("/admin/nodes/:id", async ({ params, body }) => source.setSlots(params.id, body.slots), {
+      ...requires("update_node_slots"),
       params: NodeParams,
       transform: parseNodeId,
       ...jsonBody(SlotsRequest, {
@@ -75,6 +78,7 @@ export function nodeRoutes(source: AdminService) {
       },
     })
     .delete("/admin/nodes/:id", async ({ params }) => source.removeNode(params.id), {
+      ...requires("update_node_slots"),
       params: NodeParams,
       transform: parseNodeId,
       parse: "none",

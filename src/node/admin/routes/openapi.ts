@@ -3,6 +3,7 @@ import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { exchangeOf } from "../http/api-request.ts";
 import { adminResponse } from "../http/responses.ts";
+import { requires } from "../http/route-permissions.ts";
 import { response } from "../schemas/response-schema.ts";
 import type { AdminService } from "../service/admin-service.ts";
 
@@ -27,6 +28,7 @@ export function documentRoutes(
     "/openapi.json",
     async ({ request }) => adminResponse(exchangeOf(request), 200, await documentText(), { "content-type": "application/json" }),
     {
+      ...requires("open"),
       response: {
         200: response(OpenApi, "An OpenAPI document", { openapi: "3.1.0", info: { title: "PicoMQ", version: "0.1.0" }, paths: {} }),
       },

@@ -3,6 +3,7 @@ import type { Static } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { SCRUB_AGE_SECONDS_DEFAULT } from "../../../lib/limits.ts";
 import { jsonBody } from "../http/json-body.ts";
+import { requires } from "../http/route-permissions.ts";
 import { BODY_TOO_LARGE, failure, invalidBody, unavailable } from "../openapi/error-responses.ts";
 import { response } from "../schemas/response-schema.ts";
 import { ScrubResponse, type ScrubRunResponse, StartScrubRequest } from "../schemas/scrub.ts";
@@ -60,6 +61,7 @@ const STARTED_EXAMPLE: Static<typeof ScrubResponse> = {
 export function scrubRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] })
     .get("/admin/scrub", () => source.scrub(), {
+      ...requires("cluster_read"),
       response: { 200: response(ScrubResponse, "The scrub; `run` is null if none has run", DONE_EXAMPLE) },
       detail: {
         summary: "Get this node's latest scrub",
@@ -74,6 +76,7 @@ export function scrubRoutes(source: AdminService) {
         return scrub === null ? status(409, { error: ALREADY_RUNNING }) : status(202, scrub);
       },
       {
+        ...requires("update_node_slots"),
         ...jsonBody(StartScrubRequest, {
           description: "What to do in addition to the comparison. An empty body is the same as `{}`.",
           example: { verify: true },

@@ -4,6 +4,7 @@ import { Elysia } from "elysia";
 import { PICO_HEADERS, settingHeader } from "../../../wire/header-names.ts";
 import { Nullable } from "../../../wire/schemas/parts.ts";
 import { HEADER_SETTINGS, SETTINGS } from "../../../wire/stream-settings.ts";
+import { requires } from "../http/route-permissions.ts";
 import { response } from "../schemas/response-schema.ts";
 
 const SettingsResponse = t.Object(
@@ -41,6 +42,7 @@ export function settingRoutes() {
     header: headers.get(name) ?? null,
   }));
   return new Elysia({ tags: ["Cluster"] }).get("/admin/settings", () => ({ settings }), {
+    ...requires("any"),
     response: { 200: response(SettingsResponse, "The settings", { settings: settings.slice(2, 3) }) },
     detail: {
       summary: "List the settings of streams",

@@ -5,6 +5,7 @@ import { queryOf } from "../../../api/http/server/exchange.ts";
 import { parseStreamName } from "../../../wire/stream-name.ts";
 import { headerValues } from "../../../wire/stream-settings.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
+import { requires } from "../http/route-permissions.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";
 import { NAME_PARAMETER } from "../openapi/streams/shared.ts";
 import { StreamResponse } from "../schemas/cluster.ts";
@@ -73,6 +74,7 @@ export function streamRoutes(source: AdminService) {
       return stream === null ? status(404, { error: `there is no stream ${name}` }) : confineStream(grantOf(request), stream);
     },
     {
+      ...requires("stream_inspect"),
       params: StreamParams,
       query: StreamQuery,
       // As in the Pico protocol, the first value of a repeated parameter counts. Elysia would take the last.

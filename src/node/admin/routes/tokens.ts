@@ -8,6 +8,7 @@ import { quoteInput } from "../../../wire/quote-input.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { jsonBody } from "../http/json-body.ts";
 import { adminResponse } from "../http/responses.ts";
+import { requires } from "../http/route-permissions.ts";
 import { BODY_TOO_LARGE, failure, unavailable } from "../openapi/error-responses.ts";
 import { response } from "../schemas/response-schema.ts";
 import { IdentityResponse, IssuedTokenResponse, IssueTokenRequest, type ScopeSchema, TokensResponse } from "../schemas/tokens.ts";
@@ -42,6 +43,7 @@ export function tokenRoutes(source: AdminService) {
         };
       },
       {
+        ...requires("any"),
         response: { 200: response(IdentityResponse, "The caller", { auth: "required", id: "chat/backend", scope: SCOPE_EXAMPLE }) },
         detail: {
           summary: "Get the caller's own token",
@@ -52,7 +54,7 @@ export function tokenRoutes(source: AdminService) {
     .get(
       "/admin/tokens",
       async ({ request }) => {
-        const tokens = await source.listTokens(grantOf(request));
+        const tokens = await source.loadedNode().tokens.list(grantOf(request));
         return {
           count: tokens.length,
           tokens: tokens.map((token) => {
@@ -64,6 +66,7 @@ export function tokenRoutes(source: AdminService) {
         };
       },
       {
+        ...requires("list_tokens"),
         response: {
           200: response(TokensResponse, "The tokens, by id", { count: 1, tokens: [{ ...TOKEN_EXAMPLE, issuedBy: "root" }] }),
           503: unavailable("The metadata is not loaded yet"),
@@ -77,10 +80,11 @@ export function tokenRoutes(source: AdminService) {
     .post(
       "/admin/tokens",
       async ({ request, body, status }) => {
-        const issued = await source.issueToken(grantOf(request), body.id, body.scope);
+        const issued = await source.change(({ tokens }) => tokens.issue(grantOf(request), body.id, body.scope));
         return status(201, { ...issued, ...shown(issued.scope) });
       },
       {
+        ...requires("issue_token"),
         ...jsonBody(IssueTokenRequest, {
           description: "The id and the scope of the new token",
           example: { id: TOKEN_EXAMPLE.id, scope: SCOPE_EXAMPLE },
@@ -107,10 +111,12 @@ export function tokenRoutes(source: AdminService) {
     .delete(
       "/admin/tokens/:id",
       async ({ request, params }) => {
-        await source.revokeToken(grantOf(request), decodeId(params.id));
+        const id = decodeId(params.id);
+        await source.change(({ tokens }) => tokens.revoke(grantOf(request), id));
         return adminResponse(exchangeOf(request), 204, null, {});
       },
       {
+        ...requires("revoke_token"),
         params: TokenParams,
         response: {
           204: t.Void({ description: "The token is revoked" }),

@@ -3,6 +3,7 @@ import { Elysia } from "elysia";
 import { ADMIN_ITEMS_MAX } from "../../../lib/limits.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { grantOf } from "../http/api-request.ts";
+import { requires } from "../http/route-permissions.ts";
 import { unavailable } from "../openapi/error-responses.ts";
 import { response } from "../schemas/response-schema.ts";
 import { TransactionsResponse } from "../schemas/transactions.ts";
@@ -18,6 +19,7 @@ const EXAMPLE: typeof TransactionsResponse.static = {
 
 export function transactionRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] }).get("/admin/transactions", ({ request }) => list(source, grantOf(request)), {
+    ...requires("cluster_read"),
     response: {
       200: response(TransactionsResponse, "The open transactions", EXAMPLE),
       503: unavailable("This node is not serving"),

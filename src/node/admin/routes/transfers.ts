@@ -4,6 +4,7 @@ import { STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { grantOf } from "../http/api-request.ts";
 import { jsonBody } from "../http/json-body.ts";
+import { requires } from "../http/route-permissions.ts";
 import { BODY_TOO_LARGE, failure, unavailable } from "../openapi/error-responses.ts";
 import { response } from "../schemas/response-schema.ts";
 import { TransferRequest, TransferResponse } from "../schemas/transfer.ts";
@@ -22,6 +23,7 @@ export function transferRoutes(source: AdminService) {
       return status(202, await source.transfer(segment === undefined ? { stream, toNode } : { stream, segment, toNode }));
     },
     {
+      ...requires("transfer_stream"),
       ...jsonBody(TransferRequest, {
         description: "The stream, or the topic and one of its segments, and the target node",
         example: { stream: "/orders/live", toNode: 2 },

@@ -1,59 +1,223 @@
-/** What the admin API needs from the node. Each result is a point-in-time view. No method opens a stream or takes ownership of one. */
-
-import type { Static } from "@sinclair/typebox";
+/** Gives the admin routes the node and the reports on it. A report is a point-in-time view, and takes ownership of no stream. */
+import { takeTurn, type WorkQueue } from "../../../lib/async/work-queue.ts";
+import { type Clock, sleep } from "../../../lib/clock.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { ADMIN_ITEMS_MAX, PROPOSAL_WAIT_MS } from "../../../lib/limits.ts";
+import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
+import type { TokenEntry } from "../../../metadata/state/entries.ts";
+import type { ObjectStats, View } from "../../../metadata/state/view.ts";
 import type { Accounts } from "../../../services/auth/accounts.ts";
-import type { Tokens } from "../../../services/auth/tokens.ts";
+import type { FailoverEvent, MoveEvent } from "../../../services/ownership/cluster-history.ts";
 import type { CatalogRequest } from "../../../services/streams/listing/catalog.ts";
-import type { Transactions } from "../../../services/transactions/transactions.ts";
-import type { Activity } from "../schemas/activity.ts";
-import type { ClusterResponse, NodeResponse, NodesResponse, ReadyResponse, StreamResponse } from "../schemas/cluster.ts";
+import type { Settings } from "../../config/settings.ts";
+import type { NodeCore } from "../../core/node-core.ts";
+import type { MetricsCollector } from "../metrics/collector.ts";
+import type { ClusterResponse, ReadyResponse } from "../schemas/cluster.ts";
 import type { GcRequest, GcResponse } from "../schemas/gc.ts";
-import type { ScrubResponse, StartScrubRequest } from "../schemas/scrub.ts";
-import type { RemovedNodeResponse, TransferRequest, TransferResponse } from "../schemas/transfer.ts";
-import type { CatalogDescription } from "./catalog.ts";
+import type { StartScrubRequest } from "../schemas/scrub.ts";
+import type { TransferRequest } from "../schemas/transfer.ts";
+import { describeBusiestStreams } from "./busiest-streams.ts";
+import { describeCatalog } from "./catalog.ts";
+import { describeNodes, statusLookupOf } from "./nodes.ts";
+import { removeNode, requestTransfer, setNodeSlots } from "./operations.ts";
+import { describeScrub, summarizeScrub, toScrubRequest } from "./scrub.ts";
+import { describeStream } from "./stream.ts";
+import { findStream } from "./topic-segments.ts";
 
-export interface AdminService {
-  ready(): typeof ReadyResponse.static;
-  cluster(): typeof ClusterResponse.static;
-  /** Includes the samples that ended after `sinceMs`, or all samples if it is null. */
-  activity(sinceMs: number | null): Promise<Activity>;
-  /** Returns the metrics in the Prometheus text format. */
-  metrics(): Promise<string>;
-  nodes(): typeof NodesResponse.static;
-  /**
-   * Returns null if no stream has the name. Throws `unavailable` until the metadata is loaded. It reads the stream's
-   * data objects, so it also rejects with `corrupt` and with the store's errors. A topic needs `segmentId`: see `findStream`.
-   */
-  stream(name: string, segmentId: number | null): Promise<typeof StreamResponse.static | null>;
-  /** Throws `unavailable` until the metadata is loaded. */
-  catalog(request: CatalogRequest): Promise<CatalogDescription>;
-  scrub(): Static<typeof ScrubResponse>;
-  /** Returns null if a scrub is already running. Throws `unavailable` while the node is not serving. */
-  startScrub(request: Static<typeof StartScrubRequest>): Static<typeof ScrubResponse> | null;
-  /** Rejects with `unavailable` while the node is not serving. As an exception, it acquires a coordinator's stream that has no owner. */
-  readonly transactions: Transactions["listUnfinished"];
-  gcHold(): Static<typeof GcResponse>;
-  /**
-   * Resolves once this node has applied the hold or its release. Rejects with `unavailable` while the node is not
-   * serving, and with any error of proposing a command.
-   */
-  setGcHold(request: Static<typeof GcRequest>): Promise<Static<typeof GcResponse>>;
-  /**
-   * This method and the next two change the cluster, and resolve once this node has applied the change. They reject with:
-   *
-   * - `unavailable` while the node is not serving, and any error of proposing a command;
-   * - `not_found` for an unknown stream, segment or node;
-   * - `bad_request` for a node that cannot be the target, or a topic without a segment;
-   * - `conflict` if another transfer is pending, or the node to remove has not ended.
-   */
-  transfer(request: Static<typeof TransferRequest>): Promise<Static<typeof TransferResponse>>;
-  setSlots(nodeId: number, slots: number): Promise<Static<typeof NodeResponse>>;
-  removeNode(nodeId: number): Promise<Static<typeof RemovedNodeResponse>>;
-  /** These three reject with `unavailable` while the node is starting. */
-  readonly listTokens: Tokens["list"];
-  readonly issueToken: Tokens["issue"];
-  readonly revokeToken: Tokens["revoke"];
-  readonly tokenUsage: Accounts["usageOf"];
-  /** Returns the public URL of the Durable Streams listener, or null if there is none or it has not started yet. */
-  durableStreamsUrl(): string | null;
+export interface AdminServiceDeps {
+  readonly settings: Settings;
+  readonly clock: Clock;
+  /** Null while the metadata is being loaded. */
+  readonly core: () => NodeCore | null;
+  readonly isServing: () => boolean;
+  readonly collector: MetricsCollector;
+  /** Null without auth. */
+  readonly accounts?: () => Accounts | null;
+  readonly work: WorkQueue;
+  readonly advertisedAddress: () => string;
+  readonly durableStreamsUrl: () => string | null;
+}
+
+const NO_OBJECTS: ObjectStats = { levels: [], prepared: 0, destroyed: 0, oldestDestroyedIndex: null };
+
+export type AdminService = ReturnType<typeof createAdminService>;
+
+export function createAdminService(deps: AdminServiceDeps) {
+  const { settings, clock, core, advertisedAddress } = deps;
+  return {
+    /** The node, for a route that reads it. Throws `unavailable` until the metadata is loaded. */
+    loadedNode: () => requireLoaded(core()),
+    /** Runs a change on the node. Rejects with `unavailable` unless it is serving, and with `unknown_outcome` if that takes too long. */
+    change: async <Result>(run: (node: NodeCore) => Promise<Result>) => withTimeout(clock, run(requireReady(core()))),
+    ready: () => describeReadiness(deps),
+    cluster: () => describeCluster(deps),
+    activity: (sinceMs: number | null) => takeTurn(deps.work, "admin").then(() => deps.collector.activity(sinceMs)),
+    metrics: () => deps.collector.metrics(),
+    durableStreamsUrl: deps.durableStreamsUrl,
+    nodes: () => {
+      const node = core();
+      if (node === null) return { nodes: [], nodeCount: 0 };
+      return describeNodes(node.metadata, settings.nodeId, statusLookupOf(node, clock));
+    },
+    transfer: async (request: typeof TransferRequest.static) => withTimeout(clock, requestTransfer(requireReady(core()), clock, request)),
+    setSlots: async (nodeId: number, slots: number) => {
+      const node = requireReady(core());
+      return withTimeout(clock, setNodeSlots(node.metadata, nodeId, slots, settings.nodeId, statusLookupOf(node, clock)));
+    },
+    removeNode: async (nodeId: number) => withTimeout(clock, removeNode(requireReady(core()), nodeId)),
+    tokenUsage: (token: TokenEntry) => deps.accounts?.()?.usageOf(token) ?? null,
+    scrub: () => describeScrub(core()?.maintenance.scrubber.run ?? null, settings.scrubIntervalSeconds),
+    /** Returns null if a scrub is already running. */
+    startScrub: (request: typeof StartScrubRequest.static) => {
+      const node = requireReady(core());
+      const running = node.maintenance.scrubber.start(toScrubRequest(request));
+      return running === null ? null : describeScrub(node.maintenance.scrubber.run, settings.scrubIntervalSeconds);
+    },
+    /** As an exception, this acquires a coordinator's stream that has no owner. */
+    transactions: async () => requireReady(core()).transactions.listUnfinished(),
+    gcHold: () => describeHold(core()),
+    setGcHold: async (request: typeof GcRequest.static) => {
+      const node = requireReady(core());
+      const { metadata } = node;
+      const untilMs = "holdSeconds" in request ? metadata.databaseNowMs() + request.holdSeconds * 1000 : null;
+      const hold = metadata.propose({ type: "hold_removal", untilMs: untilMs === null ? null : Math.ceil(untilMs) });
+      const outcome = await withTimeout(clock, hold.outcome);
+      if (!outcome.applied) throw unavailable(`the GC hold was rejected (${outcome.code})`);
+      return describeHold(node);
+    },
+    catalog: async (request: CatalogRequest) => describeCatalog(requireLoaded(core()), clock, request),
+    /** Returns null if no stream has the name. A topic needs `segmentId`. */
+    stream: async (name: string, segmentId: number | null) => {
+      const node = requireLoaded(core());
+      const entry = findStream(node.metadata.view, name, segmentId);
+      return entry === null ? null : describeStream(entry, node, { nodeId: settings.nodeId, address: advertisedAddress() });
+    },
+  };
+}
+
+function requireLoaded(node: NodeCore | null): NodeCore {
+  if (node === null) throw starting();
+  return node;
+}
+
+function requireReady(node: NodeCore | null): NodeCore {
+  if (node?.phase === "cut_off") throw unavailable("this node cannot reach the object store; send the request to another node");
+  if (node?.isReady !== true) throw starting();
+  return node;
+}
+
+/** Awaits `operation`, but rejects with `unknown_outcome` if the database does not respond in time. */
+async function withTimeout<T>(clock: Clock, operation: Promise<T>): Promise<T> {
+  const done = new AbortController();
+  const timeout = sleep(clock, PROPOSAL_WAIT_MS, done.signal).then(() => {
+    throw new PicoError("unknown_outcome", "the database is not responding; the request may still take effect when it does");
+  });
+  return Promise.race([operation, timeout]).finally(() => done.abort());
+}
+
+function starting(): PicoError {
+  return unavailable("this node is starting");
+}
+
+export interface ReadinessDeps {
+  readonly settings: Pick<Settings, "nodeId">;
+  readonly core: () => NodeCore | null;
+  readonly isServing: () => boolean;
+}
+
+export function describeReadiness({ settings, core, isServing }: ReadinessDeps): typeof ReadyResponse.static {
+  const node = core();
+  const serving = isServing();
+  const registered = node?.isReady ?? false;
+  const recovery = node?.recovery ?? null;
+  return {
+    ready: serving && registered,
+    serving,
+    registered,
+    appliedIndex: node?.metadata.view.appliedIndex ?? 0,
+    nodeId: settings.nodeId,
+    phase: node?.phase ?? "opening",
+    stalled: node?.engine.stats.isStalled ?? false,
+    recovery: recovery === null ? null : { step: recovery.step, segments: recovery.segments, bytes: recovery.bytes },
+  };
+}
+
+function describeCluster({ settings, core, advertisedAddress }: AdminServiceDeps): typeof ClusterResponse.static {
+  const node = core();
+  const view = node?.metadata.view ?? null;
+  const { levels, prepared, destroyed, oldestDestroyedIndex } = view?.objectStats() ?? NO_OBJECTS;
+  const live = levels.reduce((sum, level) => sum + level.objects, 0);
+  const uploaded = levels.find(({ level }) => level === 0)?.objects ?? 0;
+  return {
+    clusterId: settings.clusterId,
+    clusterIdentity: node?.metadata.clusterIdentity ?? null,
+    nodeId: settings.nodeId,
+    nodeEpoch: node?.metadata.registration?.nodeEpoch ?? 0,
+    advertisedAddress: advertisedAddress(),
+    registered: node?.isReady ?? false,
+    appliedIndex: view?.appliedIndex ?? 0,
+    streamCount: view?.streamCount ?? 0,
+    plainStreamCount: view?.listedStreamCount ?? 0,
+    topicCount: view?.topics.size ?? 0,
+    segmentCount: view?.topics.segmentCount ?? 0,
+    objectCount: live,
+    streamSetObjectCount: uploaded,
+    streamObjectCount: live - uploaded,
+    preparedObjectCount: prepared,
+    kvEntryCount: 0,
+    kvBytes: 0,
+    levels: [...levels],
+    gc: {
+      backlog: destroyed,
+      oldestSeq: oldestDestroyedIndex,
+      nextSeq: view?.appliedIndex ?? 0,
+      ...describeHold(node),
+      ...describeGcRejections(node),
+      refusedSegments: node?.engine.trimmer.failedCount ?? 0,
+    },
+    destroyedObjectBacklog: destroyed,
+    snapshot: node?.metadata.snapshotStats ?? { lastAppliedIndex: 0, lastBytes: 0, lastDurationMs: 0, lastAtMs: 0, taken: 0, failed: 0 },
+    mirror: node?.mirror?.stats ?? null,
+    scrub: summarizeScrub(node?.maintenance.scrubber.run ?? null),
+    leaseHolder: node?.metadata.lease == null ? null : node.metadata.isLeaseHeld,
+    pendingTransfers: view === null ? [] : describeTransfers(view),
+    failovers: (node?.history.failovers ?? []).map(describeFailover),
+    moves: (node?.history.moves ?? []).map(describeMove),
+    busiestStreams: node === null ? [] : describeBusiestStreams(node.metadata.view, (name) => node.trafficOf(name)),
+  };
+}
+
+function describeFailover(event: FailoverEvent): (typeof ClusterResponse.static)["failovers"][number] {
+  const { victim, streamCount, fencedByNodeId, fencedAtMs, endedAtMs, successorNodeId } = event;
+  return { ...victim, streamCount, fencedByNode: fencedByNodeId, fencedAtMs, recoveredAtMs: endedAtMs, heirNode: successorNodeId };
+}
+
+function describeMove({ fromNodeId, toNodeId, ...rest }: MoveEvent): (typeof ClusterResponse.static)["moves"][number] {
+  return { fromNode: fromNodeId, toNode: toNodeId, ...rest };
+}
+
+/** An expired hold is reported as none. While the database clock is unreliable, no hold counts as expired. */
+function describeHold(node: NodeCore | null): typeof GcResponse.static {
+  if (node === null || !isGcHeld(node.metadata)) return { heldUntilMs: null };
+  return { heldUntilMs: node.metadata.view.gcHeldUntilMs };
+}
+
+/** Only the lease holder runs GC, so the stats of a previous holder are stale and are not reported. */
+function describeGcRejections(
+  node: NodeCore | null,
+): Pick<(typeof ClusterResponse.static)["gc"], "refused" | "refusedSinceMs" | "lastRefusal"> {
+  if (node === null || !node.metadata.isLeaseHeld) return { refused: 0, refusedSinceMs: null, lastRefusal: null };
+  const { refused, refusedSinceMs, lastRefusal } = node.maintenance.gc.stats;
+  return { refused, refusedSinceMs, lastRefusal };
+}
+
+function describeTransfers(view: View): (typeof ClusterResponse.static)["pendingTransfers"] {
+  const transfers: (typeof ClusterResponse.static)["pendingTransfers"] = [];
+  for (const entry of view.transferringStreams()) {
+    const { streamId, transfer } = entry;
+    if (transfer === null) continue;
+    transfers.push({ streamId, fromNode: view.ownerOf(entry)?.owner.name.nodeId ?? null, toNode: transfer.toNodeId });
+    if (transfers.length === ADMIN_ITEMS_MAX) break;
+  }
+  return transfers;
 }

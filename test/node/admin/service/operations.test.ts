@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { messageOf } from "../../../../src/lib/errors.ts";
 import { PROPOSAL_WAIT_MS } from "../../../../src/lib/limits.ts";
-import { type AdminServiceDeps, createAdminService } from "../../../../src/node/admin/service/node-admin-service.ts";
+import { type AdminServiceDeps, createAdminService } from "../../../../src/node/admin/service/admin-service.ts";
 import { describeNodes } from "../../../../src/node/admin/service/nodes.ts";
 import { removeNode, requestTransfer, setNodeSlots } from "../../../../src/node/admin/service/operations.ts";
 import { MemoryWal } from "../../../engine/wal/wal-fixtures.ts";
