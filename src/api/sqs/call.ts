@@ -7,7 +7,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import { stampSubject } from "../../services/auth/subject.ts";
-import type { Sent } from "../../services/cluster/stream-writer.ts";
+import type { Sent } from "../../services/cluster/cluster-streams.ts";
 import type { QueueInfo, QueueService } from "../../services/queues/queue-service.ts";
 import type { TopicService } from "../../services/topics/topic-service.ts";
 import { defaultSource, isFifoQueue } from "../../wire/queue-settings.ts";

@@ -12,7 +12,6 @@
  * would, and leaves recovery to the next incarnation. A node that alone loses the store steps down: it abandons its streams and
  * fences itself.
  */
-
 import { CLEANING_LIMITS } from "../../engine/cleaning/base-writer.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { BlockCache } from "../../engine/read/block-cache.ts";
@@ -32,6 +31,7 @@ import type { TrafficReport } from "../../metadata/membership/heartbeat-traffic.
 import { MetadataLog } from "../../metadata/metadata-log.ts";
 import type { Mirror } from "../../metadata/mirror/mirror.ts";
 import { Tokens } from "../../services/auth/tokens.ts";
+import { ClusterStreams } from "../../services/cluster/cluster-streams.ts";
 import { Exporter } from "../../services/export/exporter.ts";
 import { Files } from "../../services/export/files.ts";
 import { openLocalBuilder } from "../../services/export/formats/file-builder.ts";
@@ -97,6 +97,7 @@ export class NodeCore {
   readonly tableCommitter: TableCommitter;
   readonly groups: Groups;
   readonly transactions: Transactions;
+  readonly cluster: ClusterStreams;
   readonly queues: Queues;
   readonly subscriptions: Subscriptions;
   readonly peers: PeerChannel;
@@ -239,7 +240,19 @@ export class NodeCore {
       onFatal,
     });
     const { streams, topics, router } = this;
-    const shared = { clock, random: context.random, log, metadata, streams, topics, stopping: stopping.signal };
+    this.payloads = new Payloads({ ...context, clusterId: settings.clusterId, endpoint: settings.payloadEndpoint ?? null });
+    const cluster = new ClusterStreams({
+      clock,
+      metadata,
+      streams,
+      topics,
+      router,
+      peers,
+      payloads: this.payloads,
+      stopping: stopping.signal,
+    });
+    this.cluster = cluster;
+    const shared = { clock, random: context.random, log, metadata, streams, topics, cluster, stopping: stopping.signal };
     const groups = new Groups(shared);
     this.groups = groups;
     const participants = { partitions: streams.transactions, offsets: groups.transactional };
@@ -272,8 +285,7 @@ export class NodeCore {
       webhooks: context.webhooks,
       secret: context.secret,
     });
-    this.payloads = new Payloads({ ...context, clusterId: settings.clusterId, endpoint: settings.payloadEndpoint ?? null });
-    this.queues = new Queues({ ...shared, router, peers, payloads: this.payloads, onFatal });
+    this.queues = new Queues({ ...shared, router, peers, onFatal });
     const { fileStore: store = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
     const { clusterId, fileBytes, tableUpkeep } = settings;
     this.files = new Files({ ...shared, store });

@@ -5,10 +5,10 @@ import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { listenerOf } from "../ownership/owner-listener.ts";
 import type { PeerChannel } from "../ownership/peer-channel.ts";
 import { Reroutes } from "../ownership/reroutes.ts";
 import type { Router } from "../ownership/router.ts";
-import { listenerOf } from "./source-reader.ts";
 
 export interface OwnerCallsDeps {
   readonly clock: Clock;

@@ -1,8 +1,9 @@
 /**
- * The units that a group shares out: plain streams, partitions and segments. A group knows them by stream id, so its offsets survive
+ * The units that a consumer reads: plain streams, partitions and segments. A coordinator knows them by stream id, so its offsets survive
  * the growth of a stream, and do not pass to a new stream of the same name. Clients know them as the URL that reads them.
  */
 import { topicOf } from "../../metadata/apply/topic.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { segmentNoun } from "../../metadata/state/topic-entries.ts";
 import type { View } from "../../metadata/state/view.ts";
@@ -58,4 +59,13 @@ export function unitsOf(view: View, name: string, offsets: ReadonlyMap<number, {
 function plainStream(view: View, name: string): StreamEntry | null {
   const entry = name.startsWith("/") ? view.streamByName(name) : null;
   return entry === null || entry.isDeleted ? null : entry;
+}
+
+/** Returns the plain stream of this name, or all segments of the topic with parents first. Empty if there is neither. */
+export function streamsOf(view: View, name: string): StreamEntry[] {
+  const topic = view.topics.byName(name);
+  const entries = topic === null ? [view.streamByName(name)] : [...view.topics.segmentsOf(topic.topicId)];
+  return entries
+    .flatMap((entry) => (entry === null ? [] : (liveEntry(view, entry.streamId) ?? [])))
+    .sort((left, right) => (left.segment?.segmentId ?? 0) - (right.segment?.segmentId ?? 0));
 }

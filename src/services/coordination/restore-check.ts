@@ -14,7 +14,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { RegistrationEntry, StreamEntry } from "../../metadata/state/entries.ts";
-import type { TopicService } from "../topics/topic-service.ts";
+import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 
 /** Timestamps come from each node's estimate of the database's clock. The estimates differ by less than this, and a restore takes longer. */
 const CLOCK_MARGIN_MS = 2000;
@@ -24,7 +24,7 @@ export type Position = readonly [streamId: number, position: number];
 export interface RestoreCheckDeps {
   readonly log: Pick<Logger, "warn">;
   readonly metadata: Pick<Metadata, "view" | "registration" | "databaseNowMs">;
-  readonly topics: Pick<TopicService, "firstOffsetsSince">;
+  readonly cluster: ClusterStreams;
 }
 
 /**
@@ -91,13 +91,14 @@ function mayHaveLost(entry: StreamEntry | null, position: number): boolean {
  * own disk, which no other node recovers.
  */
 async function locate(
-  { metadata: { view }, topics }: RestoreCheckDeps,
+  { metadata: { view }, cluster }: RestoreCheckDeps,
   readerName: string,
   streamIds: readonly number[],
   sinceMs: number | null,
 ): Promise<Map<number, number>> {
   const offsets = new Map<number, number>();
-  for (const [streamId, result] of await topics.firstOffsetsSince(streamIds, sinceMs)) {
+  // Open transactions count, because a Kafka consumer may have read them.
+  for (const [streamId, result] of await cluster.tails(streamIds, { sinceMs, isUncommitted: true })) {
     const entry = liveEntry(view, streamId);
     if (!(result instanceof PicoError)) offsets.set(streamId, result);
     else if (entry !== null && result.code !== "corrupt" && view.ownerOf(entry)?.owner.wal.kind !== "local") {

@@ -1,9 +1,8 @@
 /** Describes a group for operators: its members, and how far it has come in each unit. */
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { unitName, unitsOf } from "../cluster/units.ts";
-import type { ListenerKind } from "../ownership/router.ts";
-import type { TopicService } from "../topics/topic-service.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { DescribeOptions, GroupDescription, GroupSummary, UnitDescription } from "./group-service.ts";
 
@@ -12,7 +11,7 @@ const TIMED_UNITS_MAX = 256;
 
 export interface DescribeDeps {
   readonly metadata: Pick<Metadata, "view" | "databaseNowMs">;
-  readonly topics: Pick<TopicService, "tailsOf" | "timestampsAt">;
+  readonly cluster: Pick<ClusterStreams, "knownTails" | "timestampsAt">;
 }
 
 export function summarize({ kind, classic, membership }: Coordinator): GroupSummary {
@@ -23,9 +22,8 @@ export function summarize({ kind, classic, membership }: Coordinator): GroupSumm
 }
 
 export async function describeGroup(
-  { metadata, topics }: DescribeDeps,
+  { metadata, cluster }: DescribeDeps,
   coordinator: Coordinator,
-  listener: ListenerKind,
   { stream, withTimes = false }: DescribeOptions,
 ): Promise<GroupDescription> {
   const { view } = metadata;
@@ -57,11 +55,10 @@ export async function describeGroup(
         ),
     };
   });
-  const tails = await topics.tailsOf(
+  const tails = await cluster.knownTails(
     units.flatMap(({ entry }) => (entry.segment?.seal ? [] : [entry.streamId])),
-    listener,
     // By default, Kafka's consumers read open transactions.
-    group.kind === "kafka",
+    { isUncommitted: group.kind === "kafka" },
   );
   const described = units.map(({ entry, ...unit }): UnitDescription => {
     const nextOffset = entry.segment?.seal?.finalOffset ?? tails.get(entry.streamId) ?? null;
@@ -80,7 +77,7 @@ export async function describeGroup(
     .filter(({ lag }) => lag > 0)
     .sort((left, right) => right.lag - left.lag)
     .slice(0, TIMED_UNITS_MAX);
-  const timestamps = await topics.timestampsAt(new Map(behind.map(({ streamId, unit }) => [streamId, unit.position ?? 0])), listener);
+  const timestamps = await cluster.timestampsAt(new Map(behind.map(({ streamId, unit }) => [streamId, unit.position ?? 0])));
   const nowMs = metadata.databaseNowMs();
   const timed = rows.map(({ unit, streamId }) => {
     const timestampMs = timestamps.get(streamId);

@@ -5,7 +5,6 @@
  * Every result, and every rejection that depends on the group's state, is durable and has passed the ownership check.
  */
 import type { PicoError } from "../../lib/errors.ts";
-import type { ListenerKind } from "../ownership/router.ts";
 import type {
   ClassicClaim,
   ClassicGroup,
@@ -200,7 +199,7 @@ export interface GroupService {
   commit(group: string, commits: readonly UnitCommit[], claim: MemberClaim | null): Promise<void>;
   /** Returns the offsets by unit. `names` are streams, topics or units; none means all. An unknown group has no offsets. */
   offsets(group: string, names: readonly string[]): Promise<ReadonlyMap<string, CommittedOffset>>;
-  describe(group: string, listener: ListenerKind, options?: DescribeOptions): Promise<GroupDescription>;
+  describe(group: string, options?: DescribeOptions): Promise<GroupDescription>;
   /** Throws `conflict` while the group has members. */
   delete(group: string): Promise<void>;
   /** Lists the cluster's groups in byte order, on any node. */

@@ -5,9 +5,7 @@ import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { findUnit, unitName } from "../cluster/units.ts";
-import type { ListenerKind } from "../ownership/router.ts";
 import type { StreamService } from "../streams/stream-service.ts";
-import type { TopicService } from "../topics/topic-service.ts";
 import { ClassicGroups } from "./classic-groups.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { describeGroup } from "./describe.ts";
@@ -35,7 +33,6 @@ export interface GroupsDeps extends GroupHostDeps {
   readonly random: Random;
   readonly metadata: Metadata;
   readonly streams: StreamService;
-  readonly topics: Pick<TopicService, "tailsOf" | "timestampsAt" | "firstOffsetsSince">;
 }
 
 export class Groups implements GroupService {
@@ -114,8 +111,8 @@ export class Groups implements GroupService {
     });
   }
 
-  async describe(group: string, listener: ListenerKind, options: DescribeOptions = {}): Promise<GroupDescription> {
-    return describeGroup(this.deps, await this.lookup.require(group), listener, options);
+  async describe(group: string, options: DescribeOptions = {}): Promise<GroupDescription> {
+    return describeGroup(this.deps, await this.lookup.require(group), options);
   }
 
   async delete(group: string): Promise<void> {

@@ -7,7 +7,7 @@
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
-import type { Sent } from "../cluster/stream-writer.ts";
+import type { Sent } from "../cluster/cluster-streams.ts";
 
 const STREAM_PREFIX = "queue ";
 

@@ -3,15 +3,14 @@ import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf } from "../../lib/errors.ts";
 import { parseRetryAfter } from "../../lib/retry-after.ts";
+import { hasFeature } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { refreshView } from "../../metadata/log/refresh-view.ts";
+import type { ClusterStreams } from "../cluster/cluster-streams.ts";
+import { listenerOf } from "../ownership/owner-listener.ts";
 import type { PeerChannel, PeerSender } from "../ownership/peer-channel.ts";
 import type { Router } from "../ownership/router.ts";
-import type { StreamService } from "../streams/stream-service.ts";
-import type { TopicService } from "../topics/topic-service.ts";
 import { callbackUrl, linkDocument, linkPath } from "./documents.ts";
 import type { SubscriptionKeys } from "./keys.ts";
-import { ownerListener } from "./owner-listener.ts";
 import type { Offer, WebhookTransport } from "./subscription-service.ts";
 
 /** `done` means that the worker has already processed everything in the wake. */
@@ -35,8 +34,7 @@ export interface NotifierDeps {
   readonly router: Router;
   readonly peers: PeerChannel;
   readonly metadata: Metadata;
-  readonly streams: Pick<StreamService, "append">;
-  readonly topics: Pick<TopicService, "append" | "find">;
+  readonly cluster: Pick<ClusterStreams, "append">;
   readonly keys: SubscriptionKeys;
   readonly webhooks: WebhookTransport;
 }
@@ -102,25 +100,18 @@ export class Notifier {
     const stream = links[0] === undefined ? "" : linkPath(config.root, links[0]);
     const event = JSON.stringify({ type: "wake", subscription_id: config.id, stream, generation, ts: clock.nowMs() });
     const message: AnnounceMessage = { wakeStream, event };
-    if (metadata.view.streamByName(wakeStream) === null && metadata.view.topics.byName(wakeStream) === null) await refreshView(metadata);
-    const route = await router.route(wakeStream, ownerListener(metadata.view, metadata.view.streamByName(wakeStream)));
-    let problem = route.kind === "unavailable" ? route.reason : null;
-    if (route.kind === "here") ({ problem } = await this.#appendEvent(message));
-    if (route.kind === "elsewhere") ({ problem } = await this.#sendAnnounce(route, message).catch(toReply));
+    // A node from before queues does not know the message with which `ClusterStreams` appends.
+    const entry = hasFeature(metadata.view, "queues") ? null : metadata.view.streamByName(wakeStream);
+    const route = entry === null ? null : await router.route(wakeStream, listenerOf(metadata.view, entry.streamId));
+    const { problem } = await (route?.kind === "elsewhere"
+      ? this.#sendAnnounce(route, message).catch(toReply)
+      : this.#appendEvent(message));
     return problem === null ? { kind: "accepted" } : { kind: "failed", problem: `failed to append to the wake stream: ${problem}` };
   }
 
-  /** Appends to a topic, or to a stream that this node owns. */
-  async #appendEvent({ wakeStream: name, event }: AnnounceMessage): Promise<AnnounceReply> {
-    const { streams, topics } = this.deps;
-    const request = { name, records: [{ key: null, headers: [], body: utf8Encoder.encode(event) }], producer: null, mimeType: null };
-    try {
-      if (topics.find(name) === null) await streams.append({ ...request, close: false, matchTail: null, streamSeq: null });
-      else await topics.append({ ...request, partitionCount: null, listener: "durableStreams", mayRedirect: false });
-      return { problem: null };
-    } catch (error) {
-      return toReply(error);
-    }
+  #appendEvent({ wakeStream, event }: AnnounceMessage): Promise<AnnounceReply> {
+    const record = { key: null, headers: [], body: utf8Encoder.encode(event) };
+    return this.deps.cluster.append(wakeStream, [record]).then(() => ({ problem: null }), toReply);
   }
 }
 

@@ -24,7 +24,6 @@ import type { View } from "../../metadata/state/view.ts";
 import { BaseCoordinator } from "../coordination/base-coordinator.ts";
 import { findRewinds, isRestoredSince, type RestoreCheckDeps } from "../coordination/restore-check.ts";
 import { StateLog, type StateLogDeps } from "../coordination/state-log.ts";
-import type { TopicService } from "../topics/topic-service.ts";
 import type { SubscriptionKeys } from "./keys.ts";
 import { Links, type StreamLink } from "./links.ts";
 import type { Notifier, NotifyResult } from "./notifier.ts";
@@ -70,7 +69,6 @@ export interface RunnerDeps extends StateLogDeps, RestoreCheckDeps {
   readonly random: Random;
   readonly log: Logger;
   readonly view: View;
-  readonly topics: Pick<TopicService, "tailsOf" | "firstOffsetsSince">;
   readonly keys: SubscriptionKeys;
   readonly notifier: Pick<Notifier, "notify">;
   readonly onFatal: (error: unknown) => void;

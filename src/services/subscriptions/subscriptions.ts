@@ -9,7 +9,6 @@ import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view
 import { encodeStateRecord } from "../coordination/state-log.ts";
 import type { Streams } from "../streams/service/streams.ts";
 import { STATE_STREAM } from "../streams/stream-service.ts";
-import type { TopicService } from "../topics/topic-service.ts";
 import { SubscriptionKeys } from "./keys.ts";
 import { Notifier } from "./notifier.ts";
 import { type StoredCursor, SUBSCRIPTION_RECORD_VERSION, snapshotRecords } from "./record-format.ts";
@@ -31,7 +30,6 @@ import {
   type WakeClaim,
   type WebhookTransport,
 } from "./subscription-service.ts";
-import { findTails } from "./tail-lookup.ts";
 
 /** How long a claim waits to learn of the latest appends. Any that it misses lead to another wake. */
 const CLAIM_CATCH_UP_MS = 2000;
@@ -44,7 +42,6 @@ const NO_WEBHOOKS: WebhookTransport = {
 
 export interface SubscriptionsDeps extends Omit<RunnerTableDeps, "view" | "keys" | "notifier" | "feed"> {
   readonly streams: Streams;
-  readonly topics: TopicService;
   readonly webhooks: WebhookTransport | undefined;
   readonly secret: (() => string | null) | undefined;
 }
@@ -138,7 +135,7 @@ export class Subscriptions implements SubscriptionService {
       const message = `the subscription would start with ${streamIds.length} streams, the limit is ${limit}; use a narrower pattern`;
       throw new PicoError("capacity_exceeded", message, { limit });
     }
-    const tails = await findTails({ topics: this.deps.topics, view: this.deps.metadata.view }, streamIds);
+    const tails = await this.deps.cluster.knownTails(streamIds);
     for (const streamId of streamIds) {
       const entry = tails.has(streamId) ? null : liveEntry(this.deps.metadata.view, streamId);
       if (entry !== null) throw unavailable(`the tail of stream ${entry.name} cannot be read now`);

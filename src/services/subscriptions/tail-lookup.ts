@@ -2,33 +2,16 @@
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import type { View } from "../../metadata/state/view.ts";
-import type { TopicService } from "../topics/topic-service.ts";
-import { ownerListener } from "./owner-listener.ts";
+import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 
 const BATCH_SIZE = 256;
 const RETRY_MS_MIN = 250;
 const RETRY_MS_MAX = 10_000;
 
-/** Leaves out the streams whose owners do not respond. */
-export async function findTails(
-  { topics, view }: Pick<TailLookupDeps, "topics" | "view">,
-  streamIds: readonly number[],
-): Promise<Map<number, number>> {
-  const tails = new Map<number, number>();
-  for (let from = 0; from < streamIds.length; from += BATCH_SIZE) {
-    const batches = Map.groupBy(streamIds.slice(from, from + BATCH_SIZE), (streamId) => ownerListener(view, view.streamById(streamId)));
-    for (const [listener, batch] of batches)
-      for (const [streamId, tail] of await topics.tailsOf(batch, listener)) tails.set(streamId, tail);
-  }
-  return tails;
-}
-
 export interface TailLookupDeps {
   readonly clock: Clock;
   readonly random: Random;
-  readonly view: View;
-  readonly topics: Pick<TopicService, "tailsOf">;
+  readonly cluster: Pick<ClusterStreams, "knownTails">;
   /** Returns every stream of interest. */
   readonly findAll: () => Promise<Iterable<number>>;
   readonly exists: (streamId: number) => boolean;
@@ -85,7 +68,7 @@ export class TailLookup {
       }
       const batch = [...this.#queued.values().take(BATCH_SIZE)];
       for (const streamId of batch) this.#queued.delete(streamId);
-      const tails = await findTails(this.deps, batch);
+      const tails = await this.deps.cluster.knownTails(batch);
       this.#failed.push(...batch.filter((streamId) => !tails.has(streamId) && exists(streamId)));
       onTails(tails);
     }

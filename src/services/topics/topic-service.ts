@@ -4,12 +4,10 @@
  *
  * `listener` is the listener that received the request. Owners are reached at their listener of the same kind.
  */
-
 import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
-import type { PicoError } from "../../lib/errors.ts";
 import type { ImportProducer } from "../../lib/import-producer.ts";
 import type { HashRange } from "../../lib/key-hash.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
@@ -160,11 +158,4 @@ export interface TopicService {
    * open transaction, unless `isUncommitted`.
    */
   tailsOf(streamIds: readonly number[], listener: ListenerKind, isUncommitted?: boolean): Promise<ReadonlyMap<number, number>>;
-  /** Returns the timestamps of the first records from `offsets` on, both by stream id. Leaves out those not found. Renews no TTL. */
-  timestampsAt(offsets: ReadonlyMap<number, number>, listener: ListenerKind): Promise<ReadonlyMap<number, number>>;
-  /**
-   * Returns for each stream its first offset at or after `sinceMs`, its tail if that is null, or the reason why it cannot be found.
-   * Open transactions count, because a Kafka consumer may have read them.
-   */
-  firstOffsetsSince(streamIds: readonly number[], sinceMs: number | null): Promise<ReadonlyMap<number, number | PicoError>>;
 }

@@ -12,7 +12,7 @@ test("the lag in time is the age of the oldest unread record, and finding it ren
   await group.clock.advance(10_000);
   const lagSecondsAt = async (position: number) => {
     await settled(node.groups.commit("workers", [{ unit: "/jobs", streamId: null, position, metadata: null }], null));
-    const { units } = await settled(node.groups.describe("workers", "pico", { withTimes: true }));
+    const { units } = await settled(node.groups.describe("workers", { withTimes: true }));
     return Math.round((units[0]?.lagMs ?? Number.NaN) / 1000);
   };
   expect([await lagSecondsAt(0), await lagSecondsAt(1), await lagSecondsAt(2), await lagSecondsAt(9)]).toEqual([30, 10, 0, 0]);
@@ -20,7 +20,7 @@ test("the lag in time is the age of the oldest unread record, and finding it ren
   await group.clock.advance(60_000);
   expect(await lagSecondsAt(1)).toBe(70);
   await group.clock.advance(40_000);
-  expect((await settled(node.groups.describe("workers", "pico"))).units).toEqual([]);
+  expect((await settled(node.groups.describe("workers"))).units).toEqual([]);
 });
 
 test("a position before the trim point lags from the oldest record that is left", async () => {
@@ -32,7 +32,7 @@ test("a position before the trim point lags from the oldest record that is left"
   await append(node, "/jobs", "b");
   await settled(node.streams.trim("/jobs", 1n));
   await group.clock.advance(5000);
-  const { units } = await settled(node.groups.describe("workers", "pico", { withTimes: true }));
+  const { units } = await settled(node.groups.describe("workers", { withTimes: true }));
   expect(units.map(({ lag, lagMs }) => [lag, Math.round((lagMs ?? 0) / 1000)])).toEqual([[1, 5]]);
 });
 
@@ -45,6 +45,6 @@ test("a position in a gap lags from the next record", async () => {
   await put(node, "b=2");
   await cleanedTo(group, node, 3);
   await settled(node.groups.commit("workers", [{ unit: NAME, streamId: null, position: 1, metadata: null }], null));
-  const { units } = await settled(node.groups.describe("workers", "pico", { withTimes: true }));
+  const { units } = await settled(node.groups.describe("workers", { withTimes: true }));
   expect(units[0]?.lagMs).toBeWithin(0, 10_000);
 });

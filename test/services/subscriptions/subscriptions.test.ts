@@ -249,11 +249,11 @@ test("a late ack of a deleted stream does not pass to a new stream that a retry 
 
 test("a worker that ends its wake just after a move is told that another one follows", async () => {
   const stage = await setUp(ACCEPTED);
-  const topics = Object.getPrototypeOf(stage.core.topics);
-  const { tailsOf } = topics;
-  using _slowOwners = spyOn(topics, "tailsOf").mockImplementation(async function (...args) {
+  const cluster = Object.getPrototypeOf(stage.core.cluster);
+  const { knownTails } = cluster;
+  using _slowOwners = spyOn(cluster, "knownTails").mockImplementation(async function (...args) {
     await new Promise((resolve) => stage.clock.schedule(100, resolve));
-    return tailsOf.apply(this, args);
+    return knownTails.apply(this, args);
   });
   await stage.restart();
   const hasNext = stage.callBack(stage.calls[0].wake, true);

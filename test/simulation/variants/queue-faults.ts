@@ -1,5 +1,5 @@
 /** Variants of the coordinator of a queue. */
-import { StreamWriter } from "../../../src/services/cluster/stream-writer.ts";
+import { ClusterStreams } from "../../../src/services/cluster/cluster-streams.ts";
 import { StateLog } from "../../../src/services/coordination/state-log.ts";
 import { EntryTable } from "../../../src/services/queues/state/entries.ts";
 import { patchMethod } from "./patch-method.ts";
@@ -13,10 +13,10 @@ export function respondBeforeDurable(): () => void {
 export function repeatDeadLetters(): () => void {
   let count = 0;
   return patchMethod(
-    StreamWriter.prototype,
+    ClusterStreams.prototype,
     "appendCopies",
     (appendCopies) =>
-      function (this: StreamWriter, name, source, records, producer) {
+      function (this: ClusterStreams, name, source, records, producer) {
         return appendCopies.call(this, name, source, records, producer && { ...producer, id: `attempt ${count++}` });
       },
   );

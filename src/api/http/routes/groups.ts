@@ -144,7 +144,7 @@ const describe = route({
     const { group } = call.params;
     const { stream, times } = call.query();
     const options = { stream: stream ? access.streamName(stream) : undefined, withTimes: times === "true" };
-    return groupDocument(access.listedName(group), await groups.describe(group, call.protocol.listener, options), access.shown);
+    return groupDocument(access.listedName(group), await groups.describe(group, options), access.shown);
   },
 });
 

@@ -27,7 +27,7 @@ export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
   }
 
   protected async sample({ groups }: SampledCore, group: string): Promise<GroupSample> {
-    const { members, units } = await groups.describe(group, "pico");
+    const { members, units } = await groups.describe(group);
     const lag = units.reduce<number | null>((sum, unit) => (sum === null || unit.lag === null ? null : sum + unit.lag), 0);
     return { group, memberCount: members.length, lag };
   }

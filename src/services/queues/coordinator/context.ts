@@ -1,11 +1,10 @@
 /** What the parts of one queue's coordinator share. */
-
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { View } from "../../../metadata/state/view.ts";
+import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
-import type { SourceReader } from "../../cluster/source-reader.ts";
 import { fromDeadLetter } from "../message-format.ts";
 import type { QueueInfo, SentMessage } from "../queue-service.ts";
 import type { Entry } from "../state/entries.ts";
@@ -29,7 +28,7 @@ export interface QueueContext {
   readonly clock: Clock;
   readonly view: View;
   readonly state: QueueState;
-  readonly reader: SourceReader;
+  readonly cluster: ClusterStreams;
   readonly records: Records;
   /** Aborts when the coordinator ends. */
   readonly ended: AbortSignal;

@@ -18,8 +18,7 @@ import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { isFifoQueue, QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
-import type { SourceReader } from "../../cluster/source-reader.ts";
-import type { StreamWriter } from "../../cluster/stream-writer.ts";
+import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { BaseCoordinator } from "../../coordination/base-coordinator.ts";
 import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
@@ -73,8 +72,7 @@ export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, Trimmer
   readonly clock: Clock;
   readonly random: Random;
   readonly metadata: Metadata;
-  readonly reader: SourceReader;
-  readonly writer: StreamWriter;
+  readonly cluster: ClusterStreams;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -98,15 +96,15 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     private readonly state: QueueState,
   ) {
     super(deps.clock, log);
-    const { clock, metadata, reader } = deps;
+    const { clock, metadata, cluster } = deps;
     this.#context = {
       queue: queueOfStream(log.name),
       queueId: log.streamId,
       clock,
       view: metadata.view,
       state,
-      reader,
-      records: new Records(reader),
+      cluster,
+      records: new Records(cluster),
       ended: this.ended,
       nowMs: () => Math.floor(metadata.databaseNowMs()),
       store: () => this.#store(),
@@ -115,7 +113,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     };
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);
-    this.#deadLetters = new DeadLetters(this.#context, deps.writer, deps.queues);
+    this.#deadLetters = new DeadLetters(this.#context, deps.queues);
     this.#loggedLost = state.totals.lost;
     this.#upkeepAtMs = clock.monotonicMs() + UPKEEP_MS;
   }
@@ -179,14 +177,14 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   async #keepDelay(): Promise<void> {
-    const { state, reader, view } = this.#context;
+    const { state, cluster, view } = this.#context;
     if (!hasFeature(view, "secondQueueRecord")) return this.#lookAhead();
     await enableFeature(this.deps.metadata, "secondQueueRecord", this.deps.clock);
-    keepDelay(state, await reader.requireTails(state.config.settings.source));
+    keepDelay(state, await cluster.requireTails(state.config.settings.source));
   }
 
   async describe(): Promise<QueueDescription> {
-    const { state, reader, nowMs, view } = this.#context;
+    const { state, cluster, nowMs, view } = this.#context;
     this.#begin();
     await refreshView(this.deps.metadata);
     await this.#lookAhead();
@@ -194,7 +192,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     this.#intake.followView();
     const sealedEndOf = (streamId: number) => view.streamById(streamId)?.segment?.seal?.finalOffset;
     const growing = [...state.cursors].filter(([streamId, { end }]) => end === null && sealedEndOf(streamId) === undefined);
-    const [tails, dead] = await Promise.all([reader.tails(growing.map(([streamId]) => ({ streamId }))), this.#deadLetters.count()]);
+    const [tails, dead] = await Promise.all([cluster.tails(growing.map(([streamId]) => streamId)), this.#deadLetters.count()]);
     let untaken = 0;
     for (const [streamId, { position, end }] of state.cursors) {
       const tail = end ?? sealedEndOf(streamId) ?? tails.get(streamId);
@@ -299,11 +297,11 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   async purge(what: "messages" | "dead"): Promise<number> {
-    const { state, reader } = this.#context;
+    const { state, cluster } = this.#context;
     this.#begin();
     await refreshView(this.deps.metadata);
     if (what === "dead") return this.#stored(await this.#deadLetters.takeAll("purge"));
-    const tails = await reader.requireTails(state.config.settings.source);
+    const tails = await cluster.requireTails(state.config.settings.source);
     this.#intake.followView();
     let count = 0;
     for (const [streamId, { position, end }] of state.cursors) {

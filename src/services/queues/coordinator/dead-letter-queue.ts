@@ -5,7 +5,7 @@
 import { unavailable } from "../../../lib/errors.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
 import { DEAD_LETTER_QUEUE_LABEL, defaultSource } from "../../../wire/queue-settings.ts";
-import { streamsOf } from "../../cluster/source-reader.ts";
+import { streamsOf } from "../../cluster/units.ts";
 import { queuesOf } from "../directory.ts";
 import { queueStreamName } from "../queue-service.ts";
 import type { OtherQueues, QueueContext } from "./context.ts";

@@ -14,8 +14,7 @@ import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { BATCH_PAYLOADS_MAX, MIB } from "../../../lib/limits.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
-import { streamsOf } from "../../cluster/source-reader.ts";
-import type { StreamWriter } from "../../cluster/stream-writer.ts";
+import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { fromDeadLetter, isDeadLetterOf, toDeadLetter, toRedriven } from "../message-format.ts";
 import type { DeadLetter, DeadLetterPage } from "../queue-service.ts";
@@ -62,7 +61,6 @@ export class DeadLetters {
 
   constructor(
     private readonly context: QueueContext,
-    private readonly writer: StreamWriter,
     private readonly queues: OtherQueues,
   ) {}
 
@@ -140,7 +138,7 @@ export class DeadLetters {
     // It may have been deleted during the write.
     checkDeadLetterQueue(this.context);
     try {
-      if (letters.length > 0) await this.writer.appendCopies(name, source, letters, { id: deadLetterProducerId(queueId), epoch });
+      if (letters.length > 0) await this.context.cluster.appendCopies(name, source, letters, { id: deadLetterProducerId(queueId), epoch });
     } catch (error) {
       // After a restore, the stream may know a higher number. A coordinator that has been replaced cannot store the next one.
       if (isPicoError(error, "fenced")) for (const entry of batch.keys()) state.entries.assignBatch(entry, 0);
@@ -194,8 +192,8 @@ export class DeadLetters {
 
   /** The stream may have been trimmed, or consumed by another queue, so its size limits the count. */
   async count(): Promise<number> {
-    const { state, view, reader } = this.context;
-    const tails = await reader.tails(state.totals.dead === 0 ? [] : streamsOf(view, this.#name));
+    const { state, view, cluster } = this.context;
+    const tails = await cluster.tails(state.totals.dead === 0 ? [] : streamsOf(view, this.#name).map(({ streamId }) => streamId));
     const sizes = Array.from(tails, ([streamId, tail]) => (tail instanceof PicoError ? state.totals.dead : tail - this.#startOf(streamId)));
     const size = sizes.reduce((sum, each) => sum + Math.max(0, each), 0);
     return Math.min(state.totals.dead, size) + state.entries.dead.size;
@@ -227,11 +225,11 @@ export class DeadLetters {
   }
 
   async #takeFromQueue(action: Action, holderId: number): Promise<number> {
-    const { state, reader, store } = this.context;
+    const { state, cluster, store } = this.context;
     const name = this.#name;
     const counted = state.totals.dead;
     let [taken, left] = [0, 0];
-    for (const [streamId, tail] of [...(await reader.requireTails(name))].sort(([first], [second]) => first - second)) {
+    for (const [streamId, tail] of [...(await cluster.requireTails(name))].sort(([first], [second]) => first - second)) {
       for (let from = this.#startOf(streamId); from < tail; ) {
         // This ends the work of a coordinator that has been replaced, or whose queue has been deleted.
         await store();
@@ -240,7 +238,7 @@ export class DeadLetters {
         for (let at = 0; at < letters.length; at += step) {
           const batch = letters.slice(at, at + step);
           const copies = batch.map((letter) => toRedriven(streamId, letter));
-          if (action === "redrive") await this.writer.appendCopies(state.config.settings.source, name, copies, null);
+          if (action === "redrive") await this.context.cluster.appendCopies(state.config.settings.source, name, copies, null);
           await this.queues.discard(holderId, [streamId, batch.map(({ offset }) => offset)]);
         }
         taken += letters.length;
@@ -254,8 +252,8 @@ export class DeadLetters {
 
   /** Reads one page of this queue's dead letters. `holderId` is that of its dead-letter queue, or null if it has none. */
   async #read(holderId: number | null, streamId: number, from: number, to: number): Promise<Letters> {
-    const { reader, queueId } = this.context;
-    const page = await reader.readRange(streamId, from, to);
+    const { cluster, queueId } = this.context;
+    const page = await cluster.readRange(streamId, from, to);
     const next = page.records.find(({ offset }) => offset >= to)?.offset ?? page.next;
     const own = page.records.filter((record) => record.offset < to && isDeadLetterOf(queueId, record));
     if (holderId === null || own.length === 0) return { letters: own, leasedCount: 0, next };
@@ -265,9 +263,9 @@ export class DeadLetters {
   }
 
   async #takeFromStream(action: Action): Promise<number> {
-    const { state, reader } = this.context;
+    const { state, cluster } = this.context;
     const counted = state.totals.dead;
-    const tails = await reader.requireTails(this.#name);
+    const tails = await cluster.requireTails(this.#name);
     let size = 0;
     for (const [streamId, tail] of tails) {
       const start = this.#startOf(streamId);
@@ -285,7 +283,7 @@ export class DeadLetters {
   }
 
   async list(cursor: string | null, limit: number): Promise<DeadLetterPage> {
-    const { reader } = this.context;
+    const { cluster } = this.context;
     if (cursor !== null && !/^\d{1,16}-\d{1,16}$/.test(cursor)) {
       throw invalidField("parameter", "cursor", "the next field of the previous response", cursor);
     }
@@ -294,7 +292,7 @@ export class DeadLetters {
     const holderId = await findDeadLetterQueue(this.context, this.queues);
     const messages: DeadLetter[] = [];
     let [sizeBytes, readCount] = [0, 0];
-    for (const [streamId, tail] of [...(await reader.requireTails(this.#name))].sort(([left], [right]) => left - right)) {
+    for (const [streamId, tail] of [...(await cluster.requireTails(this.#name))].sort(([left], [right]) => left - right)) {
       let from = streamId < firstId ? tail : Math.max(this.#startOf(streamId), streamId === firstId ? firstOffset : 0);
       while (from < tail) {
         if (messages.length >= limit || sizeBytes >= PAGE_BYTES || ++readCount > PAGE_READS_MAX)

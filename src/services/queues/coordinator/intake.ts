@@ -4,7 +4,6 @@
  *
  * A segment is read once its parents have been taken to their ends, settled or not. The chains of keys keep the order from there.
  */
-
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
@@ -13,8 +12,8 @@ import { MIB } from "../../../lib/limits.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { QUEUE_BLOCKS_MAX, QUEUE_ENTRIES_MAX, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
-import { type SourcePage, streamsOf } from "../../cluster/source-reader.ts";
-import { unitsOf } from "../../cluster/units.ts";
+import type { SourcePage } from "../../cluster/cluster-streams.ts";
+import { streamsOf, unitsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
 import { dueTimeOf, isDeadLetterOf, messageIdOf } from "../message-format.ts";
@@ -118,19 +117,19 @@ export class Intake {
 
   /** Waits at the owners of the streams that are not watched yet, and calls `onData` when there may be something to take. */
   watch(onData: () => Promise<void>): void {
-    const { reader, inBackground } = this.context;
+    const { cluster, inBackground } = this.context;
     if (this.stall !== null) return;
     const parts = this.#readableParts().filter(({ streamId }) => !this.#progressOf(streamId).isWatched);
-    for (const group of reader.byOwner(parts)) inBackground(this.#watchGroup(group, onData));
+    for (const group of cluster.byOwner(parts)) inBackground(this.#watchGroup(group, onData));
   }
 
   async #watchGroup(parts: readonly ReadPart[], onData: () => Promise<void>): Promise<void> {
-    const { clock, reader, state, ended, react } = this.context;
+    const { clock, cluster, state, ended, react } = this.context;
     const watched = parts.map(({ streamId }) => this.#progressOf(streamId));
     const startedMs = clock.monotonicMs();
     for (const progress of watched) progress.isWatched = true;
     try {
-      await reader.wait(parts, WATCH_MS);
+      await cluster.wait(parts, WATCH_MS);
       await onData();
       const pauseMs = startedMs + RETRY_MS - clock.monotonicMs();
       const hasMoved = parts.some(({ streamId, from }) => state.cursors.get(streamId)?.position !== from);
@@ -214,11 +213,11 @@ export class Intake {
   }
 
   async #runRound(): Promise<Outcome> {
-    const { clock, state, reader, nowMs, store, inBackground } = this.context;
+    const { clock, state, cluster, nowMs, store, inBackground } = this.context;
     const readable = this.#readableParts();
     const parts = this.stall === null ? readable.filter(({ streamId }) => !this.#progressOf(streamId).isBeingRead) : [];
     let hasMore = false;
-    const reads = reader.byOwner(parts).map(async (group) => {
+    const reads = cluster.byOwner(parts).map(async (group) => {
       if (await this.#readGroup(group)) hasMore = true;
     });
     for (let count = 0; count < BLOCKS_PER_ROUND && this.hasDueBlocks; count++) {
@@ -239,11 +238,11 @@ export class Intake {
 
   /** Returns whether the streams have more. */
   async #readGroup(parts: readonly ReadPart[]): Promise<boolean> {
-    const { reader, state, nowMs, react } = this.context;
+    const { cluster, state, nowMs, react } = this.context;
     const startedMs = nowMs();
     const read = parts.map(({ streamId }) => this.#progressOf(streamId));
     for (const progress of read) progress.isBeingRead = true;
-    const pages = await reader.read(parts, PAGE_RECORDS).finally(() => {
+    const pages = await cluster.read(parts, PAGE_RECORDS).finally(() => {
       for (const progress of read) progress.isBeingRead = false;
     });
     this.followView();

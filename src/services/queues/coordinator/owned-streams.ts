@@ -3,7 +3,7 @@
  * may send its dead letters to it.
  */
 import { defaultDeadLetters } from "../../../wire/queue-settings.ts";
-import { streamsOf } from "../../cluster/source-reader.ts";
+import { streamsOf } from "../../cluster/units.ts";
 import { queuesOf } from "../directory.ts";
 import type { QueueContext } from "./context.ts";
 
@@ -23,7 +23,7 @@ export async function ownsDeadLetters(context: QueueContext): Promise<boolean> {
   const { source, deadLetters } = context.state.config.settings;
   const [first] = streamsOf(context.view, deadLetters);
   if (first === undefined || deadLetters !== defaultDeadLetters(source)) return false;
-  const tails = await context.reader.requireTails(deadLetters, { isUncommitted: true });
+  const tails = await context.cluster.requireTails(deadLetters, { isUncommitted: true });
   return tails.values().reduce((sum, tail) => sum + tail, 0) <= appendedTo(context, first.streamId);
 }
 

@@ -3,7 +3,7 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
-import type { SourceReader } from "../../cluster/source-reader.ts";
+import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 
 const CACHE_BYTES = 4 * MIB;
@@ -25,7 +25,7 @@ export class Records {
   readonly #cache = new Map<Position, StoredRecord>();
   #cachedBytes = 0;
 
-  constructor(private readonly reader: SourceReader) {}
+  constructor(private readonly cluster: ClusterStreams) {}
 
   /** A full cache keeps its older records, because they are delivered first. */
   remember(position: Position, record: StoredRecord): void {
@@ -58,7 +58,7 @@ export class Records {
       const end = (span.at(-1)?.offset ?? 0) + 1;
       for (let rest = span; rest[0] !== undefined && sizeBytes < bytesMax; rest = rest.filter((position) => !found.has(position))) {
         try {
-          const { records, next } = await this.reader.readRange(rest[0].streamId, rest[0].offset, end);
+          const { records, next } = await this.cluster.readRange(rest[0].streamId, rest[0].offset, end);
           const byOffset = new Map(records.map((record) => [record.offset, record]));
           for (const position of rest.filter(({ offset }) => offset < next)) {
             const record = byOffset.get(position.offset);

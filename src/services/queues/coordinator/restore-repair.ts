@@ -5,8 +5,8 @@
  * backup, and the source still has the messages that those changes settled.
  */
 import { isPicoError } from "../../../lib/errors.ts";
-import { type SourceReader, streamsOf } from "../../cluster/source-reader.ts";
-import type { StreamWriter } from "../../cluster/stream-writer.ts";
+import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
+import { streamsOf } from "../../cluster/units.ts";
 import { countCrashed, findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
 import { messageIdOf } from "../message-format.ts";
@@ -16,7 +16,7 @@ import { QUEUE_RECORD_VERSION, type QueueRecord, STORED_DEAD } from "../state/re
 import type { QueueState } from "../state/state.ts";
 import { deadLetterProducerId } from "./dead-letters.ts";
 
-export type RestoreRepairDeps = RestoreCheckDeps & StateLogDeps & { readonly reader: SourceReader; readonly writer: StreamWriter };
+export type RestoreRepairDeps = RestoreCheckDeps & StateLogDeps;
 
 /** The first lost offset, by stream id. */
 type Rewinds = ReadonlyMap<number, number>;
@@ -36,7 +36,7 @@ export async function repairAfterRestore(deps: RestoreRepairDeps, log: StateLog<
   for (const entry of missing) state.entries.add(entry, "dead", 0);
   const [firstId = 0, appended = 0] = state.totals.appended ?? [];
   state.setTotals({ dead: Math.max(0, dead - missing.length), appended: [firstId, Math.max(0, appended - missing.length)] });
-  const lostIds = await findLostIds(deps.reader, history, rewinds);
+  const lostIds = await findLostIds(deps.cluster, history, rewinds);
   state.ids.forget((digest) => lostIds.has(digest));
   // New messages get the offsets of the lost ones.
   for (const [streamId, to] of rewinds) {
@@ -57,7 +57,7 @@ async function findStoredBatch(deps: RestoreRepairDeps, log: StateLog<QueueRecor
   for (const entry of streamsOf(view, config.settings.deadLetters)) {
     const owner = view.ownerOf(entry)?.owner;
     try {
-      const epoch = await deps.writer.epochOf(entry, deadLetterProducerId(log.streamId));
+      const epoch = await deps.cluster.epochOf(entry, deadLetterProducerId(log.streamId));
       stored = Math.max(stored, epoch ?? Number.POSITIVE_INFINITY);
     } catch (error) {
       // Waiting would not help with these, and would stop the queue.
@@ -87,7 +87,7 @@ function deathsAfter(history: readonly QueueRecord[], storedBatch: number): Entr
 }
 
 /** An id is stored with the move of the cursor that took its message. The surviving records of such a move show which ids are not lost. */
-async function findLostIds(reader: SourceReader, history: readonly QueueRecord[], rewinds: Rewinds): Promise<Set<string>> {
+async function findLostIds(cluster: ClusterStreams, history: readonly QueueRecord[], rewinds: Rewinds): Promise<Set<string>> {
   const lostIds = new Set<string>();
   const positions = new Map<number, number>();
   const surviving = new Map<number, { readonly from: number; readonly to: number }>();
@@ -105,7 +105,7 @@ async function findLostIds(reader: SourceReader, history: readonly QueueRecord[]
     // An earlier restore may have moved the cursor back since.
     const end = Math.min(to, positions.get(streamId) ?? to);
     for (let next = from; next < end; ) {
-      const page = await reader.readRange(streamId, next, end);
+      const page = await cluster.readRange(streamId, next, end);
       for (const record of page.records) {
         const id = record.offset < end ? messageIdOf(record) : null;
         if (id !== null) lostIds.delete(digestOf(id));

@@ -1,16 +1,15 @@
 /** Trims the settled messages from a queue's source, and the redriven or purged ones from its own stream of dead letters. */
-
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
-import { streamsOf } from "../../cluster/source-reader.ts";
-import type { StreamWriter } from "../../cluster/stream-writer.ts";
+import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
+import { streamsOf } from "../../cluster/units.ts";
 import { queuesOf } from "../directory.ts";
 import type { Floors, OtherQueues, QueueContext } from "./context.ts";
 import { ownsDeadLetters } from "./owned-streams.ts";
 
 export interface TrimmerDeps {
   readonly metadata: Metadata;
-  readonly writer: Pick<StreamWriter, "trim">;
+  readonly cluster: Pick<ClusterStreams, "trim">;
   readonly queues: OtherQueues;
 }
 
@@ -21,7 +20,7 @@ export async function durableFloors({ state, store }: QueueContext): Promise<Flo
 }
 
 /** Keeps what other queues of the same source still need. While the database is down, this fails or waits, and nothing else does. */
-export async function trimSettled(context: QueueContext, { metadata, writer, queues }: TrimmerDeps): Promise<void> {
+export async function trimSettled(context: QueueContext, { metadata, cluster, queues }: TrimmerDeps): Promise<void> {
   const { state, view, queueId } = context;
   const { source, deadLetters, trim } = state.config.settings;
   if (!trim) return;
@@ -37,7 +36,7 @@ export async function trimSettled(context: QueueContext, { metadata, writer, que
     );
     const trims = behind.map(({ streamId, startOffset }) => {
       const offset = Math.min(...[own, ...floors].map((each) => each.get(streamId) ?? 0));
-      return offset > startOffset ? writer.trim(streamId, offset) : null;
+      return offset > startOffset ? cluster.trim(streamId, offset) : null;
     });
     await Promise.all(trims);
   }

@@ -1,26 +1,22 @@
 /** Hosts this node's queues, and defines the calls that reach the coordinator of any queue, on this node or another. */
 import { QUEUES_IN_MEMORY_MAX } from "../../../lib/limits.ts";
 import type { QueueSettingsInput } from "../../../wire/queue-settings.ts";
-import { defineOwnerMethods } from "../../cluster/owner-calls.ts";
-import { SourceReader } from "../../cluster/source-reader.ts";
-import { StreamWriter, type StreamWriterDeps } from "../../cluster/stream-writer.ts";
-import { CoordinatorHost, type HostDeps } from "../../coordination/coordinator-host.ts";
+import { defineOwnerMethods, type OwnerCallsDeps } from "../../cluster/owner-calls.ts";
+import { CoordinatorHost } from "../../coordination/coordinator-host.ts";
 import { changed } from "../../coordination/state-log.ts";
-import type { Dispatcher } from "../../topics/segments/dispatcher.ts";
+import type { StreamService } from "../../streams/stream-service.ts";
+import type { TopicService } from "../../topics/topic-service.ts";
 import type { OtherQueues } from "../coordinator/context.ts";
 import { Coordinator, type CoordinatorDeps } from "../coordinator/coordinator.ts";
 import type { ReceiveRequest, Settlement } from "../queue-service.ts";
 
-export type ClusterQueuesDeps = HostDeps &
-  Omit<CoordinatorDeps, "reader" | "writer" | "queues"> &
-  StreamWriterDeps & { readonly topics: { readonly dispatcher: Pick<Dispatcher, "send"> } };
+export type ClusterQueuesDeps = OwnerCallsDeps &
+  Omit<CoordinatorDeps, "queues"> & { readonly streams: StreamService; readonly topics: Pick<TopicService, "changeStream"> };
 
 /** Each call takes the queue's id, and resolves with null if the queue is gone. */
 export function hostQueues(deps: ClusterQueuesDeps) {
-  const reader = new SourceReader(deps.metadata.view, deps.topics.dispatcher);
-  const writer = new StreamWriter(deps);
   const host = new CoordinatorHost(deps, {
-    load: (name) => Coordinator.load({ ...deps, reader, writer, queues }, name),
+    load: (name) => Coordinator.load({ ...deps, queues }, name),
     limit: { max: QUEUES_IN_MEMORY_MAX, noun: "queues" },
   });
   const define = defineOwnerMethods(deps, "queue", async ({ name, streamId }) => {
@@ -36,8 +32,6 @@ export function hostQueues(deps: ClusterQueuesDeps) {
     discard: define("discard", (queue, [streamId, offsets]: [number, number[]]) => queue.discard(streamId, offsets)),
   };
   return {
-    reader,
-    writer,
     info: queues.info,
     adoptSource: define("adoptSource", (queue, [sourceId]: [number]) => queue.adoptSource(sourceId)),
     ownedStreams: define("ownedStreams", (queue) => queue.ownedStreams()),

@@ -7,9 +7,9 @@ import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-v
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { Grant } from "../../auth/grant.ts";
+import type { Sent } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
-import { streamsOf } from "../../cluster/source-reader.ts";
-import type { Sent } from "../../cluster/stream-writer.ts";
+import { streamsOf } from "../../cluster/units.ts";
 import { encodeStateRecord } from "../../coordination/state-log.ts";
 import { STATE_STREAM } from "../../streams/stream-service.ts";
 import { queueStreamType, sourceOfQueue } from "../directory.ts";
@@ -33,42 +33,41 @@ import { type ClusterQueuesDeps, hostQueues } from "./cluster-queues.ts";
 export class Queues implements QueueService {
   constructor(
     private readonly deps: ClusterQueuesDeps,
-    private readonly cluster = hostQueues(deps),
+    private readonly calls = hostQueues(deps),
     private readonly access = new QueueAccess(null),
   ) {}
 
   authorizedBy(grant: Grant | null): QueueService {
-    return grant === null ? this : new Queues(this.deps, this.cluster, new QueueAccess(grant));
+    return grant === null ? this : new Queues(this.deps, this.calls, new QueueAccess(grant));
   }
 
   async create(queue: string, input: QueueSettingsInput): Promise<QueueInfo & { readonly isNew: boolean }> {
-    const { writer } = this.cluster;
+    const { cluster } = this.deps;
     this.access.checkName(queue, "consume");
     await refreshView(this.deps.metadata);
     const isNew = this.#entryOf(queue) === null && (await this.#createStream(queue, input));
-    const info = await this.#call(queue, "consume", this.cluster.info, []);
+    const info = await this.#call(queue, "consume", this.calls.info, []);
     if (!isNew) checkSameSettings(queue, info.settings, input);
     // The source comes second, so that a create that is repeated after a crash still knows that the source is the queue's own.
     const { source } = info.settings;
-    if (!writer.exists(source)) this.access.require("create", source);
-    const sourceId = await writer.ensure(source);
-    return { ...(sourceId === null ? info : await this.#call(queue, "consume", this.cluster.adoptSource, [sourceId])), isNew };
+    if (!cluster.exists(source)) this.access.require("create", source);
+    const sourceId = await cluster.ensure(source);
+    return { ...(sourceId === null ? info : await this.#call(queue, "consume", this.calls.adoptSource, [sourceId])), isNew };
   }
 
   /** Returns false if another request has created the queue first. */
   async #createStream(queue: string, input: QueueSettingsInput): Promise<boolean> {
-    const { clock, metadata, streams } = this.deps;
-    const { reader, writer } = this.cluster;
+    const { clock, metadata, streams, cluster } = this.deps;
     const source = input.source ?? defaultSource(queue);
-    const hasCreatedSource = !writer.exists(source);
+    const hasCreatedSource = !cluster.exists(source);
     const settings = newSettings(source, hasCreatedSource, input);
-    this.access.checkSettings(null, settings, (name) => writer.exists(name));
+    this.access.checkSettings(null, settings, (name) => cluster.exists(name));
     const name = queueStreamName(queue);
     // An older node could be given the queue's stream, and would not coordinate it.
     requireFeature(metadata.view, "queues");
     await enableFeature(metadata, "queues", clock);
     const starts = streamsOf(metadata.view, source).map(({ streamId, startOffset }) => [streamId, startOffset] as const);
-    const positions = settings.start === "now" ? [...(await reader.requireTails(source))] : starts;
+    const positions = settings.start === "now" ? [...(await cluster.requireTails(source))] : starts;
     const nowMs = Math.floor(metadata.databaseNowMs());
     const first: QueueRecord = {
       config: { settings, hasCreatedSource, createdAtMs: nowMs, updatedAtMs: nowMs },
@@ -84,19 +83,19 @@ export class Queues implements QueueService {
   }
 
   async update(queue: string, input: QueueSettingsInput): Promise<QueueInfo> {
-    const { queueId, settings } = await this.#call(queue, "configure", this.cluster.info, []);
-    this.access.checkSettings(settings, changedSettings(queue, settings, input), (name) => this.cluster.writer.exists(name));
-    const done = await this.cluster.update(queueId, [input]);
+    const { queueId, settings } = await this.#call(queue, "configure", this.calls.info, []);
+    this.access.checkSettings(settings, changedSettings(queue, settings, input), (name) => this.deps.cluster.exists(name));
+    const done = await this.calls.update(queueId, [input]);
     if (done === null) throw noSuchQueue(queue);
     return done.result;
   }
 
   info(queue: string): Promise<QueueInfo> {
-    return this.#call(queue, "inspect", this.cluster.info, []);
+    return this.#call(queue, "inspect", this.calls.info, []);
   }
 
   describe(queue: string): Promise<QueueDescription> {
-    return this.#call(queue, "inspect", this.cluster.describe, []);
+    return this.#call(queue, "inspect", this.calls.describe, []);
   }
 
   messageHeaders(delayMs: number | null, messageId: Uint8Array | null): RecordHeader[] {
@@ -109,12 +108,12 @@ export class Queues implements QueueService {
   }
 
   async send(queue: string, records: readonly NewRecord[]): Promise<Sent> {
-    return this.cluster.writer.append(sourceOfQueue(await this.#find(queue, "send")), records);
+    return this.deps.cluster.append(sourceOfQueue(await this.#find(queue, "send")), records);
   }
 
   async receive(queue: string, request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
     try {
-      return await this.#call(queue, "consume", this.cluster.receive, [request], signal);
+      return await this.#call(queue, "consume", this.calls.receive, [request], signal);
     } catch (error) {
       // The abort has closed the connection to the coordinator.
       if (signal.aborted && request.settle === undefined && isPicoError(error, "unknown_outcome")) return { messages: [], stale: [] };
@@ -123,30 +122,29 @@ export class Queues implements QueueService {
   }
 
   settle(queue: string, settlement: Settlement): Promise<readonly string[]> {
-    return this.#call(queue, "consume", this.cluster.settle, [settlement]);
+    return this.#call(queue, "consume", this.calls.settle, [settlement]);
   }
 
   deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage> {
-    return this.#call(queue, "consume", this.cluster.deadLetters, [cursor, limit]);
+    return this.#call(queue, "consume", this.calls.deadLetters, [cursor, limit]);
   }
 
   redrive(queue: string): Promise<number> {
-    return this.#call(queue, "redrive", this.cluster.redrive, []);
+    return this.#call(queue, "redrive", this.calls.redrive, []);
   }
 
   purge(queue: string, what: "messages" | "dead"): Promise<number> {
-    return this.#call(queue, "purge", this.cluster.purge, [what]);
+    return this.#call(queue, "purge", this.calls.purge, [what]);
   }
 
   async delete(queue: string, keepsSource = false): Promise<void> {
-    const { metadata, topics } = this.deps;
-    const { writer } = this.cluster;
+    const { metadata, topics, cluster } = this.deps;
     await refreshView(metadata);
     const { streamId } = await this.#find(queue, "delete");
     // The streams come first, so that a delete that is repeated after a crash still finds them.
-    const owned = keepsSource ? [] : await this.#call(queue, "consume", this.cluster.ownedStreams, []);
+    const owned = keepsSource ? [] : await this.#call(queue, "consume", this.calls.ownedStreams, []);
     for (const name of owned) this.access.require("delete", name);
-    for (const name of owned) await writer.delete(name);
+    for (const name of owned) await cluster.delete(name);
     try {
       await topics.changeStream(streamId, { kind: "delete" });
     } catch (error) {

@@ -12,6 +12,7 @@ import type { TrafficReport } from "../../../metadata/membership/heartbeat-traff
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import { segmentName, segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { TopicLayout } from "../../../wire/schemas/topic-layout.ts";
+import { listenerOf } from "../../ownership/owner-listener.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import type { PeerChannel } from "../../ownership/peer-channel.ts";
 import type { ListenerKind, Router, RoutingMode } from "../../ownership/router.ts";
@@ -33,9 +34,6 @@ import { describeStream, describeTopic } from "./layout.ts";
 import { TopicLifecycle } from "./lifecycle.ts";
 import { reshapeByHand } from "./manual-reshape.ts";
 import { SegmentWorker } from "./segment-worker.ts";
-
-/** The number of streams that one message asks about. */
-const LOOKUP_BATCH_SIZE = 256;
 
 export interface TopicsDeps {
   readonly clock: Clock;
@@ -111,43 +109,6 @@ export class Topics implements TopicService {
     return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value.offset]] : [])));
   }
 
-  async timestampsAt(offsets: ReadonlyMap<number, number>, listener: ListenerKind): Promise<ReadonlyMap<number, number>> {
-    const parts = Array.from(offsets, ([streamId, timeAt]) => ({ streamId, timeAt }));
-    const results = await this.dispatcher.send("locate", { parts, sinceMs: null }, listener);
-    const found = new Map<number, number>();
-    for (const [at, { streamId }] of parts.entries()) {
-      const result = results[at];
-      if (result?.kind === "done" && result.value.timestampMs !== undefined) found.set(streamId, result.value.timestampMs);
-    }
-    return found;
-  }
-
-  async firstOffsetsSince(streamIds: readonly number[], sinceMs: number | null): Promise<ReadonlyMap<number, number | PicoError>> {
-    const found = new Map<number, number | PicoError>();
-    for (let from = 0; from < streamIds.length; from += LOOKUP_BATCH_SIZE) {
-      const batches = Map.groupBy(streamIds.slice(from, from + LOOKUP_BATCH_SIZE), (streamId) => this.#ownerListener(streamId));
-      for (const [listener, batch] of batches) {
-        const results = await this.dispatcher.send(
-          "locate",
-          { parts: batch.map((streamId) => ({ streamId })), sinceMs, isUncommitted: true },
-          listener,
-        );
-        for (const [at, result] of results.entries()) {
-          if (result.kind === "done") found.set(batch[at] ?? 0, result.value.offset);
-          else found.set(batch[at] ?? 0, result.kind === "failed" ? result.error : unavailable("the stream has just moved"));
-        }
-      }
-    }
-    return found;
-  }
-
-  /** A node need not have both listeners. */
-  #ownerListener(streamId: number): ListenerKind {
-    const { view } = this.#deps.metadata;
-    const entry = view.streamById(streamId);
-    return entry !== null && view.ownerOf(entry)?.owner.addresses.pico === null ? "durableStreams" : "pico";
-  }
-
   /** Runs `Streams.peek` on the owners of any streams. Leaves out those for which it fails. */
   async peekTails(streamIds: readonly number[], listener: ListenerKind, withSizes = false): Promise<ReadonlyMap<number, TailSummary>> {
     const results = await this.dispatcher.send("peek", { parts: streamIds.map((streamId) => ({ streamId })), withSizes }, listener);
@@ -158,7 +119,11 @@ export class Topics implements TopicService {
   async scanPayloads(request: PayloadScanRequest): Promise<PayloadScanPage> {
     const { view } = this.#deps.metadata;
     const entry = view.streamById(request.streamId);
-    const [result] = await this.dispatcher.send("scanPayloads", { parts: [request] }, this.#ownerListener(request.streamId));
+    const [result] = await this.dispatcher.send(
+      "scanPayloads",
+      { parts: [request] },
+      listenerOf(this.#deps.metadata.view, request.streamId),
+    );
     if (result?.kind === "done") return result.value;
     throw result?.kind === "failed"
       ? result.error
@@ -170,7 +135,11 @@ export class Topics implements TopicService {
     const entry = metadata.view.streamById(streamId);
     const owner = entry === null ? undefined : metadata.view.ownerOf(entry)?.owner;
     if (owner !== undefined && !supports(owner, "remoteStreamChange")) throw olderNodeError("remoteStreamChange", owner.name.nodeId);
-    const [result] = await this.dispatcher.send("change", { parts: [{ streamId }], change }, this.#ownerListener(streamId));
+    const [result] = await this.dispatcher.send(
+      "change",
+      { parts: [{ streamId }], change },
+      listenerOf(this.#deps.metadata.view, streamId),
+    );
     if (result?.kind === "failed") throw result.error;
     if (result?.kind !== "done") throw unavailable("the stream was moved or changed by another request");
   }

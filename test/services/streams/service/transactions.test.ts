@@ -238,7 +238,7 @@ test("the check for a restore counts open transactions, which a Kafka consumer m
   await run(() => first.send("a b"));
   const { streamId } = await head();
   for (const sinceMs of [null, node.metadata.databaseNowMs() + 1000])
-    expect(await run(() => node.topics.firstOffsetsSince([streamId], sinceMs))).toEqual(new Map([[streamId, 2]]));
+    expect(await run(() => node.cluster.tails([streamId], { sinceMs, isUncommitted: true }))).toEqual(new Map([[streamId, 2]]));
 });
 
 describe("a marker", () => {

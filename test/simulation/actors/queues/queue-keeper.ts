@@ -1,5 +1,5 @@
 /** Creates the queue, redrives its dead letters, and splits, merges and moves the streams of its source. */
-import { streamsOf } from "../../../../src/services/cluster/source-reader.ts";
+import { streamsOf } from "../../../../src/services/cluster/units.ts";
 import { Operator } from "../../clients/operator.ts";
 import type { QueueRequests } from "../../clients/queue-requests.ts";
 import { ClientActor } from "../../clients/stage.ts";

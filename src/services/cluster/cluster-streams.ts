@@ -1,26 +1,57 @@
-/** Creates, appends to, trims and deletes the streams and topics of queues, wherever they are. */
-import type { NewRecord } from "../../engine/records/record.ts";
+/**
+ * Reads and writes streams and topics, whichever nodes own them. `StreamService` serves only this node's streams, because a client can
+ * be redirected. A coordinator cannot: a queue on node 1 may read a topic on nodes 2 and 3, and append its dead letters on node 4.
+ */
+import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import { assert } from "../../lib/assert.ts";
 import { decodeClaimCheck, pathOfClaimCheck } from "../../lib/claim-check.ts";
-import { isPicoError, unavailable } from "../../lib/errors.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import { MIB } from "../../lib/limits.ts";
 import { OCTET_STREAM } from "../../lib/mime.ts";
 import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { listenerOf } from "../ownership/owner-listener.ts";
+import type { ListenerKind } from "../ownership/router.ts";
 import type { PayloadService, SentRecord } from "../payloads/payload-service.ts";
 import type { Streams } from "../streams/service/streams.ts";
 import type { AppendResult, PayloadTerms, StreamService } from "../streams/stream-service.ts";
 import { notFound, STATE_STREAM } from "../streams/stream-service.ts";
+import type { Dispatcher } from "../topics/segments/dispatcher.ts";
+import type { PartResult, ReadPart, SegmentPart, SegmentRequests, SegmentValues } from "../topics/segments/messages.ts";
 import type { TopicService } from "../topics/topic-service.ts";
 import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "./owner-calls.ts";
-import { listenerOf, streamsOf } from "./source-reader.ts";
+import { streamsOf } from "./units.ts";
 
-export interface StreamWriterDeps extends OwnerCallsDeps {
+const PAGE_BYTES = MIB;
+/** The number of streams that one message asks about. */
+const LOCATED_STREAMS_MAX = 256;
+
+type Located = readonly [streamId: number, result: SegmentValues["locate"] | PicoError];
+
+export interface SourcePage {
+  readonly records: readonly StoredRecord[];
+  /** Where the next read starts. The offsets before it that have no record are gaps. */
+  readonly next: number;
+  readonly isUpToDate: boolean;
+  /** Nothing will ever follow. */
+  readonly isEnd: boolean;
+}
+
+interface TailOptions {
+  /** Also counts the records in and behind an open transaction. @default false */
+  readonly isUncommitted?: boolean;
+  /** Finds the first record from this time on, and the tail only if there is none. */
+  readonly sinceMs?: number | null;
+}
+
+export interface ClusterStreamsDeps extends OwnerCallsDeps {
   readonly metadata: Metadata;
   readonly streams: Pick<StreamService, "create" | "append" | "head" | "trimWithoutPause"> & Pick<Streams, "inspect">;
-  readonly topics: Pick<TopicService, "append" | "delete" | "changeStream">;
+  readonly topics: Pick<TopicService, "append" | "delete" | "changeStream"> & { readonly dispatcher: Pick<Dispatcher, "send"> };
   readonly payloads: Pick<PayloadService, "locate" | "reserve" | "upload" | "check">;
 }
 
@@ -42,12 +73,12 @@ interface Append {
   readonly payloads: PayloadTerms | undefined;
 }
 
-export class StreamWriter {
+export class ClusterStreams {
   readonly #appendAtOwner: OwnerCall<Append, Sent | "partitioned">;
   readonly #trimAtOwner: OwnerCall<number, void>;
   readonly #epochAtOwner: OwnerCall<string, number>;
 
-  constructor(private readonly deps: StreamWriterDeps) {
+  constructor(private readonly deps: ClusterStreamsDeps) {
     this.#epochAtOwner = defineOwnerCall(deps, "producer epoch", async ({ name, streamId }, producerId: string) => {
       await deps.streams.head(name);
       const session = deps.streams.inspect(streamId);
@@ -62,6 +93,99 @@ export class StreamWriter {
 
   exists(name: string): boolean {
     return streamsOf(this.deps.metadata.view, name).length > 0;
+  }
+
+  /** Groups the parts, so that an owner that does not respond delays only its own. */
+  byOwner<Part extends SegmentPart>(parts: readonly Part[]): Part[][] {
+    const ownerOf = ({ streamId }: Part) => {
+      const entry = this.deps.metadata.view.streamById(streamId);
+      return entry === null ? undefined : this.deps.metadata.view.ownerOf(entry)?.owner.name.nodeId;
+    };
+    return [...Map.groupBy(parts, ownerOf).values()];
+  }
+
+  /** The parts must have one owner. `recordsMax` is for all of them together. */
+  async read(parts: readonly ReadPart[], recordsMax: number): Promise<(SourcePage | PicoError)[]> {
+    const request = { parts, recordsMax, bytesMax: PAGE_BYTES, isStrict: false };
+    const results = await this.deps.topics.dispatcher.send("read", request, this.#listenerOf(parts));
+    return parts.map(({ from }, at) => {
+      const page = valueOrError(results[at]);
+      if (page instanceof PicoError) return page;
+      const { records, isUpToDate, isClosed, next = from + records.length } = page;
+      return { records, next, isUpToDate, isEnd: isUpToDate && isClosed };
+    });
+  }
+
+  /** Reads one page of `[from, to)`, without the records that have been trimmed or deleted. It may also have later ones. */
+  async readRange(streamId: number, from: number, to: number): Promise<SourcePage> {
+    const start = Math.max(from, liveEntry(this.deps.metadata.view, streamId)?.startOffset ?? to);
+    if (start >= to) return { records: [], next: to, isUpToDate: false, isEnd: false };
+    const [page = hasChanged()] = await this.read([{ streamId, from: start }], to - start);
+    if (page instanceof PicoError) throw page;
+    if (page.next <= start) throw unavailable(`record ${start} cannot be read yet`);
+    return page;
+  }
+
+  /** Resolves when any part may have something new, or after `timeoutMs`. The parts must have one owner. */
+  async wait(parts: readonly ReadPart[], timeoutMs: number): Promise<void> {
+    await this.deps.topics.dispatcher.send("wait", { parts, timeoutMs }, this.#listenerOf(parts));
+  }
+
+  /** Returns where each stream ends for readers, or why that is not known. */
+  async tails(streamIds: readonly number[], options: TailOptions = {}): Promise<Map<number, number | PicoError>> {
+    const found = await this.#locate(
+      streamIds.map((streamId) => ({ streamId })),
+      options,
+    );
+    return new Map(found.map(([streamId, result]) => [streamId, result instanceof PicoError ? result : result.offset]));
+  }
+
+  /** Like `tails`, but leaves out the streams whose owners do not respond. */
+  async knownTails(streamIds: readonly number[], options: TailOptions = {}): Promise<Map<number, number>> {
+    return new Map([...(await this.tails(streamIds, options))].filter((each): each is [number, number] => typeof each[1] === "number"));
+  }
+
+  /** Returns the tails of all streams of a stream or topic, or throws. */
+  async requireTails(name: string, options: TailOptions = {}): Promise<Map<number, number>> {
+    const tails = new Map<number, number>();
+    // The response of a sealed segment's owner may add its children to the view.
+    for (let missing = streamsOf(this.deps.metadata.view, name); missing.length > 0; ) {
+      for (const [streamId, tail] of await this.tails(
+        missing.map(({ streamId }) => streamId),
+        options,
+      )) {
+        if (tail instanceof PicoError) throw tail;
+        tails.set(streamId, tail);
+      }
+      missing = streamsOf(this.deps.metadata.view, name).filter(({ streamId }) => !tails.has(streamId));
+    }
+    return tails;
+  }
+
+  /** Returns the timestamps of the first records from `offsets` on, both by stream id. Leaves out those not found. Renews no TTL. */
+  async timestampsAt(offsets: ReadonlyMap<number, number>): Promise<Map<number, number>> {
+    const parts = Array.from(offsets, ([streamId, timeAt]) => ({ streamId, timeAt }));
+    const timestamps = new Map<number, number>();
+    for (const [streamId, result] of await this.#locate(parts, {})) {
+      if (!(result instanceof PicoError) && result.timestampMs !== undefined) timestamps.set(streamId, result.timestampMs);
+    }
+    return timestamps;
+  }
+
+  async #locate(all: SegmentRequests["locate"]["parts"], { sinceMs = null, isUncommitted = false }: TailOptions): Promise<Located[]> {
+    const locate = async (parts: typeof all): Promise<Located[]> => {
+      const results = await this.deps.topics.dispatcher.send("locate", { parts, sinceMs, isUncommitted }, this.#listenerOf(parts));
+      return parts.map(({ streamId }, at) => [streamId, valueOrError(results[at])]);
+    };
+    const found: Located[] = [];
+    for (let from = 0; from < all.length; from += LOCATED_STREAMS_MAX) {
+      found.push(...(await Promise.all(this.byOwner(all.slice(from, from + LOCATED_STREAMS_MAX)).map(locate))).flat());
+    }
+    return found;
+  }
+
+  #listenerOf([first]: readonly SegmentPart[]): ListenerKind {
+    return listenerOf(this.deps.metadata.view, first?.streamId ?? 0);
   }
 
   /** Creates a plain stream, unless there is a stream or topic of this name. Returns its id if it is new. */
@@ -165,4 +289,13 @@ function stampOf(producer: Producer | null): ProducerStamp | null {
 
 function sentOf({ startOffset, nextOffset, timestampMs }: AppendResult): Sent {
   return { offset: startOffset ?? nextOffset, timestampMs: timestampMs ?? 0 };
+}
+
+function valueOrError<Value>(result: PartResult<Value> | undefined): Value | PicoError {
+  if (result?.kind === "done") return result.value;
+  return result?.kind === "failed" ? result.error : hasChanged();
+}
+
+function hasChanged(): PicoError {
+  return unavailable("the stream has just been moved or trimmed");
 }
