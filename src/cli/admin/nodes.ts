@@ -48,7 +48,7 @@ function notesOn({ nodes, nodeCount }: typeof NodesResponse.static): readonly st
   if (nodeCount > nodes.length) return [...notes, `there are ${formatCount(nodeCount - nodes.length, "more node")}`];
   const live = nodes.filter(({ state }) => state === "live");
   const isDrainStuck = live.every(({ slots }) => slots === 0) && live.some(({ openingCount }) => openingCount > 0);
-  return isDrainStuck ? [...notes, "every running node has 0 slots, so streams have nowhere to move; raise one with set-slots"] : notes;
+  return isDrainStuck ? [...notes, "every running node has 0 slots, so none can be drained; raise one with set-slots"] : notes;
 }
 
 function noteOn({ nodeId, state, heartbeatAgeMs }: Node): string | null {

@@ -137,7 +137,7 @@ test("unresponsive nodes, fenced nodes and a drain without a target are reported
   expect(await notesOn(live, { ...live, slots: 0 })).toBe("");
   expect(await notesOn(live, { ...live, nodeId: 2, heartbeatAgeMs: 15_287 })).toBe("pico: node 2 has sent no heartbeat for 15 s\n");
   expect(await notesOn(live, { ...live, nodeId: 2, state: "fenced" })).toStartWith("pico: node 2 is fenced");
-  expect(await notesOn({ ...live, slots: 0 }, { ...live, state: "ended" })).toContain("streams have nowhere to move");
+  expect(await notesOn({ ...live, slots: 0 }, { ...live, state: "ended" })).toContain("none can be drained");
   expect(await notesOn({ ...live, slots: 0, openingCount: 0 })).toBe("");
 });
 

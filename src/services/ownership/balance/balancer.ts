@@ -1,6 +1,8 @@
 /**
- * Balances nodes in proportion to their slots: first their traffic, by moving busy streams, and then their stream counts, by moving
- * quiet ones. The lease holder proposes the transfers, and also clears stale transfers that have no owner to finish them. A stale or
+ * Balances nodes in proportion to their slots: first each topic's spread over zones, then their traffic, by moving busy streams, and
+ * then their stream counts, by moving quiet ones. No plan undoes an earlier one.
+ *
+ * The lease holder proposes the transfers, and also clears stale transfers that have no owner to finish them. A stale or
  * duplicate lease holder is harmless: `apply` rejects a second transfer of the same stream, and a later plan corrects an extra move.
  *
  * If a node finishes a transfer without releasing the stream (because its upload fails), the balancer backs off from that node,
@@ -20,12 +22,14 @@ import type { TrafficReport } from "../../../metadata/membership/heartbeat-traff
 import type { RegistrationEntry, StreamEntry } from "../../../metadata/state/entries.ts";
 import type { OwnerLiveness } from "../owner-liveness.ts";
 import { LISTENER_KINDS } from "../router.ts";
-import type { BalanceNode } from "./balance-node.ts";
+import { type BalanceNode, effectiveSlots } from "./balance-node.ts";
 import { type ClusterTraffic, combineReports, type TrafficSample } from "./cluster-traffic.ts";
-import { type BalanceBounds, type Move, planCountMoves } from "./count-plan.ts";
+import { type BalanceBounds, type CountLimits, type Move, planCountMoves } from "./count-plan.ts";
 import { creditSuccessors, reshapingSegments } from "./segment-traffic.ts";
+import { planSpreadMoves, type SpreadMove } from "./spread-plan.ts";
+import { TopicSpread } from "./topic-spread.ts";
 import { TrafficHistory } from "./traffic-history.ts";
-import { countLimitsOf, planTrafficMoves, type StreamMove, TRAFFIC_MOVES_MAX } from "./traffic-plan.ts";
+import { countLimitsOf, planTrafficMoves, type SpreadLookup, type StreamMove, TRAFFIC_MOVES_MAX } from "./traffic-plan.ts";
 
 /** Maximum number of concurrent transfers off draining nodes. */
 export const DRAIN_MOVES_MAX = 2048;
@@ -40,7 +44,7 @@ const BALANCE_BACKOFF_MS_MIN = 30_000;
 const BALANCE_BACKOFF_MS_MAX = 10 * 60_000;
 /** A stream that was moved for its traffic is not moved for it again this soon, unless the nodes or their slots change. */
 const TRAFFIC_COOLDOWN_MS = 5 * 60_000;
-/** The same after any other transfer of a busy stream, so that an operator's move is not undone at once. */
+/** The same after any other transfer of a busy stream, so that an operator's move is not undone at once. A topic's spread waits as long. */
 const TRANSFER_COOLDOWN_MS = 30_000;
 /** Streams scanned per turn of the event loop when searching for streams to move. */
 const BALANCE_STREAMS_PER_TURN = 4096;
@@ -71,6 +75,7 @@ interface Situation {
   readonly traffic: ClusterTraffic;
   /** The node id of each segment that is left alone because of a split or merge, by stream id. */
   readonly reshaping: ReadonlyMap<number, number>;
+  readonly spreadOf: SpreadLookup;
 }
 
 export class Balancer {
@@ -80,6 +85,10 @@ export class Balancer {
   /** Backoffs of the nodes that failed to release streams, by node id. Times are monotonic. */
   readonly #backoffs = new Map<number, Backoff>();
   readonly #history = new TrafficHistory();
+  /** Until when each topic is not spread because it has just changed, by topic id. Times are monotonic. */
+  readonly #topicCooldowns = new Map<number, number>();
+  /** Checking the spread reads every partition, so it is done only with each traffic sample, after a pause, and until nothing moves. */
+  #isSpreadDue = false;
   /** Cursor of the incremental scan over all streams. Null between scans, because an idle iterator retains old map contents. */
   #scan: Iterator<StreamEntry> | null = null;
   /** The serving nodes as last seen, and the monotonic time at which that set last changed. */
@@ -108,7 +117,7 @@ export class Balancer {
       if (outcomes[at]?.applied !== true) continue;
       if (command.type === "start_transfer") this.#noteTransfer(command.streamId);
       else if (command.type === "reshape") this.#hasReshaped = true;
-      else if (command.type === "resize") this.#history.endCooldowns();
+      else if (command.type === "resize") this.#endCooldowns();
       else if (command.type === "release_stream" || command.type === "hand_over_stream" || command.type === "register")
         this.#backoffs.delete(nodeId);
       // Only a cancellation by the owner counts as a failure. Any node may finish the transfer of an unowned stream.
@@ -117,7 +126,16 @@ export class Balancer {
   }
 
   #noteTransfer(streamId: number): void {
-    if (this.#history.lists(streamId)) this.#history.startCooldown(streamId, this.#options.clock.monotonicMs() + TRANSFER_COOLDOWN_MS);
+    const { clock, metadata } = this.#options;
+    const untilMs = clock.monotonicMs() + TRANSFER_COOLDOWN_MS;
+    if (this.#history.lists(streamId)) this.#history.startCooldown(streamId, untilMs);
+    const topicId = metadata.view.streamById(streamId)?.segment?.topicId;
+    if (topicId !== undefined) this.#topicCooldowns.set(topicId, untilMs);
+  }
+
+  #endCooldowns(): void {
+    this.#history.endCooldowns();
+    this.#topicCooldowns.clear();
   }
 
   /** Transfers that fail together count as one failure. */
@@ -142,6 +160,8 @@ export class Balancer {
     const sample = this.#sample();
     const hasNews = this.#history.record(sample, clock.monotonicMs()) || this.#hasReshaped;
     this.#hasReshaped = false;
+    for (const [topicId, untilMs] of this.#topicCooldowns) if (untilMs <= clock.monotonicMs()) this.#topicCooldowns.delete(topicId);
+    this.#isSpreadDue ||= hasNews || !mayBalance;
     if (!isAllowed() || !metadata.isDatabaseClockSteady) return false;
     const { pending, stale } = this.#transfers();
     await this.#propose(stale);
@@ -152,6 +172,10 @@ export class Balancer {
     const nodes = this.#nodes(pending);
     if (nodes.length < 2) return false;
     const situation = this.#situation(nodes, [...this.#history.samples, sample]);
+    if (this.#isSpreadDue && bounds.moveMax > 0) {
+      this.#isSpreadDue = await this.#spreadTopics(situation, bounds.moveMax);
+      if (this.#isSpreadDue) return true;
+    }
     const mayMoveBusy = hasNews && this.#history.isComplete && bounds.moveMax >= TRAFFIC_MOVES_MAX;
     if (mayMoveBusy && (await this.#evenOutTraffic(situation))) return true;
     return this.#evenOutCounts(situation, bounds);
@@ -164,7 +188,37 @@ export class Balancer {
       const nodeId = this.#placeOf(streamId);
       if (nodeId !== null) reshaping.set(streamId, nodeId);
     }
-    return { nodes, traffic: combineReports(creditSuccessors(view, samples), (streamId) => this.#placeOf(streamId)), reshaping };
+    const spreads = new Map<number, TopicSpread>();
+    const spreadOf: SpreadLookup = (streamId) => {
+      const segment = view.streamById(streamId)?.segment;
+      if (segment === undefined || segment.seal !== null) return null;
+      const spread = spreads.get(segment.topicId) ?? this.#spread(nodes, view.topics.byId(segment.topicId)?.active ?? []);
+      spreads.set(segment.topicId, spread);
+      return spread;
+    };
+    return { nodes, traffic: combineReports(creditSuccessors(view, samples), (streamId) => this.#placeOf(streamId)), reshaping, spreadOf };
+  }
+
+  #spread(nodes: readonly BalanceNode[], streamIds: readonly number[]): TopicSpread {
+    return new TopicSpread(
+      nodes,
+      streamIds.map((streamId) => [streamId, this.#placeOf(streamId)]),
+    );
+  }
+
+  /** Returns whether it moved any partition. While a topic splits or merges, its segments are left to the plan for traffic. */
+  async #spreadTopics({ nodes, traffic, reshaping }: Situation, movesMax: number): Promise<boolean> {
+    const { metadata, log } = this.#options;
+    const { view } = metadata;
+    const changing = new Set(reshaping.keys().map((streamId) => view.streamById(streamId)?.segment?.topicId));
+    const topics = Iterator.from(view.topics.all())
+      .filter(({ active, status }) => active.length > 1 && status !== "deleting")
+      .filter(({ topicId }) => !changing.has(topicId) && !this.#topicCooldowns.has(topicId))
+      .map(({ active }) => this.#spread(nodes, active));
+    const { length: count } = await this.#start(planSpreadMoves(topics, traffic, movesMax));
+    if (count > 0) log.info("moving partitions to spread their topics", { count });
+    this.stats.count += count;
+    return count > 0;
   }
 
   #sample(): TrafficSample {
@@ -178,12 +232,12 @@ export class Balancer {
   }
 
   /** Returns whether it moved any stream. */
-  async #evenOutTraffic({ nodes, traffic, reshaping }: Situation): Promise<boolean> {
+  async #evenOutTraffic({ nodes, traffic, reshaping, spreadOf }: Situation): Promise<boolean> {
     const { metadata, clock, log } = this.#options;
     const nowMs = clock.monotonicMs();
     const mayMove = (streamId: number) =>
       metadata.view.streamById(streamId)?.transfer === null && !reshaping.has(streamId) && !this.#history.isCoolingDown(streamId, nowMs);
-    const moves = planTrafficMoves(nodes, traffic, mayMove);
+    const moves = planTrafficMoves(nodes, traffic, mayMove, spreadOf);
     for (const move of moves) log.info("moving a busy stream to even out traffic", { ...move });
     const started = await this.#start(moves);
     for (const { streamId } of started) this.#history.startCooldown(streamId, nowMs + TRAFFIC_COOLDOWN_MS);
@@ -192,15 +246,36 @@ export class Balancer {
   }
 
   /** Also drains nodes. Returns whether more streams may need to move. */
-  async #evenOutCounts({ nodes, traffic, reshaping }: Situation, bounds: BalanceBounds): Promise<boolean> {
-    const moves = planCountMoves(nodes, bounds, countLimitsOf(nodes, traffic, reshaping));
+  async #evenOutCounts(situation: Situation, bounds: BalanceBounds): Promise<boolean> {
+    const { nodes, traffic, reshaping, spreadOf } = situation;
+    const isPinned = (streamId: number): boolean => traffic.busy.has(streamId) || reshaping.has(streamId);
+    const moves = planCountMoves(nodes, bounds, this.#countLimits(situation, isPinned));
     if (moves.length === 0) return false;
     const draining = new Set(nodes.filter(({ slots }) => slots === 0).map(({ nodeId }) => nodeId));
-    const isPinned = (streamId: number) => traffic.busy.has(streamId) || reshaping.has(streamId);
-    const found = await this.#findStreams(moves, (streamId, nodeId) => draining.has(nodeId) || !isPinned(streamId));
+    const found = await this.#findStreams(moves, ({ streamId, fromNodeId, toNodeId }) => {
+      if (draining.has(fromNodeId)) return true;
+      if (isPinned(streamId) || spreadOf(streamId)?.allows(fromNodeId, toNodeId) === false) return false;
+      spreadOf(streamId)?.move(streamId, fromNodeId, toNodeId);
+      return true;
+    });
     for (const move of moves) this.#options.log.info("moving streams to another node", { ...move });
     for (const { fromNodeId } of await this.#start(found)) this.stats[draining.has(fromNodeId) ? "drain" : "count"] += 1;
     return true;
+  }
+
+  /** Also rules out a pair of nodes if the source has nothing to give but partitions that must stay in their zone. */
+  #countLimits({ nodes, traffic, reshaping, spreadOf }: Situation, isPinned: (streamId: number) => boolean): CountLimits {
+    const limits = countLimitsOf(nodes, traffic, reshaping);
+    const allows = (fromNodeId: number, toNodeId: number): boolean => {
+      let movableCount = (nodes.find(({ nodeId }) => nodeId === fromNodeId)?.streamCount ?? 0) - limits.pinnedCount(fromNodeId);
+      for (const { active } of this.#options.metadata.view.topics.all()) {
+        const topic = active[1] === undefined ? null : spreadOf(active[1]);
+        if (topic?.allows(fromNodeId, toNodeId) !== false) continue;
+        for (const streamId of topic.on(fromNodeId)) if (!isPinned(streamId)) movableCount -= 1;
+      }
+      return movableCount > 0 && limits.allows(fromNodeId, toNodeId);
+    };
+    return { ...limits, allows };
   }
 
   /** True once the set of serving nodes has been stable for a while and no node is being recovered. */
@@ -217,7 +292,7 @@ export class Balancer {
     if (members !== this.#members) {
       this.#members = members;
       this.#membersSinceMs = nowMs;
-      this.#history.endCooldowns();
+      this.#endCooldowns();
     }
     return !isRecovering && nowMs - this.#membersSinceMs >= BALANCE_SETTLE_MS;
   }
@@ -249,23 +324,25 @@ export class Balancer {
       if (entry.transfer !== null) add(entry.transfer.toNodeId, 1);
     }
     const nodes: BalanceNode[] = [];
-    for (const { nodeId, slots } of view.nodes()) {
+    const slotsOf = effectiveSlots(view);
+    for (const { nodeId } of view.nodes()) {
       const registration = view.currentRegistration(nodeId);
       if (registration === null || registration.state !== "live") continue;
       const isBackingOff = clock.monotonicMs() < (this.#backoffs.get(nodeId)?.untilMs ?? 0);
       const canGive = liveness.isServing(registration.name) && !isBackingOff;
       const canTake = liveness.takesStreams(registration.name);
       const listeners = LISTENER_KINDS.filter((kind) => registration.addresses[kind] !== null);
-      nodes.push({ nodeId, slots, streamCount: counts.get(nodeId) ?? 0, listeners, canGive, canTake });
+      const zone = liveness.zoneOf(registration.name);
+      nodes.push({ nodeId, slots: slotsOf(nodeId), zone, streamCount: counts.get(nodeId) ?? 0, listeners, canGive, canTake });
     }
     return nodes;
   }
 
   /**
    * Picks streams for the moves, resuming the previous scan and making at most one full pass. A cluster may have a million
-   * streams, only a few of which are on a draining node.
+   * streams, only a few of which are on a draining node. A move is made if `accept` returns true for it.
    */
-  async #findStreams(moves: readonly Move[], mayMove: (streamId: number, nodeId: number) => boolean): Promise<StreamMove[]> {
+  async #findStreams(moves: readonly Move[], accept: (move: StreamMove) => boolean): Promise<StreamMove[]> {
     const { metadata, clock, isAllowed } = this.#options;
     const { view } = metadata;
     const targets = new Map<number, { toNodeId: number; left: number }[]>();
@@ -285,8 +362,10 @@ export class Balancer {
       }
       const entry = this.#nextStream();
       const fromNodeId = entry === null ? null : this.#movableFrom(entry);
-      if (entry === null || fromNodeId === null || !mayMove(entry.streamId, fromNodeId)) continue;
-      const target = targets.get(fromNodeId)?.find(({ left }) => left > 0);
+      if (entry === null || fromNodeId === null) continue;
+      const target = targets
+        .get(fromNodeId)
+        ?.find(({ left, toNodeId }) => left > 0 && accept({ streamId: entry.streamId, fromNodeId, toNodeId }));
       if (target === undefined) continue;
       target.left -= 1;
       found.push({ streamId: entry.streamId, fromNodeId, toNodeId: target.toNodeId });
@@ -326,7 +405,7 @@ export class Balancer {
   }
 
   /** Starts the transfers, and returns those that were accepted. */
-  async #start(moves: readonly StreamMove[]): Promise<StreamMove[]> {
+  async #start<Planned extends SpreadMove>(moves: readonly Planned[]): Promise<Planned[]> {
     const deadlineMs = Math.ceil(this.#options.metadata.databaseNowMs() + TRANSFER_TIMEOUT_MS);
     const outcomes = await this.#propose(
       moves.map(({ streamId, toNodeId }) => ({ type: "start_transfer", streamId, toNodeId, deadlineMs })),

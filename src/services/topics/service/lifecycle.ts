@@ -15,6 +15,7 @@ import { type TrafficReport, weightOf } from "../../../metadata/membership/heart
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { byName } from "../../../wire/setting.ts";
 import { differingOptions, SCALING_SETTINGS } from "../../../wire/stream-settings.ts";
+import { effectiveSlots } from "../../ownership/balance/balance-node.ts";
 import { servesClientsOf } from "../../ownership/failover-plan.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import { describeRetention } from "../../streams/service/create.ts";
@@ -196,13 +197,20 @@ export class TopicLifecycle {
     const self = registration === null ? null : view.registration(registration);
     if (self === null) throw unavailable("this node is starting");
     const counts = view.ownedCounts();
+    const slotsOf = effectiveSlots(view);
     const candidates: Candidate[] = [];
     for (const other of view.unendedRegistrations()) {
       const { name, state } = other;
-      const slots = view.node(name.nodeId)?.slots ?? 0;
+      const slots = slotsOf(name.nodeId);
       if (state !== "live" || slots === 0 || !liveness.takesStreams(name) || !servesClientsOf(self, other)) continue;
       const traffic = trafficOf(name);
-      candidates.push({ name, slots, traffic: traffic === null ? 0 : weightOf(traffic), streamCount: counts.get(other) ?? 0 });
+      candidates.push({
+        name,
+        slots,
+        zone: liveness.zoneOf(name),
+        traffic: traffic === null ? 0 : weightOf(traffic),
+        streamCount: counts.get(other) ?? 0,
+      });
     }
     const owners = placeSegments(candidates, count);
     return Array.from({ length: count }, (_, at) => ({ streamId: ids.take(), owner: owners[at] ?? self.name }));

@@ -1,27 +1,34 @@
 /** Chooses the first owners of new segments. Pure. */
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
+import { slotsOf, zonesOf } from "../../ownership/balance/topic-spread.ts";
 
 export interface Candidate {
   readonly name: RegistrationName;
   /** Above 0. */
   readonly slots: number;
+  readonly zone?: string | null;
   /** Appends, as a traffic weight. */
   readonly traffic: number;
   readonly streamCount: number;
 }
 
-/** Spreads the segments over the nodes in proportion to their slots, least loaded first. Returns none if there is no node. */
+/** Spreads the segments over zones and their nodes in proportion to slots, least loaded first. Returns none if there is no node. */
 export function placeSegments(candidates: readonly Candidate[], count: number): RegistrationName[] {
-  const nodes = candidates
-    .toSorted(
+  const slotsInAll = slotsOf(candidates);
+  const nodes = zonesOf(candidates)
+    .map(([candidate, zone]) => ({ ...candidate, zone, share: (count * zone.slots) / slotsInAll, placedCount: 0 }))
+    .sort(
       (left, right) =>
         left.traffic / left.slots - right.traffic / right.slots || left.streamCount / left.slots - right.streamCount / right.slots,
-    )
-    .map(({ name, slots }) => ({ name, slots, placedCount: 0 }));
+    );
   if (nodes.length === 0) return [];
   return Array.from({ length: count }, () => {
-    const next = nodes.reduce((best, node) => (node.placedCount / node.slots < best.placedCount / best.slots ? node : best));
+    // Every zone gets its share rounded down before any gets it rounded up.
+    const short = nodes.filter(({ zone, share }) => zone.count < Math.floor(share));
+    const open = short.length > 0 ? short : nodes.filter(({ zone, share }) => zone.count < share);
+    const next = open.reduce((best, node) => (node.placedCount / node.slots < best.placedCount / best.slots ? node : best));
     next.placedCount += 1;
+    next.zone.count += 1;
     return next.name;
   });
 }

@@ -11,3 +11,9 @@ test("segments go round the nodes, least loaded first", () => {
 test("a node gets segments in proportion to its slots", () => {
   expect(place([node(1), node(2, { slots: 3 })], 8).filter((nodeId) => nodeId === 2)).toHaveLength(6);
 });
+
+test("segments go to zones first, even if the least loaded nodes share one", () => {
+  const nodes = ["a", "a", "b", "b", "c", "c"].map((zone, at) => node(at + 1, { zone, traffic: at }));
+  expect(place(nodes, 3)).toEqual([1, 3, 5]);
+  expect(place(nodes, 6).sort()).toEqual([1, 2, 3, 4, 5, 6]);
+});
