@@ -1,6 +1,8 @@
 import { expect, test } from "bun:test";
 import { unavailable } from "../../../src/lib/errors.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
+import { settled } from "../../support/manual-clock.ts";
+import { append, NodeGroup, ownerOf, startTransfer } from "../ownership/node-group.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { bodiesOf, QueueRequests, receiptsOf } from "./queue-requests.ts";
 
@@ -112,4 +114,20 @@ test.each(["redrive", "purge"])("a %s waits for the dead letters that are still 
   await cluster.clock.advance(8000);
   expect(await taken).toBe(700);
   expect(await queue.describe()).toMatchObject({ dead: 0, ready: action === "redrive" ? 700 : 0 });
+});
+
+test("a redrive moves the messages of a dead-letter queue that another node coordinates", async () => {
+  using nodes = new NodeGroup();
+  const node = await nodes.startReachable(1);
+  const { queues } = node;
+  await settled(queues.create("failed", {}));
+  await settled(queues.create("jobs", { ...POLICY, attemptsMax: 1 }));
+  await nodes.startReachable(2);
+  await startTransfer(node, "queue failed", 2);
+  await nodes.until("the queue has moved", () => ownerOf(node, "queue failed") === 2);
+  await append(node, "/jobs", "a");
+  await settled(queues.receive("jobs", { max: 1, waitMs: 0, leaseMs: 0 }, new AbortController().signal));
+  expect(await settled(queues.redrive("jobs"))).toBe(1);
+  expect(await settled(queues.describe("failed"))).toMatchObject({ ready: 0, nodeId: 2 });
+  expect(await settled(queues.describe("jobs"))).toMatchObject({ ready: 1, dead: 0, nodeId: 1 });
 });
