@@ -49,7 +49,7 @@ export function readAttributes(given: ReadonlyMap<string, Input>): Attribute[] {
 
 function readValue(name: string, type: string, input: Input): Uint8Array {
   const text = input.text(isBinary(type) ? "BinaryValue" : "StringValue") ?? "";
-  if (text === "") throw invalid(`The message attribute '${name}' must contain a non-empty value of type '${type}'.`);
+  if (text === "") throw invalid(`Message (user) attribute '${name}' must contain a non-empty value of type '${type}'.`);
   if (isBinary(type)) {
     try {
       return Uint8Array.fromBase64(text);

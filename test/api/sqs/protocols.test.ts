@@ -34,6 +34,17 @@ describe("the query protocol", () => {
     expect([status, xml]).toEqual([400, expect.stringContaining("<Code>InvalidAction</Code><Message>The action &lt;b&gt;\ufffd is")]);
   });
 
+  test("reads a parameter without a value as an empty list", async () => {
+    const { url } = await client.createQueue("empty-lists");
+    const { xml } = await client.query({ Action: "ReceiveMessage", AttributeNames: "", MessageAttributeNames: "" }, url);
+    expect(xml).toContain("<ReceiveMessageResult/>");
+    expect((await client.query({ Action: "SendMessageBatch", Entries: "" }, url)).xml).toContain("EmptyBatchRequest");
+  });
+
+  test("has its own wording for a missing queue", async () => {
+    expect((await client.query({ Action: "GetQueueUrl", QueueName: "missing" })).xml).toContain("does not exist for this wsdl version.");
+  });
+
   test("orders the entries of a batch by their numbers", async () => {
     const queue = await client.createQueue("numbers");
     const entries = ["10", "9", "1"].flatMap((id) =>
@@ -46,6 +57,27 @@ describe("the query protocol", () => {
 });
 
 describe("a request", () => {
+  test("passes its trace header on to a message that has no trace of its own", async () => {
+    const queue = await client.createQueue("traced");
+    for (const MessageSystemAttributes of [{}, { AWSTraceHeader: { DataType: "String", StringValue: "Root=own" } }]) {
+      await post(JSON.stringify({ QueueUrl: queue.url, MessageBody: "a", MessageSystemAttributes }), {
+        ...JSON_SEND,
+        "x-amzn-trace-id": "Root=request",
+      });
+    }
+    expect((await queue.receive()).map(({ Attributes }) => Attributes.AWSTraceHeader)).toEqual(["Root=request", "Root=own"]);
+  });
+
+  test.each([
+    ["ReceiveMessage", { MaxNumberOfMessages: 11 }, "Must be between 1 and 10, if provided."],
+    ["ReceiveMessage", { WaitTimeSeconds: 21 }, "Must be >= 0 and <= 20, if provided."],
+    ["SendMessage", { MessageBody: "a", MessageAttributes: { a: { DataType: "String" } } }, "Message (user) attribute 'a' must contain"],
+    ["CancelMessageMoveTask", { TaskHandle: "worded:1" }, "Task does not exist."],
+    ["CancelMessageMoveTask", { TaskHandle: "missing:1" }, "for the SourceArn parameter doesn't exist."],
+  ])("for %s with %j is refused in the words of SQS", async (action, input, words) => {
+    expect((await (await client.createQueue("worded")).attempt(action, input)).body.message).toContain(words);
+  });
+
   test("gets an error with both the name and the code of SQS", async () => {
     expect(await client.attempt("GetQueueUrl", { QueueName: "missing" })).toEqual({
       status: 400,

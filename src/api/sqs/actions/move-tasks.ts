@@ -6,6 +6,7 @@
 
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { sleep } from "../../../lib/clock.ts";
+import { isPicoError } from "../../../lib/errors.ts";
 import { isObject, tryParseJson } from "../../../lib/json-value.ts";
 import { copyIdHeader } from "../../../services/queues/message-format.ts";
 import type { Message } from "../../../services/queues/queue-service.ts";
@@ -63,6 +64,8 @@ export const startMessageMoveTask: Action = async (call) => {
   const removed = Object.fromEntries(earlier.slice(TASKS_KEPT - 1).map(({ id }) => [TASK_LABEL_PREFIX + id, null]));
   await call.context.queues.update(source.storedName, { labels: { ...removed, [TASK_LABEL_PREFIX + task.id]: JSON.stringify(task) } });
   run(call, source, task).catch((error: unknown) => {
+    // The queue has been deleted, and its tasks with it.
+    if (isPicoError(error, "not_found")) return;
     call.context.log.error("failed to store the result of a message move task", { queue: source.storedName, error });
   });
   return { TaskHandle: handleOf(source, task) };
@@ -91,8 +94,10 @@ export const cancelMessageMoveTask: Action = async (call) => {
   const [name = "", id] = call.input.requiredText("TaskHandle").split(":", 2);
   const source = await call.findQueue(name);
   requireMove(call);
-  const task = source === null ? undefined : tasksOf(call, source).find((each) => each.id === id && isActive(each));
-  if (source === null || task === undefined) throw new SqsError("ResourceNotFoundException", "No running task has this TaskHandle.");
+  if (source === null) throw noSuchResource("SourceArn");
+  const task = tasksOf(call, source).find((each) => each.id === id);
+  if (task === undefined) throw new SqsError("ResourceNotFoundException", "Task does not exist.");
+  if (!isActive(task)) throw new SqsError("ResourceNotFoundException", `The task is no longer running: its status is ${task.status}.`);
   await call.context.queues.update(source.storedName, { labels: { [CANCEL_LABEL]: task.id } });
   return { ApproximateNumberOfMessagesMoved: task.moved };
 };
@@ -108,7 +113,11 @@ async function queueOfArn(call: Call, parameter: string): Promise<Queue> {
   if (name === null) throw invalidParameter(parameter, arn, "It must be the ARN of a queue.");
   const queue = await call.findQueue(name);
   if (queue !== null) return queue;
-  throw new SqsError("ResourceNotFoundException", `The resource that you specified for the ${parameter} parameter doesn't exist.`);
+  throw noSuchResource(parameter);
+}
+
+function noSuchResource(parameter: string): SqsError {
+  return new SqsError("ResourceNotFoundException", `The resource that you specified for the ${parameter} parameter doesn't exist.`);
 }
 
 function handleOf({ name }: Queue, { id }: Task): string {

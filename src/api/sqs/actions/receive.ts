@@ -16,11 +16,15 @@ import type { Output } from "../wire/protocol.ts";
 import { BATCH_ENTRIES_MAX, isEntryId } from "./batch.ts";
 import { sequenceNumberOf } from "./send.ts";
 
+const COUNT_RULE = `Must be between 1 and ${BATCH_ENTRIES_MAX}, if provided.`;
+const WAIT_RULE = `Must be >= 0 and <= ${WAIT_SECONDS_MAX}, if provided.`;
+
 export const receiveMessage: Action = async (call) => {
   const { input } = call;
   const queue = await call.queue("recent");
-  const max = input.integer("MaxNumberOfMessages", 1, BATCH_ENTRIES_MAX) ?? 1;
-  const waitSeconds = input.integer("WaitTimeSeconds", 0, WAIT_SECONDS_MAX) ?? Number(attributeOf(queue, "ReceiveMessageWaitTimeSeconds"));
+  const max = input.integer("MaxNumberOfMessages", 1, BATCH_ENTRIES_MAX, COUNT_RULE) ?? 1;
+  const waitSeconds =
+    input.integer("WaitTimeSeconds", 0, WAIT_SECONDS_MAX, WAIT_RULE) ?? Number(attributeOf(queue, "ReceiveMessageWaitTimeSeconds"));
   const visibilitySeconds = input.integer("VisibilityTimeout", 0, VISIBILITY_SECONDS_MAX);
   const systemNames = [...input.texts("AttributeNames"), ...input.texts("MessageSystemAttributeNames")];
   const patterns = input.texts("MessageAttributeNames");

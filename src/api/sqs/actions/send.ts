@@ -54,7 +54,7 @@ async function send(call: Call, queue: Queue, given: readonly Outcome<NewMessage
   const bytesMax = Number(attributeOf(queue, "MaximumMessageSize"));
   const messages = given.map((message) => (isSuccess(message) && message.sizeBytes > bytesMax ? tooLong(bytesMax) : message));
   const nowMs = Math.floor(call.context.metadata.databaseNowMs());
-  const records = messages.filter(isSuccess).map((message) => recordOf(queue, message, nowMs));
+  const records = messages.filter(isSuccess).map((message) => recordOf(queue, message, traceOf(call), nowMs));
   let offset = records.length === 0 ? 0 : (await call.send(queue.storedName, records)).offset;
   return messages.map((message) => {
     if (!isSuccess(message)) return message;
@@ -97,7 +97,13 @@ function tooLong(bytesMax: number): SqsError {
   );
 }
 
-function recordOf(queue: Queue, message: NewMessage, nowMs: number): NewRecord {
+/** Tracing libraries pass their context in this request header. It applies to the messages that have no trace attribute. */
+function traceOf({ exchange }: Call): string | null {
+  const trace = exchange.headers["x-amzn-trace-id"] ?? "";
+  return trace !== "" && trace.length <= TRACE_BYTES_MAX ? trace : null;
+}
+
+function recordOf(queue: Queue, message: NewMessage, requestTrace: string | null, nowMs: number): NewRecord {
   const { id, deduplicationId, delaySeconds, systemAttributes } = message;
   // A delay of 0 overrides that of the queue. It is stored as the earliest time, so that clocks cannot delay the message.
   const deliverAtMs = delaySeconds === 0 ? 0 : nowMs + (delaySeconds ?? 0) * 1000;
@@ -105,7 +111,7 @@ function recordOf(queue: Queue, message: NewMessage, nowMs: number): NewRecord {
   return toRecord(message, {
     [SQS_HEADERS.id]: id,
     [SQS_HEADERS.deduplicationId]: deduplicationId,
-    [SQS_HEADERS.trace]: textOf(systemAttributes[0]?.value ?? null),
+    [SQS_HEADERS.trace]: textOf(systemAttributes[0]?.value ?? null) ?? requestTrace,
     [MESSAGE_HEADERS.messageId]: deduplicationKeyOf(queue, message),
     [MESSAGE_HEADERS.deliverAt]: hasOwnDelay ? String(deliverAtMs) : null,
   });

@@ -34,10 +34,8 @@ const changeAll: Settle = async (call, queue, entries) => {
   return changes.map((change) => {
     if (!isSuccess(change)) return change;
     if (change.leaseMs === 0 || !stale.includes(change.receipt)) return {};
-    return new SqsError(
-      "MessageNotInflight",
-      "The message is not in flight: it was deleted, it is a dead letter, or its FIFO group has moved on.",
-    );
+    const reason = "Message does not exist or is not available for visibility timeout change.";
+    return new SqsError("MessageNotInflight", `${reason} It was deleted, it is a dead letter, or its FIFO group has moved on.`);
   });
 };
 

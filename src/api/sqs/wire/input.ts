@@ -22,14 +22,14 @@ export class Input {
     return value;
   }
 
-  /** The query protocol sends numbers as text. */
-  integer(name: string, min: number, max: number): number | null {
+  /** The query protocol sends numbers as text. `rule` replaces the usual reason for a number out of range. */
+  integer(name: string, min: number, max: number, rule?: string): number | null {
     const value = this.members[name] ?? null;
     if (value === null) return null;
     if (typeof value !== "number" && typeof value !== "string") throw wrongType(name, "an integer");
     const number = parseInteger(String(value));
     if (number === null) throw invalidParameter(name, value, `${name} must be an integer.`);
-    if (number < min || number > max) throw invalidParameter(name, value, `${name} must be >= ${min} and <= ${max}.`);
+    if (number < min || number > max) throw invalidParameter(name, value, rule ?? `${name} must be >= ${min} and <= ${max}.`);
     return number;
   }
 
@@ -64,6 +64,8 @@ export class Input {
 
   #list(name: string): readonly unknown[] {
     const value = this.members[name] ?? [];
+    // In the query protocol, SDKs send an empty list as a parameter without a value.
+    if (value === "") return [];
     if (Array.isArray(value) && value.length <= ITEMS_MAX) return value;
     throw wrongType(name, `a list of at most ${ITEMS_MAX} items`);
   }

@@ -62,12 +62,13 @@ export const QUERY_PROTOCOL: Protocol = {
   },
 
   success(action, output, requestId) {
-    const result = output === null ? "" : element(`${action}Result`, toXml(action, output));
+    const result = output === null ? "" : resultElement(action, output);
     const metadata = element("ResponseMetadata", element("RequestId", requestId));
     return xmlResponse(200, `<${action}Response ${NAMESPACE}>${result}${metadata}</${action}Response>`, requestId);
   },
 
-  failure({ fault, code, message, status }, requestId) {
+  failure({ type, fault, code, message: given, status }, requestId) {
+    const message = type === "QueueDoesNotExist" ? "The specified queue does not exist for this wsdl version." : given;
     const error = element("Error", `${element("Type", fault)}${element("Code", code)}${element("Message", escapeXml(message))}<Detail/>`);
     return xmlResponse(status, `<ErrorResponse ${NAMESPACE}>${error}${element("RequestId", requestId)}</ErrorResponse>`, requestId);
   },
@@ -164,6 +165,11 @@ const FORBIDDEN_CHARACTERS = new RegExp(FORBIDDEN_CHARACTER, "gu");
 /** A parser turns a literal carriage return into a line feed, after which the body's MD5 would not match. */
 function escapeXml(text: string): string {
   return Bun.escapeHTML(text.replace(FORBIDDEN_CHARACTERS, "\ufffd")).split("\r").join("&#xD;");
+}
+
+function resultElement(action: string, output: Output): string {
+  const content = toXml(action, output);
+  return content === "" ? `<${action}Result/>` : element(`${action}Result`, content);
 }
 
 function element(name: string, content: string): string {
