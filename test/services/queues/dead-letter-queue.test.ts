@@ -131,3 +131,17 @@ test("a redrive moves the messages of a dead-letter queue that another node coor
   expect(await settled(queues.describe("failed"))).toMatchObject({ ready: 0, nodeId: 2 });
   expect(await settled(queues.describe("jobs"))).toMatchObject({ ready: 1, dead: 0, nodeId: 1 });
 });
+
+test("once a receive has found a message gone, the dead-letter queue has it", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, POLICY);
+  await createAnother(queue, "failed");
+  intercept(queue, "/failed", () => new Promise((resolve) => cluster.clock.schedule(500, resolve)));
+  await queue.send("a");
+  await rejectAll(queue);
+  const receive = (name: string) =>
+    queue.node.core.queues.receive(name, { max: 1, waitMs: 0, leaseMs: null }, new AbortController().signal);
+  const received = receive("jobs").then(() => receive("failed"));
+  await cluster.clock.advance(1000);
+  expect((await received).messages).toHaveLength(1);
+});

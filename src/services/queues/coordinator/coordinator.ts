@@ -241,6 +241,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       if (reserved.length === 0) break;
       leased = await this.#lease(reserved, request.leaseMs, isOver);
     }
+    // In SQS, a receive is what moves a message to the dead-letter queue, so programs look there directly after an empty one.
+    if (leased.size === 0 && request.settle === undefined && !isOver()) await this.#deadLetters.catchUp();
     await this.#storeLeases([...leased.keys(), ...extendedEntries(state, request.settle)]);
     if (!signal.aborted) return { messages: [...leased.values()], stale };
     // The client has left during the write.

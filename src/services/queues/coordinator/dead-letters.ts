@@ -26,7 +26,7 @@ import type { Found } from "./records.ts";
 
 const BATCH_BYTES = MIB;
 const RETRY_MS = 2000;
-/** How long a description waits for the dead entries to be appended, so that it sees them. */
+/** How long a description or an empty receive waits for the dead entries to be appended. */
 const CATCH_UP_MS = 2000;
 /** How long other requests wait for each batch. */
 const BATCH_WAIT_MS = 10_000;
