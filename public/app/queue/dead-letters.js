@@ -70,9 +70,16 @@ function letterRow(letter) {
     element("th", { scope: "row", class: "mono" }, segment === undefined ? String(seq) : `${segment}:${seq}`),
     element("td", {}, element("time", { title: formatInstant(deadAt) }, formatMoment(deadAt, Date.now()))),
     element("td", { class: "number" }, String(attempts)),
-    element("td", { class: "wrap" }, error),
+    element("td", { class: "wrap" }, errorCell(error)),
     element("td", { class: "mono wrap" }, bodyCell(letter)),
   );
+}
+
+/** The lines after the first are usually a stack. */
+function errorCell(error) {
+  const [first, ...rest] = error.split("\n");
+  if (rest.length === 0) return first;
+  return element("details", {}, element("summary", {}, first), element("pre", { class: "record-text" }, rest.join("\n")));
 }
 
 function bodyCell({ body, body_b64: encoded, payload }) {

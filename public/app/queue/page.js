@@ -112,6 +112,7 @@ function warningsOf({ stalled, lost }) {
 function statTiles(queue) {
   return [
     statTile("Ready", formatCount(queue?.ready)),
+    ...(queue?.ordered ? [statTile("Blocked by key", formatCount(queue.blocked))] : []),
     statTile("Leased", formatCount(queue?.leased)),
     statTile("Delayed", formatCount(queue?.delayed)),
     statTile("Dead", formatCount(queue?.dead)),

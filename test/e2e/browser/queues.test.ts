@@ -27,7 +27,7 @@ describeInBrowser("work queues", () => {
       await queue.create({ source: "/mail" });
       await Promise.all(Array.from({ length: 30 }, (_, index) => queue.send(`${index} ${HOSTILE}`)));
       const failed = await queue.receive({ max: 27 });
-      await queue.settle({ reject: failed.map(({ receipt, seq }) => ({ receipt, error: `error ${seq}: ${HOSTILE}` })) });
+      await queue.settle({ reject: failed.map(({ receipt, seq }) => ({ receipt, error: `error ${seq}: ${HOSTILE}\n  at job${seq}` })) });
       await queue.send("later", { delayMs: 3_600_000 });
 
       await page.reload();
@@ -36,7 +36,11 @@ describeInBrowser("work queues", () => {
       const tile = (label: string, value: number) => page.locator(".tile", { hasText: new RegExp(`^${label}${value}$`) }).waitFor();
       await Promise.all([tile("Ready", 3), tile("Delayed", 1), tile("Dead", 27)]);
       await page.getByRole("img", { name: "Depth: ready3, leased0, delayed1" }).waitFor();
-      await page.getByRole("cell", { name: `error 0: ${HOSTILE}` }).waitFor();
+      await page
+        .getByRole("cell", { name: `error 0: ${HOSTILE}` })
+        .locator("summary")
+        .click();
+      await page.getByText("at job0").waitFor();
       await page.getByRole("button", { name: "Newer" }).click();
       await page.getByRole("cell", { name: `error 26: ${HOSTILE}` }).waitFor();
       expect([await page.locator(".dead-letters tbody tr").count(), await dashboard.hasRun(page)]).toEqual([2, false]);
