@@ -154,6 +154,8 @@ export interface QueueService {
    * and `keepsSource` is false. The stream of dead letters stays if anyone else has appended to it.
    */
   delete(queue: string, keepsSource?: boolean): Promise<void>;
+  /** Whether the stream is the `{source}/dead` of a queue that the token covers. */
+  coversDeadLetters(stream: string): boolean;
   /** Lists the cluster's queues in byte order. */
   list(prefix: string, after: string | null, limit: number): Promise<{ readonly queues: readonly string[]; readonly hasMore: boolean }>;
 }

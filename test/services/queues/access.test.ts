@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Permission, ScopeInput } from "../../../src/lib/auth/scope.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
-import { AUTH, issue, ok, READ_WRITE, ROOT, send, statusOf } from "../auth/secure-cluster.ts";
+import { AUTH, appendPayload, issue, ok, READ_WRITE, ROOT, send, statusOf } from "../auth/secure-cluster.ts";
 
 let node: MemoryNode;
 let queues: string;
@@ -26,6 +26,19 @@ test("a token neither uses nor lists a queue whose source it does not cover, and
   }
   expect(await ok(token, queues)).toEqual({ items: ["own"] });
   expect(await statusOf(token, `${queues}/%2Fother%2Fnew`, { method: "PUT", body: { source: "/own/jobs" } })).toBe(403);
+});
+
+test("a worker that covers only the source downloads the payload of a redriven message", async () => {
+  const post = (token: string, route: string, body = {}) => ok(token, `${queues}/videos/${route}`, { method: "POST", body });
+  await ok(ROOT, `${queues}/videos`, { method: "PUT" });
+  await appendPayload(node, ROOT, "/videos", "frames");
+  const worker = await tokenWith(["read"], { streams: [{ exact: "/videos" }] });
+  await post(worker, "settle", { reject: [{ receipt: (await post(worker, "receive")).messages[0].receipt }] });
+  await post(ROOT, "redrive");
+  const url = node.pico + (await post(worker, "receive")).messages[0].payload.url;
+  expect([await ok(worker, url), await statusOf(await tokenWith(["read"]), url)]).toEqual(["frames", 403]);
+  await ok(ROOT, `${queues}/videos?keepSource=true`, { method: "DELETE" });
+  expect(await statusOf(worker, url)).toBe(403);
 });
 
 test("a sender may describe the queue, and only a reader may receive", async () => {

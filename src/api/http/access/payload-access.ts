@@ -1,10 +1,20 @@
 /** Who may download a payload, or sign its URL. */
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { PayloadService } from "../../../services/payloads/payload-service.ts";
+import type { QueueService } from "../../../services/queues/queue-service.ts";
 
-/** Rejects unless the grant may read the payload's stream or a fork of that. */
-export async function requirePayload(payloads: PayloadService, grant: Grant, path: string): Promise<void> {
+interface PayloadAccessDeps {
+  readonly payloads: PayloadService;
+  readonly queues: QueueService;
+}
+
+/**
+ * Rejects unless the grant may read the payload's stream or a fork of that. A queue's worker also gets the payloads of its dead letters,
+ * because a redrive delivers those copies. Their paths are random, so it knows only those that the queue has shown it.
+ */
+export async function requirePayload({ payloads, queues }: PayloadAccessDeps, grant: Grant, path: string): Promise<void> {
   grant.require("read");
-  if (grant.coversAllStreams || (await payloads.streamsOf(path)).some((name) => grant.covers(name))) return;
+  const isCovered = (name: string) => grant.covers(name) || queues.authorizedBy(grant).coversDeadLetters(name);
+  if (grant.coversAllStreams || (await payloads.streamsOf(path)).some(isCovered)) return;
   throw grant.refusal("does not cover the stream of this payload, or that stream is deleted");
 }

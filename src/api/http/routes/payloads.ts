@@ -215,7 +215,7 @@ const download = route({
       exchange,
       params: { path },
     } = call;
-    if (exchange.grant !== null) await requirePayload(payloads, exchange.grant, path);
+    if (exchange.grant !== null) await requirePayload(call.context, exchange.grant, path);
     const { type = DEFAULT_CONTENT_TYPE, name = "" } = call.query();
     // A presigned URL is valid for one method only.
     const url = exchange.method === "GET" ? await payloads.presignDownload(path, type, name) : null;

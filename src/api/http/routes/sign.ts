@@ -86,7 +86,7 @@ const sign = routeOf(FAMILY)({
     400: invalid(NO_AUTH),
     413: TOO_LARGE,
   },
-  async handle({ protocol, context: { access, payloads }, exchange, body }) {
+  async handle({ protocol, context: { access }, exchange, body }) {
     const { grant } = exchange;
     if (access === undefined || grant === null) throw new PicoError("bad_request", NO_AUTH, { what: "path" });
     const { streams, payload, ops = null, subject, limits, ttlSeconds = SIGNED_TOKEN_SECONDS_DEFAULT } = await body();
@@ -96,7 +96,7 @@ const sign = routeOf(FAMILY)({
       if ((streams ?? ops ?? subject ?? limits) !== undefined)
         throw invalidMember("payload", "the only member apart from ttlSeconds", payload);
       const path = readPayloadPath(payload);
-      await requirePayload(payloads, grant, path);
+      await requirePayload(protocol.context, grant, path);
       // The Durable Streams listener serves no payloads.
       return access.signDownload(grant, audience === "durable_streams" ? "pico" : audience, `${PAYLOADS_PATH}/${path}`, ttlMs);
     }

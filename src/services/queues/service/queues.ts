@@ -5,14 +5,14 @@ import { requireFeature } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import { defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import { defaultDeadLetters, defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { Grant } from "../../auth/grant.ts";
 import type { Sent } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { encodeStateRecord } from "../../coordination/state-log.ts";
 import { STATE_STREAM } from "../../streams/stream-service.ts";
-import { queueStreamType, sourceOfQueue } from "../directory.ts";
+import { queueStreamType, queuesOf, sourceOfQueue } from "../directory.ts";
 import { textHeader } from "../message-format.ts";
 import { QueueAccess, type QueueAction } from "../queue-access.ts";
 import {
@@ -169,6 +169,12 @@ export class Queues implements QueueService {
       last = entries.at(-1)?.name ?? null;
     }
     return { queues: queues.slice(0, limit), hasMore: queues.length > limit };
+  }
+
+  coversDeadLetters(stream: string): boolean {
+    const source = stream.slice(0, stream.lastIndexOf("/"));
+    if (stream !== defaultDeadLetters(source)) return false;
+    return queuesOf(this.deps.metadata.view, source).some(({ name }) => this.access.isListed(queueOfStream(name), source));
   }
 
   #entryOf(queue: string): StreamEntry | null {
