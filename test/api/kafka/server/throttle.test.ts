@@ -76,12 +76,13 @@ test("a new connection does not escape the pause after a fetch", async () => {
   expect(throttleSeconds(second, "Fetch", 12)).toEqual([3]);
 });
 
-test("requests of any API run at the token's rate", async () => {
+test("requests run at the token's rate, and heartbeats at 20 times that without waiting for them", async () => {
   const { connect, clock } = start({ requestsPerSec: 5 });
-  const socket = connect();
-  socket.receive(...Array.from({ length: 20 }, (_, id) => heartbeat(id)));
-  await clock.advance(1100);
-  expect(socket.frames.length).toBe(10);
+  const [producer, member] = [connect(), connect()];
+  producer.receive(...Array.from({ length: 20 }, (_, id) => produce(id, 10)));
+  member.receive(...Array.from({ length: 300 }, (_, id) => heartbeat(id)));
+  await clock.advance(1105);
+  expect([producer.frames.length, member.frames.length]).toEqual([10, 210]);
 });
 
 test("a held batch is dropped if its client gives up and will send it again, but not with acks=0", async () => {
