@@ -20,7 +20,7 @@ import type { Backfill } from "../../metadata/state/table-export.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { backfillFiles, planBackfill } from "./iceberg/backfill.ts";
 import { type MergeDeps, mergeFiles, planMerge, type Rewrite } from "./iceberg/day-merge.ts";
-import { discardVersions, findLaterVersions } from "./iceberg/later-versions.ts";
+import { discardVersions, findLaterVersions, recreateVersion } from "./iceberg/later-versions.ts";
 import type { DataFile } from "./iceberg/manifest.ts";
 import { writeNextVersion } from "./iceberg/next-version.ts";
 import type { TableDirectory, TableStore } from "./iceberg/table-directory.ts";
@@ -177,8 +177,8 @@ export class TableCommitter {
 
   async #step(table: Table, watch: Watch): Promise<void> {
     const { scopeId, pointer, directory } = table;
-    const base = pointer.version === 0 ? null : await directory.readVersion(pointer.version);
     if (watch.version === null && !(await this.#discardLaterVersions(table))) return;
+    const base = pointer.version === 0 ? null : await directory.readVersion(pointer.version);
     if (watch.version !== pointer.version || watch.leftoversFrom !== null)
       await this.#settle(directory, watch, pointer.version, base, null);
     if (this.#isCommitDue(table, watch)) await this.#commit(table, watch, base);
@@ -186,12 +186,17 @@ export class TableCommitter {
   }
 
   /** Returns false if the table has changed meanwhile, and must be checked again. */
-  async #discardLaterVersions({ scopeId, name, pointer, directory }: Table): Promise<boolean> {
+  async #discardLaterVersions({ scopeId, name, pointer, columns, directory }: Table): Promise<boolean> {
     const last = await findLaterVersions(directory, pointer);
     if (last === null) return true;
     await this.deps.metadata.catchUp();
     // Another committer may have written them, for files that this node had not seen yet.
     if (!Bun.deepEquals(this.#ownTable(scopeId)?.pointer, pointer)) return false;
+    if (pointer.version > 0) {
+      await recreateVersion(directory, pointer.version, last, columns);
+      // This throws if the table cannot go back, and the later versions then stay.
+      await directory.readVersion(pointer.version);
+    }
     const fields = { stream: name, from: last, to: pointer.version };
     this.deps.log.warn("moving a table back, because it has versions that the restored database does not know", fields);
     await discardVersions(directory, pointer.version, last);
@@ -244,7 +249,7 @@ export class TableCommitter {
     if (isGcHeld(this.deps.metadata)) return;
     try {
       for (let at = watch.leftoversFrom; at <= version; watch.leftoversFrom = ++at) {
-        if (at < version && !(await directory.hasVersion(at - 1))) continue;
+        if ((at < version || previous === null) && !(await directory.hasVersion(at - 1))) continue;
         const [after, before] = at === version ? [table, previous] : [await directory.readVersion(at), null];
         await directory.deleteExpired(at, after, before ?? (await directory.readVersion(at - 1)), this.#limits.snapshotsMax);
       }

@@ -1,9 +1,12 @@
 /** That each record is in a table exactly once, and that the table stays small, on a manual clock. */
+
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
+import { writeNextVersion } from "../../../src/services/export/iceberg/next-version.ts";
 import { NO_ADDRESSES } from "../../support/core-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
+import { SeededRandom } from "../../support/seeded-random.ts";
 import { startTableStage } from "./table-stage.ts";
 
 setDefaultTimeout(120_000);
@@ -222,4 +225,28 @@ test("tables and typed columns are unavailable while a node of the last release 
     expect(await change().catch(String)).toContain("Iceberg tables and typed columns cannot be used yet: node 2 runs an older version");
   }
   await stage.configure({ format: "parquet" });
+});
+
+test("a restored table goes back to a version whose metadata file has been deleted", async () => {
+  using stage = await startTableStage();
+  await stage.append("a");
+  await stage.flush();
+  const { directory, pointer, columns } = stage.table();
+  const random = new SeededRandom(1);
+  for (let version = pointer.version + 1; version <= pointer.version + 12; version++) {
+    const base = await directory.readVersion(version - 1);
+    const change = { version, base, nowMs: stage.clock.nowMs(), snapshotsMax: 100, hasColumnSizes: true };
+    const next = await writeNextVersion(directory, random, {
+      ...change,
+      columns: { ...columns, schemaId: version },
+      content: { added: [], lastKey: null },
+    });
+    await directory.deleteExpired(version, next, base, 100);
+  }
+  expect(await directory.hasVersion(pointer.version)).toBe(false);
+  await stage.restart();
+  await stage.append("b");
+  await stage.flush();
+  expect([await stage.files(VALUE), stage.core.tableCommitter.stats.failureCount]).toEqual([[["a"], ["b"]], 0]);
+  expect((await directory.readVersion(pointer.version + 1)).snapshots).toHaveLength(pointer.version + 1);
 });

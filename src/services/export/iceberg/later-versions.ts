@@ -4,10 +4,12 @@
  *
  * A committer that crashed also leaves a later version. But it leaves only one, which adds exactly the first waiting files.
  */
-import { decodeUtf8 } from "../../../lib/bytes.ts";
+
+import { decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import type { TablePointer } from "../../../metadata/state/table-export.ts";
+import type { ColumnSet, TablePointer } from "../../../metadata/state/table-export.ts";
 import type { TableDirectory } from "./table-directory.ts";
+import { encodeTableMetadata } from "./table-metadata.ts";
 import { keyOfUrl, metadataKey, versionHintKey } from "./table-paths.ts";
 
 /** Returns the last version that must be discarded, or null if there is none. The result holds only if `pointer` is still current then. */
@@ -41,6 +43,16 @@ async function isNextVersion(directory: TableDirectory, { version, waiting }: Ta
   const expected = new Set<string>();
   for (const key of lastKey === null ? added : taken) if ((await directory.describeDataFile(key)).recordCount > 0) expected.add(key);
   return expected.symmetricDifference(added).size === 0;
+}
+
+/** Writes a version's metadata file again if it has been deleted, which is possible while the `last` version still has its snapshot. */
+export async function recreateVersion(directory: TableDirectory, version: number, last: number, columns: ColumnSet): Promise<void> {
+  if (await directory.hasVersion(version)) return;
+  const later = await directory.readVersion(last);
+  const snapshots = later.snapshots.filter((snapshot) => snapshot["sequence-number"] <= version);
+  if (snapshots.length === 0) return;
+  const json = encodeTableMetadata({ ...later, snapshots, lastKey: null, filled: undefined }, directory.location, columns);
+  await directory.store.create(metadataKey(directory.key, version), utf8Encoder.encode(json));
 }
 
 /**

@@ -1,4 +1,5 @@
 /** Reads, writes and deletes the files of one table. */
+
 import type { ReplacingStore } from "../../../io/storage/object-store.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
@@ -8,6 +9,7 @@ import { type DataFile, decodeManifest, encodeMetrics, type ManifestEntry } from
 import { decodeManifestList, type ManifestFile } from "./manifest-list.ts";
 import { decodeTableMetadata, type Snapshot, type TableVersion } from "./table-metadata.ts";
 import { dayOfDataFile, keyOfUrl, metadataKey, versionHintKey } from "./table-paths.ts";
+import { VERSIONS_KEPT } from "./upkeep.ts";
 
 export type TableStore = Pick<ReplacingStore, "description" | "create" | "createStreamed" | "replace" | "read" | "size" | "delete">;
 
@@ -88,7 +90,7 @@ export class TableDirectory {
    * Deletes the files that the previous version needed and this one does not. It can be repeated after a failure, because it deletes
    * each file before the one that names it.
    */
-  async deleteExpired(version: number, current: TableVersion, previous: TableVersion, versionsKept: number): Promise<void> {
+  async deleteExpired(version: number, current: TableVersion, previous: TableVersion, snapshotsMax: number): Promise<void> {
     const [oldest] = current.snapshots;
     const expired = previous.snapshots.filter((snapshot) => snapshot["sequence-number"] < (oldest?.["sequence-number"] ?? 0));
     for (const [at, snapshot] of expired.entries()) {
@@ -102,7 +104,9 @@ export class TableDirectory {
       await this.delete(dropped.map(({ url }) => url));
       await this.delete([snapshot["manifest-list"]]);
     }
-    if (version > versionsKept) await this.delete([this.metadataUrl(version - versionsKept)]);
+    // An older node keeps as many versions as snapshots, and those are deleted too.
+    const oldVersions = new Set([version - Math.min(VERSIONS_KEPT, snapshotsMax), version - snapshotsMax]);
+    await this.delete([...oldVersions].filter((old) => old > 0).map((old) => this.metadataUrl(old)));
   }
 
   async delete(urls: readonly string[]): Promise<void> {

@@ -9,6 +9,8 @@ const SNAPSHOT_KEPT_MS = 6 * 3_600_000;
 /** This many manifests of a similar size become one, so each entry is rewritten at most three times. */
 const MANIFESTS_PER_MERGE = 8;
 const FULL_MANIFEST_FILES = MANIFESTS_PER_MERGE ** 3;
+/** Each metadata file lists all retained snapshots, so only a reader that has just found its name needs an older one. */
+export const VERSIONS_KEPT = 10;
 export const SMALL_FILE_BYTES = 8 * MIB;
 /** The input of one merge. Its output is held in memory. */
 export const MERGE_BYTES_MAX = 32 * MIB;
@@ -16,7 +18,6 @@ export const MERGE_FILES_MAX = 5000;
 
 /** The simulator lowers these. */
 export interface UpkeepLimits {
-  /** Also the number of metadata files that are kept. */
   readonly snapshotsMax: number;
   /** A day is finished once this much of it has passed, and it has then got no file for `dayQuietMs`. */
   readonly openDayMs: number;

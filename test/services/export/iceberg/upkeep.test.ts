@@ -13,7 +13,7 @@ test("after days of commits, a table has few snapshots and manifests, and a fini
   const lists = await Promise.all(snapshots.map((snapshot) => days.directory.readManifests(snapshot)));
   expect(lists.at(-1)?.length).toBeLessThan(24);
   const counts = [/\.parquet$/, /snap-/, /manifest-/, /metadata\.json$/].map((pattern) => days.store.count(pattern));
-  expect(counts).toEqual([105, 7, new Set(lists.flat().map(({ url }) => url)).size, 100]);
+  expect(counts).toEqual([105, 7, new Set(lists.flat().map(({ url }) => url)).size, 10]);
 }, 120_000);
 
 test.each([
