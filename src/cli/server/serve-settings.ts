@@ -48,6 +48,7 @@ import {
 } from "../../node/config/settings.ts";
 import { ROUTING_MODES } from "../../services/ownership/router.ts";
 import { readClusterId } from "../connection/cluster-id.ts";
+import { readZone } from "../connection/zone.ts";
 import {
   assertBindAllowed,
   type FlagValues,
@@ -192,13 +193,6 @@ function readPayloadEndpoint(values: FlagValues): string | null {
   const url = URL.parse(given.text);
   if (url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`) return url.origin;
   throw invalidFlagAddress(given, "is not a URL without a path, such as https://s3.example.com, or the word node");
-}
-
-function readZone(values: FlagValues): string | undefined {
-  // Kubernetes passes a label that the pod does not have as an empty variable.
-  const given = values.text("--zone", values.processEnvironment.PICO_ZONE === "" ? [] : undefined);
-  if (given === null || /^[\w./:-]{1,64}$/.test(given.text)) return given?.text;
-  throw invalidFlagValue(given, "is not a zone such as eu-west-1a; use up to 64 letters, digits and the characters . _ - : /");
 }
 
 /** Returns the first automatic id for `auto`. Throws `settings`. */

@@ -11,6 +11,7 @@ import { openGroup } from "../connection/open-group.ts";
 import { openPicoTopic } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import { CLI_PAGE_BYTES } from "../connection/pico-stream-client.ts";
+import { readZone } from "../connection/zone.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
 import type { FlagValues, RawValue } from "../framework/flag-values.ts";
 import { printNote } from "../framework/print-note.ts";
@@ -46,6 +47,7 @@ export async function printGroupRecords(call: CommandCall, groupName: RawValue):
       decode,
       bytesMax: CLI_PAGE_BYTES,
       clientId: "pico-read",
+      zone: readZone(values),
       onError,
       signal,
     })) {

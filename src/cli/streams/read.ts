@@ -2,7 +2,7 @@
 
 import { RETRY_FLAG } from "../connection/client-flags.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
-import { defineCallFlag } from "../framework/flag-definition.ts";
+import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
 import { KEEP_NAMES_FLAG, SAVE_FLAG } from "../payload/save.ts";
 import { PART_FLAGS } from "./part-flags.ts";
 import { printGroupRecords } from "./print-group-records.ts";
@@ -33,6 +33,7 @@ export const READ_COMMAND: CommandDefinition = {
     POSITION_FLAG,
     ...PART_FLAGS,
     defineCallFlag("--group", "GROUP", "read as a member of this consumer group, from where the group stopped", null),
+    defineFlag("--zone", "NAME", "with --group, prefer the partitions on nodes in this zone", null),
     FOLLOW_FLAG,
     ...FORMAT_FLAGS,
     SAVE_FLAG,

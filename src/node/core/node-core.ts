@@ -253,7 +253,7 @@ export class NodeCore {
     });
     this.cluster = cluster;
     const shared = { clock, random: context.random, log, metadata, streams, topics, cluster, stopping: stopping.signal };
-    const groups = new Groups(shared);
+    const groups = new Groups({ ...shared, zoneOf: this.liveness.zoneOf });
     this.groups = groups;
     const participants = { partitions: streams.transactions, offsets: groups.transactional };
     this.transactions = new Transactions({

@@ -10,6 +10,7 @@
 import { assert } from "../../lib/assert.ts";
 import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
+import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { GROUP_UNITS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { hasFeature, requireFeature } from "../../metadata/commands/features.ts";
@@ -50,6 +51,7 @@ const NO_MEMBERS: StoredMembership = { generation: 0, members: [] };
 export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
   readonly log: Logger;
   readonly clock: Clock;
+  readonly zoneOf: (node: RegistrationName) => string | null;
   readonly view: View;
   /** Reports the names whose changes of layout must lead to `refreshUnits`. */
   readonly watch: (coordinator: Coordinator, names: readonly string[]) => void;
@@ -114,7 +116,8 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
       await log.whenDurable();
     }
     const nowMs = deps.clock.monotonicMs();
-    return new Coordinator(deps, log, new Membership(stored, nowMs), new ClassicMembership(classic, nowMs), offsets, pending, trimmed);
+    const membership = new Membership(stored, nowMs, (streamId) => zoneOfStream(deps, streamId));
+    return new Coordinator(deps, log, membership, new ClassicMembership(classic, nowMs), offsets, pending, trimmed);
   }
 
   start(): void {
@@ -358,4 +361,10 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
 /** A record without totals keeps its lower version. */
 function withTotals(topicTotals: readonly StoredTotal[]): GroupRecord {
   return topicTotals.length === 0 ? {} : { topicTotals };
+}
+
+function zoneOfStream({ view, zoneOf }: CoordinatorDeps, streamId: number): string | null {
+  const entry = view.streamById(streamId);
+  const ownership = entry === null ? null : view.ownerOf(entry);
+  return ownership === null ? null : zoneOf(ownership.owner.name);
 }

@@ -158,3 +158,30 @@ test("whatever members of both kinds do, no unit has two holders, and all are as
     expect([group.membership.state, [...Object.values(group.shares).join("")].sort().join("")]).toEqual(["Stable", units.join("")]);
   }
 });
+
+test("members exchange units after their owners have changed zones, and keep them while a zone is unknown", () => {
+  let zones: (string | null)[] = ["west", "east"];
+  const membership = new Membership({ generation: 0, members: [] }, 0, (streamId) => zones[streamId] ?? null);
+  const request = {
+    subscription: ["/t"],
+    memberId: null,
+    instanceId: null,
+    clientId: "",
+    sessionTimeoutMs: 60_000,
+    rebalanceTimeoutMs: 60_000,
+    isIncremental: true,
+  };
+  const members = ["east", "west"].map((zone) => membership.join({ ...request, zone }, zone, 0));
+  const assignedAt = (nowMs: number): number[] => {
+    membership.reconcile(nowMs);
+    for (const member of members) membership.release(member, { revision: member.stored.revision, holding: [], waitMs: 0 });
+    membership.reconcile(nowMs);
+    return members.flatMap(({ stored }) => stored.assigned);
+  };
+  membership.setUnits(new Map([["/t", [0, 1]]]));
+  expect(assignedAt(0)).toEqual([1, 0]);
+  zones = [null, null];
+  expect(assignedAt(membership.dueAtMs)).toEqual([1, 0]);
+  zones = ["east", "west"];
+  expect(assignedAt(membership.dueAtMs)).toEqual([0, 1]);
+});

@@ -188,6 +188,7 @@ const join = route({
       memberId: field("memberId") || null,
       instanceId: field("instanceId") || null,
       clientId: field("clientId") || "pico",
+      zone: field("zone") || undefined,
       sessionTimeoutMs,
       rebalanceTimeoutMs: field("rebalanceTimeoutMs") || sessionTimeoutMs,
       isIncremental: field("incremental") === true,

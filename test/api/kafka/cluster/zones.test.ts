@@ -1,0 +1,40 @@
+/** What the clients of two nodes in two zones see. */
+import { expect, test } from "bun:test";
+import { PicoClient } from "../../../../src/client/index.ts";
+import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { ok, settingsIn } from "../../../services/auth/secure-cluster.ts";
+import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
+import { awaitBrokers, startKafkaNode } from "../support/nodes.ts";
+
+test("zones are Kafka's racks, and the members of an HTTP group get the partitions in theirs", async () => {
+  await using folder = await makeTemporaryFolder();
+  const auth = { isRequired: false, bootstrapToken: null };
+  await using first = await startKafkaNode({ ...settingsIn(folder.path, 1), auth, zone: "east" });
+  await using _second = await startKafkaNode({ ...settingsIn(folder.path, 2), auth, zone: "west" });
+  await awaitBrokers(first, 2);
+  using client = await first.connect();
+  await client.request("CreateTopics", 7, { topics: [{ name: "orders", numPartitions: 6, replicationFactor: 1 }], timeoutMs: 60_000 });
+  const { brokers, topics } = await client.request("Metadata", 12, { topics: [{ name: "orders" }] });
+  expect(brokers).toMatchObject([{ rack: "east" }, { rack: "west" }]);
+  expect((await client.request("DescribeCluster", 0, {})).brokers).toMatchObject([{ rack: "east" }, { rack: "west" }]);
+  expect((await ok(null, `${first.http.admin}/admin/nodes`)).nodes).toMatchObject([{ zone: "east" }, { zone: "west" }]);
+
+  const group = new PicoClient({ url: first.http.pico }).group("billing");
+  const stopping = new AbortController();
+  // The members' ids sort against the order of the nodes, so that dealing in turn would be wrong.
+  const members = Object.entries({ b: "east", a: "west" }).map(([clientId, zone]) =>
+    Array.fromAsync(group.consume(["/orders"], { clientId, zone, signal: stopping.signal })),
+  );
+  const ledBy = (nodeId: number) =>
+    topics[0]?.partitions.flatMap(({ leaderId, partitionIndex }) => (leaderId === nodeId ? [`/orders?partition=${partitionIndex}`] : []));
+  try {
+    await eventually("each member has the partitions in its zone", async () => {
+      const described = await group.describe().catch(() => null);
+      const held = Object.fromEntries(described?.members.map(({ clientId, assignment }) => [clientId, assignment]) ?? []);
+      return Bun.deepEquals(held, { b: ledBy(1), a: ledBy(2) });
+    });
+  } finally {
+    stopping.abort();
+    await Promise.allSettled(members);
+  }
+}, 120_000);
