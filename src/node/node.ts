@@ -65,6 +65,7 @@ import { coreSettings } from "./core-settings.ts";
 import { startKafka } from "./kafka.ts";
 import { logSlowStart } from "./slow-start-log.ts";
 import { buildSqsListener } from "./sqs.ts";
+import { watchWalCost } from "./wal-cost.ts";
 
 /** The id that the admin API reports until an automatic node has registered. */
 const UNKNOWN_NODE_ID = 0;
@@ -196,7 +197,7 @@ class Node implements RunningNode {
       schemaRegistry: settings.schemaRegistry && connectToRegistry(settings.schemaRegistry),
     };
     const deps = { ...runtime, ...this.#backends, settings: coreSettings(settings), streamStats: this.#metrics.streams };
-    const { metadata } = await retryWhileIdTaken(
+    const { metadata, engine } = await retryWhileIdTaken(
       this.#log,
       () => this.#startCore(deps),
       () => this.#discardCore(),
@@ -205,6 +206,7 @@ class Node implements RunningNode {
     this.#startGate.open();
     memory.start();
     this.#stopping.signal.addEventListener("abort", () => memory.stop(), { once: true });
+    void watchWalCost(this.#settings, systemClock, this.#log, () => engine.stats.wal, this.#stopping.signal);
     this.#log.info("node ready", { ...metadata.registration, streams: metadata.view.streamCount });
     if (this.#access !== null && metadata.view.tokenCount === 0) {
       this.#log.warn("auth is required, but no token exists; create the first one with pico auth init");

@@ -10,28 +10,28 @@ import type { RetryDeps } from "./startup-retry.ts";
 
 type PostgresWalSettings = Extract<WalSettings, { kind: "postgres" }>;
 
+export const NO_STANDBY_WARNING =
+  "WAL commits do not wait for a standby, so a database failover may lose acknowledged records; list a standby in synchronous_standby_names, and do not set synchronousCommit=local";
+
+export function unsafeServerError(database: string): PicoError {
+  return new PicoError(
+    "settings",
+    `cannot use --wal: ${database} runs with fsync = off, so a power failure would lose acknowledged records; set fsync = on, or accept the risk with allowUnsafe=true`,
+    { flag: "--wal", isStartup: true },
+  );
+}
+
 /**
  * Waits for an unreachable server, and creates no table. Throws `settings` if the server can lose committed data, as well as the
  * errors of `awaitDatabase`.
  */
 export async function openPostgresWal(settings: PostgresWalSettings, clusterId: string, deps: RetryDeps): Promise<WalStore> {
   const { PostgresWal } = await import("../../engine/wal/stores/postgres.ts");
-  const table = await openTable(settings, clusterId, deps.clock);
+  const table = await openSegmentTable(settings, clusterId, deps.clock);
   try {
     const server = await awaitDatabase("--wal", () => table.describeServer(), deps);
-    if (!server.allowsWrites) {
-      throw new PicoError(
-        "settings",
-        `cannot use --wal: ${table.description} runs with fsync = off, so a power failure would lose acknowledged records; set fsync = on, or accept the risk with allowUnsafe=true`,
-        { flag: "--wal", isStartup: true },
-      );
-    }
-    if (!server.waitsForStandby) {
-      const remedy = "list a standby in synchronous_standby_names, and do not set synchronousCommit=local";
-      deps.log.warn(`WAL commits do not wait for a standby, so a database failover may lose acknowledged records; ${remedy}`, {
-        database: table.description,
-      });
-    }
+    if (!server.allowsWrites) throw unsafeServerError(table.description);
+    if (!server.waitsForStandby) deps.log.warn(NO_STANDBY_WARNING, { database: table.description });
     return new PostgresWal(table, clusterId, settings.parameters.inFlightMax);
   } catch (error) {
     await table.close();
@@ -45,7 +45,7 @@ export async function inspectPostgresWal(
   clusterId: string,
   clock: Clock,
 ): Promise<Pick<WalStore, "description" | "registrations">> {
-  const table = await openTable(settings, clusterId, clock);
+  const table = await openSegmentTable(settings, clusterId, clock);
   try {
     const found = await table.registrations();
     return { description: table.description, registrations: async () => found };
@@ -54,7 +54,11 @@ export async function inspectPostgresWal(
   }
 }
 
-async function openTable({ config, isUnsafeAllowed }: PostgresWalSettings, clusterId: string, clock: Clock): Promise<PostgresSegmentTable> {
+export async function openSegmentTable(
+  { config, isUnsafeAllowed }: PostgresWalSettings,
+  clusterId: string,
+  clock: Clock,
+): Promise<PostgresSegmentTable> {
   const { PostgresSegmentTable } = await import("../../io/sql/postgres/segment-table.ts");
   return new PostgresSegmentTable({ config, clusterId, clock, isUnsafeAllowed });
 }

@@ -8,6 +8,7 @@
  * - `database.ts`: the database.
  * - `metadata.ts`: the snapshot and the command log in it.
  * - `stores.ts`: whether the stores belong to this database, or are empty if the database is missing.
+ * - `wal.ts`: the cost of a WAL in a bucket, and the durability of one in Postgres.
  * - `ports.ts`: the listeners' addresses.
  * - `tls.ts`: the certificate, its key and the trusted roots.
  * - `system.ts`: open files, and the clock.
@@ -24,6 +25,7 @@ import { checkPorts, isNodeOf } from "./ports.ts";
 import { checkIdentity, checkMissingDatabase } from "./stores.ts";
 import { checkClock, checkOpenFiles, readClocks } from "./system.ts";
 import { checkTls } from "./tls.ts";
+import { checkWal } from "./wal.ts";
 
 /** Yields findings as the checks finish. `settings` are those of the node to check. */
 export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {
@@ -38,6 +40,7 @@ export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerat
   const mismatch = missing ?? other;
   if (mismatch === null) yield* findings;
   else yield mismatch;
+  yield* await checkWal(settings, clock);
   // No node can be running on a missing database.
   const isRunning = lockDirectory === null && absence === null ? await isNodeOf(settings, clusterIdentity) : holder?.isAlive === true;
   yield* checkPorts(settings, isRunning);

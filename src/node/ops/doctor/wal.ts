@@ -1,0 +1,29 @@
+/** Checks what a WAL in a bucket costs, and whether one in Postgres is durable. */
+import type { Clock } from "../../../lib/clock.ts";
+import { messageOf } from "../../../lib/errors.ts";
+import { NO_STANDBY_WARNING, openSegmentTable, unsafeServerError } from "../../backends/postgres-wal.ts";
+import type { Settings } from "../../config/settings.ts";
+import { walCostRemedy } from "../../wal-cost.ts";
+import type { Finding } from "./finding.ts";
+
+const what = "WAL";
+
+export async function checkWal(settings: Settings, clock: Clock): Promise<readonly Finding[]> {
+  const remedy = walCostRemedy(settings);
+  if (remedy !== null) {
+    const detail = `in a bucket, where steady appends make about 25 PUTs a second on each node, or 320 USD a month on S3; ${remedy}`;
+    return [{ level: settings.metadata.kind === "postgres" ? "warn" : "ok", what, detail }];
+  }
+  if (settings.wal.kind !== "postgres") return [];
+  const table = await openSegmentTable(settings.wal, settings.clusterId, clock);
+  try {
+    const { allowsWrites, waitsForStandby } = await table.describeServer();
+    if (!allowsWrites) throw unsafeServerError(table.description);
+    const detail = `in ${table.description}: ${waitsForStandby ? "commits wait for a synchronous standby" : NO_STANDBY_WARNING}`;
+    return [{ level: waitsForStandby ? "ok" : "warn", what, detail }];
+  } catch (error) {
+    return [{ level: "fail", what, detail: messageOf(error) }];
+  } finally {
+    await table.close();
+  }
+}
