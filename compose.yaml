@@ -6,6 +6,8 @@
 #
 #   ./compile.sh --all && PICO_EXECUTABLE=./dist/pico-linux-arm64 docker compose up
 #
+# To keep the metadata and the WAL in Postgres, as a cluster does, add deploy/docker/postgres.yaml.
+#
 # Streams are at http://127.0.0.1:4437, the dashboard at http://127.0.0.1:9090. Neither is reachable from other machines.
 services:
   minio:

@@ -296,7 +296,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         minutesMax: 30,
       },
     ],
-    [bunTests("slow clients", ["test/e2e/long"], 2, 30)],
+    [bunTests("slow clients, zones and a flood of the WAL", ["test/e2e/long"], 5, 40)],
   ],
 };
 

@@ -8,10 +8,10 @@ export type Figures = Record<string, number>;
 export type Producer = Pick<JsonLoad, "eventsFile" | "codec">;
 
 const MIB = 2 ** 20;
-const MONTH_SECONDS = 30 * 86_400;
+export const MONTH_SECONDS = 30 * 86_400;
 /** The list prices of S3 Standard in us-east-1. */
-const USD_PER_PUT = 5e-6;
-const USD_PER_GET = 0.4e-6;
+export const USD_PER_PUT = 5e-6;
+export const USD_PER_GET = 0.4e-6;
 const USD_PER_GIB_MONTH = 0.023;
 const RETENTION_SECONDS = 7 * 86_400;
 const WARM_UP_SECONDS = 8;

@@ -40,6 +40,14 @@ spec:
         fsGroup: 10001
         seccompProfile:
           type: RuntimeDefault
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          # If a zone is down, its pod starts in another.
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: pico
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -80,6 +88,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+            # Kubernetes 1.35 copies this label from the pod's machine. Without it, the node has no zone.
+            - name: PICO_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
             # Some Kafka clients never return to the bootstrap address, so this one must outlive the pod.
             - name: PICO_KAFKA_ADVERTISE
               value: $(POD_NAME).pico-nodes.$(POD_NAMESPACE).svc:9092
@@ -89,7 +102,8 @@ spec:
             - name: PICO_DS_HTTP_ADDRESS
               value: http://$(POD_IP):4438
           envFrom:
-            # PICO_META_URL, PICO_STORAGE, and the bucket's AWS_* variables.
+            # PICO_META_URL, PICO_WAL, PICO_STORAGE, and the bucket's AWS_* variables.
+            # The WAL is not set here, so that applying a manifest never moves the WAL of a running cluster.
             - secretRef:
                 name: pico-storage
           ports:

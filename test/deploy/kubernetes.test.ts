@@ -7,7 +7,7 @@ import type { Settings } from "../../src/node/config/settings.ts";
 import { SeededRandom } from "../support/seeded-random.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 import { readShipped, run } from "./deploy-files.ts";
-import { IMAGE_VARIABLES, imageInstruction, settingsOf, stopSecondsMax, type Variables } from "./launch.ts";
+import { IMAGE_VARIABLES, imageInstruction, settingsOf, stopSecondsMax, type Variables, variablesFrom } from "./launch.ts";
 
 interface Container {
   readonly command: readonly string[];
@@ -38,6 +38,7 @@ const POD_FIELDS: Variables = {
   "metadata.namespace": "pico",
   "metadata.name": "pico-2",
   "metadata.labels['apps.kubernetes.io/pod-index']": "2",
+  "metadata.labels['topology.kubernetes.io/zone']": "eu-west-1b",
 };
 const STORAGE_SECRET: Variables = { PICO_META_URL: "postgres://pico:secret@db/picomq", PICO_STORAGE: "s3://picomq" };
 const KAFKA_ADDRESS = { host: "pico-2.pico-nodes.pico.svc", port: 9092 };
@@ -125,3 +126,10 @@ test("with the TLS patch, a pod reads the mounted certificate and advertises its
     durableStreams: { advertisedUrl: "https://10-1-2-3.pico.pod.cluster.local:4438" },
   });
 }, 60_000);
+
+test("a pod knows its zone, and has its WAL in Postgres only with the guide's storage.env", async () => {
+  const environment = environmentOf(container.env);
+  expect(await readSettings(container.args, environment)).toMatchObject({ zone: "eu-west-1b", wal: { kind: "s3" } });
+  const documented = variablesFrom(readShipped("docs/operate/deploy.md").match(/(?<=^ {3})PICO_\w+=.*/gm) ?? []);
+  expect((await readSettings(container.args, { ...environment, ...documented })).wal.kind).toBe("postgres");
+});

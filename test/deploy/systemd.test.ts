@@ -21,16 +21,20 @@ test("the unit requires tokens, writes to its state directory and leaves time fo
   expect(Number(valuesOf("TimeoutStopSec"))).toBeGreaterThan(stopSecondsMax(settings));
 });
 
-test.skipIf(isSkipped)(
-  "systemd-analyze finds no fault in the unit",
-  async () => {
+test("the template is restarted and confined like the unit", () => {
+  expect(readShipped("deploy/systemd/pico@.service")).toEndWith(unit.slice(unit.indexOf("Restart=")));
+});
+
+test.skipIf(isSkipped).each(["pico.service", "pico@.service"])(
+  "systemd-analyze finds no fault in %s",
+  async (name) => {
     await using folder = await makeTemporaryFolder();
     // It requires the executable to exist.
-    const copy = join(folder.path, "pico.service");
-    await Bun.write(copy, unit.replace(executable, process.execPath));
+    const copy = join(folder.path, name);
+    await Bun.write(copy, readShipped(`deploy/systemd/${name}`).replace(executable, process.execPath));
     const { exitCode, output } = await run(["systemd-analyze", "verify", "--man=no", copy]);
     // An unknown key is only a warning, and warnings about the machine's own units do not matter.
-    expect({ exitCode, warnings: output.split("\n").filter((line) => line.includes("pico.service")) }).toEqual({
+    expect({ exitCode, warnings: output.split("\n").filter((line) => /pico(@\w*)?\.service/.test(line)) }).toEqual({
       exitCode: 0,
       warnings: [],
     });

@@ -26,10 +26,10 @@ describeOnPostgres("the three-node walkthrough", (server) => {
         ["9090", first.admin],
         ["4447", second.pico],
         ["4448", second.durableStreams],
-        ["9092", second.admin],
+        ["9082", second.admin],
         ["4457", third.pico],
         ["4458", third.durableStreams],
-        ["9093", third.admin],
+        ["9083", third.admin],
       ];
       const script = ports.reduce((text, [from, to]) => text.replaceAll(new RegExp(`\\b${from}\\b`, "g"), String(to)), walkthrough);
       const shell = Bun.spawn(["bash", "-c", `set -m\ntrap 'kill $(jobs -p) 2>/dev/null; wait' EXIT\n${script}`], {
@@ -40,6 +40,8 @@ describeOnPostgres("the three-node walkthrough", (server) => {
           PATH: `${folder.path}:${process.env.PATH ?? ""}`,
           HOME: folder.path,
           PICO_META_URL: server().url(),
+          // The test server runs without fsync.
+          PICO_WAL: "meta?allowUnsafe=true",
           PICO_STORAGE: "s3://picomq",
           PICO_ENDPOINT: `http://127.0.0.1:${first.pico}`,
           PICO_ADMIN_ENDPOINT: `http://127.0.0.1:${first.admin}`,
