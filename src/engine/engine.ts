@@ -38,6 +38,7 @@ import { SIZE_SEARCH_CACHE_BYTES } from "./read/limits.ts";
 import type { ObjectReader } from "./read/object-reader.ts";
 import type { PageBuilder } from "./read/page-builder.ts";
 import { PageCache } from "./read/page-cache.ts";
+import type { PlannedRead } from "./read/read-planner.ts";
 import { findStreamObjects, type StreamObjects } from "./read/stream-objects.ts";
 import { type PageBounds, StreamReader } from "./read/stream-reader.ts";
 import type { RecordTimes } from "./records/record-batch-view.ts";
@@ -369,6 +370,11 @@ export class Engine {
   /** Whether a transaction may have aborted below `end`, which must be stable, in the stream or its sources. */
   mayHaveAborted(entry: StreamEntry, end: number): Promise<boolean> {
     return this.#reader.mayHaveAborted(entry, end);
+  }
+
+  /** See `ReadPlanner.prefetch`. */
+  prefetch(reads: readonly PlannedRead[], bytes: number, isOptional: boolean): Promise<readonly number[]> {
+    return this.#reader.planner.prefetch(reads, bytes, isOptional);
   }
 
   /** Returns a reader with caches of its own, so that a long scan evicts nothing that clients read. */

@@ -72,6 +72,7 @@ function createContext({ createsTopics, partitionsDefault = 1 }: KafkaListenerSe
     random: systemRandom,
     log,
     notices,
+    fetchStats: stats.fetches,
     settings: { clusterId: settings.clusterId, createsTopics, partitionsDefault, requestBytesMax: settings.requestBytesMax },
     metadata,
     engine: core.engine,

@@ -32,12 +32,19 @@ export interface KafkaSettings {
   readonly requestBytesMax: number;
 }
 
+export interface FetchStats {
+  sessionPartitionCount: number;
+  /** How often a fetch has reached each limit. */
+  readonly limitCounts: Record<"sessions" | "live_reads" | "partitions" | "time", number>;
+}
+
 /** One for each listener. A table of handlers is built from it once. */
 export interface KafkaContext extends FailureReporter {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
   readonly notices: Notices;
+  readonly fetchStats: FetchStats;
   readonly settings: KafkaSettings;
   readonly metadata: Metadata;
   readonly streams: StreamService & Pick<Streams, "sizeOf" | "transactions">;
@@ -48,7 +55,7 @@ export interface KafkaContext extends FailureReporter {
   readonly transactions: Transactions;
   readonly partitions: Partitions;
   readonly brokers: Brokers;
-  readonly engine: Pick<Engine, "walBudgetWaitMs" | "isBusy">;
+  readonly engine: Pick<Engine, "cache" | "prefetch" | "walBudgetWaitMs" | "isBusy">;
   /** Runs costly work in slices. Shared by all listeners of the node. */
   readonly work: WorkQueue;
   /** A response should stay within `shareBytes`, and needs `Call.reserveResponse` if it is larger. */

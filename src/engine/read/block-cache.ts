@@ -149,9 +149,13 @@ export class BlockCache {
       this.#prefetched.set(key, { bytes, startedMs: nowMs });
       this.#prefetchBytes += bytes;
     }
-    // Ignore a failure. A reader that needs the bytes fetches them again and gets the error then.
-    if (keys.length > 0) this.#startFetch(keys, () => load(keys.length), true).catch(() => {});
+    if (keys.length > 0) this.preload(keys, () => load(keys.length));
     return keys.length;
+  }
+
+  /** Like `fetch`, but ignores a failure. A reader that needs the bytes fetches them again and gets the error then. */
+  preload(keys: readonly string[], load: () => Promise<readonly Uint8Array[]>): void {
+    this.#startFetch(keys, load, true).catch(() => {});
   }
 
   /** Returns the budget of unread blocks that have arrived, if their prefetch started before `beforeMs`. They stay cached. */

@@ -17,7 +17,7 @@ import { checkHead, DataObjectHead, headStart } from "../objects/footer.ts";
 import { type IndexEntry, isCompressed } from "../objects/format.ts";
 import { OBJECT_HEAD_READ_BYTES } from "../objects/limits.ts";
 import type { BlockCache } from "./block-cache.ts";
-import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX, READ_AHEAD_REQUEST_BYTES } from "./limits.ts";
+import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX, PRELOAD_REQUEST_BYTES, READ_AHEAD_REQUEST_BYTES } from "./limits.ts";
 
 /** A large read fails after waiting this long to start. If the store hangs, the reads in flight hold the budget for 30 s or more. */
 export const LARGE_READ_WAIT_MS = 20_000;
@@ -80,6 +80,16 @@ export class BlockLoader {
       if (count < run.length) break;
     }
     return startedCount;
+  }
+
+  /** Like `prefetch`, for blocks that a response is about to need. Its size bounds them instead of the prefetch budget. */
+  preload(target: Target, wanted: readonly IndexEntry[]): void {
+    for (let at = 0; at < wanted.length; ) {
+      const run = leadingRun(wanted.slice(at), PRELOAD_REQUEST_BYTES);
+      const keys = run.map(({ position }) => blockKey(target, position));
+      this.cache.preload(keys, () => this.#loadBlocks(target, run));
+      at += run.length;
+    }
   }
 
   head(target: Target): DataObjectHead | Promise<DataObjectHead> {

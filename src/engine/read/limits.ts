@@ -14,5 +14,7 @@ export const READ_AHEAD_STEP_BYTES = 8 * MIB;
 export const READ_AHEAD_EXPIRY_MS = 2000;
 /** A prefetch of more stored bytes is split into concurrent requests, because a bucket limits the rate of each. */
 export const READ_AHEAD_REQUEST_BYTES = 4 * MIB;
+/** The same for blocks that a client is already waiting for. */
+export const PRELOAD_REQUEST_BYTES = 1 * MIB;
 /** Searches by size may visit every object of a long stream. They have their own block cache, so that they evict nothing of readers. */
 export const SIZE_SEARCH_CACHE_BYTES = 4 * MIB;

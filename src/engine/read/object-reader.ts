@@ -209,6 +209,22 @@ export class ObjectReader {
     });
   }
 
+  /** Finds about `bytes` of the blocks with the stream's offsets `[from, end)`. Reads only the index, and throws if the object is missing. */
+  async findBlocks(object: ReadableObject, streamId: number, from: number, end: number, bytes: number): Promise<readonly IndexEntry[]> {
+    const target = this.#loader.target(object);
+    const { entries } = await this.#findRun(target, await this.#loader.head(target), streamId, from, bytes);
+    return entries.filter((entry) => entry.streamId < streamId || entry.offset < end);
+  }
+
+  /** Starts to load the blocks that are not cached. Optional ones count against the prefetch budget. */
+  preload(object: ReadableObject, entries: readonly IndexEntry[], isOptional: boolean): void {
+    const target = this.#loader.target(object);
+    const missing = entries.filter(({ position }) => !this.cache.renew(blockKey(target, position)));
+    missing.sort((left, right) => left.position - right.position);
+    if (isOptional) this.#loader.prefetch(target, missing);
+    else this.#loader.preload(target, missing);
+  }
+
   /** Finds about `bytes` of the stream's blocks, starting with the one that may contain `fromOffset`. */
   async #findRun(target: Target, head: DataObjectHead, streamId: number, fromOffset: number, bytes: number): Promise<BlockRun> {
     const run: BlockRun = { entries: [], bytes: 0, next: null };

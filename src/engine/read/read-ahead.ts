@@ -29,7 +29,7 @@ export interface StoredPage {
 }
 
 /** An object, and the offset at which its records of a stream probably end. */
-interface Holder {
+export interface Holder {
   readonly object: ObjectEntry;
   readonly end: number;
 }
@@ -83,8 +83,9 @@ export class ReadAhead {
       aheadBytes += found.bytes;
       if (!found.isEnd || windowBytes - aheadBytes < stepBytes / 2 || count >= OBJECTS_AHEAD_MAX) return aheadBytes;
       offset = Math.max(offset, await this.#endOf(object, originId));
-      const following = offset < end ? (this.#startingAt(originId, offset) ?? (await this.#holderOf(originId, offset))) : null;
-      if (following === null) return windowBytes;
+      if (offset >= end) return windowBytes;
+      const following = this.#startingAt(originId, offset) ?? (await this.holdersOf(originId, offset))[0]?.object;
+      if (following === undefined) return windowBytes;
       object = following;
       planned.push(object);
     }
@@ -112,18 +113,14 @@ export class ReadAhead {
     });
   }
 
-  /** Of the objects whose records of the stream end above `offset`, the one that ends first is likely to hold it. */
-  async #holderOf(streamId: number, offset: number): Promise<ObjectEntry | null> {
+  /** Returns the objects that may hold `offset`, ordered by where their records of the stream end. The first is likely to hold it. */
+  async holdersOf(streamId: number, offset: number): Promise<readonly Holder[]> {
     const candidates = this.metadata.view.liveObjectsOf(streamId, offset, offset);
     const ends = await mapConcurrently(candidates, OBJECT_READS_MAX, (object) => this.#endOf(object, streamId));
-    let best: Holder | null = null;
-    for (const [at, object] of candidates.entries()) {
-      const end = ends[at] ?? 0;
-      // An object that ends with the stream has its records, whereas another may have only its tail state.
-      const isBetter = best === null || end < best.end || (end === best.end && object.summary?.last.streamId === streamId);
-      if (end > offset && isBetter) best = { object, end };
-    }
-    return best?.object ?? null;
+    // An object that ends with the stream has its records, whereas another may have only its tail state.
+    const rankOf = ({ object }: Holder): number => (object.summary?.last.streamId === streamId ? 0 : 1);
+    const holders = candidates.map((object, at) => ({ object, end: ends[at] ?? 0 })).filter(({ end }) => end > offset);
+    return holders.sort((left, right) => left.end - right.end || rankOf(left) - rankOf(right));
   }
 
   /** Returns 0 if the object has nothing of the stream. */

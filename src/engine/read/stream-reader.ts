@@ -31,6 +31,7 @@ import { ObjectRangeCache } from "./object-range-cache.ts";
 import type { ObjectReader } from "./object-reader.ts";
 import { BatchLocator, PageBuilder } from "./page-builder.ts";
 import { ReadAhead } from "./read-ahead.ts";
+import { ReadPlanner } from "./read-planner.ts";
 import { UnwrapCache } from "./unwrap-cache.ts";
 
 /** The size of the object range cache, at about 200 bytes per entry. */
@@ -89,6 +90,7 @@ interface Source {
 }
 
 export class StreamReader {
+  readonly planner: ReadPlanner;
   readonly #ranges = new ObjectRangeCache(OBJECT_RANGES_MAX);
   readonly #readAhead: ReadAhead;
   readonly #unwrapped = new UnwrapCache();
@@ -102,6 +104,11 @@ export class StreamReader {
     private readonly nextTurn: () => Promise<void> = async () => {},
   ) {
     this.#readAhead = new ReadAhead(metadata, objects);
+    const originOf = (streamId: number, offset: number): Origin | null => {
+      const entry = metadata.view.streamById(streamId);
+      return entry === null || offset < entry.startOffset ? null : this.#originOf(entry, offset);
+    };
+    this.planner = new ReadPlanner({ objects, readAhead: this.#readAhead, originOf, nextTurn });
     const readFirstBody = async (entry: StreamEntry) => (await this.locate(entry, 0)).batch.record(0).body ?? new Uint8Array(0);
     this.#aborted = new AbortedOffsets({ cache, metadata, readTailState: (streamId) => this.readTailState(streamId), readFirstBody });
   }
@@ -231,7 +238,7 @@ export class StreamReader {
 
   async #readStored(entry: StreamEntry, page: PageBuilder, { from, bytesMax }: PageBounds, skipsAborted: boolean): Promise<PageBuilder> {
     const reader = this.#readAhead.takeReader(entry.streamId, from);
-    const lastSource = await this.#fill(entry, page, skipsAborted, reader?.objects);
+    const lastSource = await this.#fill(entry, page, skipsAborted, this.planner.takeObjects(entry.streamId, from) ?? reader?.objects);
     if (lastSource === null || page.next >= page.end) return page;
     const { object, origin } = lastSource;
     const [bytes, end] = [bytesMax - page.bytesLeft, Math.min(origin.end, page.end)];

@@ -11,9 +11,9 @@ import { unknownTopic } from "../partitions.ts";
 import { usesAppendTime } from "../records/append-time.ts";
 import { CONTROL_BATCH_BYTES, encodeControlBatch, endOffsetOf } from "../records/fetch-batch.ts";
 import { encodeFetchPage, type FetchPage } from "../records/fetch-page.ts";
-import type { RequestBody, ResponseBody } from "../wire/frames.ts";
 import type { Consumer } from "./consumer.ts";
 import type { PreparedBatches } from "./prepared-batches.ts";
+import type { FetchPartition, PartitionResponse } from "./session.ts";
 
 /** A page's limit leaves out the framing of Kafka's records, so this share of the bytes is set aside for it. */
 const FRAMING_SHARE = 1 / 8;
@@ -33,8 +33,10 @@ export interface PreparedPage extends FetchPage {
   readonly consumer: Consumer;
 }
 
-type FetchPartition = RequestBody<"Fetch">["topics"][number]["partitions"][number];
-type PartitionResponse = ResponseBody<"Fetch">["responses"][number]["partitions"][number];
+/** For a partition that has failed, or has not been opened in time. */
+export function emptyResponse({ partition }: FetchPartition, errorCode = 0): PartitionResponse {
+  return { partitionIndex: partition, errorCode, highWatermark: -1, abortedTransactions: null, records: [] };
+}
 
 export class PartitionFetch {
   /** The first offset that has not been read. */
@@ -59,12 +61,23 @@ export class PartitionFetch {
     this.offset = Number(request.fetchOffset);
   }
 
-  /** Checks that this node leads the partition, and gets its watermarks. */
+  /** The end of the records that the consumer may read, or -1 if that is unknown. */
+  get end(): number {
+    return this.info === null || this.errorCode !== null ? -1 : this.#endOf(this.info);
+  }
+
+  /** Checks that this node leads the partition and has the offset, and gets its watermarks. */
   async open({ grant }: Call): Promise<void> {
     const { partitions, streams } = this.context;
     try {
       const entry = await partitions.resolve(this.topic, this.request.partition, grant, "read");
-      this.#update(await streams.head(entry.name));
+      const info = await streams.head(entry.name);
+      const isInRange = info.startOffset <= this.offset && this.offset <= (info.highWatermark ?? info.nextOffset);
+      // Only a read knows why an offset is out of range, and renews a TTL. This one has no records.
+      if (!isInRange || (info.settings.ttlSeconds !== null && this.offset >= this.#endOf(info))) {
+        await streams.read({ name: entry.name, from: this.offset, end: this.offset, recordsMax: 1, bytesMax: 1 });
+      }
+      this.#update(info);
     } catch (error) {
       this.fail(error);
     }
@@ -185,17 +198,14 @@ export class PartitionFetch {
   /** The server has left out the aborted records, so the consumer has none to filter. */
   response(): PartitionResponse {
     const { info, errorCode } = this;
-    const partitionIndex = this.request.partition;
-    if (info === null || errorCode !== null) {
-      return { partitionIndex, errorCode: errorCode ?? 0, highWatermark: -1, abortedTransactions: null, records: [] };
-    }
+    if (info === null || errorCode !== null) return emptyResponse(this.request, errorCode ?? 0);
     return {
-      partitionIndex,
+      partitionIndex: this.request.partition,
       highWatermark: info.highWatermark ?? info.nextOffset,
       lastStableOffset: info.nextOffset,
       logStartOffset: info.startOffset,
       abortedTransactions: this.consumer.isUncommitted ? null : [],
-      records: this.#batches,
+      records: [...this.#batches],
     };
   }
 

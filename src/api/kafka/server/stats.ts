@@ -1,6 +1,7 @@
 /** The counters of the Kafka listener, read on demand. Their size does not grow with the number of topics or clients. */
 import { DurationHistogram } from "../../../lib/telemetry/duration-histogram.ts";
 import { SERVER_ERROR_CODES, type ServerErrorCode } from "../error-mapping.ts";
+import type { FetchStats } from "../handler.ts";
 import type { ApiName } from "../wire/apis.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 
@@ -24,6 +25,7 @@ export class KafkaStats {
   /** Responses with at least one error. */
   errorCount = 0;
   readonly closes: Record<CloseReason, number> = { limit: 0, bad_request: 0, authentication: 0, timeout: 0, failure: 0 };
+  readonly fetches: FetchStats = { sessionPartitionCount: 0, limitCounts: { sessions: 0, live_reads: 0, partitions: 0, time: 0 } };
   /** Only the APIs that have been used. */
   readonly apis = new Map<ApiName, ApiStats>();
   /** Every code is present from the start, because Prometheus sees no increase in the first sample of a series. */

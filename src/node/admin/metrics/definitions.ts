@@ -82,6 +82,10 @@ const REQUESTS: readonly MetricDefinition[] = [
 
 const KAFKA: readonly MetricDefinition[] = [
   gauge("pico_kafka_connections", "Open Kafka connections", ({ kafka }) => kafka.connectionCount),
+  gauge("pico_kafka_fetch_session_partitions", "Partitions in Kafka fetch sessions", ({ kafka }) => kafka.fetches.sessionPartitionCount),
+  labelled("counter", "pico_kafka_fetch_limits_total", "Times that a Kafka fetch reached a limit", ["limit"], ({ kafka }) =>
+    Object.entries(kafka.fetches.limitCounts).map(([limit, value]) => ({ labels: { limit }, value })),
+  ),
   labelled("counter", "pico_kafka_closed_connections_total", "Kafka connections that the node closed or refused", ["reason"], ({ kafka }) =>
     Object.entries(kafka.closes).map(([reason, value]) => ({ labels: { reason }, value })),
   ),

@@ -2,14 +2,18 @@
 import type { Clock } from "../../../lib/clock.ts";
 import { unavailable } from "../../../lib/errors.ts";
 import { WAITERS_MAX } from "../../../lib/limits.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
 import type { Waiter, WaitOutcome } from "../stream-service.ts";
 import type { SessionAccess } from "./session-access.ts";
 
+const WARNING_INTERVAL_MS = 60_000;
+
 export interface LiveWaitsDeps {
   readonly clock: Clock;
+  readonly log: Logger;
   readonly metadata: Metadata;
   readonly table: SessionTable;
   readonly access: SessionAccess;
@@ -17,6 +21,7 @@ export interface LiveWaitsDeps {
 
 export class LiveWaits {
   #count = 0;
+  #warnedMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: LiveWaitsDeps) {}
 
@@ -55,7 +60,14 @@ export class LiveWaits {
   }
 
   #countWaiter(): void {
-    if (this.#count >= WAITERS_MAX) throw unavailable(`this node has reached its limit of ${WAITERS_MAX} waiting live reads`);
+    const { clock, log } = this.deps;
+    if (this.#count >= WAITERS_MAX) {
+      if (clock.monotonicMs() - this.#warnedMs >= WARNING_INTERVAL_MS) {
+        this.#warnedMs = clock.monotonicMs();
+        log.warn("refused a live read, because too many are waiting; spread the streams over more nodes", { limit: WAITERS_MAX });
+      }
+      throw unavailable(`this node has reached its limit of ${WAITERS_MAX} waiting live reads`);
+    }
     this.#count += 1;
   }
 

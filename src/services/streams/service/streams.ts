@@ -156,7 +156,7 @@ export class Streams implements StreamService {
     this.transactions = new StreamTransactions({ metadata, engine, table, access: this.#access });
     const pageRangesMin = deps.abortedPageRangesMin ?? PAGE_RANGES_MIN;
     this.#pager = new AbortedPager({ log, metadata, engine, table, streams: this, isOurs, whenMirrored, pageRangesMin });
-    this.#waits = new LiveWaits({ clock, metadata, table, access: this.#access });
+    this.#waits = new LiveWaits({ clock, log, metadata, table, access: this.#access });
     const changes = new SessionChanges({ clock, metadata, engine, table, isOurs, forget: (streamId) => this.#deadlines.forget(streamId) });
     this.#changes = changes;
     const deadlineMs = (streamId: number): number | null => this.#deadlines.current(streamId);

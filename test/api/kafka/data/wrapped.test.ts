@@ -96,13 +96,13 @@ test("small batches and HTTP appends between wrapped batches arrive in order", a
 
 test("a fetch ends at a batch boundary, and only the first batch of a response may exceed a limit", async () => {
   const batches = [1, 2, 3].map(() => buildBatch(someRecords(), { compression: "gzip" }));
-  await send("limits", ...batches);
+  for (const at of [0, 1, 2]) await send(`limits-${at}`, ...batches);
   const countsOf = async (...limits: number[]) => {
-    const positions = limits.map((bytesMax) => ({ topic: "limits", offset: 0, bytesMax }));
-    return (await fetchAll(client, positions)).map(({ values }) => values.length);
+    const positions = limits.map((bytesMax, at) => ({ topic: `limits-${at}`, offset: 0, bytesMax }));
+    return (await fetchAll(client, positions, { maxBytes: MIB })).map(({ values }) => values.length);
   };
   expect(await countsOf(Math.floor(2.7 * (batches[0]?.length ?? 0)))).toEqual([20]);
-  expect(await countsOf(100, 1000, MIB)).toEqual([10, 0, 30]);
+  expect(await countsOf(100, MIB, 1000)).toEqual([10, 30, 0]);
 });
 
 test("a consumer gets no record below a trim point or beyond a fork inside a batch", async () => {

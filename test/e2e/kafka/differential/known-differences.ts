@@ -42,7 +42,7 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
     matches: ({ api, path }) => (api === "ApiVersions" && path !== "errorCode") || /^(clusterA|groups\.a)uthorizedOperations$/.test(path),
   },
   { name: "no-leader-epochs", matches: ({ path, ours }) => /leaderEpoch$/i.test(path) && ours === -1 },
-  { name: "no-fetch-sessions", matches: ({ path, ours }) => path === "sessionId" && ours === 0 },
+  { name: "fetch-sessions", matches: ({ path }) => path === "sessionId" },
   {
     name: "fewer-configs",
     matches: ({ path, ours, entries }) =>

@@ -49,6 +49,7 @@ function kafkaStats(): KafkaStats {
   const stats = Object.assign(new KafkaStats(), { connectionCount: 701, receivedBytes: 702, sentBytes: 703, closes });
   for (const errorCode of [0, 1, 1]) stats.onResponse("Fetch", { errorCode }, 250);
   stats.onServerError("corrupt");
+  Object.assign(stats.fetches, { sessionPartitionCount: 731, limitCounts: { sessions: 732, time: 733 } });
   return stats;
 }
 
@@ -165,6 +166,9 @@ const EXPECTED = {
   'pico_sqs_request_duration_seconds_count{"action":"SendMessage"}': 2,
   'pico_sqs_request_duration_seconds_sum{"action":"SendMessage"}': 0.5,
   pico_kafka_connections: 701,
+  pico_kafka_fetch_session_partitions: 731,
+  'pico_kafka_fetch_limits_total{"limit":"sessions"}': 732,
+  'pico_kafka_fetch_limits_total{"limit":"time"}': 733,
   pico_kafka_received_bytes_total: 702,
   pico_kafka_sent_bytes_total: 703,
   'pico_kafka_closed_connections_total{"reason":"limit"}': 704,

@@ -5,6 +5,7 @@ import { encodeFetchPage } from "../../../../src/api/kafka/records/fetch-page.ts
 import { BASE_TIMESTAMP_AT } from "../../../../src/engine/kafka-batch/batch-format.ts";
 import { batchOf } from "../../../engine/records/record-fixtures.ts";
 import { hideRecords } from "../../../support/hidden-records.ts";
+import { createStream, fetchFrom, produce } from "../data/requests.ts";
 import {
   buildBatch,
   isControlBatch,
@@ -16,7 +17,6 @@ import {
 } from "../support/batches.ts";
 import { startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
-import { createStream, fetchFrom, produce } from "./requests.ts";
 
 setDefaultTimeout(60_000);
 

@@ -1,10 +1,9 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { KIB, MIB } from "../../../../src/lib/limits.ts";
+import { createStream, deleteRecords, fetchAll, fetchFrom, listOffset, produce } from "../data/requests.ts";
 import { textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
-import { createStream, deleteRecords, fetchAll, fetchFrom, listOffset, produce } from "./requests.ts";
 
 setDefaultTimeout(60_000);
 
@@ -77,11 +76,6 @@ describe("offsets", () => {
     const response = await client.request("OffsetForLeaderEpoch", 4, { topics });
     expect(response.topics[0]?.partitions).toEqual([{ errorCode: 0, partition: 0, leaderEpoch: 7, endOffset: 2 }]);
   });
-
-  test("no fetch session is created", async () => {
-    expect(await client.request("Fetch", 12, { sessionEpoch: 0 })).toMatchObject({ errorCode: 0, sessionId: 0 });
-    expect((await client.request("Fetch", 12, { sessionId: 5, sessionEpoch: 1 })).errorCode).toBe(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
-  });
 });
 
 describe("limits", () => {
@@ -90,7 +84,8 @@ describe("limits", () => {
     for (const partition of [1, 2]) await produce(client, "large", ["x".repeat(500), "y"], { partition });
     const positions = [0, 1, 2].map((partition) => ({ topic: "large", partition, offset: 0 }));
     const small = positions.map((position) => ({ ...position, bytesMax: 200 }));
-    for (const partitions of [await fetchAll(client, positions, { maxBytes: 1 }), await fetchAll(client, small)]) {
+    using other = await node.connect();
+    for (const partitions of [await fetchAll(client, positions, { maxBytes: 1 }), await fetchAll(other, small)]) {
       expect(partitions.map(({ records, highWatermark }) => [records.length, highWatermark])).toEqual([
         [0, 0],
         [1, 2],
@@ -140,8 +135,9 @@ describe("a consumer that is catching up", () => {
     const values = await startReading("behind");
     expect((await fetchFrom(client, { topic: "behind", offset: 3, bytesMax })).values).toEqual(values.slice(3, 6));
     expect((await fetchFrom(client, { topic: "behind", offset: 6, bytesMax }, { maxBytes: 1 })).values).toEqual(values.slice(6, 7));
-    const positions = [0, 3].map((offset) => ({ topic: "behind", offset, bytesMax }));
-    await fetchAll(client, positions.slice(0, 1));
+    await startReading("ahead");
+    await fetchFrom(client, { topic: "behind", offset: 0, bytesMax });
+    const positions = ["ahead", "behind"].map((topic) => ({ topic, offset: 3, bytesMax }));
     const [, second] = await fetchAll(client, positions, { maxBytes: 5 * RECORD_BYTES });
     expect(second).toMatchObject({ error: "NONE", values: [] });
     expect((await fetchFrom(client, { topic: "behind", offset: 3, bytesMax: 1 })).values).toEqual(values.slice(3, 4));

@@ -16,11 +16,12 @@ function startListener(batch?: RecordBatchView) {
     batch === undefined
       ? { slices: [], sizeBytes: 200 * MIB }
       : { slices: [{ batch, from: 0, to: 1 }], sizeBytes: batch.wrapped?.sizeBytes };
-  const info = { name: "/t", streamId: 1, startOffset: 0, nextOffset: 1, isClosed: false, settings: {} };
+  const info = { name: "/t", streamId: 1, startOffset: 0, nextOffset: 1, isClosed: false, settings: { ttlSeconds: null } };
   const turns: PromiseWithResolvers<void>[] = [];
-  const { connect, clock } = fakeListener({ Fetch: (request, call) => fetchHandlers(context).Fetch?.(request, call) ?? null });
+  const { connect, clock, stats } = fakeListener({ Fetch: (request, call) => fetchHandlers(context).Fetch?.(request, call) ?? null });
   const context = {
     clock,
+    fetchStats: stats.fetches,
     log: { error: () => {} },
     responses: new ResponseBudget({ pendingRequests: 1 }),
     partitions: { resolve: () => info, confirmOwnership: () => null },
