@@ -1,9 +1,12 @@
 /** Real nodes of each release are upgraded one at a time, under appends, reads and creates. */
 import { expect, test } from "bun:test";
+import { Kafka, logLevel, type Transaction } from "kafkajs";
+import { freePort } from "../../../scripts/free-port.ts";
+import { PicoClient } from "../../../src/client/index.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { pendingOf, SubscriptionRequests } from "../../support/subscription-requests.ts";
-import { extractRelease, isReleaseThere, RELEASE_MISSING, SECOND_RELEASE } from "../compatibility/release.ts";
+import { extractRelease, isReleaseThere, RELEASE_MISSING, SECOND_RELEASE, THIRD_RELEASE } from "../compatibility/release.ts";
 import { ClusterLoad } from "./cluster-load.ts";
 import { eventually } from "./eventually.ts";
 import type { HttpRequest } from "./http-connection.ts";
@@ -106,6 +109,89 @@ async function moveTo(cluster: PostgresCluster, toNode: number, stream: string, 
   });
 }
 
+/** For two nodes. The second step is a rollback, which must be possible while a node of the release is live. */
+function stepsWithRollback(released: Program): (readonly [nodeId: number, next: Program])[] {
+  return [
+    [1, program],
+    [1, released],
+    [2, program],
+    [1, program],
+  ];
+}
+
+/** Completes work that was begun before a node was replaced. */
+type Finish = () => Promise<void>;
+
+function clientOf(cluster: PostgresCluster, nodeId: number): PicoClient {
+  return new PicoClient({ url: `http://127.0.0.1:${cluster.node(nodeId).ports.pico}` });
+}
+
+/** Leases two messages of a queue that is created on `nodeId`. Its source and its worker are on the other node. */
+async function beginJobs(cluster: PostgresCluster, nodeId: number, name: string): Promise<Finish> {
+  await clientOf(cluster, nodeId).queue(name).create({ leaseMs: TEST_MS });
+  await moveTo(cluster, 3 - nodeId, `/${name}`);
+  const queue = clientOf(cluster, 3 - nodeId).queue(name);
+  for (const job of ["done", "bad", "waiting"]) await queue.send(job);
+  const [done, bad] = await queue.receive({ max: 2, waitMs: 30_000 });
+  expect(await queue.updateSettings({ attemptsMax: 9 })).toMatchObject({ ready: 1, leased: 2 });
+  return async () => {
+    expect(await queue.settle({ ack: [done.receipt], reject: [{ receipt: bad.receipt }] })).toEqual({ stale: [] });
+    expect((await Array.fromAsync(queue.deadLetters())).map((letter) => letter.json())).toEqual(["bad"]);
+    expect((await queue.receive({ max: 3, waitMs: 30_000 })).map((message) => message.json())).toEqual(["waiting"]);
+    expect([await queue.redrive(), await queue.purge(), await queue.delete()]).toEqual([1, 2, true]);
+  };
+}
+
+/** Claims a wake of a subscription that is created on `nodeId`. */
+async function beginWake(cluster: PostgresCluster, nodeId: number): Promise<Finish> {
+  const requests = new SubscriptionRequests(`http://127.0.0.1:${cluster.node(nodeId).ports.durableStreams}`);
+  await requests.createPullWake();
+  await requests.stream("PUT", "events/a", [1]);
+  const wake = await requests.claim();
+  return async () => {
+    // `fetch` would drop the wake's token on a redirect.
+    requests.base = new URL((await requests.send("GET")).url).origin;
+    expect((await requests.ack(wake)).status).toBe(200);
+    await requests.stream("POST", "events/a", [2]);
+    expect(pendingOf(await requests.claim())).toEqual(["events/a 1-2"]);
+  };
+}
+
+/** Aborts a transaction, commits one and leaves one open. Each writes to both nodes, and a group reads what is committed. */
+async function beginTransaction(cluster: PostgresCluster, nodeId: number, topic: string, kafka: Kafka): Promise<Finish> {
+  const client = clientOf(cluster, nodeId);
+  await client.topic(topic).create({ partitions: 2 });
+  for (const segment of [0, 1]) await moveTo(cluster, segment + 1, `/${topic}`, segment);
+  const producer = kafka.producer({ transactionalId: topic, transactionTimeout: TEST_MS, idempotent: true, maxInFlightRequests: 1 });
+  await producer.connect();
+  const begin = async (value: string, offset: string): Promise<Transaction> => {
+    const transaction = await producer.transaction();
+    for (const partition of [0, 1]) await transaction.send({ topic, messages: [{ partition, value }] });
+    await transaction.sendOffsets({ consumerGroupId: `${topic}-input`, topics: [{ topic, partitions: [{ partition: 0, offset }] }] });
+    return transaction;
+  };
+  const expectCommitted = async (value: string, position: number): Promise<void> => {
+    const values: string[] = [];
+    await eventually(`the group has read ${value}`, async () => {
+      for await (const { records } of client.group(topic).consume([`/${topic}`], { live: "off" }))
+        values.push(...records.map((record) => record.text()));
+      return values.length >= 2;
+    });
+    expect(values).toEqual([value, value]);
+    await eventually(`offset ${position} is committed`, async () =>
+      (await client.group(`${topic}-input`).describe()).units.some((unit) => unit.position === position),
+    );
+  };
+  await (await begin("aborted", "0")).abort();
+  await (await begin("before", "1")).commit();
+  const open = await begin("across", "2");
+  await expectCommitted("before", 1);
+  return async () => {
+    await open.commit().finally(() => producer.disconnect());
+    await expectCommitted("across", 2);
+  };
+}
+
 describeOnPostgres("a cluster of a release", (server) => {
   describeOnMinio("on a bucket", (minio) => {
     test.skipIf(isSkipped)(
@@ -161,14 +247,7 @@ describeOnPostgres("a cluster of a release", (server) => {
         await orders.write();
         const load = await ClusterLoad.start(cluster, STREAMS);
         try {
-          // The second step is a rollback, which must be possible while a node of the release is live.
-          const steps = [
-            [1, program],
-            [1, release.program],
-            [2, program],
-            [1, program],
-          ] as const;
-          for (const [round, [nodeId, next]] of steps.entries()) {
+          for (const [round, [nodeId, next]] of stepsWithRollback(release.program).entries()) {
             await replace(cluster, load, nodeId, next);
             await orders.write();
             if (next === program) await expectMessagesUnderstood(cluster, round);
@@ -179,6 +258,37 @@ describeOnPostgres("a cluster of a release", (server) => {
         expect(load.problems).toEqual([]);
         expect(await load.verify(1)).toEqual([]);
         expect(await orders.verify(orders.ledger)).toBe(orders.ledger.acknowledgedCount);
+      },
+      TEST_MS,
+    );
+
+    test.skipIf(isSkipped)(
+      "keeps leases, wakes, offsets and open transactions throughout a rolling upgrade from the third release",
+      async () => {
+        using release = await extractRelease(THIRD_RELEASE);
+        const locations = { metadata: server().url(await server().makeDatabase()), storage: minio().uri("/third-upgrade") };
+        const brokers = [await freePort(), await freePort()].map((port) => `127.0.0.1:${port}`);
+        const flagsOf = (nodeId: number) => ["--kafka-listen", brokers[nodeId - 1]];
+        await using cluster = await PostgresCluster.start({ ...locations, program: release.program, size: 2, flagsOf });
+        const kafka = new Kafka({ brokers, logLevel: logLevel.NOTHING, retry: { retries: 20, maxRetryTime: 1000 } });
+        const load = await ClusterLoad.start(cluster, 2);
+        try {
+          for (const [round, [nodeId, next]] of stepsWithRollback(release.program).entries()) {
+            const begun = [1, 2].flatMap((home) => [
+              beginJobs(cluster, home, `jobs-${round}-${home}`),
+              beginWake(cluster, home),
+              beginTransaction(cluster, home, `ledger-${round}-${home}`, kafka),
+            ]);
+            const unfinished = await Promise.all(begun);
+            await replace(cluster, load, nodeId, next);
+            await Promise.all(unfinished.map((finish) => finish()));
+            if (round === 0) await expectMessagesUnderstood(cluster, round);
+          }
+        } finally {
+          await load.stop();
+        }
+        expect(load.problems).toEqual([]);
+        expect(await load.verify(1)).toEqual([]);
       },
       TEST_MS,
     );

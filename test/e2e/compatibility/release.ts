@@ -8,15 +8,17 @@ import { THIS_CHECKOUT } from "./checkout.ts";
 const FIRST_RELEASE = "a2dadda";
 /** The release that added topics, groups, subscriptions and Kafka. */
 export const SECOND_RELEASE = "39045c5";
+/** The release that added queues, transactions, compaction and tables. */
+export const THIRD_RELEASE = "717123b1";
 
-export const RELEASE_MISSING = `the git history lacks the released commits ${FIRST_RELEASE} and ${SECOND_RELEASE}; use a full clone`;
+export const RELEASE_MISSING = `the git history lacks the released commits ${FIRST_RELEASE}, ${SECOND_RELEASE} and ${THIRD_RELEASE}; use a full clone`;
 
 export interface Release extends Disposable {
   /** The command that runs the release's `pico`. */
   readonly program: readonly string[];
 }
 
-/** The second release descends from the first, so a history that has the first has both. */
+/** The later releases descend from the first, so a history that has the first has them all. */
 export function isReleaseThere(): boolean {
   return Bun.which("git") !== null && Bun.spawnSync(["git", "cat-file", "-e", `${FIRST_RELEASE}^{commit}`], { cwd: THIS_CHECKOUT }).success;
 }

@@ -1,10 +1,10 @@
-/** Programs that use the second release's client keep working after an operator gives their stream a setting that they do not know. */
+/** Programs that use a release's client keep working after an operator gives their stream a setting that they do not know. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
 import { PicoClient, type SettingsChanges } from "../../../src/client/index.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { ANY_PORTS, runPico, type Server, startServer, THIS_CHECKOUT } from "./checkout.ts";
-import { extractRelease, isReleaseThere, SECOND_RELEASE } from "./release.ts";
+import { extractRelease, isReleaseThere, SECOND_RELEASE, THIRD_RELEASE } from "./release.ts";
 
 setDefaultTimeout(300_000);
 
@@ -14,7 +14,7 @@ const CHANGES: Readonly<Record<string, SettingsChanges>> = {
   type: { contentType: "application/json" },
 };
 
-describe.skipIf(!isReleaseThere())("the second release", () => {
+describe.skipIf(!isReleaseThere()).each([SECOND_RELEASE, THIRD_RELEASE])("the release %s", (commit) => {
   const cleanup = new AsyncDisposableStack();
   let directory: string;
   let checkout: string;
@@ -24,7 +24,7 @@ describe.skipIf(!isReleaseThere())("the second release", () => {
 
   beforeAll(async () => {
     directory = cleanup.use(await makeTemporaryFolder()).path;
-    checkout = join(cleanup.use(await extractRelease(SECOND_RELEASE)).program[1] ?? "", "../../..");
+    checkout = join(cleanup.use(await extractRelease(commit)).program[1] ?? "", "../../..");
     server = cleanup.use(await startServer(THIS_CHECKOUT, ["--data-dir", join(directory, "data"), ...ANY_PORTS]));
     current = new PicoClient({ url: server.pico });
     released = new (await import(join(checkout, "src/client/index.ts"))).PicoClient({ url: server.pico });
@@ -50,7 +50,7 @@ describe.skipIf(!isReleaseThere())("the second release", () => {
       const handle = partitions === 1 ? released.stream(name) : topic;
       const { files = null, filesIntervalMs = null, filesStatus } = await handle.settings();
       const sentBack = { files, filesIntervalMs, filesStatus };
-      expect(await handle.updateSettings(sentBack)).toMatchObject({ files: "parquet" });
+      expect(await handle.updateSettings(sentBack)).toMatchObject({ files: commit === SECOND_RELEASE ? "parquet" : changed.files });
       expect(await current.topic(name).settings()).toMatchObject({ ...changed, filesStatus: { error: null } });
     },
   );
@@ -64,5 +64,25 @@ describe.skipIf(!isReleaseThere())("the second release", () => {
       expect({ words, ...result }).toMatchObject({ exitCode: 0 });
     }
     expect(await current.stream("/clicks").settings()).toMatchObject({ files: "iceberg", filesIntervalMs: 60_000 });
+  });
+
+  if (commit === SECOND_RELEASE) return;
+
+  test("its client and commands work a queue, with a retry, a dead letter and a redrive", async () => {
+    const queue = released.queue("jobs");
+    await queue.create({ attemptsMax: 2, backoffMs: 0 });
+    await queue.send("a");
+    for (const attempt of [1, 2]) {
+      const messages = await queue.receive({ waitMs: 30_000 });
+      expect(messages).toMatchObject([{ attempt }]);
+      await queue.settle({ retry: messages.map(({ receipt }) => ({ receipt, error: "failed" })) });
+    }
+    for (const words of ["queue set jobs --lease 1m", "queue describe jobs"]) {
+      const result = await runPico(checkout, words.split(" "), { environment: { PICO_ENDPOINT: server.pico } });
+      expect({ words, ...result }).toMatchObject({ exitCode: 0, stdout: expect.stringContaining("lease=1m") });
+    }
+    expect(await Array.fromAsync(queue.deadLetters())).toMatchObject([{ error: "failed" }]);
+    expect(await queue.redrive()).toBe(1);
+    expect((await queue.receive({ waitMs: 30_000 })).map((message) => message.json())).toEqual(["a"]);
   });
 });
