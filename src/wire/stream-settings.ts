@@ -2,11 +2,10 @@
  * The settings of a stream or topic. Headers, the JSON configuration, the list of streams, CLI flags and output, Kafka configs, the
  * client, the admin API and OpenAPI all read this table, and list the settings in its order. `setting.ts` explains the fields.
  *
- * A setting outside the sections `basics`, `retention`, `scaling` and `files` is an option. The server stores it under its name, and
- * `optionOf` reads it.
+ * A setting outside the sections `basics`, `retention`, `scaling`, `files` and `columns` is an option. The server stores it under its
+ * name, and `optionOf` reads it.
  *
- * A stream's TTL and expiry are not here, because they cannot be changed and each protocol has its own rules for them. Nor are its
- * typed columns, which are a list.
+ * A stream's TTL and expiry are not here, because they cannot be changed and each protocol has its own rules for them.
  */
 import {
   CONTENT_TYPE_BYTES_MAX,
@@ -234,9 +233,18 @@ export const STREAM_SETTINGS = {
       problem: "is not a duration from 1s to 24h; use a number with s, m or h, such as 1m",
     },
   },
-} as const satisfies Record<string, Declaration>;
+  columns: {
+    section: "columns",
+    type: { kind: "columns" },
+    description: "The typed columns of Parquet files and tables",
+    flag: { name: "--columns", help: "add typed columns, such as page:string,user.id:long,at:timestamp" },
+  },
+} as const satisfies Record<string, Declaration & { section: string }>;
 
-type Table = typeof STREAM_SETTINGS;
+/** The columns are a list, which the CLI adds to and the export stores. Every other setting is one value. */
+const { columns, ...SCALAR_SETTINGS } = STREAM_SETTINGS;
+
+type Table = typeof SCALAR_SETTINGS;
 type AllSections = Sections<Table>;
 
 /** The sections that need code of their own, because not every stream has them or because they are not stored with the others. */
@@ -259,7 +267,8 @@ export interface StoredSections {
   readonly options: Readonly<Record<string, NonNullable<SettingValue>>> | undefined;
 }
 
-export const SETTINGS = listSettings(STREAM_SETTINGS);
+export const SETTINGS = listSettings(SCALAR_SETTINGS);
+export const COLUMN_SETTINGS = listSettings({ columns });
 /** The settings that every stream and topic has. */
 export const COMMON_SETTINGS = SETTINGS.filter(({ section }) => !SPECIAL_SECTIONS.some((special) => special === section));
 export const OPTION_SETTINGS = COMMON_SETTINGS.filter(({ section }) => section !== "retention");

@@ -1,22 +1,23 @@
 /** The flags for typed columns. `--columns` only adds, because a column that is dropped by mistake gets its values back only by a backfill. */
-
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import { TYPED_COLUMNS_MAX, type TypedColumn } from "../../lib/typed-column.ts";
 import { defaultColumnName, formatColumns, readColumns } from "../../services/export/formats/column-list.ts";
 import { type DeclaredField, proposeColumns } from "../../services/export/formats/column-proposal.ts";
+import { COLUMN_SETTINGS } from "../../wire/stream-settings.ts";
 import type { ClientSettings } from "../connection/client-flags.ts";
 import { openPicoTopic, openTopic } from "../connection/open-stream.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
+import { settingFlags } from "../framework/setting-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { shownPart } from "../output/record-lines.ts";
 
 const SAMPLE_RECORDS = 1000;
 const SAMPLE_BYTES_MAX = 16 * MIB;
 
-export const COLUMNS_FLAG = defineCallFlag("--columns", "LIST", "add typed columns, such as page:string,user.id:long,at:timestamp", null);
+export const COLUMNS_FLAGS = settingFlags(COLUMN_SETTINGS);
 export const DROP_COLUMNS_FLAG = defineCallFlag("--drop-columns", "NAMES", "drop these typed columns; the bodies keep their fields", null);
 
 export interface ColumnChange {

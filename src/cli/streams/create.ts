@@ -10,7 +10,7 @@ import { defineCallFlag } from "../framework/flag-definition.ts";
 import { invalidFlagValue } from "../framework/flag-values.ts";
 import { readSeconds } from "../framework/quantities.ts";
 import { readSettingFlags, settingFlags } from "../framework/setting-flags.ts";
-import { COLUMNS_FLAG, changedColumns, readColumnFlags } from "./column-flags.ts";
+import { COLUMNS_FLAGS, changedColumns, readColumnFlags } from "./column-flags.ts";
 import { warnAboutDefaultType } from "./default-type-warning.ts";
 import { readShapeFlags, shapeFlags } from "./shape-flags.ts";
 
@@ -35,7 +35,7 @@ export const CREATE_COMMAND: CommandDefinition = {
     defineCallFlag("--content-type", "TYPE", "content type of the stream's data", CONTENT_TYPE_DEFAULT),
     defineCallFlag("--ttl", "DURATION", "delete the stream after this long without a read or append: seconds, or as in 1h", "never"),
     ...settingFlags(CREATE_SETTINGS),
-    COLUMNS_FLAG,
+    ...COLUMNS_FLAGS,
   ],
   isClient: true,
   examples: [

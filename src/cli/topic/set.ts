@@ -11,7 +11,7 @@ import type { FlagValues } from "../framework/flag-values.ts";
 import { readSettingFlags, settingFlags } from "../framework/setting-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { printLines } from "../output/stream-lines.ts";
-import { COLUMNS_FLAG, changedColumns, DROP_COLUMNS_FLAG, readColumnFlags } from "../streams/column-flags.ts";
+import { COLUMNS_FLAGS, changedColumns, DROP_COLUMNS_FLAG, readColumnFlags } from "../streams/column-flags.ts";
 import { warnAboutDefaultType } from "../streams/default-type-warning.ts";
 import { readShapeFlags, shapeFlags } from "../streams/shape-flags.ts";
 import { settingsJson, settingsLines } from "./settings-lines.ts";
@@ -37,7 +37,7 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
     ...settingFlags(COMMON_SETTINGS, "unchanged"),
     defineCallFlag("--content-type", "TYPE", "replace the default content type, such as with application/json", "unchanged"),
     ...settingFlags(FILES_SETTINGS, "unchanged"),
-    COLUMNS_FLAG,
+    ...COLUMNS_FLAGS,
     DROP_COLUMNS_FLAG,
     defineCallFlag("--backfill", null, "rewrite the table in the background, to fill the typed columns of its earlier rows", null),
     ...shapeFlags("grow to this many partitions", "split and merge within these bounds"),

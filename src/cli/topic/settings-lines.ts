@@ -3,7 +3,14 @@ import type { FilesSettings } from "../../client/core/files.ts";
 import type { TopicSettings } from "../../client/topic/settings.ts";
 import { formatColumns } from "../../services/export/formats/column-list.ts";
 import { byName } from "../../wire/setting.ts";
-import { COMMON_SETTINGS, type CommonValues, FILES_SETTINGS, SCALING_SETTINGS, SETTINGS } from "../../wire/stream-settings.ts";
+import {
+  COLUMN_SETTINGS,
+  COMMON_SETTINGS,
+  type CommonValues,
+  FILES_SETTINGS,
+  SCALING_SETTINGS,
+  SETTINGS,
+} from "../../wire/stream-settings.ts";
 import { describeSettings, sectionsInUse } from "../framework/setting-flags.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { describeShape } from "../output/stream-lines.ts";
@@ -41,10 +48,6 @@ function filesLines(settings: FilesSettings): readonly string[] {
 /** Has the bounds and the policy only for an elastic topic. */
 export function settingsJson(name: string, settings: TopicSettings): Readonly<Record<string, unknown>> {
   const shown = SETTINGS.filter((setting) => settings.kind === "elastic" || !SCALING_SETTINGS.includes(setting));
-  return {
-    name,
-    ...byName(shown, (setting) => Reflect.get(settings, setting.name)),
-    columns: settings.columns,
-    filesStatus: settings.filesStatus,
-  };
+  const values = byName([...shown, ...COLUMN_SETTINGS], (setting) => Reflect.get(settings, setting.name));
+  return { name, ...values, filesStatus: settings.filesStatus };
 }

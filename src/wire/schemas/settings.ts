@@ -1,6 +1,13 @@
 /** TypeBox schemas for the values of settings, for OpenAPI and the admin API. */
 import { type SchemaOptions, type TSchema, Type } from "@sinclair/typebox";
+import { COLUMN_KINDS, TYPED_COLUMNS_MAX } from "../../lib/typed-column.ts";
 import { describeDefault, isNumberType, type Setting, type SettingType } from "../setting.ts";
+
+const Column = Type.Object({
+  name: Type.String({ description: "Letters, digits and underscores" }),
+  type: Type.Union([...COLUMN_KINDS.map((kind) => Type.Literal(kind)), Type.String({ pattern: "^decimal\\(\\d+,\\d+\\)$" })]),
+  path: Type.Optional(Type.String({ description: "The field of the JSON body, such as `user.id`. By default it is the name" })),
+});
 
 /** The schema of a value that is not null. A number has a maximum only if its declaration has one. */
 export function valueSchema(type: SettingType, options: SchemaOptions = {}): TSchema {
@@ -8,6 +15,7 @@ export function valueSchema(type: SettingType, options: SchemaOptions = {}): TSc
   if (type.kind === "fraction") return Type.Number({ minimum: 0, maximum: 1, ...options });
   if (type.kind === "text") return Type.String({ maxLength: type.lengthMax, ...options });
   if (isNumberType(type)) return Type.Integer({ minimum: type.min ?? 0, ...(type.max && { maximum: type.max }), ...options });
+  if (type.kind === "columns") return Type.Array(Column, { maxItems: TYPED_COLUMNS_MAX, ...options });
   if (type.kind === "labels") return Type.Record(Type.String(), Type.String(), options);
   if (type.kind !== "choice") return Type.String(options);
   const literals = type.choices.map((choice) => Type.Literal(choice));

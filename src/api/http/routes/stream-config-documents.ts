@@ -1,24 +1,14 @@
 /** The bodies of the requests and responses under `/_streams`, which follow from the table of settings. */
-
 import { Type as t } from "@sinclair/typebox";
-import { COLUMN_KINDS, TYPED_COLUMNS_MAX } from "../../../lib/typed-column.ts";
 import { FILE_FORMATS } from "../../../metadata/commands/file-commands.ts";
 import type { FilesStatus } from "../../../services/export/file-service.ts";
 import { settingSchema, valueSchema } from "../../../wire/schemas/settings.ts";
 import { byName } from "../../../wire/setting.ts";
 import { COMMON_SETTINGS, FILES_SETTINGS, SCALING_SETTINGS, STREAM_SETTINGS } from "../../../wire/stream-settings.ts";
 
-const { contentType, partitions, files } = STREAM_SETTINGS;
+const { contentType, partitions, files, columns } = STREAM_SETTINGS;
 
-const Column = t.Object({
-  name: t.String({ description: "Letters, digits and underscores" }),
-  type: t.Union([...COLUMN_KINDS.map((kind) => t.Literal(kind)), t.String({ pattern: "^decimal\\(\\d+,\\d+\\)$" })]),
-  path: t.Optional(t.String({ description: "The field of the JSON body, such as `user.id`. By default it is the name" })),
-});
-const Columns = t.Array(Column, {
-  maxItems: TYPED_COLUMNS_MAX,
-  description: "Only if there are any: the typed columns of Parquet files and tables",
-});
+const Columns = valueSchema(columns.type, { description: `${columns.description}. Only if there are any` });
 
 const MEMBERS = {
   columns: t.Optional(Columns),

@@ -2,7 +2,6 @@
  * `GET` and `PATCH /_streams/{name}`: the configuration as a JSON document. A stream's owner serves it, and any node a topic's.
  * `POST ?flush` exports the stream's records as files now, on any node.
  */
-
 import { Type as t } from "@sinclair/typebox";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { invalidBody, PicoError } from "../../../lib/errors.ts";
@@ -17,6 +16,7 @@ import { kafkaNameOf } from "../../../wire/kafka-name.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { byName, describeDefault, describeType, isValid, type Setting, type SettingValue, storedValue } from "../../../wire/setting.ts";
 import {
+  COLUMN_SETTINGS,
   COMMON_SETTINGS,
   FILES_SETTINGS,
   FORMAT_SETTINGS,
@@ -252,7 +252,7 @@ function readValue(setting: Setting, value: unknown): SettingValue {
 
 function unknownField(field: string): PicoError {
   const elastic = SCALING_SETTINGS.map(({ name }) => name);
-  const others = [...COMMON_SETTINGS, ...FILES_SETTINGS].map(({ name }) => name);
-  const known = `contentType, ${others.join(", ")}, columns and partitions can be changed, and for an elastic topic ${elastic.join(", ")}`;
+  const others = [...COMMON_SETTINGS, ...FILES_SETTINGS, ...COLUMN_SETTINGS].map(({ name }) => name);
+  const known = `contentType, ${others.join(", ")} and partitions can be changed, and for an elastic topic ${elastic.join(", ")}`;
   return invalidBody(`unknown member ${quoteInput(field)}; ${known}`);
 }
