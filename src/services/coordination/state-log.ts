@@ -1,5 +1,5 @@
 /**
- * A hidden stream that stores the state of a group, a subscription or a queue, as its one writer uses it. Records are written without
+ * A hidden stream that stores a coordinator's state, as its one writer uses it. Records are written without
  * waiting for each other. Each is stored only directly after the one before it, so once one fails, or another writer has written, no
  * later one is stored.
  *

@@ -2,10 +2,8 @@
  * The operations on the export of streams and topics as files. Any node serves them. They throw `not_found` for an unknown name, and
  * `unavailable` while a node of an older version is live.
  */
-
 import type { TypedColumn } from "../../lib/typed-column.ts";
 import type { ExportFormat, FilesChange } from "../../metadata/commands/file-commands.ts";
-import type { ListenerKind } from "../ownership/router.ts";
 import type { TableStore } from "./iceberg/table-directory.ts";
 
 /** Where the files go. It follows the contract of `ObjectStore`, but its keys may also contain `=` and `~`. */
@@ -51,5 +49,5 @@ export interface FileService {
   /** Resolves once every record that was acknowledged before the call is in a file, or in a snapshot of the table. Throws `conflict` if the export is off. */
   flush(name: string, signal: AbortSignal): Promise<void>;
   /** Uses this node's view as it is. Returns null if the export is off or the name is unknown. */
-  status(name: string, listener: ListenerKind): Promise<FilesStatus | null>;
+  status(name: string): Promise<FilesStatus | null>;
 }

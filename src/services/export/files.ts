@@ -17,9 +17,8 @@ import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { FileExport } from "../../metadata/state/file-export.ts";
 import type { StoredColumn } from "../../metadata/state/table-export.ts";
-import type { ListenerKind } from "../ownership/router.ts";
+import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { notFound } from "../streams/stream-service.ts";
-import type { TopicService } from "../topics/topic-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
 import type { FileService, FileStore, FilesStatus } from "./file-service.ts";
 import { streamDirectory } from "./formats/paths.ts";
@@ -37,7 +36,7 @@ const DEFAULT_TYPE_WARNING = `the content type is ${OCTET_STREAM}, so the files 
 export interface FilesDeps {
   readonly clock: Clock;
   readonly metadata: Metadata & { readonly clusterIdentity: string };
-  readonly topics: Pick<TopicService, "tailsOf">;
+  readonly cluster: Pick<ClusterStreams, "knownTails">;
   readonly store: FileStore;
 }
 
@@ -169,16 +168,13 @@ export class Files implements FileService {
     await waitUntil(isCommitted);
   }
 
-  async status(name: string, listener: ListenerKind): Promise<FilesStatus | null> {
-    const { topics, store } = this.deps;
+  async status(name: string): Promise<FilesStatus | null> {
+    const { cluster, store } = this.deps;
     const streams = this.#streamsOf(name).flatMap((entry) => (entry.files === undefined ? [] : [{ ...entry, files: entry.files }]));
     const { format = null, intervalMs = 0 } = streams[0]?.files ?? {};
     if (format === null) return null;
     const table = format === "iceberg" ? this.#tableOf(name) : null;
-    const tails = await topics.tailsOf(
-      streams.flatMap(({ streamId, segment }) => (segment?.seal ? [] : [streamId])),
-      listener,
-    );
+    const tails = await cluster.knownTails(streams.flatMap(({ streamId, segment }) => (segment?.seal ? [] : [streamId])));
     const lags = streams.map(
       ({ streamId, segment, files }) => (segment?.seal?.finalOffset ?? tails.get(streamId) ?? Number.NaN) - files.exportedOffset,
     );

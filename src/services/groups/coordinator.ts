@@ -109,7 +109,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
           : { classic: { ...emptyClassicGroup(classic.generation), protocolType: classic.protocolType } }),
         offsets: moved,
         ...(staged.length > 0 && { pending: staged }),
-        ...withTotals(trimmed.isInUse ? trimmed.settle(moved, true) : []),
+        ...withTotals(trimmed.isInUse ? trimmed.totalsAfter(moved, true) : []),
       };
       apply(record);
       log.write(record);
@@ -269,7 +269,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const { view } = this.deps;
     const { offsets = [], deletedOffsets = [] } = record;
     const canStoreTotals = this.trimmed.isInUse || hasFeature(view, "groupTopicTotals");
-    const totals = canStoreTotals ? this.trimmed.settle(offsets, isByMember) : [];
+    const totals = canStoreTotals ? this.trimmed.totalsAfter(offsets, isByMember) : [];
     this.offsets.apply(offsets);
     this.offsets.delete(deletedOffsets);
     this.pending.apply(record);

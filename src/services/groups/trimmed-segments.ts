@@ -46,7 +46,7 @@ export class TrimmedSegments {
    * Call it before the offsets are applied. Returns the totals to store and apply with them. A commit that is not a member's own, as in a
    * reset, puts the group where the caller wants it, so nothing is left to report.
    */
-  settle(commits: readonly StoredOffset[], isByMember: boolean): StoredTotal[] {
+  totalsAfter(commits: readonly StoredOffset[], isByMember: boolean): StoredTotal[] {
     const changes = new Map<TopicEntry, { growth: number; settled: number }>();
     for (const [streamId, position] of commits) {
       const entry = this.view.streamById(streamId);

@@ -2,6 +2,7 @@
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { View } from "../../metadata/state/view.ts";
+import { streamsOf } from "../cluster/units.ts";
 import { Pattern } from "./pattern.ts";
 import type { SubscriptionConfig } from "./subscription-service.ts";
 
@@ -45,9 +46,5 @@ export class Selection {
 
 /** Returns the id of a plain stream, or those of a topic's segments. */
 export function streamIdsOfName(view: View, name: string): number[] {
-  const topic = view.topics.byName(name);
-  if (topic !== null)
-    return topic.status === "deleting" ? [] : Array.from(view.topics.segmentsOf(topic.topicId), ({ streamId }) => streamId);
-  const entry = view.streamByName(name);
-  return entry === null || entry.isDeleted ? [] : [entry.streamId];
+  return streamsOf(view, name).map(({ streamId }) => streamId);
 }

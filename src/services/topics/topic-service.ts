@@ -153,9 +153,4 @@ export interface TopicService {
   read(request: TopicReadRequest): Promise<TopicPage>;
   /** Resolves when there may be something after an up-to-date page, after `timeoutMs`, or when `signal` aborts. */
   wait(page: Pick<TopicPage, "topic" | "tails">, listener: ListenerKind, timeoutMs: number, signal: AbortSignal): Promise<void>;
-  /**
-   * Returns the durable tails of any streams, by id, wherever they are. Leaves out those whose owners do not respond. A stream ends at an
-   * open transaction, unless `isUncommitted`.
-   */
-  tailsOf(streamIds: readonly number[], listener: ListenerKind, isUncommitted?: boolean): Promise<ReadonlyMap<number, number>>;
 }

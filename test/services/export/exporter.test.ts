@@ -73,7 +73,7 @@ async function setUp({ fileBytes = 1_000_000, wallMs = Date.UTC(2030, 0, 1, 12) 
     },
     flush: (name = "/s") => stage.wait(stage.core.files.flush(name, signal)),
     configure: (change: object, name = "/s") => settled(stage.core.files.configure(name, change)),
-    status: (name = "/s") => settled(stage.core.files.status(name, "pico")),
+    status: (name = "/s") => settled(stage.core.files.status(name)),
     async restart() {
       await stage.wait(stage.core.stop(), 100);
       stage.core = await startMemoryCore(clock, deps);

@@ -1,5 +1,4 @@
 /** A node on a manual clock whose stream `/s` is a table, in a store that can fail. */
-
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import type { Digest } from "../../../src/io/storage/object-store.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
@@ -101,7 +100,7 @@ export async function startTableStage({ root = "fake:", snapshotsMax = 100, form
     flush: () => stage.wait(stage.core.files.flush("/s", signal)),
     configure: (change: FilesChange) => settled(stage.core.files.configure("/s", change)),
     setColumns: (columns: string, isBackfill = false) => settled(stage.core.files.setColumns("/s", readColumns(columns), isBackfill)),
-    status: () => settled(stage.core.files.status("/s", "pico")),
+    status: () => settled(stage.core.files.status("/s")),
     async restart(): Promise<void> {
       await stage.wait(stage.core.stop());
       stage.core = await startMemoryCore(clock, deps);

@@ -117,10 +117,10 @@ const flush = route({
     404: NOT_FOUND,
     409: failure("Files are off", "conflict", '/orders has no files to flush; set "files" in PATCH /_streams/orders'),
   },
-  async handle({ protocol, context, exchange, params: { name }, respond }) {
+  async handle({ context, exchange, params: { name }, respond }) {
     findTopic(context, exchange, name);
     await context.files.flush(name, AbortSignal.any([exchange.request.signal, context.stopping]));
-    return respond(200, filesMembers(await context.files.status(name, protocol.listener)));
+    return respond(200, filesMembers(await context.files.status(name)));
   },
 });
 
@@ -194,7 +194,7 @@ async function configResponse(
     ...byName(COMMON_SETTINGS, (setting) => storedValue(setting, settings)),
     ...scaling,
     ...(columns.length === 0 ? {} : { columns }),
-    ...filesMembers(await files.status(name, protocol.listener)),
+    ...filesMembers(await files.status(name)),
   });
 }
 

@@ -100,15 +100,6 @@ export class Topics implements TopicService {
     this.importsOf = (name, listener) => findImportProducers({ clock, view, dispatcher }, name, listener);
   }
 
-  async tailsOf(streamIds: readonly number[], listener: ListenerKind, isUncommitted = false): Promise<ReadonlyMap<number, number>> {
-    const results = await this.dispatcher.send(
-      "locate",
-      { parts: streamIds.map((streamId) => ({ streamId })), sinceMs: null, isUncommitted },
-      listener,
-    );
-    return new Map(results.flatMap((result, at) => (result.kind === "done" ? [[streamIds[at] ?? 0, result.value.offset]] : [])));
-  }
-
   /** Runs `Streams.peek` on the owners of any streams. Leaves out those for which it fails. */
   async peekTails(streamIds: readonly number[], listener: ListenerKind, withSizes = false): Promise<ReadonlyMap<number, TailSummary>> {
     const results = await this.dispatcher.send("peek", { parts: streamIds.map((streamId) => ({ streamId })), withSizes }, listener);
