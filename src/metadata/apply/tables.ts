@@ -93,6 +93,7 @@ export function applyCommitTable(context: ApplyContext, command: CommandOf<"comm
 }
 
 export function applyFlushTable(context: ApplyContext, { scopeId }: CommandOf<"flush_table">): Outcome {
+  context.state.noteTableFlush(scopeId);
   return updateTable(context, scopeId, withFilesDue);
 }
 

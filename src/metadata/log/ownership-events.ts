@@ -20,6 +20,9 @@ export type OwnershipEvent =
   | { readonly type: "nodes_changed"; readonly hasEnded: boolean }
   /** The stream or topic `name` was created, or is closing or deleted, or one of its segments was added, sealed or trimmed to its end. */
   | { readonly type: "layout_changed"; readonly name: string }
+  /** Some node has moved records from its WAL into data objects. */
+  | { readonly type: "records_uploaded" }
+  | { readonly type: "table_flushed"; readonly scopeId: number }
   /** Any change of a stream's entry. It precedes the more specific events. */
   | ({ readonly type: "stream_changed" } & StreamChange)
   | { readonly type: StreamEventType; readonly entry: StreamEntry };
@@ -32,6 +35,8 @@ export function onOwnershipEvent(metadata: EventSource, listener: (event: Owners
     for (const change of metadata.view.changes()) {
       if (change.kind === "stream") emitStreamEvents(metadata, change, listener);
       else if (change.kind === "registration") listener({ type: "nodes_changed", hasEnded: change.state === "ended" });
+      else if (change.kind === "upload") listener({ type: "records_uploaded" });
+      else if (change.kind === "table_flush") listener({ type: "table_flushed", scopeId: change.scopeId });
       else listener({ type: "layout_changed", name: change.name });
     }
   });

@@ -2,7 +2,6 @@
  * Read-only, in-memory queries over the metadata state, independent of its layout. The returned entries are immutable; the view
  * itself always reflects the latest applied row. Two lookups of a stream may return equal but distinct entries.
  */
-
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, SegmentEntry, StreamEntry, TokenEntry } from "./entries.ts";
 import type { PayloadScopeEntry } from "./payload-scope.ts";
@@ -129,6 +128,10 @@ export type StateChange =
   | ({ readonly kind: "stream" } & StreamChange)
   /** A topic was created, or has another version or status. */
   | { readonly kind: "topic"; readonly name: string }
+  /** A node's committed position in its WAL has advanced. */
+  | { readonly kind: "upload" }
+  /** A table's waiting files are due now. */
+  | { readonly kind: "table_flush"; readonly scopeId: number }
   /** A registration has entered this state. */
   | { readonly kind: "registration"; readonly state: RegistrationEntry["state"] };
 

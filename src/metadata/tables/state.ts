@@ -10,7 +10,6 @@
  * - A stream's trim point never decreases, and its owner is a known registration.
  * - Every change to a row is reported to the hash and the dirty set before it is made.
  */
-
 import { assert } from "../../lib/assert.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
@@ -390,7 +389,13 @@ export class MetadataState implements View {
     const before = this.registration(entry.name);
     this.#touch(registrationKey(entry.name), rowOf("registration", before));
     if (before?.state !== entry.state) this.#changes.push({ kind: "registration", state: entry.state });
+    if (before !== null && before.committedNumber < entry.committedNumber) this.#changes.push({ kind: "upload" });
     this.#registrations.put(entry);
+  }
+
+  /** A repeated flush changes no entry, but must still make a committer that has failed try again. */
+  noteTableFlush(scopeId: number): void {
+    this.#changes.push({ kind: "table_flush", scopeId });
   }
 
   putStream(entry: StreamEntry): void {

@@ -2,7 +2,6 @@
  * Collects the finished files of all of a table's segments into snapshots, and keeps the table small. A table's committer is the owner
  * of its first segment, or the lease holder while that has none. Two at once only waste work (`iceberg/next-version.ts`).
  */
-
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -16,6 +15,7 @@ import type { TableCommand } from "../../metadata/commands/table-commands.ts";
 import { tryEnableFeature } from "../../metadata/log/enable-feature.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { Backfill } from "../../metadata/state/table-export.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { backfillFiles, planBackfill } from "./iceberg/backfill.ts";
@@ -103,13 +103,11 @@ export class TableCommitter {
       round,
       onFatal,
     });
-    metadata.onApplied((commands) => {
-      for (const command of commands) {
-        if (command.type !== "flush_table") continue;
-        const watch = this.#watches.get(command.scopeId);
-        if (watch !== undefined) watch.retryAtMs = 0;
-        this.loop.wake();
-      }
+    onOwnershipEvent(metadata, (event) => {
+      if (event.type !== "table_flushed") return;
+      const watch = this.#watches.get(event.scopeId);
+      if (watch !== undefined) watch.retryAtMs = 0;
+      this.loop.wake();
     });
   }
 
@@ -180,7 +178,7 @@ export class TableCommitter {
     if (watch.version === null && !(await this.#discardLaterVersions(table))) return;
     const base = pointer.version === 0 ? null : await directory.readVersion(pointer.version);
     if (watch.version !== pointer.version || watch.leftoversFrom !== null)
-      await this.#settle(directory, watch, pointer.version, base, null);
+      await this.#followUp(directory, watch, pointer.version, base, null);
     if (this.#isCommitDue(table, watch)) await this.#commit(table, watch, base);
     else if (pointer.error !== null) await this.#propose({ type: "fail_table", scopeId, reason: null });
   }
@@ -208,7 +206,7 @@ export class TableCommitter {
     const { tableId } = pointer;
     const version = pointer.version + 1;
     const { merge } = watch;
-    // It gets one attempt, because that attempt deletes its file if it fails.
+    // A commit that fails deletes the merged file. A retry with the same merge would list a missing file, so it is forgotten now.
     watch.merge = null;
     const keys = pointer.waiting.slice(0, COMMIT_FILES_MAX).map(({ key }) => key);
     const content = merge ?? { added: await describeFiles(directory, keys), lastKey: keys.at(-1) ?? null };
@@ -222,7 +220,7 @@ export class TableCommitter {
     if (await this.#propose(filled ? { type: "commit_backfill", ...commit, filled } : { type: "commit_table", ...commit })) {
       this.#totals.commitCount += 1;
       if (current?.["sequence-number"] === version) this.#totals.mergedFileCount += Number(current.summary["deleted-data-files"] ?? 0);
-      return this.#settle(directory, watch, version, next, base);
+      return this.#followUp(directory, watch, version, next, base);
     }
     const now = findTable(metadata, store, scopeId)?.pointer;
     if (now?.tableId !== tableId) return;
@@ -233,7 +231,7 @@ export class TableCommitter {
   }
 
   /** Notes the upkeep that a committed version needs, and deletes what it has expired. Its committer may have crashed before that. */
-  async #settle(
+  async #followUp(
     directory: TableDirectory,
     watch: Watch,
     version: number,

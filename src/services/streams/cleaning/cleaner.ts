@@ -17,8 +17,8 @@ import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
-import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
+import { type OwnershipEvent, onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { optionOf } from "../../../wire/stream-settings.ts";
 import type { StreamIdAllocator } from "../service/id-allocator.ts";
@@ -102,7 +102,7 @@ export class Cleaner {
   }
 
   start(): void {
-    this.#unsubscribe = this.deps.metadata.onApplied((commands, outcomes) => this.#noteApplied(commands, outcomes));
+    this.#unsubscribe = onOwnershipEvent(this.deps.metadata, (event) => this.#noteEvent(event));
     this.#loop.start();
   }
 
@@ -120,16 +120,14 @@ export class Cleaner {
     this.#checkIn(streamId, optionOf(settings, "compactMaxLagMs") ?? Number.POSITIVE_INFINITY);
   }
 
-  #noteApplied(commands: readonly Command[], outcomes: readonly Outcome[]): void {
-    const applied = (type: Command["type"]) => commands.some((command, at) => command.type === type && outcomes[at]?.applied);
-    if (applied("end")) this.#needsScan = true;
-    if (this.#appended.size > 0 && applied("commit")) {
+  #noteEvent(event: OwnershipEvent): void {
+    if (event.type === "nodes_changed" && event.hasEnded) this.#needsScan = true;
+    if (event.type === "records_uploaded") {
       for (const streamId of this.#appended) this.#checkIn(streamId, 0);
       this.#appended.clear();
     }
-    for (const change of this.deps.metadata.view.changes()) {
-      if (change.kind !== "stream") continue;
-      const { streamId, after } = change;
+    if (event.type === "stream_changed") {
+      const { streamId, after } = event;
       if (this.#dueMs.has(streamId) || (after !== null && isCompacted(after.settings))) this.#checkIn(streamId, 0);
     }
   }
