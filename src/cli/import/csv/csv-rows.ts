@@ -70,7 +70,8 @@ export function* csvRows(
     const error = parser.parse(chunk);
     for (const { record: cells, raw } of parser.rows.splice(0)) {
       // The same option lets text follow a closing quote. A quote that was never closed looks like that, and would swallow rows.
-      if (dialect.escape !== null && cells.some((cell) => cell.startsWith('"') && !raw.includes(quoted(cell, dialect)))) throw misplacedQuote(line);
+      if (dialect.escape !== null && cells.some((cell) => cell.startsWith('"') && !raw.includes(quoted(cell, dialect))))
+        throw misplacedQuote(line);
       // The parser drops a backslash before any character.
       if (dialect.escape === "\\" && cells.some((cell) => !raw.includes(cell) && !raw.includes(quoted(cell, dialect))))
         throw misplacedQuote(line);
@@ -94,7 +95,9 @@ function quoted(cell: string, dialect: CsvDialect): string {
 }
 
 function misplacedQuote(line: number): InvalidFile {
-  return new InvalidFile(`line ${line} has a quoted cell that continues after its closing quote; write a quote inside a cell as "", or pass --quoting none if quotes are only text`);
+  return new InvalidFile(
+    `line ${line} has a quoted cell that continues after its closing quote; write a quote inside a cell as "", or pass --quoting none if quotes are only text`,
+  );
 }
 
 /** The last chunk is null. */
