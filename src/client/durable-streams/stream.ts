@@ -296,7 +296,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
 
   /** Deletes the stream. Returns false if it did not exist, and true if it is missing after an attempt whose response was lost. */
   delete(options: CallOptions = {}): Promise<boolean> {
-    return deleteStream(this.#transport, this.#path, options.signal);
+    return deleteStream(this.#transport, this.#path, options);
   }
 
   #source({ streamTag = null }: ReadOptions<string>): DurableLiveSource {

@@ -1,4 +1,6 @@
 /** What the loop of a group's consumer gets: consecutive records of one unit, and the ways to report progress in them. */
+
+import { checkOptionNames } from "../core/option-names.ts";
 import { StreamError } from "../core/stream-error.ts";
 import type { Delivery, Member } from "./member.ts";
 import type { UnitLocation } from "./unit-name.ts";
@@ -56,6 +58,7 @@ export function toGroupBatch<Item extends { readonly seq: number }>(member: Memb
       return member.lossSignal(delivery);
     },
     async commit(options?: { readonly upTo?: Item }): Promise<void> {
+      checkOptionNames("commit", options ?? {}, ["upTo"]);
       const upTo = options?.upTo;
       if (upTo === undefined) return member.commit(delivery.unit, delivery.end);
       if (records.includes(upTo)) return member.commit(delivery.unit, positionAfter(upTo));

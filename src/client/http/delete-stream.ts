@@ -1,4 +1,7 @@
 /** `DELETE`, the same in both protocols. */
+
+import { onlySignal } from "../core/option-names.ts";
+import type { CallOptions } from "../core/options.ts";
 import { isStreamError } from "../core/stream-error.ts";
 import { assertWholeStream } from "../core/stream-path.ts";
 import type { Transport } from "./transport.ts";
@@ -7,7 +10,8 @@ import type { Transport } from "./transport.ts";
  * Returns false if the stream did not exist. Returns true if it is missing after an attempt whose response was lost, because that
  * attempt may have deleted it.
  */
-export async function deleteStream(transport: Transport, path: string, signal: AbortSignal | undefined): Promise<boolean> {
+export async function deleteStream(transport: Transport, path: string, options: CallOptions): Promise<boolean> {
+  const signal = onlySignal("delete", options);
   assertWholeStream(path, "delete");
   try {
     await transport.request({ method: "DELETE", path, isRepeatable: true, signal });

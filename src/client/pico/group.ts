@@ -1,4 +1,6 @@
 /** A consumer group over the Pico protocol: its members share streams and topics, and the server stores their positions. */
+
+import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import { StreamIdentity } from "../core/stream-identity.ts";
@@ -114,10 +116,11 @@ export class PicoGroup {
    *
    * Errors: `not_found` for an unknown unit; `bad_request` for an invalid position.
    */
-  commit(
+  async commit(
     offsets: Readonly<Record<string, number | { readonly position: number; readonly metadata?: string | null }>>,
     options: CallOptions = {},
   ): Promise<void> {
+    checkOptionNames("commit", options, ["signal"]);
     const commits = Object.entries(offsets).map(([unit, offset]) => ({
       unit,
       ...(typeof offset === "number" ? { position: offset } : offset),
@@ -132,6 +135,7 @@ export class PicoGroup {
    * `bad_request` for a partition, segment or offset that does not exist.
    */
   async reset(options: GroupResetOptions): Promise<Record<string, number>> {
+    checkOptionNames("reset", options, ["to", "names", "units", "signal"]);
     const call = callOptions(options);
     const { to, units = [] } = options;
     const isOffset = typeof to === "object" && to !== null && "seq" in to;
@@ -165,7 +169,8 @@ export class PicoGroup {
    *
    * Errors: `conflict` while the group has members.
    */
-  async delete({ signal }: CallOptions = {}): Promise<boolean> {
+  async delete(options: CallOptions = {}): Promise<boolean> {
+    const signal = onlySignal("delete", options);
     try {
       await this.#transport.repeat(() => this.#routes.delete(signal), signal);
       return true;

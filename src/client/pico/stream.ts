@@ -5,6 +5,7 @@ import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../wire/header
 import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 import type { FilesStatus } from "../core/files.ts";
 import { initialBody } from "../core/input.ts";
+import { onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { readOutcome } from "../core/stream-error.ts";
 import type {
@@ -348,14 +349,14 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    */
   async trim(seq: number, options: CallOptions = {}): Promise<{ readonly start: number }> {
     const headers = { [NAMES.trimSeq]: String(seq) };
-    const { signal } = options;
+    const signal = onlySignal("trim", options);
     const response = await this.#transport.request({ method: "POST", path: this.#path, headers, isRepeatable: true, signal });
     return { start: readOutcome(() => requireNumber(response.headers, NAMES.startSeq)) };
   }
 
   /** Deletes the stream. Returns false if it did not exist, and true if it is missing after an attempt whose response was lost. */
   delete(options: CallOptions = {}): Promise<boolean> {
-    return deleteStream(this.#transport, this.#path, options.signal);
+    return deleteStream(this.#transport, this.#path, options);
   }
 
   #source(options: PicoReadOptions | PicoFollowOptions): PicoLiveSource {

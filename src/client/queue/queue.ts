@@ -2,6 +2,7 @@
 import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
 import type { QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
+import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
@@ -137,12 +138,15 @@ export class PicoQueue<Value = unknown> {
   }
 
   /** Makes all dead letters messages again, with fresh attempts. Returns their number. */
-  redrive({ signal }: CallOptions = {}): Promise<number> {
+  async redrive(options: CallOptions = {}): Promise<number> {
+    const signal = onlySignal("redrive", options);
     return this.#transport.repeat(() => this.#routes.redrive(signal), signal);
   }
 
   /** Discards all messages, or with `dead` all dead letters instead. Returns their number. It is not retried if its response is lost. */
-  purge({ dead = false, signal }: CallOptions & { readonly dead?: boolean } = {}): Promise<number> {
+  async purge(options: CallOptions & { readonly dead?: boolean } = {}): Promise<number> {
+    checkOptionNames("purge", options, ["dead", "signal"]);
+    const { dead = false, signal } = options;
     return this.#transport.repeat(() => this.#routes.purge(dead, signal), signal);
   }
 
@@ -150,7 +154,9 @@ export class PicoQueue<Value = unknown> {
    * Deletes the queue. If it created its source and trims it, the source and the dead letters go too, unless `keepSource` is set.
    * Returns false if the queue did not exist, and true if it is missing after an attempt whose response was lost.
    */
-  async delete({ keepSource = false, signal }: CallOptions & { readonly keepSource?: boolean } = {}): Promise<boolean> {
+  async delete(options: CallOptions & { readonly keepSource?: boolean } = {}): Promise<boolean> {
+    checkOptionNames("delete", options, ["keepSource", "signal"]);
+    const { keepSource = false, signal } = options;
     try {
       await this.#transport.repeat(() => this.#routes.delete(keepSource, signal), signal);
       return true;

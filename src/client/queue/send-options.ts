@@ -4,8 +4,8 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX } from "../../wire/queue-settings.ts";
 import { binaryOf, invalidInput } from "../core/input.ts";
 import { encodeJson } from "../core/json-input.ts";
+import { checkOptionNames } from "../core/option-names.ts";
 import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../pico/record-input.ts";
-import { checkOptionNames } from "./option-names.ts";
 
 export interface SendOptions extends PicoRecordFields {
   /** Delays the message by up to 30 days. It counts from the call, on this machine's clock. */

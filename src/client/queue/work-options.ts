@@ -2,11 +2,11 @@
 
 import { QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../wire/queue-settings.ts";
 import { printWarning } from "../core/environment.ts";
+import { checkOptionNames } from "../core/option-names.ts";
 import type { RetryOptions } from "../core/retry.ts";
 import { checkInteger } from "../group/options.ts";
 import { errorText } from "./error-text.ts";
 import type { QueueMessage } from "./message.ts";
-import { checkOptionNames } from "./option-names.ts";
 
 export const WORK_CONCURRENCY_MAX = 10_000;
 /** Short, so that work resumes soon after a failover. */

@@ -157,8 +157,8 @@ export class TopicHandle {
   }
 
   /** Deletes the topic. Returns false if it did not exist, and true if it is missing after an attempt whose response was lost. */
-  delete({ signal }: CallOptions = {}): Promise<boolean> {
-    return deleteStream(this.#transport, this.#path, signal);
+  delete(options: CallOptions = {}): Promise<boolean> {
+    return deleteStream(this.#transport, this.#path, options);
   }
 
   /** A retry is harmless, because a segment is sealed only once and its id is never reused. */

@@ -1,5 +1,6 @@
 /** The Elysia app of the admin API: the routes, and the hooks that give all of their responses one format. */
 import { type AnyElysia, type Context, Elysia, NotFoundError, ParseError, ValidationError } from "elysia";
+import { refuseUnknownParameters } from "../../api/http/server/unknown-arguments.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { exchangeOf, grantOf } from "./http/api-request.ts";
 import type { AdminContext } from "./http/context.ts";
@@ -21,6 +22,8 @@ export function createAdminApi({ log, access }: Pick<AdminContext, "log" | "acce
       const matched = `${request.method} ${route}`;
       // Any other request gets a 405.
       if (access !== undefined && permissions.has(matched)) checkRoute(matched, permissions.get(matched), grantOf(request));
+      if (request.method === "DELETE" && permissions.has(matched))
+        refuseUnknownParameters(exchangeOf(request), { parameters: [], members: [] });
     })
     .use(routes);
 

@@ -14,7 +14,9 @@ import type { OwnerRouting } from "../pipeline/owner-routing.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { type Exchange, methodNotAllowed, type ResponseHeaders } from "../server/exchange.ts";
 import { streamTrafficOf } from "../server/metering.ts";
+import { refuseBody, refuseUnknownParameters } from "../server/unknown-arguments.ts";
 import { Call, jsonResponse } from "./framework/call.ts";
+import { isDestructive } from "./framework/route.ts";
 import { allowedMethods, findRoute, type RouteMatch } from "./table.ts";
 
 const NO_PARAMETERS: RawParameters = {};
@@ -68,9 +70,20 @@ function serveMatch(
     if (result instanceof Response) return result;
     return call.respond(result === undefined ? 204 : 200 in route.responses ? 200 : 201, result);
   };
-  if (route.owner === undefined) return serve();
-  exchange.gate = protocol.context.gate ?? null;
-  return routingOf(protocol, exchange).route(exchange, route.owner(call), serve);
+  const serveOnOwner = (): MaybePromise<Response> => {
+    if (route.owner === undefined) return serve();
+    exchange.gate = protocol.context.gate ?? null;
+    return routingOf(protocol, exchange).route(exchange, route.owner(call), serve);
+  };
+  if (!isDestructive(route)) return serveOnOwner();
+  const known = { parameters: Object.keys(expected.query), members: Object.keys(schema.properties ?? {}) };
+  refuseUnknownParameters(exchange, known);
+  if (route.body !== undefined) return serveOnOwner();
+  // The body of a DELETE is not forwarded, so the owner could not check it.
+  return protocol.context.bodies.readThen(exchange, (body) => {
+    refuseBody(body, known);
+    return serveOnOwner();
+  });
 }
 
 /** Returns how the request is taken to an owner on another node. */

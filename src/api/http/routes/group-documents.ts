@@ -24,7 +24,7 @@ const StreamName = Expecting("a stream or topic name", t.String({ pattern: "^/" 
 
 export const SESSION_MS_DEFAULT = 30_000;
 
-export const InstanceId = Identifier("The `instanceId` that the member joined with");
+const InstanceId = Identifier("The `instanceId` that the member joined with");
 
 export const Join = t.Object(
   {
@@ -85,8 +85,9 @@ export const Commit = t.Object(
     ),
     memberId: MemberId("With `generation`, fences the commit: the member must hold the units"),
     generation: Optional(Whole("From the member's last assignment")),
+    instanceId: InstanceId,
   },
-  { $id: "GroupCommit" },
+  { $id: "GroupCommit", additionalProperties: false },
 );
 
 /** Returns a stream, topic or unit as the client names it. */

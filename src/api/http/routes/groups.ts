@@ -8,14 +8,14 @@ import { type GroupService, groupStreamName } from "../../../services/groups/gro
 import { invalidMember } from "../../../wire/json-object.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import { Assignment, Group, GroupList, Joined, Offsets } from "../../../wire/schemas/groups.ts";
-import { Expecting, readValue } from "../../../wire/schemas/read-value.ts";
+import { Expecting } from "../../../wire/schemas/read-value.ts";
 import { reservedSegmentOf } from "../../../wire/stream-name.ts";
 import type { Exchange } from "../server/exchange.ts";
 import type { Call } from "./framework/call.ts";
 import { failure, invalid, Offset, REDIRECT, RETRY_AFTER } from "./framework/operation-spec.ts";
 import { decodeSegment, listDocument, listQuery, parseNameSegment, readListPage } from "./framework/parameters.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
-import { assignmentDocument, Commit, groupDocument, Heartbeat, InstanceId, Join, SESSION_MS_DEFAULT } from "./group-documents.ts";
+import { assignmentDocument, Commit, groupDocument, Heartbeat, Join, SESSION_MS_DEFAULT } from "./group-documents.ts";
 
 const MEMBER_ID = "0b6f3c1e-52a7-4d09-8c44-7e1a9d2b5f30";
 const ASSIGNMENT = { generation: 1, assignment: ["/jobs"], revision: 1, units: [{ unit: "/jobs", id: 7, position: 2, skipped: 0 }] };
@@ -286,6 +286,7 @@ const commit = route({
   permission: requireConsume,
   owner: coordinator,
   traffic: "settle",
+  isDestructive: true,
   summary: "Commit offsets",
   description: "Stores all of the positions or none. Without `memberId` and `generation`, it creates the group if necessary.",
   body: { description: "The positions by unit.", schema: Commit, example: { offsets: { "/jobs": { position: 2 } } } },
@@ -310,8 +311,7 @@ const commit = route({
       const message = "send both memberId and generation, or neither for a commit that is not fenced";
       throw new PicoError("bad_request", message, { what: "memberId" });
     }
-    const instanceId = "instanceId" in body ? body.instanceId : null;
-    const claim = memberId ? { memberId, generation, instanceId: readValue(InstanceId, instanceId, "instanceId") || null } : null;
+    const claim = memberId ? { memberId, generation, instanceId: body.instanceId || null } : null;
     const commits = Object.entries(body.offsets).map(([unit, { position, metadata = null, id = null }]) => ({
       unit: unitName(unit),
       position,

@@ -78,6 +78,11 @@ export interface Route<
   readonly method: (typeof METHODS)[number];
   readonly path: string;
   readonly permission: Rule;
+  /**
+   * Whether it can delete or repeat data. It then refuses a parameter or a body that it does not declare, and the schema of its body must
+   * forbid other members. @default true for DELETE and PATCH
+   */
+  readonly isDestructive?: boolean;
   /** Whether the request's body counts as appended by its token, or the response's as read. @default "other" */
   readonly traffic?: Traffic;
   /** A request for which this is false needs the permission too, but gets the error for a reserved name. */
@@ -96,6 +101,10 @@ export interface Route<
   readonly responses: R;
   /** Returns the document of its 200 (or else of its 201), nothing for a 204, or a response that it has built. */
   handle(call: Call<Params, NoInfer<Query>, NoInfer<Body>>): MaybePromise<Result<NoInfer<R>>>;
+}
+
+export function isDestructive({ method, isDestructive: isDeclared }: Pick<Route, "method" | "isDestructive">): boolean {
+  return isDeclared ?? (method === "DELETE" || method === "PATCH");
 }
 
 type DocumentOf<Spec> = Spec extends { readonly schema: infer Schema extends TSchema } ? Document<Schema> : never;

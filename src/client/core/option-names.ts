@@ -1,0 +1,19 @@
+import { describeValue, invalidInput } from "./input.ts";
+import type { CallOptions } from "./options.ts";
+
+/**
+ * Throws `bad_request` for an unknown option. A `delay`, as other job queues spell it, would silently have no effect, and `purge({ id })`
+ * would discard every job.
+ */
+export function checkOptionNames(method: string, options: unknown, names: readonly string[]): void {
+  if (typeof options !== "object" || options === null || Symbol.iterator in options)
+    throw invalidInput(`the options of ${method} are ${describeValue(options)}; pass an object`);
+  const unknown = Object.keys(options).find((name) => !names.includes(name));
+  if (unknown !== undefined) throw invalidInput(`${method} has no option ${JSON.stringify(unknown)}; use ${names.join(", ")}`);
+}
+
+/** Returns the signal of a call that deletes or repeats data, and has no other option. Throws like `checkOptionNames`. */
+export function onlySignal(method: string, options: CallOptions): AbortSignal | undefined {
+  checkOptionNames(method, options, ["signal"]);
+  return options.signal;
+}
