@@ -4,7 +4,7 @@ import { element, field } from "../dom.js";
 import { formatInstant } from "../format.js";
 import { issueToken } from "./api.js";
 import { makeLimitFields } from "./limits.js";
-import { ABILITIES, AUDIENCE_LABELS, allows, formatMatcher, hasAbility, parseMatchers } from "./scope.js";
+import { ABILITIES, AUDIENCE_LABELS, allows, formatMatcher, hasAbility, parseMatchers, VIEW_OPERATIONS } from "./scope.js";
 
 const HOUR_MS = 3_600_000;
 const LIFETIMES = [
@@ -23,6 +23,11 @@ export function openIssueDialog(own, onIssued) {
   const abilities = ABILITIES.map((ability, at) =>
     checkbox(ability, ability.label, hasAbility(own, ability), at === 0, ability.ops.join(", ")),
   );
+  const mayView = VIEW_OPERATIONS.every((operation) => allows(own, operation));
+  const view = checkbox(VIEW_OPERATIONS, "Only view streams", mayView, false, "cannot receive, settle or commit");
+  // Reading includes viewing, so a token with both would be wider than it looks.
+  view.input.addEventListener("input", () => (abilities[0].input.checked = false));
+  abilities[0].input.addEventListener("input", () => (view.input.checked = false));
   const operations = ABILITIES.flatMap(({ ops }) => ops).map((operation) => checkbox(operation, operation, allows(own, operation)));
   const audiences = Object.entries(AUDIENCE_LABELS).map(([audience, label]) =>
     checkbox(audience, label, own.audiences.includes(audience), audience === "pico" || audience === "durable_streams"),
@@ -32,6 +37,7 @@ export function openIssueDialog(own, onIssued) {
   const limits = makeLimitFields(own.limits);
   const tokensField = field("Tokens that it manages", tokens, matcherHint("id", own.tokens));
   const concerns = (group) =>
+    (group === "stream" && view.input.checked) ||
     chosen(abilities).some((ability) => ability.group === group) ||
     ABILITIES.some((ability) => ability.group === group && ability.ops.some((operation) => chosen(operations).includes(operation)));
   const content = element(
@@ -39,7 +45,7 @@ export function openIssueDialog(own, onIssued) {
     { class: "form-panel scope-form", oninput: () => (tokensField.hidden = !concerns("tokens")) },
     field("Id", id, "A name for the token. It is not secret."),
     field("Streams", streams, matcherHint("name", own.streams)),
-    checkboxGroup("Permissions", abilities),
+    checkboxGroup("Permissions", [...abilities, view]),
     tokensField,
     checkboxGroup("Accepted by", audiences),
     field("Expires", expiry),
@@ -55,7 +61,7 @@ export function openIssueDialog(own, onIssued) {
       streams: parseMatchers(streams.value, "/"),
       tokens: concerns("tokens") ? parseMatchers(tokens.value) : [],
       groups,
-      ops: chosen(operations),
+      ops: chosen([view, ...operations]).flat(),
       audiences: chosen(audiences),
       autoPrefixStreams: autoPrefix.input.checked,
       expiresAtMs: expiry.value === "" ? own.expiresAtMs : Math.min(Date.now() + Number(expiry.value), own.expiresAtMs ?? Infinity),

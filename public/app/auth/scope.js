@@ -10,6 +10,9 @@ export const ABILITIES = [
   { group: "tokens", kind: "write", label: "Issue and revoke tokens", ops: ["issue_token", "revoke_token"] },
 ];
 
+/** The operations of a token that may look at streams, but not receive, settle or commit. No flag of `groups` stands for them. */
+export const VIEW_OPERATIONS = ["view", "head", "list"];
+
 export const AUDIENCE_LABELS = { pico: "Pico", durable_streams: "Durable Streams", kafka: "Kafka", admin: "Admin and dashboard" };
 
 export function hasAbility({ groups }, { group, kind }) {
@@ -17,6 +20,7 @@ export function hasAbility({ groups }, { group, kind }) {
 }
 
 export function allows(scope, operation) {
+  if (operation === "view" && allows(scope, "read")) return true;
   return scope.ops.includes(operation) || ABILITIES.some((ability) => ability.ops.includes(operation) && hasAbility(scope, ability));
 }
 

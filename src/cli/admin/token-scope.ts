@@ -16,6 +16,7 @@ import { parseDuration } from "../framework/quantities.ts";
 import { decodeText, readInputText } from "../framework/text-file.ts";
 
 const STREAM_AUDIENCES: readonly Audience[] = ["pico", "durable_streams", "kafka"];
+const VIEW_OPERATIONS = ["view", "head", "list"] as const;
 const LIFETIME_MS_MAX = 36_500 * 86_400_000;
 
 function repeatable(flag: string, value: string, help: string, defaultText: string | null = null): FlagDefinition {
@@ -26,7 +27,8 @@ function repeatable(flag: string, value: string, help: string, defaultText: stri
 const PART_FLAGS: readonly FlagDefinition[] = [
   repeatable("--prefix", "PREFIX", "every stream whose name starts with this, or / for all"),
   repeatable("--stream", "STREAM", "one stream or topic"),
-  defineCallFlag("--read", null, "allow read, head and list", null),
+  defineCallFlag("--view", null, "allow view, head and list: look at records, tables, groups and queues, and change nothing", null),
+  defineCallFlag("--read", null, "allow read, head and list: like --view, and also receive, settle and commit", null),
   defineCallFlag("--write", null, "allow create, append, trim, close and delete", null),
   repeatable("--op", "OPERATION", "allow one operation, such as append or cluster_read"),
   defineCallFlag("--auto-prefix", null, "make the holder's stream names relative to the only --prefix", null),
@@ -63,8 +65,9 @@ function buildScope(values: FlagValues): ScopeInput {
   const prefixes = readStreamPrefixes(values).map((prefix) => ({ prefix }));
   const streams = [...prefixes, ...values.list("--stream").map(({ text }) => ({ exact: parseStreamOperand(text) }))];
   const tokens = (values.isOn("--all-tokens") ? [""] : values.list("--tokens-prefix").map(parsePrefix)).map((prefix) => ({ prefix }));
-  const ops = readWords(values, "--op", PERMISSIONS);
+  const ops = [...(values.isOn("--view") ? VIEW_OPERATIONS : []), ...readWords(values, "--op", PERMISSIONS)];
   const hasOperationOf = (group: OperationGroup) =>
+    (group === "stream" && ops.includes("view")) ||
     Object.values(OPERATION_GROUPS[group]).some((list: readonly string[]) => ops.some((operation) => list.includes(operation)));
   // Naming a token operation restricts --tokens-prefix to it.
   const managesTokens = tokens.length > 0 && !hasOperationOf("tokens");
@@ -76,7 +79,8 @@ function buildScope(values: FlagValues): ScopeInput {
   const uses = (group: OperationGroup) => groups[group].read || groups[group].write || hasOperationOf(group);
   const isAdmin = uses("admin") || uses("tokens");
   const autoPrefixStreams = values.isOn("--auto-prefix");
-  if (!uses("stream") && !isAdmin) throw incomplete("--read", "the token would allow nothing; add --read, --write, --op or --admin-read");
+  if (!uses("stream") && !isAdmin)
+    throw incomplete("--read", "the token would allow nothing; add --view, --read, --write, --op or --admin-read");
   if (uses("stream") && streams.length === 0) throw incomplete("--prefix", "no stream is named; add --stream or --prefix (/ for all)");
   if (uses("tokens") && tokens.length === 0) throw incomplete("--op", "no token id is named; add --tokens-prefix or --all-tokens");
   if (autoPrefixStreams && (prefixes.length !== 1 || streams.length !== 1)) {

@@ -109,7 +109,7 @@ function describeScope({ scope, limits = {} }: { readonly scope: ScopeInput; rea
     `streams=${describeMatchers(streams)}`,
     ...(autoPrefixStreams ? ["autoPrefix=true"] : []),
     ...(tokens.length > 0 ? [`tokens=${describeMatchers(tokens)}`] : []),
-    `ops=${PERMISSIONS.every((operation) => allowed.has(operation)) ? "all" : [...allowed].join(",")}`,
+    `ops=${PERMISSIONS.every((operation) => allowed.has(operation) || operation === "view") ? "all" : [...allowed].join(",")}`,
     `audiences=${audiences.join(",")}`,
     `expires=${expiry}`,
     ...Object.entries(limits).map(([name, value]) => `${name}=${value}`),

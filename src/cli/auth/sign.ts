@@ -3,7 +3,7 @@
 import { pathOf, withQuery } from "../../client/core/stream-path.ts";
 import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
 import { PicoClient } from "../../client/pico-client.ts";
-import { OPERATION_GROUPS } from "../../lib/auth/scope.ts";
+import { STREAM_PERMISSIONS } from "../../lib/auth/scope.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { SIGNED_TOKEN_SECONDS_MAX } from "../../lib/limits.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
@@ -16,8 +16,6 @@ import { invalidFlagValue } from "../framework/flag-values.ts";
 import { readSeconds } from "../framework/quantities.ts";
 import { printLines } from "../output/stream-lines.ts";
 
-const OPERATIONS = [...OPERATION_GROUPS.stream.read, ...OPERATION_GROUPS.stream.write];
-
 export const AUTH_SIGN_COMMAND: CommandDefinition = {
   name: "sign",
   summary: "print a short-lived token, or a URL that carries one",
@@ -29,7 +27,7 @@ export const AUTH_SIGN_COMMAND: CommandDefinition = {
   operands: [{ name: "STREAM...", help: "names of streams or topics", isOptional: true }],
   flags: [
     { ...defineCallFlag("--prefix", "PREFIX", "every stream whose name starts with this; may be repeated", null), isRepeatable: true },
-    { ...defineCallFlag("--ops", "LIST", `operations, with commas: ${OPERATIONS.join(", ")}`, "read,head"), isRepeatable: true },
+    { ...defineCallFlag("--ops", "LIST", `operations, with commas: ${STREAM_PERMISSIONS.join(", ")}`, "read,head"), isRepeatable: true },
     defineCallFlag("--ttl", "DURATION", "how long the token is valid, at most 1d", "10m"),
     defineCallFlag("--subject", "TEXT", "who holds the token; the server stamps it on each record that the token appends", null),
     ...LIMIT_FLAGS,
@@ -53,7 +51,7 @@ async function sign({ operands, values, self }: CommandCall): Promise<number> {
   if (isUrl && (name === undefined || streams.length > 1)) {
     throw new PicoError("settings", "--url needs exactly one STREAM, and no --prefix", { flag: "--url" });
   }
-  const ops = readWords(values, "--ops", OPERATIONS);
+  const ops = readWords(values, "--ops", STREAM_PERMISSIONS);
   const ttlSeconds = readSeconds(values, "--ttl", SIGNED_TOKEN_SECONDS_MAX);
   if (ttlSeconds === 0) throw invalidFlagValue({ text: "0", origin: "--ttl" }, "is too short; use 1s or more");
   const subject = values.text("--subject")?.text;
@@ -66,7 +64,10 @@ async function sign({ operands, values, self }: CommandCall): Promise<number> {
     ...(ops.length === 0 ? {} : { ops }),
     ...(ttlSeconds === null ? {} : { ttlSeconds }),
   });
-  const events = ops.length === 0 || ops.includes("read") ? { offset: settings.protocol === "ds" ? "-1" : undefined, live: "sse" } : {};
+  const events =
+    ops.length === 0 || ops.includes("read") || ops.includes("view")
+      ? { offset: settings.protocol === "ds" ? "-1" : undefined, live: "sse" }
+      : {};
   const base = settings.endpoint.replace(/\/+$/, "");
   const url = isUrl && name !== undefined ? base + withQuery(pathOf(name), { ...events, access_token: signed.token }) : undefined;
   await printLines(self, [values.isOn("--json") ? JSON.stringify({ ...signed, url }) : (url ?? signed.token)]);

@@ -117,7 +117,7 @@ export class BenchStream implements LoadTarget {
   }
 
   async delete(): Promise<void> {
-    await deleteStream(this.#transport, this.#path, undefined);
+    await deleteStream(this.#transport, this.#path, {});
   }
 
   /** The load aborts all its signals together, so that of the first append serves for the others. */

@@ -9,7 +9,7 @@ import { normalizeName, pathOf, withQuery } from "../core/stream-path.ts";
 import { parseJson, readInteger } from "../core/values.ts";
 import { parseAddress, type Transport } from "./transport.ts";
 
-export type StreamOperation = "read" | "head" | "list" | "create" | "append" | "trim" | "close" | "delete";
+export type StreamOperation = "read" | "view" | "head" | "list" | "create" | "append" | "trim" | "close" | "delete";
 
 export interface SignOptions extends CallOptions {
   /** Names of streams or topics, and prefixes of names. A missing leading slash is added. */

@@ -11,9 +11,17 @@ export const OPERATION_GROUPS = {
 } as const;
 
 export type OperationGroup = keyof typeof OPERATION_GROUPS;
-export type Permission = (typeof OPERATION_GROUPS)[OperationGroup]["read" | "write"][number];
+/**
+ * `view` is the part of `read` that changes nothing: records, tables and descriptions. `read` includes it, and can also receive, settle
+ * and commit.
+ */
+export type Permission = "view" | (typeof OPERATION_GROUPS)[OperationGroup]["read" | "write"][number];
 
-export const PERMISSIONS: readonly Permission[] = Object.values(OPERATION_GROUPS).flatMap(({ read, write }) => [...read, ...write]);
+export const PERMISSIONS: readonly Permission[] = [
+  ...Object.values(OPERATION_GROUPS).flatMap(({ read, write }) => [...read, ...write]),
+  "view",
+];
+export const STREAM_PERMISSIONS = [...OPERATION_GROUPS.stream.read, ...OPERATION_GROUPS.stream.write, "view"] as const;
 
 /** The listeners at which a token is valid. */
 export const AUDIENCES = ["pico", "durable_streams", "admin", "kafka"] as const;

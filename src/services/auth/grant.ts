@@ -89,7 +89,8 @@ export class Grant {
 
   /** Throws unless the operation is allowed, and if `name` is given, on that stream. */
   require(permission: Permission, name?: string): void {
-    if (!this.#permissions.has(permission)) throw this.refusal(`does not allow the operation ${permission}`);
+    if (!this.#permissions.has(permission))
+      throw this.refusal(`does not allow the operation ${permission === "view" ? "read or view" : permission}`);
     if (name !== undefined && !this.covers(name)) throw this.notCovered(JSON.stringify(name));
   }
 
@@ -127,9 +128,16 @@ export class Grant {
   }
 }
 
-/** A reader that consumes moves a shared position. A token meant for web pages may do that only if it may also create streams. */
+/** Throws unless the token may move the shared position of a group, queue or subscription. */
 export function requireConsume(grant: Grant): void {
+  if (grant.allows("view") && !grant.allows("read")) throw grant.refusal("may only view; to receive, settle or commit, use one with read");
   grant.require("read");
+  requireViewOfConsumers(grant);
+}
+
+/** Throws unless the token may look at groups, queues and subscriptions. One that is meant for web pages must also allow `create`. */
+export function requireViewOfConsumers(grant: Grant): void {
+  grant.require("view");
   if (grant.kind !== "stored" && !grant.allows("create"))
     throw grant.refusal("may use groups and subscriptions only if it also allows create");
 }

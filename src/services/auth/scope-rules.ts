@@ -11,7 +11,8 @@ export function permissionsOf({ groups, ops }: Pick<Scope, "groups" | "ops">): S
   const implied = GROUP_NAMES.flatMap((group) =>
     ACCESS_KINDS.flatMap((kind) => (groups[group][kind] ? OPERATION_GROUPS[group][kind] : [])),
   );
-  return new Set([...ops, ...implied]);
+  const permissions = new Set([...ops, ...implied]);
+  return permissions.has("read") ? permissions.add("view") : permissions;
 }
 
 export function matches(matchers: readonly Matcher[], name: string): boolean {

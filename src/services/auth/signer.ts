@@ -37,7 +37,9 @@ export class Signer {
   /** Rejects with `permission_denied` unless the request lies within the grant. The result expires no later than the grant. */
   async sign(grant: Grant, request: SignRequest): Promise<SignResult> {
     if (grant.kind !== "stored") throw grant.refusal("cannot sign tokens");
-    const ops = request.ops ?? (grant.allows("head") ? ["read", "head"] : ["read"]);
+    const asked = request.ops ?? (grant.allows("head") ? ["read", "head"] : ["read"]);
+    // Clients ask for `read` to sign a URL, for which `view` is enough.
+    const ops = asked.map((operation) => (operation === "read" && !grant.allows("read") ? "view" : operation));
     for (const operation of ops) grant.require(operation);
     const streams = request.streams.map((matcher) => resolveMatcher(grant, matcher));
     const aud = grant.scope.audiences.filter((each) => each === "pico" || each === "durable_streams" || each === request.audience);

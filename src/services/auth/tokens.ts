@@ -74,6 +74,7 @@ export class Tokens {
       if (widening !== null) throw caller.refusal(`cannot issue a scope that is wider than its own: ${widening}`);
     }
     if (scope.limits !== undefined) await enableFeature(metadata, "tokenLimits");
+    if (scope.ops.includes("view")) await enableFeature(metadata, "viewPermission");
     const token = generateToken(id, random);
     const issuedBy = caller?.token?.id ?? "";
     const outcome = await metadata.propose({ type: "issue_token", token: { id, verifier: verifierOf(token.secret), scope, issuedBy } })

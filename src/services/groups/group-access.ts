@@ -43,7 +43,7 @@ export class GroupAccess {
   streamName(given: string): string {
     const name = this.grant?.resolve(given) ?? given;
     checkStreamName(name);
-    this.grant?.require("read", name);
+    this.grant?.require("view", name);
     return name;
   }
 
@@ -55,7 +55,7 @@ export class GroupAccess {
     const { grant } = this;
     if (grant === null) return given;
     const unit = grant.resolve(given);
-    grant.require("read", isNameTaken(unit) ? unit : unit.replace(SEGMENT_QUERY, ""));
+    grant.require("view", isNameTaken(unit) ? unit : unit.replace(SEGMENT_QUERY, ""));
     return unit;
   }
 

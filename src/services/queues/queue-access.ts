@@ -6,18 +6,21 @@
 import type { Permission } from "../../lib/auth/scope.ts";
 import { defaultDeadLetters, type QueueSettings } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
-import { requireConsume } from "../auth/grant.ts";
+import { requireConsume, requireViewOfConsumers } from "../auth/grant.ts";
 
-/** A sender may `inspect` the queue, because it needs the name of the source. */
-export type QueueAction = "consume" | "inspect" | "send" | keyof typeof ALSO_NEEDED;
+/** A sender may `inspect` the queue, because it needs the name of the source. `view` also shows messages. */
+export type QueueAction = "consume" | "view" | "inspect" | "send" | keyof typeof ALSO_NEEDED;
 
 /** A worker's token may only read. These actions affect all messages or all workers, so each needs another operation on the source. */
 const ALSO_NEEDED = { configure: "create", redrive: "append", purge: "trim", delete: "delete" } as const;
 
 export function requireAction(grant: Grant, action: QueueAction): void {
   if (action === "send" || (action === "inspect" && grant.allows("append"))) grant.require("append");
-  else requireConsume(grant);
-  if (action !== "consume" && action !== "inspect" && action !== "send") grant.require(ALSO_NEEDED[action]);
+  else if (action === "inspect" || action === "view") requireViewOfConsumers(grant);
+  else {
+    requireConsume(grant);
+    if (action !== "consume") grant.require(ALSO_NEEDED[action]);
+  }
 }
 
 export class QueueAccess {

@@ -105,6 +105,18 @@ describe("the keys of a token", () => {
     expect(await worker.counts()).toEqual([0, 0, 0]);
   });
 
+  test("of a viewer describe a queue, but cannot receive or delete", async () => {
+    const queue = await root.createQueue("viewed");
+    await queue.send("a");
+    const [{ ReceiptHandle }] = await queue.receive({ VisibilityTimeout: 600 });
+    const viewer = (await issue("viewer", { ops: ["view"] })).queue("viewed");
+    for (const action of ["ReceiveMessage", "DeleteMessage", "ChangeMessageVisibility", "PurgeQueue"]) {
+      expect([action, (await viewer.attempt(action, { ReceiptHandle, VisibilityTimeout: 0 })).code]).toEqual([action, "AccessDenied"]);
+    }
+    await viewer.call("ListQueueTags");
+    expect(await viewer.counts()).toEqual([0, 1, 0]);
+  });
+
   test("of a worker cannot purge or change a queue, but may repeat its creation", async () => {
     await (await root.createQueue("guarded")).send("a");
     const queue = await (await issue("reader", { ops: ["read"] })).createQueue("guarded");

@@ -14,7 +14,7 @@ import { Accounts } from "../../../src/services/auth/accounts.ts";
 import { Grant } from "../../../src/services/auth/grant.ts";
 import { testAdminContext } from "../../support/admin-listener.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
-import { ALL, AUTH, type Call, issue, ok, ROOT, send, statusOf } from "./secure-cluster.ts";
+import { ALL, AUTH, type Call, issue, ok, ROOT, send, sign, statusOf } from "./secure-cluster.ts";
 
 let node: MemoryNode;
 beforeAll(async () => {
@@ -91,7 +91,7 @@ const post = (headers: Record<string, string>, body?: string): Call => ({
 const PULL = { type: "pull-wake", pattern: "*", wake_stream: "wake" };
 
 const NEEDS: readonly (readonly ["pico" | "durableStreams" | "admin", string, Call, readonly Permission[]])[] = [
-  ["pico", "/s", {}, ["read"]],
+  ["pico", "/s", {}, ["view"]],
   ["pico", "/s", { method: "HEAD" }, ["head"]],
   ["pico", "/", {}, ["list"]],
   ["pico", "/s", { method: "PUT" }, ["create"]],
@@ -108,13 +108,21 @@ const NEEDS: readonly (readonly ["pico" | "durableStreams" | "admin", string, Ca
   ["pico", "/_streams/s", { method: "PATCH", body: { retentionMs: 1 } }, ["create", "trim"]],
   ["pico", "/_sys/topics/s", { method: "POST", body: { split: 0 } }, ["create"]],
   ["pico", "/_sys/payloads", { method: "POST", body: { stream: "/s", size: 1, sha256: "0".repeat(64) } }, ["append"]],
-  ["pico", "/_groups/g/offsets", {}, ["read"]],
+  ...["/_groups", "/_groups/g", "/_sys/queues/q/dead"].map((path) => ["pico", path, {}, ["view"]]),
+  ["durableStreams", "/s", {}, ["view"]],
+  ["pico", "/_sys/queues/q/receive", post({}), ["read"]],
+  ["pico", "/_sys/queues/q/settle", post({}), ["read"]],
+  ["pico", "/_groups/g/members", post({}), ["read"]],
+  ["pico", "/_groups/g/offsets", { method: "PUT" }, ["read"]],
+  ["pico", "/_groups/g", { method: "DELETE" }, ["read"]],
+  ["durableStreams", "/__ds/subscriptions/a/claim", post({}), ["read"]],
+  ["pico", "/_groups/g/offsets", {}, ["view"]],
   ["durableStreams", "/s", post({ "pico-trim-seq": "0" }, "a"), ["append"]],
   ["durableStreams", "/s", post({ "stream-closed": "true" }), ["close"]],
-  ["durableStreams", "/fork", { method: "PUT", headers: { "stream-forked-from": "/s" } }, ["create", "read"]],
+  ["durableStreams", "/fork", { method: "PUT", headers: { "stream-forked-from": "/s" } }, ["create", "view"]],
   ["durableStreams", "/__ds/subscriptions/a", { method: "PUT", body: PULL }, ["read", "create", "append"]],
   ["durableStreams", "/__ds/subscriptions/a", { method: "DELETE" }, ["read", "delete"]],
-  ["pico", "/_sys/subscriptions", {}, ["read"]],
+  ["pico", "/_sys/subscriptions", {}, ["view"]],
   ["pico", "/_sys/subscriptions/b", { method: "PUT", body: PULL }, ["read", "create", "append"]],
   ["pico", "/_sys/subscriptions/b", { method: "DELETE" }, ["read", "delete"]],
   ["admin", "/metrics", {}, ["cluster_read"]],
@@ -135,7 +143,11 @@ test.each(NEEDS)("%s %s %j needs exactly %j", async (listener, path, call, neede
     return response.status === 403 && !(await response.text()).includes("ticket");
   };
   expect(await isDenied(needed)).toBe(false);
-  for (const missing of needed) expect(await isDenied(PERMISSIONS.filter((each) => each !== missing))).toBe(true);
+  for (const missing of needed) {
+    const left = PERMISSIONS.filter((each) => each !== missing && !(missing === "view" && each === "read"));
+    expect(await isDenied(left)).toBe(true);
+  }
+  if (needed.includes("view")) expect(await isDenied(needed.map((each) => (each === "view" ? "read" : each)))).toBe(false);
 });
 
 test("a token is valid only at its audiences, and the admin listener's mount is one of the admin listener's", async () => {
@@ -165,4 +177,17 @@ test("subscriptions need the audience durable_streams on every listener", async 
       await ok(allowed, url, call);
     }
   }
+});
+
+test("a viewer describes a queue and signs URLs, but cannot give away the right to receive", async () => {
+  const queue = `${node.pico}/_sys/queues/viewed`;
+  await ok(ROOT, queue, { method: "PUT" });
+  const scope = { streams: [{ prefix: "/" }], tokens: [{ prefix: "" }], audiences: AUDIENCES };
+  const viewer = await issue(node, { ...scope, ops: ["view", "create", "issue_token"] });
+  expect(await ok(viewer, queue)).toMatchObject({ ready: 0 });
+  expect(await ok(viewer, `${queue}/dead`)).toEqual({ messages: [] });
+  const signed = await sign(node, viewer, { streams: ["/viewed"], ops: ["read", "create"] });
+  expect(await statusOf(signed, `${node.pico}/viewed`)).toBe(200);
+  await expect(ok(signed, `${queue}/receive`, { method: "POST" })).rejects.toThrow(/403 .*may only view/);
+  await expect(issue(node, { ...scope, ops: ["read"] }, "wider", viewer)).rejects.toThrow("ops has read");
 });

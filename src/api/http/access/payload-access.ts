@@ -13,7 +13,7 @@ interface PayloadAccessDeps {
  * because a redrive delivers those copies. Their paths are random, so it knows only those that the queue has shown it.
  */
 export async function requirePayload({ payloads, queues }: PayloadAccessDeps, grant: Grant, path: string): Promise<void> {
-  grant.require("read");
+  grant.require("view");
   const isCovered = (name: string) => grant.covers(name) || queues.authorizedBy(grant).coversDeadLetters(name);
   if (grant.coversAllStreams || (await payloads.streamsOf(path)).some(isCovered)) return;
   throw grant.refusal("does not cover the stream of this payload, or that stream is deleted");

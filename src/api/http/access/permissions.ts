@@ -1,5 +1,5 @@
 /** What a request needs under auth: the permissions that routes declare, and those of the paths of streams. */
-import { OPERATION_GROUPS, type Permission } from "../../../lib/auth/scope.ts";
+import { type Permission, STREAM_PERMISSIONS } from "../../../lib/auth/scope.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { ListenerKind } from "../../../services/ownership/router.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
@@ -15,8 +15,6 @@ export type Check = (grant: Grant, exchange: Exchange, parameters: RawParameters
 
 /** `open` routes are public, or have a credential of their own that their handler checks. */
 export type Rule = Check | "open";
-
-export const STREAM_PERMISSIONS: readonly Permission[] = [...OPERATION_GROUPS.stream.read, ...OPERATION_GROUPS.stream.write];
 
 /** Needs each of the operations on the stream that the parameter `{name}` names, or else the whole path. */
 export function onStream(...permissions: readonly Permission[]): Check {
@@ -49,13 +47,13 @@ const create = onStream("create");
 const createOrFork: Check = (grant, exchange, parameters) => {
   create(grant, exchange, parameters);
   const source = exchange.headers[DURABLE_STREAMS_HEADERS.forkedFrom];
-  if (source !== undefined) grant.require("read", grant.resolve(parseStreamReference(source)));
+  if (source !== undefined) grant.require("view", grant.resolve(parseStreamReference(source)));
 };
 
 type ChecksByMethod = Readonly<Record<string, Check>>;
 
 const ROOT: ChecksByMethod = { GET: onNamedStreams("list"), HEAD: onNamedStreams("list") };
-const SHARED: ChecksByMethod = { GET: onStream("read"), HEAD: onStream("head"), DELETE: onStream("delete") };
+const SHARED: ChecksByMethod = { GET: onStream("view"), HEAD: onStream("head"), DELETE: onStream("delete") };
 const STREAM: Readonly<Record<ListenerKind, ChecksByMethod>> = {
   pico: { ...SHARED, PUT: create, POST: write(PICO_HEADERS.closed, PICO_HEADERS.trimSeq) },
   durableStreams: { ...SHARED, PUT: createOrFork, POST: write(DURABLE_STREAMS_HEADERS.closed, null) },

@@ -2,7 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { PicoError } from "../../../lib/errors.ts";
 import { GROUP_NAME_BYTES_MAX, MIB } from "../../../lib/limits.ts";
-import { requireConsume } from "../../../services/auth/grant.ts";
+import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import { GroupAccess } from "../../../services/groups/group-access.ts";
 import { type GroupService, groupStreamName } from "../../../services/groups/group-service.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
@@ -102,7 +102,7 @@ function scopeOf({ context, exchange }: Pick<Call<unknown>, "context" | "exchang
 const list = route({
   method: "GET",
   path: "/_groups",
-  permission: requireConsume,
+  permission: requireViewOfConsumers,
   summary: "List groups",
   description: "Returns one page of the cluster's groups. Any node can respond.",
   query: {
@@ -127,7 +127,7 @@ const list = route({
 const describe = route({
   method: "GET",
   path: "/_groups/{group}",
-  permission: requireConsume,
+  permission: requireViewOfConsumers,
   owner: coordinator,
   summary: "Describe a group",
   description: "Returns the members, and the position and lag in each unit.",
@@ -264,7 +264,7 @@ const heartbeat = route({
 const offsets = route({
   method: "GET",
   path: "/_groups/{group}/offsets",
-  permission: requireConsume,
+  permission: requireViewOfConsumers,
   owner: coordinator,
   summary: "Get a group's offsets",
   description: "Returns the committed positions. A group that does not exist has none.",

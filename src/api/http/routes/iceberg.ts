@@ -175,7 +175,7 @@ const loadTable = route({
   method: "GET",
   path: `${ROOT}/v1/namespaces/{namespace}/tables/{table}`,
   // The metadata leads to the records.
-  permission: onNamedStreams("read"),
+  permission: onNamedStreams("view"),
   summary: "Load a table",
   description: "Returns the current metadata. The client reads the files with its own credentials. `HEAD` responds with 204 if it exists.",
   responses: {
@@ -199,7 +199,7 @@ const loadTable = route({
   async handle({ protocol, context, exchange, params: { namespace, table }, respond }) {
     const relative = streamNameOf({ namespace, name: table });
     const name = relative === null ? null : (exchange.grant?.resolve(relative) ?? relative);
-    if (name !== null) exchange.grant?.require("read", name);
+    if (name !== null) exchange.grant?.require("view", name);
     const loaded = name === null ? null : await context.files.loadTable(name, exchange.request.signal);
     if (loaded === null) {
       const problem = `table ${quoteInput([...namespace, table].join("."))} does not exist`;

@@ -188,7 +188,7 @@ const upload = route({
 const download = route({
   method: "GET",
   path: `${PAYLOADS_PATH}/{path}`,
-  permission: onNamedStreams("read"),
+  permission: onNamedStreams("view"),
   traffic: "read",
   summary: "Download a payload",
   description: "Serves the `url` of a record's payload. Any node can respond.",

@@ -1,7 +1,7 @@
 /** The routes under `/_sys/queues`. Any node serves them, because the service passes a call on to the queue's coordinator. */
 import { type Static, Type as t } from "@sinclair/typebox";
 import { MIB } from "../../../lib/limits.ts";
-import { requireConsume } from "../../../services/auth/grant.ts";
+import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import { GroupAccess } from "../../../services/groups/group-access.ts";
 import { requireAction } from "../../../services/queues/queue-access.ts";
 import type { Message, QueueDescription, QueueService, SentMessage, Settlement } from "../../../services/queues/queue-service.ts";
@@ -299,7 +299,7 @@ const settle = route({
 const dead = route({
   method: "GET",
   path: "/_sys/queues/{queue}/dead",
-  permission: requireConsume,
+  permission: requireViewOfConsumers,
   traffic: "read",
   summary: "List dead letters",
   description: "Returns one page of the dead letters that have not been redriven or purged, as they were sent.",

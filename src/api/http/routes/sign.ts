@@ -1,6 +1,7 @@
 /** `POST /_sys/sign`, in both protocols: makes a short-lived token that a web page can put into a URL. */
 
 import { Type as t } from "@sinclair/typebox";
+import { STREAM_PERMISSIONS } from "../../../lib/auth/scope.ts";
 import { SUBJECT_BYTES_MAX } from "../../../lib/auth/subject-header.ts";
 import { PAYLOADS_PATH } from "../../../lib/claim-check.ts";
 import { PicoError } from "../../../lib/errors.ts";
@@ -11,7 +12,6 @@ import { OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 import { Expecting, Omissible } from "../../../wire/schemas/read-value.ts";
 import { limitsSchema } from "../../../wire/schemas/token-limits.ts";
 import { requirePayload } from "../access/payload-access.ts";
-import { STREAM_PERMISSIONS } from "../access/permissions.ts";
 import { audienceOf } from "../access/request-authenticator.ts";
 import { invalid, TOO_LARGE } from "./framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";

@@ -3,7 +3,7 @@ import { Type as t } from "@sinclair/typebox";
 import type { Permission } from "../../../lib/auth/scope.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import { requireConsume } from "../../../services/auth/grant.ts";
+import { requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import {
   type SubscriptionDescription,
   type SubscriptionName,
@@ -79,7 +79,7 @@ const list = route({
   path: "/_sys/subscriptions",
   permission(grant) {
     requireAudience(grant);
-    requireConsume(grant);
+    requireViewOfConsumers(grant);
   },
   summary: "List the subscriptions of all roots",
   description: "Returns one page of those whose root the token covers. Any node can respond.",
@@ -124,7 +124,7 @@ const create = route({
 const describe = route({
   method: "GET",
   path: "/_sys/subscriptions/{id}",
-  permission: underRoot("read"),
+  permission: underRoot("view"),
   owner: runner,
   summary: "Describe a subscription from the Pico listener",
   description: "Returns the configuration, the state of delivery, and the cursor in each stream.",

@@ -4,7 +4,7 @@ import type { Permission } from "../../../lib/auth/scope.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { MIB, SUBSCRIPTION_ID_BYTES_MAX } from "../../../lib/limits.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import { requireConsume } from "../../../services/auth/grant.ts";
+import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import { linkDocument } from "../../../services/subscriptions/documents.ts";
 import {
   foreignToken,
@@ -127,7 +127,8 @@ const route = routeOf(FAMILY);
 
 /** A subscription can link any stream under its root, so the token must cover the root. Roots are always absolute. */
 export function requireRoot(grant: Grant, permission: Permission, root: string): void {
-  requireConsume(grant);
+  if (permission === "view") requireViewOfConsumers(grant);
+  else requireConsume(grant);
   grant.require(permission);
   const prefix = `${root}/`;
   if (!grant.coversPrefix(prefix)) throw grant.notCovered(`all streams under ${JSON.stringify(prefix)}, the path before __ds`);
@@ -171,7 +172,7 @@ function hideAbsence({ context }: SubscriptionCall): (error: unknown) => never {
 const list = route({
   method: "GET",
   path: "/__ds/subscriptions",
-  permission: underRoot("read"),
+  permission: underRoot("view"),
   summary: "List subscriptions",
   description: "Returns one page of ids. Any node can respond.",
   query: listQuery("Ids", t.String()),
@@ -209,7 +210,7 @@ const create = route({
 const describe = route({
   method: "GET",
   path: "/__ds/subscriptions/{id}",
-  permission: underRoot("read"),
+  permission: underRoot("view"),
   owner: runner,
   summary: "Describe a subscription",
   description: "Returns the configuration, the state of delivery, and the cursor in each stream.",

@@ -17,7 +17,7 @@ const OPERATIONS = {
   idempotentWrite: 12,
 };
 
-export const DESCRIBE_PERMISSIONS: readonly Permission[] = ["head", "read"];
+export const DESCRIBE_PERMISSIONS: readonly Permission[] = ["head", "view"];
 
 /** The value of a field for authorized operations that the client did not ask for. */
 export const OPERATIONS_OMITTED = -(2 ** 31);
@@ -32,7 +32,7 @@ export function topicOperations(grant: Grant | null): number {
   const allows = (permission: Permission) => grant?.allows(permission) ?? true;
   const mayChange = allows("create") && allows("trim");
   return bitsOf({
-    read: allows("read"),
+    read: allows("view"),
     write: allows("append"),
     create: allows("create"),
     delete: allows("delete"),

@@ -16,7 +16,7 @@ import type { Uuid } from "../wire/schema.ts";
 import type { TopicIds } from "./topic-ids.ts";
 
 /** Every client must find a topic's leaders before it can do anything with it. */
-export const FIND_PERMISSIONS: readonly Permission[] = ["head", "read", "list", "append", "create", "delete", "trim"];
+export const FIND_PERMISSIONS: readonly Permission[] = ["head", "view", "list", "append", "create", "delete", "trim"];
 
 const SCAN_PAGE_NAMES = 100;
 /** Clients need their leaders even while the database is not responding. */

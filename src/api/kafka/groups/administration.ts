@@ -28,7 +28,7 @@ export async function describeGroups({ body }: KafkaRequest<"DescribeGroups">, c
     const unknown = { groupId, groupState: "Dead", protocolType: "", protocolData: "", members: [] };
     let summary: GroupSummary | null;
     try {
-      summary = await call.groups.classic.summary(await call.open(groupId));
+      summary = await call.groups.classic.summary(await call.open(groupId, "view"));
     } catch (error) {
       return { ...unknown, groupState: "", errorCode: call.errorCodeOf(error) };
     }
@@ -54,7 +54,7 @@ function describeMember({ kind, state, protocolName }: GroupSummary, member: Cla
 /** Lists the groups that this node coordinates. A client asks every broker. */
 export async function listGroups({ body }: KafkaRequest<"ListGroups">, call: GroupCall): Promise<ResponseBody<"ListGroups">> {
   try {
-    call.authorize();
+    call.authorize("view");
     if (!passes(body.typesFilter, GROUP_TYPE)) return { groups: [] };
     const listed = await mapConcurrently(await coordinatedGroups(call), CONCURRENT_GROUPS_MAX, (group) => listEntry(group, call));
     const states = new Set(listed.flat().map(({ groupState = "" }) => groupState));

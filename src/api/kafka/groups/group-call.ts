@@ -4,7 +4,7 @@ import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { GROUP_NAME_BYTES_MAX } from "../../../lib/limits.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
-import { requireConsume } from "../../../services/auth/grant.ts";
+import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import { GroupAccess, isGroupName } from "../../../services/groups/group-access.ts";
 import { type GroupService, groupStreamName } from "../../../services/groups/group-service.ts";
 import { kafkaRootOf } from "../../../wire/kafka-name.ts";
@@ -36,6 +36,9 @@ const GROUP_ERRORS: ErrorOverrides = {
 
 export const DELETION_ERRORS: ErrorOverrides = { not_found: "GROUP_ID_NOT_FOUND", conflict: "NON_EMPTY_GROUP" };
 
+/** Whether a request only looks at a group, or changes it. */
+type GroupAction = "view" | "consume";
+
 export class GroupCall {
   readonly access: GroupAccess;
   /** Applies the token to the streams that a group has. */
@@ -64,14 +67,17 @@ export class GroupCall {
   }
 
   /** Throws unless the token may use groups. */
-  authorize(): void {
-    if (this.client.grant !== null) requireConsume(this.client.grant);
+  authorize(action: GroupAction = "consume"): void {
+    const { grant } = this.client;
+    if (grant === null) return;
+    if (action === "view") requireViewOfConsumers(grant);
+    else requireConsume(grant);
   }
 
   /** Returns the stored name of the group. Throws unless the client may use the group, and this node is its coordinator. */
-  async open(groupId: string): Promise<string> {
+  async open(groupId: string, action: GroupAction = "consume"): Promise<string> {
     const { metadata, partitions } = this.context;
-    this.authorize();
+    this.authorize(action);
     const group = this.storedNameOf(groupId);
     if (!isGroupName(groupId)) {
       throw new KafkaError("INVALID_GROUP_ID", `a group id has 1 to ${GROUP_NAME_BYTES_MAX} bytes, and is not "." or ".."`);

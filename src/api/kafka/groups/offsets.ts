@@ -101,7 +101,7 @@ async function fetchGroup(
   const { groupId } = wanted;
   let topics: OffsetFetchResponseGroup["topics"];
   try {
-    const group = await call.open(groupId);
+    const group = await call.open(groupId, "view");
     const { classic } = call.groups;
     const read: ReadOffsets = (streamIds) => (isStable ? classic.stableOffsets(group, streamIds) : classic.offsets(group, streamIds));
     topics = await (wanted.topics === null ? fetchAll(read, call) : fetchSome(read, askedPartitions(wanted.topics), call));
@@ -123,7 +123,7 @@ async function fetchAll(read: ReadOffsets, { context, client }: GroupCall) {
 
 /** As in Kafka, a partition that does not exist has no offset, and no error. */
 async function fetchSome(read: ReadOffsets, asked: readonly Topic<Indexed>[], call: GroupCall) {
-  const topics = await resolvePartitions(asked, call, "read");
+  const topics = await resolvePartitions(asked, call, "view");
   const offsets = await read(usable(topics).map(({ streamId }) => streamId));
   return mapPartitions(topics, ({ partitionIndex, streamId, errorCode }) =>
     fetched(partitionIndex, offsets.get(streamId), errorCode === TOPIC_AUTHORIZATION_FAILED ? errorCode : NONE),

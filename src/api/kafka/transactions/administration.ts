@@ -123,7 +123,7 @@ export async function describeProducers(
   const describe = async (topic: string, partitionIndex: number) => {
     let producers: KafkaProducerInfo[];
     try {
-      producers = await producersOf(topic, partitionIndex, call, "read");
+      producers = await producersOf(topic, partitionIndex, call, "view");
     } catch (error) {
       const { errorCode, message } = toKafkaError(call.context, error);
       return { partitionIndex, errorCode, errorMessage: message, activeProducers: [] };

@@ -57,7 +57,7 @@ async function findNow({ body, version }: KafkaRequest<"FindCoordinator">, call:
 }
 
 function groupCoordinator(groupId: string, call: GroupCall, brokers: readonly Broker[]): Broker | null {
-  call.authorize();
+  call.authorize("view");
   return call.coordinatorOf(call.storedNameOf(groupId), brokers);
 }
 

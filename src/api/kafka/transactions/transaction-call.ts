@@ -63,7 +63,7 @@ export class TransactionCall {
   /** A token that may write transactions may also look at them. */
   get mayDescribe(): boolean {
     const { grant } = this.client;
-    return grant === null || grant.allows("append") || grant.allows("read") || grant.allows("head");
+    return grant === null || grant.allows("append") || grant.allows("view") || grant.allows("head");
   }
 
   /** Returns the stored id. Throws unless the token may use it in this way. */

@@ -73,7 +73,7 @@ export const startMessageMoveTask: Action = async (call) => {
 
 export const listMessageMoveTasks: Action = async (call) => {
   const source = await queueOfArn(call, "SourceArn");
-  call.grant?.require("read");
+  call.grant?.require("view");
   const tasks = tasksOf(call, source).slice(0, call.input.integer("MaxResults", 1, TASKS_KEPT) ?? 1);
   return {
     Results: tasks.map((task) => ({

@@ -126,7 +126,7 @@ export class Queues implements QueueService {
   }
 
   deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage> {
-    return this.#call(queue, "consume", this.calls.deadLetters, [cursor, limit]);
+    return this.#call(queue, "view", this.calls.deadLetters, [cursor, limit]);
   }
 
   redrive(queue: string): Promise<number> {

@@ -74,3 +74,16 @@ test("no two group ids mean one group under an automatic prefix", async () => {
     expect([await client.offsets(), (await client.listed())?.groupId]).toEqual([`orders/0=${at}:`, client.groupId]);
   }
 });
+
+test("a viewer sees a group and its offsets, and changes nothing", async () => {
+  await (await clientWith(under("/"), "viewed", "acme.orders")).commit({ 0: 1 });
+  const viewer = await clientWith({ ...under("/"), ops: ["view"] }, "viewed", "acme.orders");
+  const changes = [(await viewer.join()).error, await viewer.commit({ 0: 2 }), await viewer.deleteOffset(0), await viewer.delete()];
+  expect(changes).toEqual(Array(4).fill(DENIED));
+  expect([(await viewer.find()).error, (await viewer.describe()).groupState, (await viewer.listed())?.groupState]).toEqual([
+    "NONE",
+    "Empty",
+    "Empty",
+  ]);
+  expect([await viewer.offsets(), await viewer.offsets([0])]).toEqual(Array(2).fill("acme.orders/0=1:"));
+});

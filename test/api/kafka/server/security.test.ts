@@ -136,7 +136,7 @@ test("a client without SASL is anonymous while that token exists", async () => {
 });
 
 test("revocation closes a connection that is waiting in a fetch", async () => {
-  const client = await clientWith("revoked", { ops: ["read"] });
+  const client = await clientWith("revoked", { ops: ["view"] });
   const topics = [{ topic: "a.one", partitions: [{ partition: 0, partitionMaxBytes: 1000 }] }];
   const waiting = client.request("Fetch", 12, { maxWaitMs: 600_000, minBytes: 1, topics }).catch((error: Error) => error.message);
   await revoke(node.http, "revoked");
@@ -167,3 +167,14 @@ test("a renewed certificate serves new connections while old ones stay, and a pl
   await expect(namesOf(await secure.connect())).rejects.toThrow();
   expect(own.lines.map(({ text }) => text)).toContainEqual(expect.stringContaining("TLS handshake on the Kafka listener failed"));
 }, 30_000);
+
+test("a viewer finds offsets and fetches", async () => {
+  const client = await clientWith("viewer", { ops: ["view"] });
+  const listed = await client.request("ListOffsets", 5, {
+    topics: [{ name: "a.one", partitions: [{ partitionIndex: 0, timestamp: -1 }] }],
+  });
+  const fetched = await client.request("Fetch", 12, {
+    topics: [{ topic: "a.one", partitions: [{ partition: 0, partitionMaxBytes: 1000 }] }],
+  });
+  expect([listed.topics[0].partitions[0].errorCode, fetched.responses[0].partitions[0].errorCode]).toEqual([NONE, NONE]);
+});
