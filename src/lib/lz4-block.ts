@@ -7,14 +7,18 @@
 
 const MATCH_BYTES_MIN = 4;
 /** Up to this length, a loop is faster than a call that copies. */
-const SHORT_COPY_BYTES = 32;
+const SHORT_COPY_BYTES = 128;
+/** That loop copies this much at a time, so it needs this much room beyond the end. */
+const STEP_BYTES = 8;
 
 /**
  * Writes to `out` from `start`, at most up to `limit`, and returns the end, or null if the block is malformed.
- * Matches may reach back to `windowStart`.
+ * Matches may reach back to `windowStart`. The bytes between the end and `limit` may be overwritten.
  */
 export function decodeLz4Block(block: Uint8Array, out: Uint8Array, start: number, limit: number, windowStart: number): number | null {
   const { length } = block;
+  const input = new DataView(block.buffer, block.byteOffset, length);
+  const output = new DataView(out.buffer, out.byteOffset, out.length);
   let at = 0;
   let to = start;
   while (at < length) {
@@ -25,8 +29,9 @@ export function decodeLz4Block(block: Uint8Array, out: Uint8Array, start: number
       more = block[at] === 255;
     }
     if (literals > length - at || literals > limit - to) break;
-    if (literals > SHORT_COPY_BYTES) out.set(block.subarray(at, at + literals), to);
-    else for (let i = 0; i < literals; i++) out[to + i] = block[at + i] ?? 0;
+    if (literals <= SHORT_COPY_BYTES && literals + STEP_BYTES <= Math.min(length - at, limit - to))
+      copyInSteps(input, at, output, to, literals);
+    else out.set(block.subarray(at, at + literals), to);
     at += literals;
     to += literals;
     // The last sequence has no match.
@@ -42,7 +47,11 @@ export function decodeLz4Block(block: Uint8Array, out: Uint8Array, start: number
     }
     if (from === to || from < windowStart || matched > limit - to) break;
     const end = to + matched;
-    if (matched <= SHORT_COPY_BYTES) for (let source = from; to < end; ) out[to++] = out[source++] ?? 0;
+    if (matched <= SHORT_COPY_BYTES) {
+      if (to - from >= STEP_BYTES && end + STEP_BYTES <= limit) copyInSteps(output, from, output, to, matched);
+      else for (let i = 0; i < matched; i++) out[to + i] = out[from + i] ?? 0;
+      to = end;
+    }
     // A match may overlap its own output. Each copy then doubles the repeated part.
     while (to < end) {
       const count = Math.min(to - from, end - to);
@@ -51,6 +60,15 @@ export function decodeLz4Block(block: Uint8Array, out: Uint8Array, start: number
     }
   }
   return null;
+}
+
+function copyInSteps(source: DataView, from: number, target: DataView, to: number, count: number): void {
+  let done = 0;
+  do {
+    target.setInt32(to + done, source.getInt32(from + done, true), true);
+    target.setInt32(to + done + 4, source.getInt32(from + done + 4, true), true);
+    done += STEP_BYTES;
+  } while (done < count);
 }
 
 /**

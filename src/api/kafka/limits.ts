@@ -26,7 +26,7 @@ export const PRODUCE_DECOMPRESSED_BYTES_MAX = 1024 * MIB;
 export const FETCH_WAIT_MS_MAX = 60_000;
 /** A fetch that has read nothing after this long responds without records. Clients time out after 30 s. */
 export const FETCH_READ_MS_MAX = 10_000;
-/** The partitions in all fetch sessions of a node, at about 400 bytes each. */
+/** The partitions in all fetch sessions of a node, at several hundred bytes each. */
 export const FETCH_SESSION_PARTITIONS_MAX = 500_000;
 /** What the connections of waiting requests hold together. Small requests may wait beyond it. */
 export const WAITING_BYTES_MAX = 64 * MIB;

@@ -38,15 +38,17 @@ export class BackgroundDecompressor {
 /**
  * Returns new memory, or throws `BatchError`. `bytesMax` must be at least 1. A truncated zstd frame gives short output instead of
  * an error, so the caller must check that the records are complete. Without `background`, the job never waits.
+ * The output may use `buffer` instead of new memory.
  */
 export function* decompress(
   compression: Exclude<Compression, "none">,
   input: Uint8Array,
   bytesMax: number,
   background?: BackgroundDecompressor,
+  buffer?: Uint8Array,
 ): Job<Uint8Array> {
   if (compression === "snappy") return yield* decompressSnappy(input, bytesMax);
-  if (compression === "lz4") return yield* decompressLz4(input, bytesMax);
+  if (compression === "lz4") return yield* decompressLz4(input, bytesMax, buffer);
   try {
     const output =
       background === undefined || bytesMax <= BLOCKING_BYTES_MAX

@@ -24,8 +24,8 @@ const EXPANSION_MAX = 255;
 /** Fits a block of the size that producers use. Each step finishes with it before it yields. */
 const scratch = new Uint8Array(64 * KIB);
 
-/** Yields after each block. */
-export function* decompressLz4(input: Uint8Array, bytesMax: number): Steps<Uint8Array> {
+/** Yields after each block. The output is the start of `buffer` if that has room, and otherwise new memory. */
+export function* decompressLz4(input: Uint8Array, bytesMax: number, buffer?: Uint8Array): Steps<Uint8Array> {
   const view = new DataView(input.buffer, input.byteOffset, input.length);
   let at = 0;
   const take = (count: number): number => {
@@ -47,6 +47,7 @@ export function* decompressLz4(input: Uint8Array, bytesMax: number): Steps<Uint8
   if (view.getUint8(take(1)) !== headerChecksum) throw undecodable("lz4", "the header's checksum does not match");
 
   const out = new ByteWriter(0);
+  if (buffer !== undefined) out.moveTo(buffer);
   for (let word = u32(); word !== 0; word = u32()) {
     const block = input.subarray(take(word & ~UNCOMPRESSED_BLOCK_FLAG), at);
     if (flags & BLOCK_CHECKSUM_FLAG && u32() !== Bun.hash.xxHash32(block)) throw undecodable("lz4", "a block's checksum does not match");
@@ -56,7 +57,7 @@ export function* decompressLz4(input: Uint8Array, bytesMax: number): Steps<Uint8
     } else {
       const room = Math.min(blockBytesMax, block.length * EXPANSION_MAX);
       // Most frames have one block, which needs far less than its room.
-      const usesScratch = out.length === 0 && room <= scratch.length;
+      const usesScratch = out.buffer.length === 0 && room <= scratch.length;
       if (!usesScratch) out.reserve(room);
       const windowStart = flags & INDEPENDENT_BLOCKS_FLAG ? out.length : 0;
       const end = decodeLz4Block(block, usesScratch ? scratch : out.buffer, out.length, out.length + room, windowStart);

@@ -84,13 +84,12 @@ class Fetch {
     });
     if (this.#behindCount <= PREPARED_PARTITIONS_MAX) for (const read of this.#reads.values()) read.prepareNext(this.#call);
     const updated = [...results].filter(([partition, result]) => this.#report(partition, result)).map(([partition]) => partition);
-    return Array.from(
-      Map.groupBy(isIncremental ? updated : named, ({ topic }) => topic),
-      ([topic, partitions]) => ({
-        topic,
-        partitions: partitions.map((each) => results.get(each) ?? each.reported ?? emptyResponse(each.request)),
-      }),
-    );
+    const topics: { readonly topic: string; readonly partitions: PartitionResponse[] }[] = [];
+    for (const each of isIncremental ? [...Map.groupBy(updated, ({ topic }) => topic).values()].flat() : named) {
+      if (topics.at(-1)?.topic !== each.topic) topics.push({ topic: each.topic, partitions: [] });
+      topics.at(-1)?.partitions.push(results.get(each) ?? each.reported ?? emptyResponse(each.request));
+    }
+    return topics;
   }
 
   /** Notes what the consumer is told, and returns whether any of it is new. */

@@ -60,6 +60,9 @@ const KEPT_ATTRIBUTES = COMPRESSION_MASK | TRANSACTIONAL_FLAG;
 const RECORD_BYTES_MIN = 7;
 const ZSTD_PRODUCE_VERSION_MIN = 7;
 
+/** A wrapped batch is decompressed only to be checked, so jobs borrow one buffer for that. Undefined while a job has it. */
+let spareBuffer: Uint8Array | undefined = new Uint8Array(WRAPPED_DECOMPRESSED_BYTES_MAX);
+
 export interface BatchProducer {
   readonly producerId: bigint;
   readonly producerEpoch: number;
@@ -94,10 +97,14 @@ export function* decodeProduceBatch(
   limits = BATCH_LIMITS_DEFAULT,
   options: DecodeOptions = {},
 ): Job<ProduceBatch> {
+  const buffer = spareBuffer;
+  spareBuffer = undefined;
   try {
-    return yield* decode(batch, produceVersion, limits, options);
+    return yield* decode(batch, produceVersion, limits, options, buffer);
   } catch (error) {
     throw error instanceof BatchError ? new KafkaError(error.errorName, error.message, error.cause) : error;
+  } finally {
+    spareBuffer ??= buffer;
   }
 }
 
@@ -106,6 +113,7 @@ function* decode(
   produceVersion: number,
   limits: BatchLimits,
   { background, mayWrap = false, isAppendTime = false }: DecodeOptions,
+  buffer: Uint8Array | undefined,
 ): Job<ProduceBatch> {
   if (batch === null || batch.length <= MAGIC_AT) throw invalid("the partition has no record batch");
   const header = new DataView(batch.buffer, batch.byteOffset, batch.length);
@@ -117,7 +125,7 @@ function* decode(
   else if (isTransactional(batch)) throw invalid("a transactional batch needs a producer id");
 
   const sent = batch.subarray(RECORDS_AT);
-  const plain = compression === "none" ? sent : yield* decompress(compression, sent, limits.decompressedBytesMax, background);
+  const plain = compression === "none" ? sent : yield* decompress(compression, sent, limits.decompressedBytesMax, background, buffer);
   const decompressedBytes = plain.length;
   if (count * RECORD_BYTES_MIN > plain.length) throw invalid(`the batch counts ${count} records, but they have only ${plain.length} bytes`);
   if (count > PRODUCE_RECORDS_MAX) throw tooLarge(`${count} records`, PRODUCE_RECORDS_MAX);
@@ -136,7 +144,7 @@ function* decode(
       return { records: new PackedRecords([wrapped]), storage: null, producer, compression, decompressedBytes };
     }
   }
-  const storage = compression === "none" ? new Uint8Array(sent) : null;
+  const storage = plain === sent || plain.buffer === buffer?.buffer ? new Uint8Array(plain) : null;
   const records = yield* packRecords(storage ?? plain, count, isAppendTime ? null : baseTimestampMs, true);
   return { records, storage, producer, compression, decompressedBytes };
 }

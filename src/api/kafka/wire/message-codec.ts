@@ -200,23 +200,38 @@ function structCodec(fields: readonly Field[], version: Version): Codec<Struct> 
     if (tag === undefined) positional.push(entry);
     else tagged[tag] = entry;
   }
-  return {
-    read(reader) {
-      const struct = { ...defaults };
-      for (const { name, codec } of positional) struct[name] = codec.read(reader);
-      if (version.isFlexible) readTaggedFields(reader, tagged, struct);
-      return struct;
-    },
-    write(writer, struct) {
-      for (const { name, codec, fallback } of positional) {
-        const value = struct[name];
-        codec.write(writer, value === undefined ? fallback : value);
-      }
-      if (!version.isFlexible) return;
-      if (tagged.length === 0) writer.u8(0);
-      else writeTaggedFields(writer, tagged, struct);
-    },
-  };
+  return compileStruct(defaults, positional, version.isFlexible ? tagged : null);
+}
+
+/**
+ * Generates code with the fields' names, which come only from the definitions. A loop that all structs share is several times slower,
+ * and a Fetch without a session has a struct for every partition. `tagged` is null unless the version is flexible.
+ */
+function compileStruct(defaults: Struct, positional: readonly StructField[], tagged: readonly StructField[] | null): Codec<Struct> {
+  const constants = positional.map((_, at) => `const codec${at} = positional[${at}].codec;`);
+  const reads = Object.keys(defaults).map((name) => {
+    const at = positional.findIndex((field) => field.name === name);
+    return at < 0 ? `${name}: defaults.${name}` : `${name}: codec${at}.read(reader)`;
+  });
+  const writes = positional.map(
+    ({ name }, at) => `codec${at}.write(writer, struct.${name} === undefined ? defaults.${name} : struct.${name});`,
+  );
+  const hasTags = tagged?.flatMap(({ name }) => `struct.${name} !== undefined`).join(" || ") || "false";
+  const source = `${constants.join("")}
+    return {
+      read(reader) {
+        const struct = { ${reads.join()} };
+        if (tagged !== null) readTaggedFields(reader, tagged, struct);
+        return struct;
+      },
+      write(writer, struct) {
+        ${writes.join("")}
+        if (${hasTags}) writeTaggedFields(writer, tagged, struct);
+        else if (tagged !== null) writer.u8(0);
+      },
+    };`;
+  const scope = { defaults, positional, tagged, readTaggedFields, writeTaggedFields };
+  return new Function(...Object.keys(scope), source)(...Object.values(scope));
 }
 
 /** `fields` is indexed by tag. Unknown tags are skipped. */
