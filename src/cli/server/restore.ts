@@ -1,4 +1,4 @@
-/** `pico restore`: rebuilds a node's database from its bucket. Prints a report on stdout, and progress on stderr if it is a terminal. */
+/** `pico restore`. Prints a report on stdout, and progress on stderr if it is a terminal. */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { createLogger } from "../../lib/telemetry/log.ts";
@@ -9,14 +9,17 @@ import type { CommandCall, CommandDefinition } from "../framework/command-defini
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";
+import { runClusterCopy } from "./cluster-copy.ts";
 import { LOCATION_FLAGS, NODE_ID_FLAG } from "./serve-flags.ts";
 import { readNodeId, readStorageLocations } from "./serve-settings.ts";
 
 export const RESTORE_COMMAND: CommandDefinition = {
   name: "restore",
-  summary: "rebuild a node's database from its bucket",
+  summary: "restore a cluster's backup, or rebuild a node's database",
   description: [
-    "Use this if a node's SQLite file is lost. Reads the newest snapshot and the command log after it from the mirror in the node's " +
+    "With --from, restores a backup that pico backup made of a cluster on Postgres. The database and the storage must be empty. " +
+      "Afterwards, nodes and clients can start in any order.",
+    "Without --from, rebuilds a lost SQLite file. Reads the newest snapshot and the command log after it from the mirror in the node's " +
       "bucket, verifies them against the object store, and writes a new database. Then run pico serve with the same flags, which " +
       "replays the write-ahead log. The mirror is on by default with s3:// storage and SQLite; otherwise it requires pico serve " +
       "--mirror on.",
@@ -29,6 +32,7 @@ export const RESTORE_COMMAND: CommandDefinition = {
   ],
   operands: [],
   flags: [
+    defineCallFlag("--from", "DIR|URI", "the backup of a cluster: a directory or s3://BUCKET/PREFIX", null),
     NODE_ID_FLAG,
     ...LOCATION_FLAGS,
     defineCallFlag("--force", null, "restore what is available, even if some data is permanently missing", null),
@@ -36,6 +40,7 @@ export const RESTORE_COMMAND: CommandDefinition = {
   ],
   isClient: false,
   examples: [
+    { line: "pico restore --from s3://backups/monday", description: "restore a cluster into PICO_META_URL and PICO_STORAGE" },
     { line: "pico restore --storage 's3://bucket'", description: "rebuild ./data/meta.db from the bucket" },
     {
       line: "pico restore --storage 's3://bucket' --data-dir /var/lib/pico --json",
@@ -46,7 +51,9 @@ export const RESTORE_COMMAND: CommandDefinition = {
 };
 
 /** Throws `settings`, and any error of `restoreToFile`. */
-async function restore({ values, self }: CommandCall): Promise<number> {
+async function restore(call: CommandCall): Promise<number> {
+  const { values, self } = call;
+  if (values.text("--from") !== null) return runClusterCopy(call, "--from");
   const nodeId = readNodeId(values);
   const locations = readStorageLocations(values, self.workingDirectory);
   const log = createLogger({ level: "warn", format: self.isErrorsTerminal ? "text" : "json", destination: self.errors, clock: self.clock });

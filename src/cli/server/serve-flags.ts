@@ -38,6 +38,12 @@ const BACKEND_FLAGS: readonly FlagDefinition[] = [
     "a wal directory next to --storage, or the same bucket",
   ),
   defineFlag("--cluster-id", "NAME", "cluster name, used as the prefix of all object keys", "picomq"),
+  defineFlag(
+    "--files",
+    "URI",
+    "root of exported files, shared by all nodes: a directory or s3://BUCKET/PREFIX",
+    "DATA-DIR/files, or files/ in --storage",
+  ),
 ];
 
 /** The locations of a node's state. `pico backup` and `pico restore` take these flags too. */
@@ -61,12 +67,6 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
 
   ...flagGroup("Storage:", [
     ...BACKEND_FLAGS,
-    defineFlag(
-      "--files",
-      "URI",
-      "root of exported files, shared by all nodes: a directory or s3://BUCKET/PREFIX",
-      "DATA-DIR/files, or files/ in --storage",
-    ),
     defineFlag("--schema-registry", "URL", "registry that decodes Avro and Protobuf; credentials go in PICO_SCHEMA_REGISTRY_AUTH", null),
     defineFlag(
       "--mirror",

@@ -135,7 +135,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     failoverTimeoutMs:
       values.number("--failover-timeout-ms", FAILOVER_TIMEOUT_MS_MIN, FAILOVER_TIMEOUT_MS_MAX) ?? FAILOVER_TIMEOUT_MS_DEFAULT,
     ...locations,
-    files: readFilesRoot(values, workingDirectory),
+    files: readStoreRoot(values, "--files", workingDirectory),
     schemaRegistry: readRegistryConfig(values),
     isMirrored: readMirrored(values, locations),
     acceptsMissing: values.isOn("--accept-missing"),
@@ -269,8 +269,9 @@ function readBuckets(
   return { storage, wal };
 }
 
-function readFilesRoot(values: FlagValues, workingDirectory: string): Settings["files"] {
-  const given = values.text("--files");
+/** Reads a flag whose value is a directory or a bucket. */
+export function readStoreRoot(values: FlagValues, flag: string, workingDirectory: string): Settings["files"] {
+  const given = values.text(flag);
   if (given === null) return undefined;
   if (given.text === "") throw invalidFlagValue(given, "is not a directory or a URI such as s3://BUCKET/PREFIX");
   const toAbsolute = (path: string) => resolve(workingDirectory, path);

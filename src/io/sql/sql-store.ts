@@ -93,6 +93,12 @@ export interface ImportPart {
   readonly logRows: readonly LogRow[];
 }
 
+/** All the metadata of a cluster. The log begins with the row at the snapshot's index. */
+export interface DatabaseDump extends ImportPart {
+  readonly clusterIdentity: string;
+  readonly snapshotHead: SnapshotHead;
+}
+
 export interface Lease {
   /** Whether the caller holds it until `expiresAtMs` (database time). */
   readonly held: boolean;

@@ -35,6 +35,7 @@ const FEATURES = {
   compression: { version: 9, label: "compressed records" },
   gaps: { version: 9, label: "gaps in offsets" },
   queues: { version: 9, label: "queues" },
+  producerEpochs: { version: 10, label: "asking another node for a producer's epoch" },
   tokenLimits: { version: 9, label: "limits and subjects of tokens" },
   transactions: { version: 9, label: "Kafka transactions" },
   tables: { version: 9, label: "Iceberg tables and typed columns" },

@@ -39,6 +39,12 @@ export async function openPostgresWal(settings: PostgresWalSettings, clusterId: 
   }
 }
 
+/** Does not connect before the first call, and creates no table. */
+export async function openPostgresWalToRead(settings: PostgresWalSettings, clusterId: string, clock: Clock): Promise<WalStore> {
+  const { PostgresWal } = await import("../../engine/wal/stores/postgres.ts");
+  return new PostgresWal(await openSegmentTable(settings, clusterId, clock), clusterId, settings.parameters.inFlightMax);
+}
+
 /** Lists the registrations that have a WAL in Postgres, without creating the table. */
 export async function inspectPostgresWal(
   settings: PostgresWalSettings,

@@ -9,7 +9,7 @@ import { decodeClaimCheck, pathOfClaimCheck } from "../../lib/claim-check.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import { OCTET_STREAM } from "../../lib/mime.ts";
-import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
+import { supports } from "../../metadata/commands/features.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
@@ -262,7 +262,7 @@ export class ClusterStreams {
   /** Returns the producer's last epoch in the stream, or 0 if it has none. Returns null if the stream is gone or its owner is too old to say. */
   async epochOf(entry: StreamEntry, producerId: string): Promise<number | null> {
     const owner = this.deps.metadata.view.ownerOf(entry)?.owner;
-    if (owner !== undefined && owner.commandVersion < COMMAND_VERSION && owner.state === "live") return null;
+    if (owner?.state === "live" && !supports(owner, "producerEpochs")) return null;
     return (await this.#epochAtOwner(entry.streamId, producerId))?.result ?? null;
   }
 

@@ -10,6 +10,7 @@ import { PicoClient } from "../../../src/client/index.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { describeWithPostgresTools } from "../../support/postgres.ts";
 import { pendingOf, SubscriptionRequests } from "../../support/subscription-requests.ts";
+import { readTable } from "./backup/load.ts";
 import { ClusterClient } from "./cluster-client.ts";
 import { DatabaseDump, emptyBucket, syncBuckets } from "./cluster-copies.ts";
 import { eventually } from "./eventually.ts";
@@ -217,6 +218,35 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
         expect(pendingOf(await subscription.claim())).toEqual(["events/a 1-4"]);
         const moves = restored.nodes.flatMap((node) => readFileSync(node.logPath, "utf8").match(/moving a reader back/g) ?? []);
         expect(moves).toHaveLength(2);
+      },
+      TEST_MS,
+    );
+
+    test(
+      "a queue's first dead letter and a table's commits between the dump and the copy are made again",
+      async () => {
+        await using backup = await setUp("derived-ahead", NO_UPLOADS);
+        const clientOf = ({ nodes }: Cluster) => new PicoClient({ url: `http://127.0.0.1:${nodes[0]?.ports.pico}` });
+        const commit = async (cluster: Cluster, row: string) => {
+          await clientOf(cluster).stream("/rows").append(row);
+          return (await clientOf(cluster).stream("/rows").flushFiles()).location;
+        };
+        const jobs = clientOf(backup.cluster).queue("jobs");
+        await jobs.create();
+        await jobs.send("fails");
+        await clientOf(backup.cluster).stream("/rows").create({ files: "iceberg" });
+        await commit(backup.cluster, "0");
+        await backup.cluster.hold();
+        await backup.takeDump();
+        await jobs.settle({ reject: (await jobs.receive()).map(({ receipt }) => ({ receipt, error: "why" })) });
+        expect(await Array.fromAsync(jobs.deadLetters())).toHaveLength(1);
+        for (const row of ["1", "2"]) await commit(backup.cluster, row);
+        await backup.copyBucket();
+
+        await using restored = await backup.loseAndRestore();
+        await restored.start();
+        expect(await Array.fromAsync(clientOf(restored).queue("jobs").deadLetters())).toMatchObject([{ error: "why" }]);
+        expect(await readTable(minio(), await commit(restored, "3"))).toEqual([0, 1, 2, 3]);
       },
       TEST_MS,
     );

@@ -9,12 +9,15 @@
  * - A newer payload cannot be swept until a command closes its period, and the command log shows whether one did.
  */
 
+import type { LogRow } from "../../../io/sql/sql-store.ts";
 import type { ReadOnlySqliteSource } from "../../../io/sql/sqlite/read-only-source.ts";
 import { readChunks } from "../../../io/storage/chunks.ts";
 import { type Digest, listAll, type ObjectStore } from "../../../io/storage/object-store.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { decodeBatch } from "../../../metadata/commands/command-format.ts";
 import { parsePayloadKey, payloadsPrefix } from "../../../metadata/state/payload-key.ts";
+
+export type CopyEnd = readonly [store: Pick<ObjectStore, "description" | "read" | "size" | "create" | "createStreamed">, key: string];
 
 export interface PayloadCopyDeps {
   readonly clusterId: string;
@@ -48,38 +51,39 @@ export class PayloadCopy {
       const name = parsePayloadKey(clusterId, key);
       if (name === null || !hasScope(name.scopeId) || (await to.size(key)) !== null) continue;
       onProgress(this.stats.payloads);
-      await this.#copy(key, { sizeBytes, sha256: name.sha256 });
+      if (!(await copyPayload([from, key], [to, key], { sizeBytes, sha256: name.sha256 }))) continue;
+      this.stats.payloads += 1;
+      this.stats.payloadBytes += sizeBytes;
     }
     const since = hasPayloads ? this.#passedIndex : appliedIndex;
     this.#passedIndex = appliedIndex;
-    return since !== null && !this.#mayHaveClosed(since, hasScope);
-  }
-
-  async #copy(key: string, digest: Digest): Promise<void> {
-    const { from, to } = this.deps;
-    try {
-      await to.createStreamed(key, readChunks(from, key, { start: 0, end: digest.sizeBytes }), digest);
-      this.stats.payloads += 1;
-      this.stats.payloadBytes += digest.sizeBytes;
-    } catch (error) {
-      if (isPicoError(error, "payload_mismatch")) throw corruptPayload(key, from);
-      const isSwept = isPicoError(error, "storage_failed") && (await from.size(key)) === null;
-      if (!isSwept) throw error;
-    }
-  }
-
-  #mayHaveClosed(index: number, hasScope: CopiedScopes["hasScope"]): boolean {
-    const rows = this.deps.metadata.readLogAbove(index);
-    if (rows === null) return true;
-    return rows.some((row) =>
-      decodeBatch(row.payload, `command log row ${row.index}`).commands.some(
-        (command) => command.type === "close_payloads" && hasScope(command.scopeId),
-      ),
-    );
+    return since !== null && !mayClosePayloads(this.deps.metadata.readLogAbove(since), hasScope);
   }
 }
 
-function corruptPayload(key: string, store: ObjectStore): PicoError {
+/** Returns false if the payload has been swept. Throws `corrupt` if it does not match `digest`. */
+export async function copyPayload([from, key]: CopyEnd, [to, toKey]: CopyEnd, digest: Digest): Promise<boolean> {
+  try {
+    await to.createStreamed(toKey, readChunks(from, key, { start: 0, end: digest.sizeBytes }), digest);
+    return true;
+  } catch (error) {
+    if (isPicoError(error, "payload_mismatch")) throw corruptPayload(key, from);
+    if (isPicoError(error, "storage_failed") && (await from.size(key)) === null) return false;
+    throw error;
+  }
+}
+
+/** `rows` is null if they have been truncated. */
+export function mayClosePayloads(rows: readonly Pick<LogRow, "index" | "payload">[] | null, hasScope: CopiedScopes["hasScope"]): boolean {
+  if (rows === null) return true;
+  return rows.some((row) =>
+    decodeBatch(row.payload, `command log row ${row.index}`).commands.some(
+      (command) => command.type === "close_payloads" && hasScope(command.scopeId),
+    ),
+  );
+}
+
+function corruptPayload(key: string, store: Pick<ObjectStore, "description">): PicoError {
   const remedy = "restore it from an earlier backup, or move it away to back up the rest";
   return new PicoError("corrupt", `the payload ${key} in ${store.description} does not have the SHA-256 in its name; ${remedy}`, {
     where: key,

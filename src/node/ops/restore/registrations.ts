@@ -69,6 +69,22 @@ export async function registerRestore(
   { metadata }: RestoredLog,
   seen: RestoreRegistration,
 ): Promise<RegistrationName> {
+  const self = await fenceAll(options, metadata);
+  for (const { name, committedNumber } of seen.lost) {
+    await propose(metadata, { type: "end", victim: name, lastNumber: committedNumber, successor: null });
+  }
+  await propose(metadata, raiseIds(metadata, seen));
+  assertApplied("end", await metadata.end(0));
+  return self;
+}
+
+type WalName = Pick<CommandOf<"register">, "wal">;
+
+/** Registers the restore, fences every other registration, and returns its own. */
+export async function fenceAll(
+  options: Pick<RestoreOptions, "nodeId" | "clock"> & WalName,
+  metadata: MetadataLog,
+): Promise<RegistrationName> {
   const { nodeId, clock } = options;
   const replaces = metadata.view.node(nodeId)?.lastEpoch ?? null;
   const self = { nodeId, nodeEpoch: Math.max(clock.nowMs(), (replaces ?? -1) + 1) };
@@ -79,11 +95,6 @@ export async function registerRestore(
     // Its database is gone, so a process still running on it is no longer part of this cluster.
     assertApplied("fence", await metadata.propose({ type: "fence", victim: name }, [{ victim: name, counter: null }]).outcome);
   }
-  for (const { name, committedNumber } of seen.lost) {
-    await propose(metadata, { type: "end", victim: name, lastNumber: committedNumber, successor: null });
-  }
-  await propose(metadata, raiseIds(metadata, seen));
-  assertApplied("end", await metadata.end(0));
   return self;
 }
 
@@ -99,12 +110,7 @@ export function raiseIds(
   };
 }
 
-function registerCommand(
-  { wal }: Pick<RestoreOptions, "wal">,
-  { view }: MetadataLog,
-  node: RegistrationName,
-  replaces: number | null,
-): CommandOf<"register"> {
+function registerCommand({ wal }: WalName, { view }: MetadataLog, node: RegistrationName, replaces: number | null): CommandOf<"register"> {
   return {
     type: "register",
     node,
@@ -117,7 +123,7 @@ function registerCommand(
   };
 }
 
-async function propose(metadata: MetadataLog, command: Command): Promise<void> {
+export async function propose(metadata: MetadataLog, command: Command): Promise<void> {
   assertApplied(command.type, await metadata.propose(command).outcome);
 }
 

@@ -118,7 +118,7 @@ function databasePath({ metadata, storage }: StateLocations): string {
   if (metadata.kind === "postgres") {
     throw new PicoError(
       "settings",
-      "pico restore only creates SQLite files; restore Postgres from its own backup, or name a file with --meta-url sqlite:PATH",
+      "without --from, pico restore only creates SQLite files; name a cluster's backup with --from, or a file with --meta-url sqlite:PATH",
       { flag: "--meta-url", isStartup: true },
     );
   }

@@ -30,7 +30,10 @@ export async function repairAfterRestore(deps: RestoreRepairDeps, log: StateLog<
   const history: QueueRecord[] = [];
   await StateLog.open<QueueRecord>(deps, log.name, QUEUE_RECORD_VERSION, (record) => history.push(record));
   const { lost, dead } = state.totals;
-  const missing = deathsAfter(history, storedBatch).filter(({ streamId, offset }) => state.entries.find(streamId, offset) === undefined);
+  // A message that is trimmed died before any backup of this metadata, so its dead letter was deleted rather than lost.
+  const isMissing = ({ streamId, offset }: Entry) =>
+    state.entries.find(streamId, offset) === undefined && offset >= (deps.metadata.view.streamById(streamId)?.startOffset ?? 0);
+  const missing = deathsAfter(history, storedBatch).filter(isMissing);
   if (rewinds.size === 0 && missing.length === 0) return;
   // They are appended again, unless the source has lost them too.
   for (const entry of missing) state.entries.add(entry, "dead", 0);

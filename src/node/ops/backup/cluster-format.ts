@@ -1,0 +1,127 @@
+/**
+ * The format of a cluster's backup. All its keys are below `<cluster>.backup/`:
+ *
+ * | key | content |
+ * | --- | --- |
+ * | `objects/<key>` | a data object or a payload |
+ * | `files/<SHA-256 of the key>` | a data file or a manifest of a table. Its own key may have characters that cannot be listed |
+ * | `mirror/snapshot/<time>/…` | the image, as rows in the format of a mirrored snapshot, whose manifest is written last |
+ *
+ * The image has the rows `info` (JSON), `log` (a mirrored chunk), `state/<key>`, `wal/<node id>/<epoch>/<number>`, `table/<key>`, and
+ * `objects/<key>` or `files/<key>` with the size of each copy.
+ */
+import type { DatabaseDump, SnapshotRow } from "../../../io/sql/sql-store.ts";
+import type { ObjectStore } from "../../../io/storage/object-store.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import type { RegistrationName } from "../../../lib/identity/registration.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { decodeLogChunk, encodeLogChunk } from "../../../metadata/mirror/chunk-format.ts";
+import { findMirror } from "../../../metadata/mirror/mirror-reader.ts";
+import { checksumOf, manifestKey, partKey } from "../../../metadata/mirror/object-format.ts";
+import { encodeSnapshotManifest, encodeSnapshotPart, type SnapshotManifest } from "../../../metadata/mirror/snapshot-format.ts";
+import { mirroredRows, readSnapshotManifest, verifyMirroredSnapshot } from "../../../metadata/mirror/snapshot-reader.ts";
+import { RowSum } from "../../../metadata/state/state-hash.ts";
+
+const VERSION = 1;
+const PART_BYTES = 8 * MIB;
+
+/** An object that never changes, so that later backups need not copy it again. */
+export interface Item {
+  readonly store: "objects" | "files";
+  readonly key: string;
+  readonly sizeBytes: number;
+}
+
+export interface CopiedSegment {
+  readonly name: RegistrationName;
+  readonly number: number;
+  readonly bytes: Uint8Array;
+}
+
+/** The state of a cluster at one moment. */
+export interface ClusterImage {
+  readonly atMs: number;
+  readonly database: DatabaseDump;
+  readonly segments: readonly CopiedSegment[];
+  readonly items: readonly Item[];
+  /** The metadata files and version hints of tables. A restored cluster writes others under the same keys. */
+  readonly tableFiles: readonly SnapshotRow[];
+  /** The root in the URLs of the tables' files. */
+  readonly filesRoot: string;
+}
+
+export function backupRoot(clusterId: string): string {
+  return `${clusterId}.backup`;
+}
+
+export function backupKey(clusterId: string, { store, key }: Item): string {
+  return `${backupRoot(clusterId)}/${store}/${store === "files" ? Bun.CryptoHasher.hash("sha256", key, "hex") : key}`;
+}
+
+/** Returns the manifest of the newest complete image, or null if there is none. */
+export async function findImage(store: ObjectStore, clusterId: string): ReturnType<typeof readSnapshotManifest> {
+  const [newest] = (await findMirror(store, backupRoot(clusterId))).snapshots;
+  return newest === undefined ? null : readSnapshotManifest(store, backupRoot(clusterId), newest);
+}
+
+/** Resolves once the image has been read back. `index` must be above that of every earlier image. */
+export async function writeImage(store: ObjectStore, clusterId: string, index: number, image: ClusterImage): Promise<void> {
+  const { atMs, filesRoot, database } = image;
+  const { clusterIdentity, snapshotHead, logRows } = database;
+  const cluster = { clusterId: backupRoot(clusterId), clusterIdentity };
+  const info = { version: VERSION, atMs, filesRoot, snapshotHead: { ...snapshotHead, rowSum: String(snapshotHead.rowSum) } };
+  const rows: SnapshotRow[] = [
+    { key: "info", value: utf8Encoder.encode(JSON.stringify(info)) },
+    { key: "log", value: encodeLogChunk(cluster, { rows: logRows, contiguousFrom: Math.max(1, snapshotHead.index) }) },
+    ...database.snapshotRows.map(({ key, value }) => ({ key: `state/${key}`, value })),
+    ...image.segments.map(({ name, number, bytes }) => ({ key: `wal/${name.nodeId}/${name.nodeEpoch}/${number}`, value: bytes })),
+    ...image.tableFiles.map(({ key, value }) => ({ key: `table/${key}`, value })),
+    ...image.items.map((item) => ({ key: `${item.store}/${item.key}`, value: utf8Encoder.encode(String(item.sizeBytes)) })),
+  ];
+  const sum = new RowSum();
+  const parts: SnapshotManifest["parts"][number][] = [];
+  let [start, sizeBytes] = [0, 0];
+  for (const [at, { key, value }] of rows.entries()) {
+    sum.add(key, value);
+    sizeBytes += key.length + value.length;
+    if (sizeBytes < PART_BYTES && at < rows.length - 1) continue;
+    const bytes = encodeSnapshotPart(cluster, index, parts.length, rows.slice(start, at + 1));
+    await store.create(partKey(cluster.clusterId, index, parts.length), bytes);
+    parts.push({ bytes: bytes.length, checksum: checksumOf(bytes) });
+    [start, sizeBytes] = [at + 1, 0];
+  }
+  const manifest = { head: { index, rowId: clusterIdentity, rowCount: sum.rowCount, rowSum: sum.rowSum }, parts };
+  await store.create(manifestKey(cluster.clusterId, index), encodeSnapshotManifest(cluster, manifest));
+  await verifyMirroredSnapshot(store, cluster.clusterId, manifest);
+}
+
+/** Throws `settings` if there is no complete backup, and `corrupt` or `incompatible` if it cannot be read. */
+export async function readImage(store: ObjectStore, clusterId: string): Promise<ClusterImage> {
+  const root = backupRoot(clusterId);
+  const manifest = await findImage(store, clusterId);
+  if (manifest === null) {
+    const message = `${store.description} has no complete backup below ${root}/; check --from and --cluster-id`;
+    throw new PicoError("settings", message, { isStartup: true });
+  }
+  const byKind = Map.groupBy((await Array.fromAsync(mirroredRows(store, root, manifest))).flat(), ({ key }) => key.split("/", 1)[0]);
+  const rowsOf = (kind: string): SnapshotRow[] =>
+    (byKind.get(kind) ?? []).map(({ key, value }) => ({ key: key.slice(kind.length + 1), value }));
+  const only = (kind: string): Uint8Array => rowsOf(kind)[0]?.value ?? new Uint8Array();
+  const { version, atMs, filesRoot, snapshotHead: head } = JSON.parse(Buffer.from(only("info")).toString());
+  if (version !== VERSION) {
+    throw new PicoError("incompatible", `the backup has version ${version}, but this program reads ${VERSION}; upgrade PicoMQ`, {
+      version,
+    });
+  }
+  const { rows: logRows, clusterIdentity } = decodeLogChunk(only("log"), root, Math.max(1, head.index));
+  const database = { clusterIdentity, snapshotHead: { ...head, rowSum: BigInt(head.rowSum) }, snapshotRows: rowsOf("state"), logRows };
+  const segments = rowsOf("wal").map(({ key, value: bytes }) => {
+    const [nodeId = 0, nodeEpoch = 0, number = 0] = key.split("/").map(Number);
+    return { name: { nodeId, nodeEpoch }, number, bytes };
+  });
+  const items = (["objects", "files"] as const).flatMap((kind) =>
+    rowsOf(kind).map(({ key, value }) => ({ store: kind, key, sizeBytes: Number(Buffer.from(value).toString()) })),
+  );
+  return { atMs, database, segments, items, tableFiles: rowsOf("table"), filesRoot };
+}
