@@ -63,7 +63,10 @@ function bindPort(listener: KafkaListener, { listen, isPortOptional }: KafkaList
   return bind(listen.port);
 }
 
-function createContext({ createsTopics, partitionsDefault = 1 }: KafkaListenerSettings, deps: KafkaDeps): Omit<KafkaContext, "responses"> {
+function createContext(
+  { createsTopics, partitionsDefault = 1, rebalanceDelayMs = 0 }: KafkaListenerSettings,
+  deps: KafkaDeps,
+): Omit<KafkaContext, "responses"> {
   const { settings, core, log, work, stopping, stats } = deps;
   const { metadata, router, gate, liveness } = core;
   const notices = new Notices(systemClock, log);
@@ -73,7 +76,13 @@ function createContext({ createsTopics, partitionsDefault = 1 }: KafkaListenerSe
     log,
     notices,
     fetchStats: stats.fetches,
-    settings: { clusterId: settings.clusterId, createsTopics, partitionsDefault, requestBytesMax: settings.requestBytesMax },
+    settings: {
+      clusterId: settings.clusterId,
+      createsTopics,
+      partitionsDefault,
+      rebalanceDelayMs,
+      requestBytesMax: settings.requestBytesMax,
+    },
     metadata,
     engine: core.engine,
     streams: core.streams,

@@ -28,6 +28,8 @@ export interface KafkaSettings {
   readonly createsTopics: boolean;
   /** The partitions of a topic that is created without a number. */
   readonly partitionsDefault: number;
+  /** How long a group that was empty waits for another member. */
+  readonly rebalanceDelayMs: number;
   /** The largest batch, and the largest request other than Produce. */
   readonly requestBytesMax: number;
 }

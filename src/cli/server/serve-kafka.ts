@@ -14,6 +14,7 @@ import { parseDuration } from "../framework/quantities.ts";
 import { type NetworkInterfaces, reachableHosts } from "./own-address.ts";
 
 const KAFKA_PORT = 9092;
+const REBALANCE_DELAY_MS_MAX = 300_000;
 const OFFSETS_RETENTION_MS_MIN = 60_000;
 /** The longest name in DNS. The address must also fit in a heartbeat. */
 const HOST_LENGTH_MAX = 253;
@@ -36,6 +37,7 @@ export function readKafkaSettings(
     advertised: advertise === null ? defaultAdvertised(listen, settings, readInterfaces) : readAdvertised(advertise),
     createsTopics: !values.isOn("--no-kafka-auto-create"),
     partitionsDefault: values.number("--kafka-partitions", 1, PARTITIONS_MAX) ?? undefined,
+    rebalanceDelayMs: values.number("--kafka-rebalance-delay-ms", 0, REBALANCE_DELAY_MS_MAX) ?? undefined,
   };
 }
 

@@ -40,6 +40,8 @@ export interface KafkaListenerSettings {
   readonly createsTopics: boolean;
   /** The partitions of a topic that a client creates without a number. @default 1 */
   readonly partitionsDefault?: number | undefined;
+  /** How long a group that was empty waits for another member. @default 0 */
+  readonly rebalanceDelayMs?: number | undefined;
 }
 
 export type MetadataSettings =

@@ -30,6 +30,21 @@ test("a waiting join completes when the silent member's session ends", async () 
   expect(await settled(joining)).toMatchObject({ generation: 2, members: [{}] });
 });
 
+test("a group that was empty waits for its initial delay after each new member, up to the rebalance timeout", async () => {
+  using nodes = new NodeGroup();
+  const node = await nodes.start(1);
+  const join = (group: string, rebalanceTimeoutMs: number) =>
+    node.groups.classic.join(group, { ...joinRequest(null, { rebalanceTimeoutMs }), initialDelayMs: 3000 }, NEVER);
+  const [first, hurried] = [join("g", 60_000), join("hurried", 1000)];
+  await nodes.clock.advance(2000);
+  expect(await settled(hurried)).toMatchObject({ generation: 1 });
+  const second = join("g", 60_000);
+  await nodes.clock.advance(2500);
+  expect(Bun.peek.status(first)).toBe("pending");
+  await nodes.clock.advance(1000);
+  expect(await settled(Promise.all([first, second]))).toMatchObject([{ generation: 1, members: [{}, {}] }, { generation: 1 }]);
+});
+
 test("members and offsets survive snapshots and a crash", async () => {
   using nodes = new NodeGroup();
   const node = await nodes.start(1);

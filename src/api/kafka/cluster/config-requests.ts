@@ -9,6 +9,7 @@ import { KafkaError } from "../wire/errors.ts";
 import type { DescribeConfigsResource, IncrementalAlterConfigsRequestAlterableConfig } from "../wire/messages.ts";
 import { CLEANUP_POLICY, changeCleanupPolicy, cleanupPolicyOf, readCleanupPolicy } from "./cleanup-policy.ts";
 import { forEachTopic } from "./each-topic.ts";
+import { inertOptionsOf } from "./inert-configs.ts";
 import { authorizeChange, DESCRIBE_PERMISSIONS } from "./permissions.ts";
 import type { TopicAdmin } from "./topic-admin.ts";
 import {
@@ -55,8 +56,9 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     // Otherwise a new retention limit would turn the policy `compact` into `compact,delete`.
     const isImplied = optionOf(settings, "compact") && optionOf(settings, "compactRetention") === null;
     const { compactRetention } = readCleanupPolicy(cleanupPolicyOf(settings));
-    const change = toChange({ ...(isImplied && { compactRetention }), ...read(settings) });
-    if (!isDryRun) await admin.configure(topic, change);
+    const values = { ...(isImplied && { compactRetention }), ...read(settings) };
+    const change = toChange(values);
+    if (!isDryRun) await admin.configure(topic, { ...change, options: { ...change.options, ...inertOptionsOf(values) } });
     return {};
   }
 

@@ -11,6 +11,7 @@ import { type ErrorOverrides, toKafkaError } from "../error-mapping.ts";
 import type { KafkaContext } from "../handler.ts";
 import type { KafkaTopic } from "../partitions.ts";
 import { KafkaError } from "../wire/errors.ts";
+import { INERT_PREFIX } from "./inert-configs.ts";
 
 /** Admin clients retry `NOT_CONTROLLER` by themselves. */
 const ADMIN_ERRORS: ErrorOverrides = { unavailable: "NOT_CONTROLLER", fenced_node: "NOT_CONTROLLER" };
@@ -97,7 +98,8 @@ export class TopicAdmin {
   #withoutIgnored(options: OptionsChange): OptionsChange {
     if (options.compact === true || hasFeature(this.context.metadata.view, "streamOptions")) return options;
     const isRaised = Number(options.kafkaMaxMessageBytes) > KAFKA_BATCH_BYTES_DEFAULT;
-    const isIgnored = (name: string): boolean => COMPACTION_TUNING.includes(name) || (name === "kafkaMaxMessageBytes" && !isRaised);
+    const isIgnored = (name: string): boolean =>
+      name.startsWith(INERT_PREFIX) || COMPACTION_TUNING.includes(name) || (name === "kafkaMaxMessageBytes" && !isRaised);
     return Object.fromEntries(Object.entries(options).filter(([name]) => !isIgnored(name)));
   }
 

@@ -1,8 +1,4 @@
-/**
- * The topic configs of Kafka 4.4, and those that it has removed. Those in the table of settings are stored. Any other config that
- * only tunes Kafka's own storage or replication is accepted and dropped, and so are the limits on old timestamps and on
- * decompressed sizes.
- */
+/** Reads and describes topic configs: those in the table of settings, and those that have no effect. */
 
 import { quoteInput } from "../../../wire/quote-input.ts";
 import {
@@ -18,6 +14,7 @@ import {
 import { COMMON_SETTINGS, type StoredSections } from "../../../wire/stream-settings.ts";
 import { KafkaError, type KafkaErrorName } from "../wire/errors.ts";
 import { CLEANUP_POLICY, cleanupPolicyOf, readCleanupPolicy } from "./cleanup-policy.ts";
+import { INERT_CONFIGS, INERT_PREFIX, LONG_MAX } from "./inert-configs.ts";
 
 /** Kafka's `ConfigType` and `ConfigSource`. */
 export const CONFIG_TYPES = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
@@ -32,8 +29,6 @@ export interface ConfigEntry {
 }
 
 const NO_LIMIT = "-1";
-/** Stored as the largest safe integer. Tools that compare configs must get back what they have set. */
-const LONG_MAX = "9223372036854775807";
 
 const STORED_CONFIGS = settingsWith("kafka", COMMON_SETTINGS);
 
@@ -43,25 +38,20 @@ type Check = (value: string) => string | null;
 const integer: Check = (value) => (/^[+-]?\d{1,19}$/.test(value) ? null : "expected a whole number");
 const flag: Check = (value) => (/^(true|false)$/i.test(value) ? null : "expected true or false");
 const anything: Check = () => null;
+const codec: Check = (value) => (/^(producer|uncompressed|gzip|snappy|lz4|zstd)$/.test(value) ? null : "expected producer or a codec");
 
-const checkAll = (names: readonly string[], check: Check) => names.map((name) => [name, check] as const);
+const INERT_CHECKS: ReadonlyMap<string, Check> = new Map(
+  INERT_CONFIGS.map(([name, type]) => [name, { boolean: flag, string: codec, int: integer, long: integer }[type]]),
+);
 
-const CHECKS: ReadonlyMap<string, Check> = new Map([
-  ["compression.type", (value) => (/^(producer|uncompressed|gzip|snappy|lz4|zstd)$/.test(value) ? null : "expected producer or a codec")],
-  ...checkAll(["message.timestamp.before.max.ms", "message.timestamp.difference.max.ms", "max.decompressed.message.bytes"], integer),
-  ...checkAll(
-    ["segment.bytes", "segment.ms", "segment.jitter.ms", "segment.index.bytes", "index.interval.bytes", "internal.segment.bytes"],
-    integer,
-  ),
-  ...checkAll(["flush.messages", "flush.ms", "file.delete.delay.ms", "min.insync.replicas"], integer),
-  ...checkAll(["compression.gzip.level", "compression.lz4.level", "compression.zstd.level"], integer),
-  ...checkAll(["local.retention.ms", "local.retention.bytes", "remote.copy.lag.ms", "remote.copy.lag.bytes"], integer),
-  ...checkAll(
-    ["preallocate", "unclean.leader.election.enable", "message.downconversion.enable", "errors.deadletterqueue.group.enable"],
-    flag,
-  ),
-  ...checkAll(["remote.storage.enable", "remote.log.copy.disable", "remote.log.delete.on.disable"], flag),
-  ...checkAll(["leader.replication.throttled.replicas", "follower.replication.throttled.replicas", "message.format.version"], anything),
+/** These are accepted and dropped: Kafka has removed or hides them, or sets them only during a reassignment. */
+const DROPPED_CHECKS: ReadonlyMap<string, Check> = new Map([
+  ["follower.replication.throttled.replicas", anything],
+  ["internal.segment.bytes", integer],
+  ["leader.replication.throttled.replicas", anything],
+  ["message.downconversion.enable", flag],
+  ["message.format.version", anything],
+  ["message.timestamp.difference.max.ms", integer],
 ]);
 
 interface GivenConfig {
@@ -89,13 +79,18 @@ export function readTopicConfigs(configs: readonly GivenConfig[]): Record<string
     const setting = STORED_CONFIGS.find(({ kafka }) => kafka.name === name);
     if (name === CLEANUP_POLICY) Object.assign(values, readCleanupPolicy(value));
     else if (setting !== undefined) values[setting.name] = value === null ? storedValue(setting, {}) : readSetting(setting, value.trim());
-    else if (value !== null) checkValue(name, value.trim(), CHECKS.get(name));
+    else if (value !== null) checkValue(name, value.trim(), INERT_CHECKS.get(name) ?? DROPPED_CHECKS.get(name));
+    if (INERT_CHECKS.has(name)) values[INERT_PREFIX + name] = value?.trim() ?? null;
   }
   return values;
 }
 
 /** The defaults of the settings that are topic configs, by name. */
-export const CONFIG_DEFAULTS = { ...byName(STORED_CONFIGS, (setting) => setting.default), ...readCleanupPolicy(null) };
+export const CONFIG_DEFAULTS = {
+  ...byName(STORED_CONFIGS, (setting) => setting.default),
+  ...readCleanupPolicy(null),
+  ...readTopicConfigs(INERT_CONFIGS.map(([name]) => ({ name, value: null }))),
+};
 
 function checkValue(name: string, value: string, check: Check | undefined): void {
   if (check === undefined) throw new KafkaError("INVALID_CONFIG", `unknown topic config ${quoteInput(name)}`);
@@ -125,6 +120,7 @@ export function defaultConfig(
 
 function settingConfig(name: string, { type, kafka }: SettingWith<"kafka">, value: SettingValue, documentation: string): ConfigEntry {
   if (isNumberType(type)) {
+    // Tools that compare configs must get back what they have set.
     const shown = value === Number.MAX_SAFE_INTEGER ? LONG_MAX : (value ?? kafka.noLimit ?? NO_LIMIT);
     return defaultConfig(name, shown, (type.max ?? Infinity) < 2 ** 31 ? "int" : "long", documentation);
   }
@@ -155,8 +151,11 @@ export function describeTopicConfigs(stored: Partial<StoredSections>): ConfigEnt
   );
   return sortByName([
     policy.value === "delete" ? policy : { ...policy, configSource: CONFIG_SOURCES.topic },
-    defaultConfig("compression.type", "producer", "string", "Batches keep the producer's codec, unless they are very small or large."),
-    defaultConfig("min.insync.replicas", 1, "int", "Every write is durable before it is acknowledged."),
+    ...INERT_CONFIGS.map(([name, type, fallback]) => {
+      const value = stored.options?.[INERT_PREFIX + name];
+      const entry = defaultConfig(name, value ?? fallback, type, "Has no effect in PicoMQ.");
+      return value === undefined ? entry : { ...entry, configSource: CONFIG_SOURCES.topic };
+    }),
     ...STORED_CONFIGS.map((setting) => {
       const value = storedValue(setting, stored);
       const entry = settingConfig(setting.kafka.name, setting, value, setting.kafka.text ?? `${setting.description}.`);

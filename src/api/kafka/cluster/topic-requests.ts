@@ -1,5 +1,6 @@
 /** CreateTopics, DeleteTopics and CreatePartitions. Each responds once its changes are durable, whatever its timeout. */
 import { PARTITIONS_MAX } from "../../../lib/limits.ts";
+import { withOptions } from "../../../metadata/commands/stream-options.ts";
 import { toStored } from "../../../wire/stream-settings.ts";
 import type { Handlers, KafkaContext } from "../handler.ts";
 import { authorizeTopic } from "../partitions.ts";
@@ -8,6 +9,7 @@ import { KafkaError } from "../wire/errors.ts";
 import type { CreateTopicsRequestCreatableTopic } from "../wire/messages.ts";
 import { ZERO_UUID } from "../wire/schema.ts";
 import { forEachTopic } from "./each-topic.ts";
+import { inertOptionsOf } from "./inert-configs.ts";
 import { authorizeChange } from "./permissions.ts";
 import type { TopicAdmin } from "./topic-admin.ts";
 import { describeTopicConfigs, readTopicConfigs, withValues } from "./topic-configs.ts";
@@ -28,7 +30,9 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
           admin.checkFree(name);
           checkNotInternal(topic.name);
           const numPartitions = partitionCountOf(context, topic);
-          const settings = toStored(readTopicConfigs(withValues(topic.configs, "INVALID_CONFIG")));
+          const values = readTopicConfigs(withValues(topic.configs, "INVALID_CONFIG"));
+          const { retention, options } = toStored(values);
+          const settings = { retention, options: withOptions({ options: options ?? {} }, inertOptionsOf(values)).options };
           const topicId = body.validateOnly ? ZERO_UUID : ids.uuidOf(await admin.create(name, numPartitions, settings));
           const configs = describeTopicConfigs(settings).map((entry) => ({ ...entry, readOnly: false, isSensitive: false }));
           return { topicId, numPartitions, replicationFactor: 1, configs };

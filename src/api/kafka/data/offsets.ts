@@ -1,6 +1,7 @@
 /** ListOffsets, OffsetForLeaderEpoch and DeleteRecords. */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { takeTurn } from "../../../lib/async/work-queue.ts";
+import { sleep } from "../../../lib/clock.ts";
 import { unavailable } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { NO_LEADER_EPOCH } from "../brokers.ts";
@@ -20,6 +21,9 @@ const HIGHEST_TIMESTAMP = -3;
 const HIGH_WATERMARK = -1;
 /** Partitions of one request in progress at once. Each may read from the store. */
 const CONCURRENCY = 16;
+/** A trim stops at an open transaction, and a partition learns of a commit only after the producer. So DeleteRecords waits this long. */
+const MARKER_WAIT_MS_MAX = 2000;
+const MARKER_POLL_MS = 20;
 
 export async function listOffsets(
   context: KafkaContext,
@@ -84,15 +88,18 @@ export async function offsetForLeaderEpoch(
 
 export async function deleteRecords(
   context: KafkaContext,
-  { topics }: RequestBody<"DeleteRecords">,
+  { topics, timeoutMs }: RequestBody<"DeleteRecords">,
   { grant }: Call,
 ): Promise<ResponseBody<"DeleteRecords">> {
-  const { partitions, streams } = context;
+  const { clock, partitions, streams } = context;
+  const deadlineMs = clock.monotonicMs() + Math.min(timeoutMs / 2, MARKER_WAIT_MS_MAX);
   const results = await forEachPartition(context, topics, async ({ name }, { partitionIndex, offset }) => {
     const entry = await partitions.resolve(name, partitionIndex, grant, "trim");
     if (cleanupPolicyOf(entry.settings) === "compact")
       throw new KafkaError("POLICY_VIOLATION", `topic ${name} is only compacted; add delete to its cleanup.policy first`);
-    const { startOffset } = await streams.trim(entry.name, trimPointOf(offset, await streams.head(entry.name)));
+    const trimPoint = trimPointOf(offset, await streams.head(entry.name));
+    while (clock.monotonicMs() < deadlineMs && (await streams.head(entry.name)).nextOffset < trimPoint) await sleep(clock, MARKER_POLL_MS);
+    const { startOffset } = await streams.trim(entry.name, trimPoint);
     return { lowWatermark: startOffset };
   });
   return {

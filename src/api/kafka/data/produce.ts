@@ -4,13 +4,15 @@
  * write, and each partition gets its batches in the order sent.
  */
 import { BackgroundDecompressor } from "../../../engine/kafka-batch/compression.ts";
-import { type PackedRecords, WrappedBatch } from "../../../engine/records/packed-records.ts";
+import { WrappedBatch } from "../../../engine/records/packed-records.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Job, runInline, type Steps } from "../../../lib/async/work-queue.ts";
+import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { supports } from "../../../metadata/commands/features.ts";
+import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { enableFeature, tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { SubmittedAppend, TransactionTerms } from "../../../services/streams/stream-service.ts";
@@ -30,6 +32,7 @@ import {
   peekProducer,
   peekRecordCount,
 } from "../records/produce-batch.ts";
+import { checkRecords, InvalidRecords } from "../records/record-rules.ts";
 import { storedIdOf } from "../transactional-ids.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
@@ -52,6 +55,8 @@ const PRODUCER_REQUESTS_MAX = 5;
 const SEND_WINDOW_MS = 60;
 /** From this version on, a producer leaves it to the partition to join its transaction (KIP-890). */
 const ADDS_PARTITION_VERSION_MIN = 12;
+/** The invalid records that one response names. This is the size of librdkafka's largest batch, by default. */
+const RECORD_ERRORS_MAX = 10_000;
 /** After these errors, a client sends the batch to the same partition again. */
 const TEMPORARY_ERRORS: ReadonlySet<number | undefined> = new Set([
   ERROR_CODES.NOT_LEADER_OR_FOLLOWER,
@@ -74,6 +79,7 @@ interface Progress {
   readonly call: ProduceCall;
   readonly mayWait: MayWait;
   decompressedBytesLeft: number;
+  recordErrorsLeft: number;
   /** By stream id, the submissions that wait for their stream to open, or for a busy node. They never reject. */
   readonly waiting: Map<number, Promise<unknown>>;
 }
@@ -123,6 +129,7 @@ export class Producing {
       call,
       mayWait: this.#backpressure.limitOf(request.body, call.signal),
       decompressedBytesLeft: PRODUCE_DECOMPRESSED_BYTES_MAX,
+      recordErrorsLeft: RECORD_ERRORS_MAX,
       waiting: new Map(),
     };
     const parts: (ResolvedPart | FailedPart)[] = [];
@@ -221,6 +228,11 @@ export class Producing {
     const options = { background: this.#background, mayWrap, isAppendTime: usesAppendTime(entry.settings) };
     const batch = yield* decodeProduceBatch(bytes, progress.request.version, limits, options);
     if (chargedBytes > 0) progress.decompressedBytesLeft += chargedBytes - batch.decompressedBytes;
+    const aheadMsMax = optionOf(entry.settings, "kafkaTimestampAheadMs");
+    const rules = { needsKeys: isCompacted(entry.settings), nowMs: this.context.metadata.databaseNowMs(), aheadMsMax };
+    const invalid = yield* checkRecords(bytes ?? EMPTY_BYTES, batch, rules, progress.recordErrorsLeft);
+    progress.recordErrorsLeft -= invalid?.recordErrors.length ?? 0;
+    if (invalid !== null) throw invalid;
     this.#heldBytes += heldBytesOf(batch);
     return batch;
   }
@@ -305,18 +317,17 @@ export class Producing {
   #failure(topic: string, index: number, error: unknown): PartitionResponse {
     const { errorCode, message } = toKafkaError(this.context, error);
     const errorMessage = isPicoError(error, "closed") ? `topic ${topic} is closed and accepts no more records` : message;
-    return { index, errorCode, errorMessage, baseOffset: -1 };
+    return { index, errorCode, errorMessage, baseOffset: -1, recordErrors: error instanceof InvalidRecords ? error.recordErrors : [] };
   }
 
   #append(
-    { name, streamId, settings }: StreamEntry,
+    { name, streamId }: StreamEntry,
     { records }: ProduceBatch,
     sent: SentBatch | null,
     version: number,
     transaction: TransactionTerms | undefined,
   ): MaybePromise<SubmittedAppend> {
-    const { metadata, streams } = this.context;
-    checkTimestamps(records, metadata.databaseNowMs(), optionOf(settings, "kafkaTimestampAheadMs"));
+    const { streams } = this.context;
     const request = { name, records, close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
     if (sent === null) return streams.submit(request);
     const ifUnknown = this.#rejected.mayBeFirst(sent, streamId, version) ? "accept" : "retry";
@@ -338,16 +349,4 @@ function isAbandoned(error: unknown, recordCount: number): boolean {
 
 function checkOptions({ acks }: RequestBody<"Produce">): void {
   if (acks < -1 || acks > 1) throw new KafkaError("INVALID_REQUIRED_ACKS", `invalid acks ${acks}: expected 0, 1 or all`);
-}
-
-/** One record from the far future would slow every later search by time once it is trimmed. */
-function checkTimestamps({ batches }: PackedRecords, nowMs: number, aheadMsMax: number): void {
-  for (const { createTimes } of batches) {
-    if (createTimes === null || createTimes.maxMs <= nowMs + aheadMsMax) continue;
-    const problem = `the timestamp ${createTimes.maxMs} is more than ${aheadMsMax} ms ahead of the server's time ${nowMs}`;
-    throw new KafkaError(
-      "INVALID_TIMESTAMP",
-      `${problem}; use milliseconds since 1970, check the producer's clock, or raise message.timestamp.after.max.ms`,
-    );
-  }
 }

@@ -67,6 +67,7 @@ function readJoin({ body, version, clientId }: KafkaRequest<"JoinGroup">, call: 
     },
     needsIdFirst: version >= 4,
     canSkipAssignment: version >= 9,
+    initialDelayMs: call.context.settings.rebalanceDelayMs,
   };
 }
 

@@ -71,6 +71,8 @@ export class ClassicMembership {
   readonly #offeredIds = new Map<string, number>();
   /** When the members that have not joined, or not synced, are removed. */
   #phaseEndMs = Number.POSITIVE_INFINITY;
+  /** Set while a group that was empty waits for more members. */
+  #delayEndMs: number | null = null;
   #hasUnsavedChange = false;
   #unsavedLeavers: string[] = [];
 
@@ -135,6 +137,7 @@ export class ClassicMembership {
     }
     this.protocolType = request.protocolType;
     if (previous === undefined) {
+      if (this.size === 0 || this.#delayEndMs !== null) this.#delayEndMs = nowMs + (request.initialDelayMs ?? 0);
       this.#offeredIds.delete(memberId ?? newId);
       this.#awaitRebalance(this.#add({ memberId: memberId ?? newId, ...profile, ...NO_SHARE }, true, nowMs), nowMs, reply);
     } else if (memberId === null) this.#replace(previous, request, newId, nowMs, reply);
@@ -275,7 +278,7 @@ export class ClassicMembership {
   /** When `reconcile` may next have something to do by itself. Infinite if never. */
   get dueAtMs(): number {
     const hasPhase = this.state === "PreparingRebalance" || this.#members.values().some(({ mustSync }) => mustSync);
-    const phaseEndMs = hasPhase ? this.#phaseEndMs : Number.POSITIVE_INFINITY;
+    const phaseEndMs = hasPhase ? Math.min(this.#phaseEndMs, this.#delayEndMs ?? this.#phaseEndMs) : Number.POSITIVE_INFINITY;
     return this.#members.values().reduce((dueMs, member) => Math.min(dueMs, sessionEndOf(member)), phaseEndMs);
   }
 
@@ -288,6 +291,8 @@ export class ClassicMembership {
     const expired = [...this.#members.values()].filter((member) => nowMs >= sessionEndOf(member) || (isOverdue && isLate(member)));
     for (const member of expired) this.#remove(member, nowMs);
     if (this.state !== "PreparingRebalance") return;
+    if (this.size > 0 && !isOverdue && nowMs < (this.#delayEndMs ?? nowMs)) return;
+    this.#delayEndMs = null;
     const joined = [...this.#members.values()].filter(({ onJoined }) => onJoined !== null);
     if (joined.length === this.size || (isPreparing && isOverdue && joined.length > 0)) this.#startGeneration(joined, nowMs);
     else if (isOverdue) this.#startPhase(nowMs);

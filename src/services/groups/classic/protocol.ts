@@ -60,6 +60,8 @@ export interface ClassicJoin {
   readonly needsIdFirst: boolean;
   /** The client understands `skipsAssignment`. */
   readonly canSkipAssignment: boolean;
+  /** How long a group that was empty waits for another member, so that members that start together need one rebalance. @default 0 */
+  readonly initialDelayMs?: number;
 }
 
 export interface JoinedGeneration {

@@ -44,12 +44,13 @@ test.each([1, 3])("a topic with %i partitions is created, changed, grown and del
   expect((await create({ name }))?.errorCode).toBe(ERROR_CODES.TOPIC_ALREADY_EXISTS);
 
   await client.request("IncrementalAlterConfigs", 1, { resources: [{ ...resource, configs: configs({ "retention.bytes": "900" }) }] });
-  expect(await overridesOf(name)).toEqual(["retention.bytes=900", "retention.ms=5000"]);
+  expect(await overridesOf(name)).toEqual(["min.insync.replicas=2", "retention.bytes=900", "retention.ms=5000", "segment.bytes=52428800"]);
   await client.request("IncrementalAlterConfigs", 1, {
-    resources: [{ ...resource, configs: [{ name: "retention.ms", configOperation: 1 }] }],
+    resources: [{ ...resource, configs: ["retention.ms", "segment.bytes"].map((name) => ({ name, configOperation: 1 })) }],
   });
-  expect(await overridesOf(name)).toEqual(["retention.bytes=900"]);
+  expect(await overridesOf(name)).toEqual(["min.insync.replicas=2", "retention.bytes=900"]);
   await client.request("AlterConfigs", 2, { resources: [{ ...resource, configs: configs({ "retention.ms": "7000" }) }] });
+  expect(await overridesOf(name)).toEqual(["retention.ms=7000"]);
 
   const grow = async (count: number) => (await client.request("CreatePartitions", 3, { topics: [{ name, count }] })).results[0]?.errorCode;
   expect([await grow(4), await grow(4), await grow(1025)]).toEqual([0, ERROR_CODES.INVALID_PARTITIONS, ERROR_CODES.INVALID_PARTITIONS]);
@@ -131,8 +132,15 @@ test("every topic config of Kafka is accepted by each request, and so are limits
     ["IncrementalAlterConfigs", "3000"],
   ] as const) {
     await client.request(api, 1, { resources: [{ resourceType: TOPIC, resourceName: "all", configs: all(retentionMs) }] });
-    expect(await overridesOf("all")).toEqual([`retention.ms=${retentionMs}`]);
+    expect(await overridesOf("all")).toContainValues([`retention.ms=${retentionMs}`, "message.timestamp.before.max.ms=1000"]);
   }
+});
+
+test("a new topic describes Kafka's configs with their defaults, except for the retention and the throttled replicas", async () => {
+  const described = (await create({ name: "defaults" }))?.configs?.map(({ name, value }) => [name, value]);
+  expect(described).toEqual(
+    Object.entries({ ...KAFKA_TOPIC_CONFIG_DEFAULTS, "retention.ms": "-1" }).filter(([name]) => !name.includes("throttled")),
+  );
 });
 
 test("a request that sets the retention and resets all other configs, as MirrorMaker's does, may name an unknown one", async () => {

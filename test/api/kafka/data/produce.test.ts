@@ -127,6 +127,22 @@ describe("a request", () => {
     ]);
   });
 
+  test.each([...COMPRESSIONS])("is told which records of a batch with compression %s are invalid", async (compression) => {
+    const name = `blamed-${compression}`;
+    const configs = [{ name: "cleanup.policy", value: "compact" }];
+    await client.request("CreateTopics", 7, { topics: [{ name, numPartitions: 1, replicationFactor: 1, configs }] });
+    const blamed = async (lastMs: number) => {
+      const batch = buildBatch([textRecord("a", "k"), textRecord("b"), textRecord("c", "k")], {
+        compression,
+        timestampsMs: [1, 2, lastMs],
+      });
+      const response = (await client.request("Produce", 12, produceBody(name, batch))).responses[0]?.partitionResponses[0];
+      return [response?.errorCode, response?.recordErrors.map(({ batchIndex }) => batchIndex)];
+    };
+    expect(await blamed(3)).toEqual([ERROR_CODES.INVALID_RECORD, [1]]);
+    expect(await blamed(2 * Date.now())).toEqual([ERROR_CODES.INVALID_TIMESTAMP, [1, 2]]);
+  });
+
   test("is told which topic is closed", async () => {
     await createStream(node, "eu/ended", { "Pico-Closed": "true" });
     const { responses } = await client.request("Produce", 12, produceBody("eu.ended", buildBatch([textRecord("a")])));

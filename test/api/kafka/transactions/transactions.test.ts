@@ -36,6 +36,18 @@ test.each(["abort", "commit"] as const)("a batch is never taken for a duplicate 
   expect(await readSettled(client)).toEqual(outcome === "abort" ? ["again"] : ["first", "again"]);
 });
 
+test("DeleteRecords waits for the marker of a transaction that is ending", async () => {
+  await using node = await startKafkaNode();
+  const { producer } = await begin(node, 1);
+  await producer.send("a");
+  const body = { timeoutMs: 60_000, topics: [{ name: TOPIC, partitions: [{ partitionIndex: 0, offset: 1 }] }] };
+  const admin = await node.connect();
+  const startedMs = performance.now();
+  const [{ topics }] = await Promise.all([admin.request("DeleteRecords", 2, body), Bun.sleep(50).then(() => producer.end("commit"))]);
+  // On a slow machine, the wait may be over first.
+  expect(topics[0]?.partitions[0]?.lowWatermark === 1 || performance.now() - startedMs >= 2000).toBe(true);
+});
+
 describe.each([1, 2] as const)("version %i", (protocol) => {
   test("records and offsets appear at a commit, and never after an abort", async () => {
     await using node = await startKafkaNode();

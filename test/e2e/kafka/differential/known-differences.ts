@@ -46,9 +46,7 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
   {
     name: "fewer-configs",
     matches: ({ path, ours, entries }) =>
-      (path.endsWith(".configs") &&
-        ours === undefined &&
-        !/^(retention\.|cleanup\.policy|max\.message|message\.timestamp\.type)/.test(entries.at(-1) ?? "")) ||
+      (path.endsWith(".configs") && ours === undefined && /throttled\.replicas$/.test(entries.at(-1) ?? "")) ||
       (path.endsWith("configs.configSource") && ours === DEFAULT_CONFIG_SOURCE),
   },
   {
