@@ -25,18 +25,24 @@ export class PendingRetries {
   constructor(private readonly clock: Pick<Clock, "monotonicMs">) {}
 
   noteRejected(connectionNumber: number, streamId: number, batch: Uint8Array | null): void {
-    const checksum = this.admit(connectionNumber, streamId, batch) ? peekChecksum(batch) : null;
-    this.#rejections.set(`${connectionNumber}/${streamId}`, { checksum, atMs: this.clock.monotonicMs() });
+    const checksum = this.mayOvertake(connectionNumber, streamId, batch) ? null : peekChecksum(batch);
+    this.#rejections.set(keyOf(connectionNumber, streamId), { checksum, atMs: this.clock.monotonicMs() });
   }
 
-  /** Returns false if the batch could overtake a rejected one. Otherwise the partition has no pending retry from now on. */
+  mayOvertake(connectionNumber: number, streamId: number, batch: Uint8Array | null): boolean {
+    const found = this.#rejections.get(keyOf(connectionNumber, streamId));
+    return found !== undefined && found.checksum !== peekChecksum(batch) && this.clock.monotonicMs() - found.atMs < REMEMBERED_MS;
+  }
+
+  /** Returns false if the batch may overtake a rejected one. Otherwise the partition has no pending retry from now on. */
   admit(connectionNumber: number, streamId: number, batch: Uint8Array | null): boolean {
     if (this.#rejections.size === 0) return true;
-    const key = `${connectionNumber}/${streamId}`;
-    const found = this.#rejections.get(key);
-    if (found === undefined) return true;
-    if (found.checksum !== peekChecksum(batch) && this.clock.monotonicMs() - found.atMs < REMEMBERED_MS) return false;
-    this.#rejections.delete(key);
+    if (this.mayOvertake(connectionNumber, streamId, batch)) return false;
+    this.#rejections.delete(keyOf(connectionNumber, streamId));
     return true;
   }
+}
+
+function keyOf(connectionNumber: number, streamId: number): string {
+  return `${connectionNumber}/${streamId}`;
 }

@@ -172,7 +172,7 @@ export class Producing {
     try {
       checkOptions(request.body);
       const resolved = partitions.resolve(part.topic, part.partition, call.grant, "append");
-      const entry = resolved instanceof Promise ? await resolved : resolved;
+      const entry = resolved instanceof Promise ? await this.#awaitLeader(resolved, part, call) : resolved;
       // Batches are converted until the gate is open.
       if (mayBeWrapped(part.bytes)) void tryEnableFeature(this.context.metadata, "compression");
       const opening = enableFeature(this.context.metadata, "kafka", this.context.clock);
@@ -181,6 +181,17 @@ export class Producing {
     } catch (error) {
       return { ...part, error };
     }
+  }
+
+  /**
+   * The batches that follow a rejected one are rejected without waiting for a transfer or a fresher view. The client would meanwhile
+   * find the new leader, and send it later records first.
+   */
+  #awaitLeader(resolving: Promise<StreamEntry>, { topic, partition, bytes }: Part, call: ProduceCall): Promise<StreamEntry> {
+    const streamId = this.context.partitions.streamIdOf(topic, partition, call.grant);
+    if (streamId === null || !this.#retries.mayOvertake(call.connectionNumber, streamId, bytes)) return resolving;
+    const moving = new KafkaError("NOT_LEADER_OR_FOLLOWER", `partition ${partition} of ${topic} is changing its leader`);
+    return Promise.race([Promise.reject(moving), resolving]);
   }
 
   /** Adds to `submitted`. Separate from `produce`, which would keep the records in memory until they are durable. */

@@ -84,6 +84,13 @@ test("after a request has timed out, its retry and other partitions are accepted
   expect(await send(await node.connect(), "late", "cd")).toEqual([2, 3]);
 });
 
+test("a batch that follows a rejected one does not wait for a change of leader", async () => {
+  await createStream(node, "leaving");
+  using isLeader = spyOn(Partitions.prototype, "isLeader");
+  isLeader.mockResolvedValueOnce(false).mockReturnValue(new Promise(() => {}));
+  expect(await send(await node.connect(), "leaving", "abc")).toEqual([NOT_LEADER, NOT_LEADER, NOT_LEADER]);
+});
+
 test("a batch does not overtake those that arrived before their node became the leader", async () => {
   await using cluster = await startKafkaCluster({ slots: 1 });
   await createStream(cluster.first, "s");
