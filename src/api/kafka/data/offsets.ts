@@ -34,7 +34,7 @@ export async function listOffsets(
     if (timestamp < (version >= 7 ? HIGHEST_TIMESTAMP : EARLIEST)) {
       throw new KafkaError("UNSUPPORTED_VERSION", `version ${version} has no special timestamp ${timestamp}`);
     }
-    const entry = await context.partitions.resolve(name, partitionIndex, call.grant, ["head", "read"]);
+    const entry = await context.partitions.resolve(name, partitionIndex, call.grant, ["head", "view"]);
     return findOffset(context, entry.name, timestamp, isUncommittedLevel(isolationLevel), call.signal);
   });
   return {
@@ -74,7 +74,7 @@ export async function offsetForLeaderEpoch(
   { grant }: Call,
 ): Promise<ResponseBody<"OffsetForLeaderEpoch">> {
   const results = await forEachPartition(context, topics, async ({ topic }, { partition, leaderEpoch }) => {
-    const entry = await context.partitions.resolve(topic, partition, grant, ["head", "read"]);
+    const entry = await context.partitions.resolve(topic, partition, grant, ["head", "view"]);
     const { nextOffset, highWatermark = nextOffset } = await context.streams.head(entry.name);
     return leaderEpoch === NO_LEADER_EPOCH ? {} : { leaderEpoch, endOffset: highWatermark };
   });
