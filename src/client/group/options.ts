@@ -51,7 +51,8 @@ export interface ConsumerOptions extends CallOptions {
   readonly retry?: RetryOptions;
 }
 
-export type ConsumerSettings = Required<Omit<ConsumerOptions, "signal">> & {
+export type ConsumerSettings = Required<Omit<ConsumerOptions, "signal" | "zone">> & {
+  readonly zone: string | undefined;
   readonly names: readonly string[];
   readonly signal: AbortSignal | undefined;
 };

@@ -54,6 +54,11 @@ export class Outcomes {
       retry: this.#retry.splice(0, FAILURES_MAX),
       reject: this.#reject.splice(0, FAILURES_MAX),
     };
+    if (lists.extend.length > 0) {
+      // The extension of an acknowledged message would be stale, and the response does not say which of the two was.
+      const acknowledged = new Set(lists.ack);
+      lists.extend = lists.extend.filter(({ receipt }) => !acknowledged.has(receipt));
+    }
     return Object.fromEntries(Object.entries(lists).filter(([, list]) => list.length > 0));
   }
 }

@@ -39,7 +39,8 @@ function startWorker(options: WorkOptions) {
     for (const list of ["ack", "retry", "release"])
       for (const item of body[list] ?? []) worker.outcomes.push(`${list} ${item.receipt ?? item}`);
     for (const { receipt } of body.extend ?? []) worker.extended.push(receipt);
-    return Response.json({ messages: [], stale: worker.stale });
+    const extendedAfterAck = body.ack?.filter((receipt: string) => JSON.stringify(body.extend ?? []).includes(`"${receipt}"`)) ?? [];
+    return Response.json({ messages: [], stale: [...worker.stale, ...extendedAfterAck] });
   };
   const handle = (message: QueueMessage) => {
     worker.started.push(message);

@@ -36,13 +36,10 @@ describeInBrowser("work queues", () => {
       const tile = (label: string, value: number) => page.locator(".tile", { hasText: new RegExp(`^${label}${value}$`) }).waitFor();
       await Promise.all([tile("Ready", 3), tile("Delayed", 1), tile("Dead", 27)]);
       await page.getByRole("img", { name: "Depth: ready3, leased0, delayed1" }).waitFor();
-      await page
-        .getByRole("cell", { name: `error 0: ${HOSTILE}` })
-        .locator("summary")
-        .click();
+      await page.getByText(`error 0: ${HOSTILE}`).click();
       await page.getByText("at job0").waitFor();
       await page.getByRole("button", { name: "Newer" }).click();
-      await page.getByRole("cell", { name: `error 26: ${HOSTILE}` }).waitFor();
+      await page.getByText(`error 26: ${HOSTILE}`).waitFor();
       expect([await page.locator(".dead-letters tbody tr").count(), await dashboard.hasRun(page)]).toEqual([2, false]);
 
       await page.getByRole("button", { name: "Redrive all" }).click();
