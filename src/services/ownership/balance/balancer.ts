@@ -20,6 +20,7 @@ import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { TrafficReport } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { RegistrationEntry, StreamEntry } from "../../../metadata/state/entries.ts";
+import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { OwnerLiveness } from "../owner-liveness.ts";
 import { LISTENER_KINDS } from "../router.ts";
 import { type BalanceNode, effectiveSlots } from "./balance-node.ts";
@@ -89,6 +90,8 @@ export class Balancer {
   readonly #topicCooldowns = new Map<number, number>();
   /** Checking the spread reads every partition, so it is done only with each traffic sample, after a pause, and until nothing moves. */
   #isSpreadDue = false;
+  /** Whether the nodes or their slots have changed since all topics were last spread. */
+  #hasNewNodes = false;
   /** Cursor of the incremental scan over all streams. Null between scans, because an idle iterator retains old map contents. */
   #scan: Iterator<StreamEntry> | null = null;
   /** The serving nodes as last seen, and the monotonic time at which that set last changed. */
@@ -117,7 +120,7 @@ export class Balancer {
       if (outcomes[at]?.applied !== true) continue;
       if (command.type === "start_transfer") this.#noteTransfer(command.streamId);
       else if (command.type === "reshape") this.#hasReshaped = true;
-      else if (command.type === "resize") this.#endCooldowns();
+      else if (command.type === "resize") this.#noteNewNodes();
       else if (command.type === "release_stream" || command.type === "hand_over_stream" || command.type === "register")
         this.#backoffs.delete(nodeId);
       // Only a cancellation by the owner counts as a failure. Any node may finish the transfer of an unowned stream.
@@ -133,9 +136,10 @@ export class Balancer {
     if (topicId !== undefined) this.#topicCooldowns.set(topicId, untilMs);
   }
 
-  #endCooldowns(): void {
+  #noteNewNodes(): void {
     this.#history.endCooldowns();
     this.#topicCooldowns.clear();
+    this.#hasNewNodes = true;
   }
 
   /** Transfers that fail together count as one failure. */
@@ -192,18 +196,16 @@ export class Balancer {
     const spreadOf: SpreadLookup = (streamId) => {
       const segment = view.streamById(streamId)?.segment;
       if (segment === undefined || segment.seal !== null) return null;
-      const spread = spreads.get(segment.topicId) ?? this.#spread(nodes, view.topics.byId(segment.topicId)?.active ?? []);
+      const spread = spreads.get(segment.topicId) ?? this.#spread(nodes, view.topics.byId(segment.topicId));
       spreads.set(segment.topicId, spread);
       return spread;
     };
     return { nodes, traffic: combineReports(creditSuccessors(view, samples), (streamId) => this.#placeOf(streamId)), reshaping, spreadOf };
   }
 
-  #spread(nodes: readonly BalanceNode[], streamIds: readonly number[]): TopicSpread {
-    return new TopicSpread(
-      nodes,
-      streamIds.map((streamId) => [streamId, this.#placeOf(streamId)]),
-    );
+  #spread(nodes: readonly BalanceNode[], topic: TopicEntry | null): TopicSpread {
+    const places = topic?.active.map((streamId) => [streamId, this.#placeOf(streamId)] as const) ?? [];
+    return new TopicSpread(nodes, places, topic?.scaling === null ? topic.active : []);
   }
 
   /** Returns whether it moved any partition. While a topic splits or merges, its segments are left to the plan for traffic. */
@@ -214,8 +216,9 @@ export class Balancer {
     const topics = Iterator.from(view.topics.all())
       .filter(({ active, status }) => active.length > 1 && status !== "deleting")
       .filter(({ topicId }) => !changing.has(topicId) && !this.#topicCooldowns.has(topicId))
-      .map(({ active }) => this.#spread(nodes, active));
-    const { length: count } = await this.#start(planSpreadMoves(topics, traffic, movesMax));
+      .map((topic) => this.#spread(nodes, topic));
+    const { length: count } = await this.#start(planSpreadMoves(topics, traffic, movesMax, this.#hasNewNodes));
+    this.#hasNewNodes &&= count > 0;
     if (count > 0) log.info("moving partitions to spread their topics", { count });
     this.stats.count += count;
     return count > 0;
@@ -292,7 +295,7 @@ export class Balancer {
     if (members !== this.#members) {
       this.#members = members;
       this.#membersSinceMs = nowMs;
-      this.#endCooldowns();
+      this.#noteNewNodes();
     }
     return !isRecovering && nowMs - this.#membersSinceMs >= BALANCE_SETTLE_MS;
   }

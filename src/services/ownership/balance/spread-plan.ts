@@ -6,15 +6,23 @@
  */
 import { type BalanceNode, servesClientsOf } from "./balance-node.ts";
 import type { ClusterTraffic } from "./cluster-traffic.ts";
-import type { TopicSpread } from "./topic-spread.ts";
+import { homeZones, type TopicSpread } from "./topic-spread.ts";
 
 export interface SpreadMove {
   readonly streamId: number;
   readonly toNodeId: number;
 }
 
-/** Starts no further topic once it has `movesMax` moves. */
-export function planSpreadMoves(topics: Iterable<TopicSpread>, traffic: ClusterTraffic, movesMax: number): readonly SpreadMove[] {
+/**
+ * Starts no further topic once it has `movesMax` moves. Partitions go to their home zones if their topic has to move anyway, or if
+ * `hasNewNodes`. At other times they stay, because they may have changed places for their traffic.
+ */
+export function planSpreadMoves(
+  topics: Iterable<TopicSpread>,
+  traffic: ClusterTraffic,
+  movesMax: number,
+  hasNewNodes = false,
+): readonly SpreadMove[] {
   const moves: SpreadMove[] = [];
   const planned = new Map<BalanceNode, number>();
   const countOf = (node: BalanceNode): number => planned.get(node) ?? node.streamCount;
@@ -24,15 +32,20 @@ export function planSpreadMoves(topics: Iterable<TopicSpread>, traffic: ClusterT
       topic.excessAt(left.nodeId) - topic.excessAt(right.nodeId) ||
       topic.on(left.nodeId).size / left.slots - topic.on(right.nodeId).size / right.slots ||
       countOf(left) / left.slots - countOf(right) / right.slots;
-    for (;;) {
-      const route = nextRoute(topic, topic.nodes.toSorted(byFullness));
-      if (route === null) break;
-      const { from, to } = route;
-      const streamId = choosePartition(topic, route, traffic);
+    const ranked = (): BalanceNode[] => topic.nodes.toSorted(byFullness);
+    const move = (streamId: number, { from, to }: Route): void => {
       topic.move(streamId, from?.nodeId ?? null, to.nodeId);
       if (from !== null) planned.set(from, countOf(from) - 1);
       planned.set(to, countOf(to) + 1);
       moves.push({ streamId, toNodeId: to.nodeId });
+    };
+    if (!hasNewNodes && nextRoute(topic, ranked()) === null) continue;
+    for (const { streamId, from, home } of straysOf(topic)) {
+      const to = ranked().find(({ zone }) => zone === home);
+      if (to !== undefined) move(streamId, { from, to });
+    }
+    for (let route = nextRoute(topic, ranked()); route !== null; route = nextRoute(topic, ranked())) {
+      move(choosePartition(topic, route, traffic), route);
     }
   }
   return moves;
@@ -42,6 +55,21 @@ interface Route {
   /** Null for a partition without an owner, such as one whose node has stopped. */
   readonly from: BalanceNode | null;
   readonly to: BalanceNode;
+}
+
+/** Returns the partitions that are outside their home zones, or none unless all of them can go there. */
+function straysOf(topic: TopicSpread): { streamId: number; from: BalanceNode | null; home: string }[] {
+  const { nodes, partitions } = topic;
+  const homes = homeZones(nodes, partitions.length);
+  if (homes === null || !nodes.every((node) => node.canGive && node.canTake && nodes.every((to) => servesClientsOf(node, to)))) return [];
+  const strays = [];
+  for (const [at, streamId] of partitions.entries()) {
+    const from = [null, ...nodes].find((node) => topic.on(node?.nodeId ?? null).has(streamId));
+    const home = homes[at];
+    if (from === undefined || home === undefined) return [];
+    if (from?.zone !== home) strays.push({ streamId, from, home });
+  }
+  return strays;
 }
 
 /** `nodes` are ordered from the emptiest to the fullest. */

@@ -22,6 +22,24 @@ export function zonesOf<Node extends ZonedNode>(nodes: readonly Node[]): (readon
   });
 }
 
+/**
+ * Returns the zone of each of `count` partitions, the same for every topic. Kafka's default assignor gives one consumer the same partition
+ * of all equally large topics, so it can stay within a zone only if those are together. Null unless the partitions divide exactly.
+ */
+export function homeZones(nodes: readonly ZonedNode[], count: number): string[] | null {
+  const zones = Array.from(
+    Map.groupBy(nodes, ({ zone }) => zone ?? ""),
+    ([name, members]) => ({ name, slots: slotsOf(members), count: 0 }),
+  );
+  if (zones.length < 2 || zones.some(({ name, slots }) => name === "" || (count * slots) % slotsOf(nodes) !== 0)) return null;
+  zones.sort((left, right) => (left.name < right.name ? -1 : 1));
+  return Array.from({ length: count }, () => {
+    const next = zones.reduce((best, zone) => (zone.count / zone.slots < best.count / best.slots ? zone : best));
+    next.count += 1;
+    return next.name;
+  });
+}
+
 export function slotsOf(nodes: readonly ZonedNode[]): number {
   return nodes.reduce((sum, { slots }) => sum + slots, 0);
 }
@@ -37,7 +55,12 @@ export class TopicSpread {
   #count = 0;
 
   /** `places` has each partition's stream id and node id. A partition on a silent or draining node is left out. */
-  constructor(nodes: readonly BalanceNode[], places: Iterable<readonly [number, number | null]>) {
+  constructor(
+    nodes: readonly BalanceNode[],
+    places: Iterable<readonly [number, number | null]>,
+    /** The stream ids in the order of their partitions. Empty for an elastic topic. */
+    readonly partitions: readonly number[] = [],
+  ) {
     this.nodes = nodes.filter(({ slots, canGive, canTake }) => slots > 0 && (canGive || canTake));
     this.#zones = new Map(zonesOf(this.nodes).map(([{ nodeId }, zone]) => [nodeId, zone]));
     this.#slots = slotsOf(this.nodes);

@@ -1,6 +1,6 @@
 /** Chooses the first owners of new segments. Pure. */
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
-import { slotsOf, zonesOf } from "../../ownership/balance/topic-spread.ts";
+import { homeZones, slotsOf, zonesOf } from "../../ownership/balance/topic-spread.ts";
 
 export interface Candidate {
   readonly name: RegistrationName;
@@ -16,15 +16,22 @@ export interface Candidate {
 export function placeSegments(candidates: readonly Candidate[], count: number): RegistrationName[] {
   const slotsInAll = slotsOf(candidates);
   const nodes = zonesOf(candidates)
-    .map(([candidate, zone]) => ({ ...candidate, zone, share: (count * zone.slots) / slotsInAll, placedCount: 0 }))
+    .map(([candidate, zone]) => ({
+      ...candidate,
+      zoneName: candidate.zone,
+      zone,
+      share: (count * zone.slots) / slotsInAll,
+      placedCount: 0,
+    }))
     .sort(
       (left, right) =>
         left.traffic / left.slots - right.traffic / right.slots || left.streamCount / left.slots - right.streamCount / right.slots,
     );
   if (nodes.length === 0) return [];
-  return Array.from({ length: count }, () => {
+  const homes = homeZones(candidates, count);
+  return Array.from({ length: count }, (_, at) => {
     // Every zone gets its share rounded down before any gets it rounded up.
-    const short = nodes.filter(({ zone, share }) => zone.count < Math.floor(share));
+    const short = nodes.filter(({ zoneName, zone, share }) => (homes === null ? zone.count < Math.floor(share) : zoneName === homes[at]));
     const open = short.length > 0 ? short : nodes.filter(({ zone, share }) => zone.count < share);
     const next = open.reduce((best, node) => (node.placedCount / node.slots < best.placedCount / best.slots ? node : best));
     next.placedCount += 1;

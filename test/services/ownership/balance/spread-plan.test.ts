@@ -12,7 +12,7 @@ function node(nodeId: number, changes: Partial<BalanceNode> = {}): BalanceNode {
 }
 
 const plan = (nodes: readonly BalanceNode[], places: readonly (number | null)[]) =>
-  planSpreadMoves([new TopicSpread(nodes, places.entries())], IDLE, 1);
+  planSpreadMoves([new TopicSpread(nodes, places.entries(), [...places.keys()])], IDLE, 1);
 
 test("one plan gives every zone its share, moving no partition twice, and a new topic needs no move", () => {
   const random = new SeededRandom(1);
@@ -49,3 +49,15 @@ test.each<Partial<BalanceNode>>([{ canTake: false }, { slots: 0 }, { listeners: 
     expect(moves.map(({ toNodeId }) => toNodeId)).toEqual([2, 2, 2]);
   },
 );
+
+test("partitions go to their home zones if the topic moves anyway or the nodes have changed, and otherwise stay", () => {
+  const nodes = [node(2, { zone: "b" }), node(1, { zone: "a" })];
+  const after = (places: (number | null)[], hasNewNodes: boolean): (number | null)[] => {
+    const topic = new TopicSpread(nodes, places.entries(), [...places.keys()]);
+    for (const { streamId, toNodeId } of planSpreadMoves([topic], IDLE, 1, hasNewNodes)) places[streamId] = toNodeId;
+    return places;
+  };
+  expect(after([2, 1, 1, null], false)).toEqual([1, 2, 1, 2]);
+  expect(after([2, 1, 1, 2], true)).toEqual([1, 2, 1, 2]);
+  expect(after([2, 1, 1, 2], false)).toEqual([2, 1, 1, 2]);
+});

@@ -17,3 +17,8 @@ test("segments go to zones first, even if the least loaded nodes share one", () 
   expect(place(nodes, 3)).toEqual([1, 3, 5]);
   expect(place(nodes, 6).sort()).toEqual([1, 2, 3, 4, 5, 6]);
 });
+
+test("a partition's zone does not depend on the load, if the partitions divide exactly", () => {
+  const nodes = [node(1, { zone: "a", traffic: 9 }), node(2, { zone: "b" })];
+  expect([place(nodes, 4), place(nodes, 1)]).toEqual([[1, 2, 1, 2], [2]]);
+});
