@@ -78,6 +78,7 @@ function createContext(
     fetchStats: stats.fetches,
     settings: {
       clusterId: settings.clusterId,
+      zone: settings.zone,
       createsTopics,
       partitionsDefault,
       rebalanceDelayMs,

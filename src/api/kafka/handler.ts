@@ -24,6 +24,7 @@ import type { KafkaRequest, ResponseBody } from "./wire/frames.ts";
 
 export interface KafkaSettings {
   readonly clusterId: string;
+  readonly zone?: string | undefined;
   /** Whether Metadata creates a missing topic if the client asks for that. */
   readonly createsTopics: boolean;
   /** The partitions of a topic that is created without a number. */
@@ -35,6 +36,8 @@ export interface KafkaSettings {
 }
 
 export interface FetchStats {
+  /** Bytes of records, by whether the consumer's rack is this node's zone. */
+  readonly bytesByZone: Record<"same" | "other" | "unknown", number>;
   sessionPartitionCount: number;
   /** How often a fetch has reached each limit. */
   readonly limitCounts: Record<"sessions" | "live_reads" | "partitions" | "time", number>;

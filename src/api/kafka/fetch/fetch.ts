@@ -76,6 +76,8 @@ class Fetch {
       this.#isOver = true;
       session.onChanged = null;
     }
+    const [{ rackId }, { zone }] = [this.#request, context.settings];
+    context.fetchStats.bytesByZone[!rackId || zone === undefined ? "unknown" : rackId === zone ? "same" : "other"] += this.#sizeBytes;
     // A read that ends after the ownership check must not be part of the response.
     const results = new Map(Array.from(this.#reads, ([partition, read]) => [partition, read.response()]));
     await context.partitions.confirmOwnership()?.catch((error: unknown) => {

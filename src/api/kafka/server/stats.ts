@@ -25,7 +25,11 @@ export class KafkaStats {
   /** Responses with at least one error. */
   errorCount = 0;
   readonly closes: Record<CloseReason, number> = { limit: 0, bad_request: 0, authentication: 0, timeout: 0, failure: 0 };
-  readonly fetches: FetchStats = { sessionPartitionCount: 0, limitCounts: { sessions: 0, live_reads: 0, partitions: 0, time: 0 } };
+  readonly fetches: FetchStats = {
+    bytesByZone: { same: 0, other: 0, unknown: 0 },
+    sessionPartitionCount: 0,
+    limitCounts: { sessions: 0, live_reads: 0, partitions: 0, time: 0 },
+  };
   /** Only the APIs that have been used. */
   readonly apis = new Map<ApiName, ApiStats>();
   /** Every code is present from the start, because Prometheus sees no increase in the first sample of a series. */

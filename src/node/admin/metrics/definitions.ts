@@ -86,6 +86,9 @@ const KAFKA: readonly MetricDefinition[] = [
   labelled("counter", "pico_kafka_fetch_limits_total", "Times that a Kafka fetch reached a limit", ["limit"], ({ kafka }) =>
     Object.entries(kafka.fetches.limitCounts).map(([limit, value]) => ({ labels: { limit }, value })),
   ),
+  labelled("counter", "pico_kafka_fetched_bytes_total", "Bytes of records fetched, by the consumer's zone", ["zone"], ({ kafka }) =>
+    Object.entries(kafka.fetches.bytesByZone).map(([zone, value]) => ({ labels: { zone }, value })),
+  ),
   labelled("counter", "pico_kafka_closed_connections_total", "Kafka connections that the node closed or refused", ["reason"], ({ kafka }) =>
     Object.entries(kafka.closes).map(([reason, value]) => ({ labels: { reason }, value })),
   ),

@@ -4,6 +4,7 @@ import { PicoClient } from "../../../../src/client/index.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok, settingsIn } from "../../../services/auth/secure-cluster.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
+import { buildBatch, textRecord } from "../support/batches.ts";
 import { awaitBrokers, startKafkaNode } from "../support/nodes.ts";
 
 test("zones are Kafka's racks, and the members of an HTTP group get the partitions in theirs", async () => {
@@ -38,3 +39,17 @@ test("zones are Kafka's racks, and the members of an HTTP group get the partitio
     await Promise.allSettled(members);
   }
 }, 120_000);
+
+test("fetched bytes are counted by the consumer's rack", async () => {
+  await using node = await startKafkaNode({ zone: "east" });
+  using client = await node.connect();
+  await client.request("Metadata", 12, { topics: [{ name: "orders" }], allowAutoTopicCreation: true });
+  const records = buildBatch([textRecord("hello")]);
+  await client.request("Produce", 9, { acks: -1, topicData: [{ name: "orders", partitionData: [{ index: 0, records }] }] });
+  const topics = [{ topic: "orders", partitions: [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 1000 }] }];
+  for (const rackId of ["east", "east", "east", "west", "west", ""]) await client.request("Fetch", 12, { rackId, topics });
+  const metrics = await (await fetch(`${node.http.admin}/metrics`)).text();
+  for (const [zone, count] of Object.entries({ same: 3, other: 2, unknown: 1 })) {
+    expect(metrics).toContain(`pico_kafka_fetched_bytes_total{zone="${zone}"} ${count * records.length}\n`);
+  }
+});
