@@ -52,7 +52,8 @@ export class CompactionScenario {
     for (const stream of this.#streams.filter(({ isCreated }) => isCreated)) {
       for (let round = 0; ; round++) {
         const { records } = await this.#read(stream);
-        const hasExpired = stream.tombstoneRetentionMs !== null && records.some(({ label }) => label === null);
+        // The last record stays, even if it is a tombstone.
+        const hasExpired = stream.tombstoneRetentionMs !== null && records.slice(0, -1).some(({ label }) => label === null);
         if (latestByKey(records).size === records.length && !hasExpired) break;
         if (round === DRAIN_ROUNDS_MAX) throw world.failed(`${stream.name} is not compacted, although the cluster is idle`);
         // Repeated, because a late request may change them again.
