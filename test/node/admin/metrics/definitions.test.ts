@@ -49,7 +49,7 @@ function kafkaStats(): KafkaStats {
   const stats = Object.assign(new KafkaStats(), { connectionCount: 701, receivedBytes: 702, sentBytes: 703, closes });
   for (const errorCode of [0, 1, 1]) stats.onResponse("Fetch", { errorCode }, 250);
   stats.onServerError("corrupt");
-  Object.assign(stats.fetches, { sessionPartitionCount: 731, limitCounts: { sessions: 732, time: 733 } });
+  Object.assign(stats.fetches, { sessionPartitionCount: 731, limitCounts: { sessions: 732, time: 733 }, bytesByZone: { other: 734 } });
   return stats;
 }
 
@@ -167,6 +167,7 @@ const EXPECTED = {
   'pico_sqs_request_duration_seconds_sum{"action":"SendMessage"}': 0.5,
   pico_kafka_connections: 701,
   pico_kafka_fetch_session_partitions: 731,
+  'pico_kafka_fetched_bytes_total{"zone":"other"}': 734,
   'pico_kafka_fetch_limits_total{"limit":"sessions"}': 732,
   'pico_kafka_fetch_limits_total{"limit":"time"}': 733,
   pico_kafka_received_bytes_total: 702,
