@@ -19,7 +19,7 @@ export class StreamCursor {
   }
 
   eventsPath() {
-    return streamPath(this.name, { segment: this.segment, seq: this.next, live: "sse" });
+    return streamPath(this.name, { segment: this.segment, seq: this.next, live: "sse", decode: "text" });
   }
 
   read(limits) {
@@ -62,7 +62,7 @@ export class TopicCursor {
   }
 
   eventsPath() {
-    return streamPath(this.name, { ...this.start, live: "sse" });
+    return streamPath(this.name, { ...this.start, live: "sse", decode: "text" });
   }
 
   read(limits) {

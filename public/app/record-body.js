@@ -16,13 +16,26 @@ const RETAINED_CHARS_MAX = 64 * 1024;
 const encoder = new TextEncoder();
 
 /** Returns the default display mode for a content type. */
-export function modeFor(contentType) {
-  if (isJsonType(contentType)) return "json";
+export function modeFor(contentType, hasSchema = false) {
+  if (hasSchema || isJsonType(contentType)) return "json";
   return "text";
 }
 
 export function isJsonType(contentType) {
   return /^application\/([\w.-]+\+)?json\b/i.test(contentType.trim());
+}
+
+/** Returns the record with its decoded key and body in place of the stored ones. `stored` then has the start of the stored body. */
+export function withDecoded({ decoded, decoded_key: key, ...record }) {
+  const keyed = key === undefined ? record : { ...record, key };
+  return decoded === undefined ? keyed : { ...keyed, body: decoded, body_b64: undefined, stored: truncateBody(record) };
+}
+
+/** Returns why a body that may have a schema is not shown decoded, or null. */
+export function decodingNote(record) {
+  if (record.decode_error !== undefined) return `Not decoded: ${record.decode_error}.`;
+  const looksFramed = sizeOf(record) > 5 && hexOf(bytesOf(record).subarray(0, 2)) === "00 00";
+  return looksFramed ? "If this is Avro or Protobuf with a schema id, set the value format to registry to decode it." : null;
 }
 
 /** Returns the record with only the start of a large body. Its `original` field then describes the whole body. */
@@ -68,7 +81,7 @@ export function formatBody(record, mode) {
     const note = "This record has no body (null).";
     return { text: "", note: isTombstone(record) ? `${note} In a compacted stream, it deletes its key.` : note, isHex: false };
   }
-  if (mode === "hex") return formatHex(record);
+  if (mode === "hex") return formatHex(record.stored ?? record);
   if (typeof record.body !== "string") {
     const { text, note } = formatHex(record);
     return { text, note: joinNotes("The body is not UTF-8 text.", note), isHex: true };

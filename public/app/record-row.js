@@ -3,7 +3,7 @@ import { downloadLink } from "./auth/download-link.js";
 import { element } from "./dom.js";
 import { formatBytes, formatInstant, formatMoment } from "./format.js";
 import { jsonNodes } from "./json-view.js";
-import { formatBody, isTombstone, previewOf, sizeOf, truncateBody } from "./record-body.js";
+import { decodingNote, formatBody, isTombstone, previewOf, sizeOf, truncateBody, withDecoded } from "./record-body.js";
 import { streamHref } from "./routes.js";
 import { streamPath } from "./streams-api.js";
 
@@ -17,7 +17,7 @@ export function recordHeadings(offsetLabel = "Offset") {
 export function recordRow(record, { name, segment: selected = null, mode, isOpen = false, truncate = false }) {
   const segment = record.segment ?? selected;
   const size = record.payload?.size ?? sizeOf(record);
-  const retained = truncate ? truncateBody(record) : record;
+  const retained = truncate ? truncateBody(withDecoded(record)) : withDecoded(record);
   const body = element("div", { class: "record-body" });
   const row = element(
     "details",
@@ -27,7 +27,7 @@ export function recordRow(record, { name, segment: selected = null, mode, isOpen
       {},
       element("span", { class: "record-offset" }, record.segment === undefined ? String(record.seq) : `${record.segment}:${record.seq}`),
       element("time", { class: "record-time", title: formatInstant(record.timestamp) }, formatMoment(record.timestamp, Date.now())),
-      element("span", { class: "record-key", title: "key" }, keyOf(record) ?? ""),
+      element("span", { class: "record-key", title: "key" }, keyOf(retained) ?? ""),
       element("span", { class: "record-preview" }, record.payload ? `payload, ${record.payload.contentType}` : previewOf(retained)),
       element("span", { class: "record-size" }, formatBytes(size)),
     ),
@@ -75,7 +75,7 @@ function fillBody(container, record, { name, segment, mode, size }) {
     element(
       "p",
       { class: "record-note" },
-      note === null ? "" : `${note} `,
+      [note, decodingNote(record)].map((sentence) => (sentence === null ? "" : `${sentence} `)).join(""),
       downloadLink({
         name,
         href,

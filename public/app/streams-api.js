@@ -37,6 +37,7 @@ export async function headOfStream(name, segment, signal) {
     nextOffset: Number(headers.get("pico-next-seq") ?? 0),
     isClosed: headers.get("pico-closed") === "true",
     isCompact: headers.get("pico-compact") === "true",
+    hasSchema: headers.has("pico-value-format"),
     ttlSeconds: headers.get("pico-ttl"),
     expiresAt: headers.get("pico-expires-at"),
     topicKind: headers.has("pico-topic-version") ? kind : null,
@@ -62,10 +63,21 @@ export async function findPositionAt(name, segment, sinceMs) {
 /** Formats a time for `since`. No record is older than 1970. */
 export const timeParameter = (ms) => new Date(Math.max(0, ms)).toISOString();
 
+/** Reads records with what their schemas make of them. Without the registry, it returns them as they are stored, with the reason. */
+export async function readDecoded(name, parameters, signal) {
+  const read = (decode) => sendForJson(streamPath(name, { ...parameters, decode }), { signal, timeoutMs: WRITE_TIMEOUT_MS });
+  try {
+    return await read("text");
+  } catch (error) {
+    if (!(error instanceof RequestError) || !error.message.includes("schema registry")) throw error;
+    const page = await read(null);
+    return { ...page, value: page.value.map((record) => ({ ...record, decode_error: error.message })) };
+  }
+}
+
 /** Returns a page of records as `{ records, next, isUpToDate, isClosed }`. */
 export async function readRecords({ name, segment, from, count, bytes, signal }) {
-  const path = streamPath(name, { segment, seq: from, count, bytes });
-  const { value, headers } = await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS });
+  const { value, headers } = await readDecoded(name, { segment, seq: from, count, bytes }, signal);
   return {
     records: value,
     next: Number(headers.get("pico-next-seq")),

@@ -79,7 +79,7 @@ function columnsTable(columns) {
   return dataTable("Typed columns", ["Column", "Type", "Field", "Values that did not fit"], rows);
 }
 
-function properties({ files, filesIntervalMs, filesStatus: { location, table, fileCount, lagRecords } }) {
+function properties({ files, filesIntervalMs, filesStatus: { location, table, fileCount, lagRecords, backfill } }) {
   return [
     ["Format", FORMAT_NAMES[files] ?? files],
     ...(table ? [["Table", element("span", { class: "mono" }, table.join("."))]] : []),
@@ -87,5 +87,10 @@ function properties({ files, filesIntervalMs, filesStatus: { location, table, fi
     ["Location", element("span", { class: "mono" }, location)],
     ["Files written", formatCount(fileCount)],
     ["Export lag", lagRecords === null ? "unknown" : formatNumberOf(lagRecords, "record")],
+    ...(backfill ? [["Backfill", describeBackfill(backfill)]] : []),
   ];
+}
+
+function describeBackfill({ doneRecords, remainingRecords }) {
+  return remainingRecords === null ? "starting" : `${formatCount(doneRecords)} of ${formatNumberOf(doneRecords + remainingRecords, "row")}`;
 }

@@ -71,7 +71,7 @@ export async function showLiveView(container, { name, segment, stream, filter, s
 
   const head = await stream.waitForHead();
   if (signal.aborted) return;
-  let mode = modeFor(head.contentType);
+  let mode = modeFor(head.contentType, head.hasSchema);
   const isTopic = head.topicKind !== null;
   panel.toggleAttribute("data-topic", isTopic);
   panel.prepend(recordHeadings(isTopic ? `${head.topicKind === "elastic" ? "segment" : "partition"}:offset` : "Offset"));

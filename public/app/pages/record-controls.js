@@ -30,8 +30,9 @@ export class RecordFilter {
   }
 
   /** A text is compared with the key, the headers and a text body, ignoring case. */
-  matches({ key, body, headers = [] }) {
+  matches(record) {
     if (!this.isOn) return true;
+    const { decoded_key: key = record.key, decoded: body = record.body, headers = [] } = record;
     if (this.#matchesField !== null) return this.#matchesField(body);
     const wanted = this.text.toLowerCase();
     const texts = [key, body, ...headers.flatMap(({ name, value }) => [name, value])];

@@ -70,7 +70,7 @@ export async function showRecordsView(container, { name, segment, from, stream, 
 
   const head = await stream.waitForHead();
   if (signal.aborted) return;
-  mode = modeFor(head.contentType);
+  mode = modeFor(head.contentType, head.hasSchema);
   filterBar.append(
     makeFilterInput(filter, () => load(), signal),
     choiceRow("Show bodies as", BODY_MODES, mode, (chosen) => {

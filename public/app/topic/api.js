@@ -1,7 +1,7 @@
 /** The dashboard's calls that concern a whole topic. */
 import { sendForJson } from "../requests.js";
 import { encodeName } from "../routes.js";
-import { streamPath, WRITE_TIMEOUT_MS } from "../streams-api.js";
+import { readDecoded, WRITE_TIMEOUT_MS } from "../streams-api.js";
 
 /** The node waits up to 30 s for another change of the same segments, and as long again for this one. */
 const RESHAPE_TIMEOUT_MS = 65_000;
@@ -34,7 +34,7 @@ export async function changeConfig(name, changes) {
 
 /** Returns a page as `{ records, position, isUpToDate, isClosed }`. `start` is `{ seq: 0 }`, `{ last }`, `{ since }` or `{ position }`. */
 export async function readTopic({ name, start, count, bytes, signal }) {
-  const { value, headers } = await sendForJson(streamPath(name, { ...start, count, bytes }), { signal, timeoutMs: WRITE_TIMEOUT_MS });
+  const { value, headers } = await readDecoded(name, { ...start, count, bytes }, signal);
   return {
     records: value,
     position: headers.get("pico-position"),

@@ -20,7 +20,7 @@ export async function showTopicRecordsView(container, { name, stream: topic, fil
   const list = element("div", { class: "records" });
   const empty = element("div", { class: "empty", hidden: true });
   const status = element("p", { class: "list-status", role: "status" }, "Reading…");
-  let mode = modeFor(head.contentType);
+  let mode = modeFor(head.contentType, head.hasSchema);
   /** Where this page and the pages that led to it start. A position reads only forwards, so Previous needs them. */
   let trail = [];
   /** Where the next page starts, or null if that is unknown. */

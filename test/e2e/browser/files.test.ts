@@ -4,11 +4,41 @@ import { expect, test } from "bun:test";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PicoClient } from "../../../src/client/index.ts";
+import { avroRecord, FakeRegistry, framed } from "../../services/schemas/fake-registry.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { Dashboard } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
 describeInBrowser("files", () => {
+  test(
+    "records with a schema are shown and filtered as JSON, or as stored while the registry is down",
+    async () => {
+      const registry = new FakeRegistry();
+      using listener = registry.listen();
+      await using dashboard = await Dashboard.start({ flags: ["--schema-registry", listener.url.origin] });
+      const id = registry.add(avroRecord("Order", { id: "long", item: "string" }));
+      const topic = new PicoClient({ url: dashboard.picoUrl }).topic("/orders");
+      await topic.create({ partitions: 2, valueFormat: "registry" });
+      await topic.append([framed(id, 2n ** 60n + 1n, "tea"), framed(id, 2, "jam")].map((body) => ({ key: "k", body })));
+      registry.fault = 503;
+      const page = await dashboard.open("#/streams/orders?view=records");
+      await page.locator(".record summary").first().click();
+      await page.getByText("Not decoded: the schema registry").waitFor();
+      registry.fault = null;
+      await page.reload();
+      await page.getByText('{"id":2,"item":"jam"}').waitFor();
+      await page.getByLabel("Filter", { exact: true }).fill(".item = tea");
+      await page.getByText('{"id":2,"item":"jam"}').waitFor({ state: "hidden" });
+      await page.locator(".record summary").click();
+      expect(await page.locator(".record-text.json").textContent()).toContain('"id": 1152921504606846977');
+      const live = await dashboard.open("#/streams/orders?view=live");
+      await live.getByText('{"id":2,"item":"jam"}').waitFor();
+      await topic.append([{ key: "k", body: framed(id, 3, "oil") }]);
+      await live.getByText('{"id":3,"item":"oil"}').waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
   test(
     "the Details tab follows the export, and its query can be copied with the path as a literal",
     async () => {
