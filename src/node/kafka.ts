@@ -89,6 +89,7 @@ function createContext(
     streams: core.streams,
     topics: core.topics,
     groups: core.groups,
+    files: core.files,
     transactions: core.transactions,
     enlist: partitionEnlister(core.transactions),
     partitions: new Partitions({ metadata, router, gate }),

@@ -9,6 +9,7 @@ import type { ResponseBudget } from "../../lib/response-budget.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { Grant } from "../../services/auth/grant.ts";
+import type { FileService } from "../../services/export/file-service.ts";
 import type { GroupService } from "../../services/groups/group-service.ts";
 import type { EnlistRequest } from "../../services/streams/partition-transactions.ts";
 import type { Streams } from "../../services/streams/service/streams.ts";
@@ -57,6 +58,7 @@ export interface KafkaContext extends FailureReporter {
   readonly enlist: (request: EnlistRequest, grant: Grant | null) => Promise<number>;
   readonly topics: TopicService;
   readonly groups: GroupService;
+  readonly files: FileService;
   readonly transactions: Transactions;
   readonly partitions: Partitions;
   readonly brokers: Brokers;

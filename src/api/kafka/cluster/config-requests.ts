@@ -11,6 +11,7 @@ import { CLEANUP_POLICY, changeCleanupPolicy, cleanupPolicyOf, readCleanupPolicy
 import { forEachTopic } from "./each-topic.ts";
 import { inertOptionsOf } from "./inert-configs.ts";
 import { authorizeChange, DESCRIBE_PERMISSIONS } from "./permissions.ts";
+import { readTableChange, withPresentValues } from "./table-configs.ts";
 import type { TopicAdmin } from "./topic-admin.ts";
 import {
   BROKER_DEFAULTS,
@@ -38,7 +39,8 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     // The empty name asks for the defaults that were changed at run time.
     if (resourceType === RESOURCE_TYPES.broker) return resourceName === "" ? [] : describeBrokerConfigs(context.settings);
     if (resourceType !== RESOURCE_TYPES.topic) throw new KafkaError("INVALID_REQUEST", "only topics and brokers have configs");
-    return describeTopicConfigs((await partitions.topic(resourceName, grant, DESCRIBE_PERMISSIONS)).settings);
+    const { id, settings } = await partitions.topic(resourceName, grant, DESCRIBE_PERMISSIONS);
+    return describeTopicConfigs(withPresentValues(settings, context.metadata.view, id));
   }
 
   async function alter(
@@ -58,6 +60,9 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     const { compactRetention } = readCleanupPolicy(cleanupPolicyOf(settings));
     const values = { ...(isImplied && { compactRetention }), ...read(settings) };
     const change = toChange(values);
+    const table = readTableChange(values, settings);
+    // First, so that a shorter retention removes no record that the table needs.
+    if (!isDryRun && table !== null) await admin.configureTable(topic.name, table);
     if (!isDryRun) await admin.configure(topic, { ...change, options: { ...change.options, ...inertOptionsOf(values) } });
     return {};
   }

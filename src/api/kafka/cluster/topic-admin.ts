@@ -12,6 +12,7 @@ import type { KafkaContext } from "../handler.ts";
 import type { KafkaTopic } from "../partitions.ts";
 import { KafkaError } from "../wire/errors.ts";
 import { INERT_PREFIX } from "./inert-configs.ts";
+import type { TableChange } from "./table-configs.ts";
 
 /** Admin clients retry `NOT_CONTROLLER` by themselves. */
 const ADMIN_ERRORS: ErrorOverrides = { unavailable: "NOT_CONTROLLER", fenced_node: "NOT_CONTROLLER" };
@@ -89,6 +90,14 @@ export class TopicAdmin {
     if (changed !== null || Object.keys(retention).length === 0) return;
     const change = { retention, scaling: {}, partitions: null };
     await this.#run<unknown>(isPlainStream ? topics.changeStream(id, { kind: "retention", retention }) : topics.configure(name, change));
+  }
+
+  /** The files come last, so that the first one has the formats and the columns. */
+  async configureTable(name: string, { options, columns, files: change }: TableChange): Promise<void> {
+    const { topics, files } = this.context;
+    if (columns !== undefined) await this.#run(files.setColumns(name, columns), { conflict: "INVALID_CONFIG" });
+    await this.#run(topics.setOptions(name, { options, retention: {} }));
+    if (Object.keys(change).length > 0) await this.#run(files.configure(name, change));
   }
 
   /**

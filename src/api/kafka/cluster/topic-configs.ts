@@ -15,6 +15,7 @@ import { COMMON_SETTINGS, type StoredSections } from "../../../wire/stream-setti
 import { KafkaError, type KafkaErrorName } from "../wire/errors.ts";
 import { CLEANUP_POLICY, cleanupPolicyOf, readCleanupPolicy } from "./cleanup-policy.ts";
 import { INERT_CONFIGS, INERT_PREFIX, LONG_MAX } from "./inert-configs.ts";
+import { TABLE_CONFIGS } from "./table-configs.ts";
 
 /** Kafka's `ConfigType` and `ConfigSource`. */
 export const CONFIG_TYPES = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
@@ -79,6 +80,7 @@ export function readTopicConfigs(configs: readonly GivenConfig[]): Record<string
     const setting = STORED_CONFIGS.find(({ kafka }) => kafka.name === name);
     if (name === CLEANUP_POLICY) Object.assign(values, readCleanupPolicy(value));
     else if (setting !== undefined) values[setting.name] = value === null ? storedValue(setting, {}) : readSetting(setting, value.trim());
+    else if (TABLE_CONFIGS.includes(name)) values[INERT_PREFIX + name] = value?.trim() ?? null;
     else if (value !== null) checkValue(name, value.trim(), INERT_CHECKS.get(name) ?? DROPPED_CHECKS.get(name));
     if (INERT_CHECKS.has(name)) values[INERT_PREFIX + name] = value?.trim() ?? null;
   }
@@ -89,6 +91,7 @@ export function readTopicConfigs(configs: readonly GivenConfig[]): Record<string
 export const CONFIG_DEFAULTS = {
   ...byName(STORED_CONFIGS, (setting) => setting.default),
   ...readCleanupPolicy(null),
+  ...readTopicConfigs(TABLE_CONFIGS.map((name) => ({ name, value: null }))),
   ...readTopicConfigs(INERT_CONFIGS.map(([name]) => ({ name, value: null }))),
 };
 
@@ -155,6 +158,11 @@ export function describeTopicConfigs(stored: Partial<StoredSections>): ConfigEnt
       const value = stored.options?.[INERT_PREFIX + name];
       const entry = defaultConfig(name, value ?? fallback, type, "Has no effect in PicoMQ.");
       return value === undefined ? entry : { ...entry, configSource: CONFIG_SOURCES.topic };
+    }),
+    ...TABLE_CONFIGS.flatMap((name) => {
+      const value = stored.options?.[INERT_PREFIX + name];
+      if (value === undefined) return [];
+      return { ...defaultConfig(name, value, "string", "Like the flag of pico topic set."), configSource: CONFIG_SOURCES.topic };
     }),
     ...STORED_CONFIGS.map((setting) => {
       const value = storedValue(setting, stored);

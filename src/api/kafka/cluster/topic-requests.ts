@@ -1,4 +1,5 @@
 /** CreateTopics, DeleteTopics and CreatePartitions. Each responds once its changes are durable, whatever its timeout. */
+
 import { PARTITIONS_MAX } from "../../../lib/limits.ts";
 import { withOptions } from "../../../metadata/commands/stream-options.ts";
 import { toStored } from "../../../wire/stream-settings.ts";
@@ -11,6 +12,7 @@ import { ZERO_UUID } from "../wire/schema.ts";
 import { forEachTopic } from "./each-topic.ts";
 import { inertOptionsOf } from "./inert-configs.ts";
 import { authorizeChange } from "./permissions.ts";
+import { readTableChange } from "./table-configs.ts";
 import type { TopicAdmin } from "./topic-admin.ts";
 import { describeTopicConfigs, readTopicConfigs, withValues } from "./topic-configs.ts";
 import type { TopicIds } from "./topic-ids.ts";
@@ -33,7 +35,9 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
           const values = readTopicConfigs(withValues(topic.configs, "INVALID_CONFIG"));
           const { retention, options } = toStored(values);
           const settings = { retention, options: withOptions({ options: options ?? {} }, inertOptionsOf(values)).options };
+          const table = readTableChange(values, {});
           const topicId = body.validateOnly ? ZERO_UUID : ids.uuidOf(await admin.create(name, numPartitions, settings));
+          if (!body.validateOnly && table !== null) await admin.configureTable(name, table);
           const configs = describeTopicConfigs(settings).map((entry) => ({ ...entry, readOnly: false, isSensitive: false }));
           return { topicId, numPartitions, replicationFactor: 1, configs };
         },

@@ -198,3 +198,28 @@ test("a broker's configs can be read but not changed", async () => {
   const { responses } = await client.request("IncrementalAlterConfigs", 1, { resources: [resource] });
   expect(responses[0]?.errorCode).toBe(ERROR_CODES.INVALID_REQUEST);
 });
+
+test.each([1, 2])("topic configs turn the table of %i partitions on, and reset only what they have set", async (numPartitions) => {
+  const name = `table.${numPartitions}`;
+  const url = `${node.http.pico}/_streams/table/${numPartitions}`;
+  const replace = async (values: Record<string, string>) =>
+    (await client.request("AlterConfigs", 2, { resources: [{ resourceType: TOPIC, resourceName: name, configs: configs(values) }] }))
+      .responses[0]?.errorCode;
+  for (const config of ["pico.files", "pico.columns", "pico.files.interval.ms"]) {
+    expect((await create({ name, configs: configs({ [config]: "5" }) }))?.errorCode).toBe(ERROR_CODES.INVALID_CONFIG);
+  }
+  const table = { "pico.columns": "id:long, total:decimal", "pico.files": "iceberg", "pico.value.format": "registry" };
+  expect((await create({ name, numPartitions, configs: configs(table) }))?.errorCode).toBe(0);
+  expect(await overridesOf(name)).toEqual(Object.entries(table).map((entry) => entry.join("=")));
+  const isOn = { filesStatus: { table: ["table", `${numPartitions}`] } };
+  expect(await ok(null, url)).toMatchObject({ ...isOn, valueFormat: "registry", columns: [{ type: "long" }, { type: "decimal(38,9)" }] });
+  expect(await replace({ ...table, "pico.columns": "id:string" })).toBe(ERROR_CODES.INVALID_CONFIG);
+  await ok(null, url, { method: "PATCH", body: { columns: "id:string", backfill: true } });
+  expect(await overridesOf(name)).toContain("pico.columns=id:string");
+
+  await replace({});
+  expect(await ok(null, url)).not.toContainAnyKeys(["files", "columns"]);
+  await ok(null, url, { method: "PATCH", body: { files: "iceberg" } });
+  await replace({ "retention.ms": "5000" });
+  expect([await ok(null, url), await overridesOf(name)]).toMatchObject([isOn, ["retention.ms=5000"]]);
+});

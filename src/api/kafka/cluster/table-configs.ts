@@ -1,0 +1,66 @@
+/**
+ * The topic configs for files, tables and schemas, which Kafka does not have.
+ *
+ * A topic has one only after it was set as a config. So a tool that replaces all configs does not end a table that was turned on in another
+ * way, and does not copy these names to a Kafka cluster, which would reject them.
+ */
+import { isPicoError } from "../../../lib/errors.ts";
+import type { TypedColumn } from "../../../lib/typed-column.ts";
+import { streamsOfScope } from "../../../metadata/apply/files.ts";
+import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import { formatColumns, readColumns } from "../../../services/export/formats/column-list.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+import { byName, describeType, parseText, type SettingValue, storedValue } from "../../../wire/setting.ts";
+import { FILES_SETTINGS, FORMAT_SETTINGS, type SettingsChange, type StoredSections, toChange } from "../../../wire/stream-settings.ts";
+import { KafkaError } from "../wire/errors.ts";
+import { INERT_PREFIX } from "./inert-configs.ts";
+
+const COLUMNS = "pico.columns";
+/** `valueFormat` is `pico.value.format`. */
+const SETTINGS = [...FILES_SETTINGS, ...FORMAT_SETTINGS].map((setting) => ({
+  ...setting,
+  config: `pico.${setting.name.replace(/[A-Z]/g, ".$&").toLowerCase()}`,
+}));
+/** Their texts are also stored like those of inert configs. */
+export const TABLE_CONFIGS: readonly string[] = [COLUMNS, ...SETTINGS.map(({ config }) => config)];
+
+export interface TableChange extends Pick<SettingsChange, "files" | "options"> {
+  /** Undefined leaves them as they are. */
+  readonly columns: readonly TypedColumn[] | undefined;
+}
+
+/** `values` are what `readTopicConfigs` has returned. Returns null if they change none of these configs. Throws `INVALID_CONFIG`. */
+export function readTableChange(values: Readonly<Record<string, SettingValue>>, current: Partial<StoredSections>): TableChange | null {
+  const given = (config: string): SettingValue | undefined => {
+    const text = values[INERT_PREFIX + config];
+    return text === null && current.options?.[INERT_PREFIX + config] === undefined ? undefined : text;
+  };
+  if (TABLE_CONFIGS.every((config) => given(config) === undefined)) return null;
+  const settings = byName(SETTINGS, ({ config, type, default: fallback }) => {
+    const text = given(config);
+    if (!text) return text === undefined ? undefined : fallback;
+    const value = parseText(type, String(text));
+    if (value !== undefined) return value;
+    throw new KafkaError("INVALID_CONFIG", `invalid ${config} ${quoteInput(String(text))}: expected ${describeType(type)}`);
+  });
+  const { files, options } = toChange(settings);
+  try {
+    return { files, options, columns: given(COLUMNS) === undefined ? undefined : readColumns(given(COLUMNS) || null) };
+  } catch (error) {
+    throw isPicoError(error, "bad_request") ? new KafkaError("INVALID_CONFIG", `invalid ${COLUMNS}: ${error.message}`) : error;
+  }
+}
+
+/** Returns a topic's settings with the present values of the configs that it has, which may have been changed in another way. */
+export function withPresentValues(stored: Partial<StoredSections>, view: View, scopeId: number): Partial<StoredSections> {
+  const options = { ...stored.options };
+  for (const setting of SETTINGS.filter(({ config }) => INERT_PREFIX + config in options)) {
+    options[INERT_PREFIX + setting.config] = storedValue(setting, { options, files: streamsOfScope(view, scopeId)[0]?.files }) ?? "";
+  }
+  const text = options[INERT_PREFIX + COLUMNS];
+  const columns = formatColumns(tableExportOf(view, scopeId)?.columns?.list ?? []);
+  // Tools compare the text with their own, so it keeps its spelling while it means the same.
+  if (text !== undefined && formatColumns(readColumns(text || null)) !== columns) options[INERT_PREFIX + COLUMNS] = columns;
+  return { ...stored, options };
+}
