@@ -14,7 +14,7 @@ import { compileAvro } from "./avro.ts";
 import { BinaryInput, Undecodable } from "./binary-input.ts";
 import { JsonOutput } from "./json-output.ts";
 import { compileJsonSchema } from "./json-schema.ts";
-import { type CompiledSchema, type LookUpSchemas, lengthOf, type SchemaId, type SchemaSource, type Shape } from "./schema.ts";
+import { type CompiledSchema, FIELDS_MAX, type LookUpSchemas, lengthOf, type SchemaId, type SchemaSource, type Shape } from "./schema.ts";
 
 export type RecordPart = "key" | "body";
 export type EncodedRecord = Pick<StoredRecord, "key" | "headers" | "body">;
@@ -31,7 +31,6 @@ const OUTPUT_BYTES_MAX = 16 * MIB;
 const OUTPUT_PER_INPUT_BYTE = 256;
 const OUTPUT_PER_SCHEMA_CHARACTER = 4;
 const FIELD_DEPTH_MAX = 3;
-const FIELDS_MAX = 1000;
 
 /** A compiled schema lives as long as the cache holds its source. */
 const compiledSchemas = new WeakMap<SchemaSource, Promise<CompiledSchema>>();

@@ -22,7 +22,11 @@ export type SchemaSources = ReadonlyMap<SchemaId, SchemaSource>;
 export type LookUpSchemas = (ids: readonly SchemaId[]) => Promise<SchemaSources>;
 
 /** A column's type, null if the schema does not determine one, or an object. Its fields are listed on demand, because types can be recursive. */
-export type Shape = ColumnType | null | (() => readonly (readonly [name: string, shape: Shape])[]);
+export type Shape = ColumnType | null | (() => Fields);
+type Fields = readonly (readonly [name: string, shape: Shape])[];
+
+/** Further fields of a schema are not proposed as columns. */
+export const FIELDS_MAX = 1000;
 
 export interface ValueDecoder {
   readonly shape: Shape;
@@ -41,6 +45,9 @@ export function lengthOf({ text, references }: SchemaSource): number {
 export function unionShape(shapes: readonly Shape[]): Shape {
   const distinct = [...new Set(shapes)];
   if (distinct.length <= 1) return distinct[0] ?? null;
-  if (distinct.every((shape) => typeof shape === "function")) return () => distinct.flatMap((fields) => fields());
+  // Cached and cut, because unions of unions can list the same fields exponentially often.
+  let all: Fields | undefined;
+  if (distinct.every((shape) => typeof shape === "function"))
+    return () => (all ??= distinct.flatMap((fields) => fields()).slice(0, FIELDS_MAX));
   return distinct.some((shape) => typeof shape === "function" || shape === "json") ? "json" : "string";
 }

@@ -1,6 +1,9 @@
 /** Records with a schema, through HTTP, the client and the command line of a real node. */
 
 import { afterAll, expect, setDefaultTimeout, test } from "bun:test";
+import type { FlagValues } from "../../../src/cli/framework/flag-values.ts";
+import { readRegistryConfig } from "../../../src/cli/server/serve-registry.ts";
+import { connectToRegistry } from "../../../src/io/registry-connection.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { avroRecord, FakeRegistry, framed } from "../../services/schemas/fake-registry.ts";
 import { readParquetColumns } from "../../support/parquet-columns.ts";
@@ -76,4 +79,16 @@ test.each(["jsonl", "parquet"])("an export as %s has the JSON, and is imported a
   await succeed(`import /${format}-copy ${path}`);
   const { records } = await client().topic(`/${format}-copy`).read({ from: "start" });
   expect(records.map(({ key, body }) => ({ key, body }))).toEqual(RECORDS);
+});
+
+test.each([
+  ["key:sécret", "Basic a2V5OnPDqWNyZXQ="],
+  ["Bearer a.b", "Bearer a.b"],
+])("the credentials %p reach the registry, and are refused in its URL", async (secret, header) => {
+  using guarded = registry.listen(header);
+  const values = { text: () => ({ text: guarded.url.href }), processEnvironment: { PICO_SCHEMA_REGISTRY_AUTH: secret } };
+  const config = readRegistryConfig(values as unknown as FlagValues);
+  expect(await (config && connectToRegistry(config).get("/schemas/ids/1"))).toMatchObject({ status: 200 });
+  const { errors } = await pico(`serve --schema-registry http://user:hidden@${guarded.url.host}`);
+  expect([errors.includes("PICO_SCHEMA_REGISTRY_AUTH"), errors.includes("hidden")]).toEqual([true, false]);
 });

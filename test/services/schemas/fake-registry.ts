@@ -33,10 +33,18 @@ export class FakeRegistry implements RegistryConnection {
     return { status: found ? 200 : 404, text: JSON.stringify(found ?? { error_code: 40403, message: "Schema not found" }) };
   }
 
-  /** Serves the registry on loopback. */
+  /** Serves the registry on loopback, where serializers can also register schemas. */
   listen(authorization: string | null = null): Bun.Server<undefined> {
-    const fetch = async ({ url, headers }: Request): Promise<Response> => {
+    const fetch = async (request: Request): Promise<Response> => {
+      const { url, headers, method } = request;
       if (headers.get("authorization") !== authorization) return new Response(null, { status: 401 });
+      if (method === "POST") {
+        const [, , subject = "", versions] = new URL(url).pathname.split("/").map(decodeURIComponent);
+        const { schema, ...rest } = (await request.json()) as Registered;
+        // Without `versions`, a serializer asks for the version of what it has just registered.
+        const id = versions === undefined ? this.#lastId : this.add(schema, { schemaType: "AVRO", ...rest, subject });
+        return Response.json({ ...rest, schema, id, guid: guidOf(id), subject, version: 1 });
+      }
       const { status, text } = await this.get(new URL(url).pathname);
       return new Response(text, { status });
     };

@@ -38,9 +38,9 @@ export function kafkaClientJars(): Promise<string> {
   return download(join(CACHE, `kafka-clients-${Bun.hash(CLIENT_ARTIFACTS.join()).toString(36)}`), dependencies);
 }
 
-/** Returns a directory with these artifacts and their dependencies. */
-export function jarsOf(name: string, artifacts: readonly string[]): Promise<string> {
-  const dependencies = artifacts.map((artifact) => dependencyOn(artifact));
+/** Returns a directory with these artifacts and, unless they come `alone`, their dependencies. */
+export function jarsOf(name: string, artifacts: readonly string[], { alone = false } = {}): Promise<string> {
+  const dependencies = artifacts.map((artifact) => dependencyOn(artifact, alone ? NO_TRANSITIVE_DEPENDENCIES : ""));
   return download(join(CACHE, `${name}-${Bun.hash(artifacts.join()).toString(36)}`), dependencies);
 }
 

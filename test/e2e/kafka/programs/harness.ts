@@ -60,7 +60,7 @@ export class Harness implements AsyncDisposable {
     private readonly cleanup: AsyncDisposableStack,
   ) {}
 
-  static async start(): Promise<Harness> {
+  static async start(flags: readonly string[] = []): Promise<Harness> {
     await using cleanup = new AsyncDisposableStack();
     const { path } = cleanup.use(await makeTemporaryFolder());
     const port = await freePort();
@@ -70,7 +70,7 @@ export class Harness implements AsyncDisposable {
       ports: await freePorts(),
       logPath: join(process.env.PICO_TEST_LOGS ?? path, "node.log"),
       // Only uploaded records are compacted.
-      flags: ["--kafka-listen", `127.0.0.1:${port}`, "--wal-upload-interval-ms", "1000"],
+      flags: ["--kafka-listen", `127.0.0.1:${port}`, "--wal-upload-interval-ms", "1000", ...flags],
     };
     const startNode = () => NodeProcess.start(options);
     return new Harness(path, port, await startNode(), startNode, cleanup.move());
@@ -80,9 +80,14 @@ export class Harness implements AsyncDisposable {
     return `127.0.0.1:${this.port}`;
   }
 
+  /** Of the Pico listener. */
+  get url(): string {
+    return `http://127.0.0.1:${this.node.ports.pico}`;
+  }
+
   /** What `pico group describe` shows for each partition. Empty if the group does not exist. */
   async lagsOf(group: string): Promise<number[]> {
-    const { units = [] } = (await (await fetch(`http://127.0.0.1:${this.node.ports.pico}/_groups/${group}`)).json()) as {
+    const { units = [] } = (await (await fetch(`${this.url}/_groups/${group}`)).json()) as {
       units?: { lag: number }[];
     };
     return units.map(({ lag }) => lag);
