@@ -51,7 +51,7 @@ export async function recreateVersion(directory: TableDirectory, version: number
   const later = await directory.readVersion(last);
   const snapshots = later.snapshots.filter((snapshot) => snapshot["sequence-number"] <= version);
   if (snapshots.length === 0) return;
-  const json = encodeTableMetadata({ ...later, snapshots, log: [], lastKey: null, filled: undefined }, directory.location, columns);
+  const json = encodeTableMetadata({ ...later, snapshots, lastKey: null, filled: undefined }, directory.location, columns);
   await directory.store.create(metadataKey(directory.key, version), utf8Encoder.encode(json));
 }
 

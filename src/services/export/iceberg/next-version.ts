@@ -19,7 +19,7 @@ import type { TableDirectory } from "./table-directory.ts";
 import { encodeTableMetadata, type Snapshot, summaryOf, type TableVersion } from "./table-metadata.ts";
 import { avroFileKey, metadataKey } from "./table-paths.ts";
 import { tableSchemaOf } from "./table-schema.ts";
-import { manifestsToMerge, retainedSnapshots, VERSIONS_KEPT } from "./upkeep.ts";
+import { manifestsToMerge, retainedSnapshots } from "./upkeep.ts";
 
 /** Snapshot ids stay exact in every JSON parser. */
 const SNAPSHOT_ID_END = 2 ** 48;
@@ -85,14 +85,12 @@ class VersionWriter {
   }
 
   async #prepare(): Promise<TableVersion> {
-    const { base, content, version } = this.change;
+    const { base, content } = this.change;
     const parent = base?.snapshots.at(-1);
     const unmergedDays = { ...base?.unmergedDays };
     if ("added" in content) for (const { day } of content.added) unmergedDays[day] = this.#nowMs;
     else if (content.day !== undefined && content.completedAtMs === unmergedDays[content.day]) delete unmergedDays[content.day];
     const snapshot = await this.#writeSnapshot(parent);
-    const log =
-      base === null ? [] : [...base.log, { "timestamp-ms": base.updatedAtMs, "metadata-file": this.directory.metadataUrl(version - 1) }];
     return {
       uuid: base?.uuid ?? randomUuid(this.random),
       updatedAtMs: this.#nowMs,
@@ -102,7 +100,6 @@ class VersionWriter {
         this.change.snapshotsMax,
       ),
       schemas: base?.schemas ?? [],
-      log: log.slice(1 - VERSIONS_KEPT),
       lastKey: "added" in content ? content.lastKey : null,
       unmergedDays,
       filled: "outputs" in content && snapshot?.summary.operation === "replace" ? content.filled : undefined,

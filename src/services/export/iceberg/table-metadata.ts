@@ -26,8 +26,6 @@ export interface TableVersion {
   readonly snapshots: readonly Snapshot[];
   /** Those of the snapshots. */
   readonly schemas: readonly TableSchema[];
-  /** The earlier metadata files that are kept, oldest first. DuckDB needs them for a transaction that began before this version. */
-  readonly log: readonly { readonly "timestamp-ms": number; readonly "metadata-file": string }[];
   /** The key of the last waiting file that this version added, or null if it added none. */
   readonly lastKey: string | null;
   /** The days that may have small files to merge, each with the time at which it last got a file. */
@@ -70,20 +68,20 @@ export function encodeTableMetadata(table: TableVersion, location: string, colum
     refs: { main: { "snapshot-id": current?.["snapshot-id"], type: "branch" } },
     snapshots,
     "snapshot-log": snapshots.map((snapshot) => ({ "snapshot-id": snapshot["snapshot-id"], "timestamp-ms": snapshot["timestamp-ms"] })),
-    "metadata-log": table.log,
+    "metadata-log": [],
   });
 }
 
 /** Throws `corrupt`. */
 export function decodeTableMetadata(bytes: Uint8Array, what: string): TableVersion {
   const text = decodeUtf8(bytes) ?? "";
-  const { properties, snapshots, schemas, "metadata-log": log = [], ...file } = (isJson(text) && JSON.parse(text)) || {};
+  const { properties, snapshots, schemas, ...file } = (isJson(text) && JSON.parse(text)) || {};
   if (!isJson(properties?.[UNMERGED_DAYS]) || !Array.isArray(snapshots) || !Array.isArray(schemas)) {
     throw new PicoError("corrupt", `${what} is damaged, or another program has written it`, { where: what });
   }
   const [lastKey, unmergedDays] = [properties[LAST_KEY] ?? null, JSON.parse(properties[UNMERGED_DAYS])];
   const filled = isJson(properties[FILLED]) ? JSON.parse(properties[FILLED]) : undefined;
-  return { uuid: file["table-uuid"], updatedAtMs: file["last-updated-ms"], snapshots, schemas, log, lastKey, unmergedDays, filled };
+  return { uuid: file["table-uuid"], updatedAtMs: file["last-updated-ms"], snapshots, schemas, lastKey, unmergedDays, filled };
 }
 
 /** Engines take the size of a table from these totals. */
