@@ -296,6 +296,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         minutesMax: 30,
       },
     ],
+    [bunTests("Confluent's serializers and Debezium, into tables", ["test/e2e/interop/schemas"], 2, 20)],
     [bunTests("slow clients, zones and a flood of the WAL", ["test/e2e/long"], 5, 40)],
   ],
 };
