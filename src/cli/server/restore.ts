@@ -18,7 +18,7 @@ export const RESTORE_COMMAND: CommandDefinition = {
   summary: "restore a cluster's backup, or rebuild a node's database",
   description: [
     "With --from, restores a backup that pico backup made of a cluster on Postgres. The database and the storage must be empty. " +
-      "Afterwards, nodes and clients can start in any order.",
+      "Afterwards, nodes and clients can start in any order. If --files still has the tables, --force takes them back to the backup.",
     "Without --from, rebuilds a lost SQLite file. Reads the newest snapshot and the command log after it from the mirror in the node's " +
       "bucket, verifies them against the object store, and writes a new database. Then run pico serve with the same flags, which " +
       "replays the write-ahead log. The mirror is on by default with s3:// storage and SQLite; otherwise it requires pico serve " +
