@@ -1,6 +1,6 @@
 /** The Elysia app of the admin API: the routes, and the hooks that give all of their responses one format. */
 import { type AnyElysia, type Context, Elysia, NotFoundError, ParseError, ValidationError } from "elysia";
-import { refuseUnknownParameters } from "../../api/http/server/unknown-arguments.ts";
+import { refuseUnknownParameters } from "../../api/http/pipeline/unknown-arguments.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { exchangeOf, grantOf } from "./http/api-request.ts";
 import type { AdminContext } from "./http/context.ts";

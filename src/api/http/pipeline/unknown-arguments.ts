@@ -6,7 +6,7 @@ import { utf8Decoder } from "../../../lib/bytes.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { TOKEN_PARAMETER } from "../access/request-authenticator.ts";
-import { type Exchange, queryOf } from "./exchange.ts";
+import { type Exchange, queryOf } from "../server/exchange.ts";
 
 /** What clients send when they have nothing to send. */
 const EMPTY_BODY = /^(?:\{\s*\}|null)?$/;
