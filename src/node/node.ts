@@ -43,6 +43,7 @@ import { createAdminService } from "./admin/service/admin-service.ts";
 import { awaitDatabase } from "./backends/await-database.ts";
 import { type OpenedBackends, openBackends } from "./backends/open.ts";
 import { makeDatabasePrivate } from "./backends/private-database.ts";
+import { watchWalCost } from "./backends/wal-cost.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
 import { automaticRangeWarning } from "./config/node-id.ts";
 import {
@@ -65,7 +66,6 @@ import { coreSettings } from "./core-settings.ts";
 import { startKafka } from "./kafka.ts";
 import { logSlowStart } from "./slow-start-log.ts";
 import { buildSqsListener } from "./sqs.ts";
-import { watchWalCost } from "./wal-cost.ts";
 
 /** The id that the admin API reports until an automatic node has registered. */
 const UNKNOWN_NODE_ID = 0;

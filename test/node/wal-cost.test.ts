@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { watchWalCost } from "../../src/node/backends/wal-cost.ts";
 import { checkWal } from "../../src/node/ops/doctor/wal.ts";
-import { watchWalCost } from "../../src/node/wal-cost.ts";
 import { settingsOf } from "../deploy/launch.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { silentLog } from "../support/silent-log.ts";

@@ -2,8 +2,8 @@
 import type { Clock } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { NO_STANDBY_WARNING, openSegmentTable, unsafeServerError } from "../../backends/postgres-wal.ts";
+import { walCostRemedy } from "../../backends/wal-cost.ts";
 import type { Settings } from "../../config/settings.ts";
-import { walCostRemedy } from "../../wal-cost.ts";
 import type { Finding } from "./finding.ts";
 
 const what = "WAL";

@@ -1,8 +1,8 @@
 /** Tells the operator if a WAL in a bucket makes many billed requests for little data. */
-import { type Clock, sleep } from "../lib/clock.ts";
-import { MIB } from "../lib/limits.ts";
-import type { Logger } from "../lib/telemetry/log.ts";
-import type { Settings } from "./config/settings.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
+import { MIB } from "../../lib/limits.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Settings } from "../config/settings.ts";
 
 const PUTS_PER_SECOND_MAX = 10;
 const BYTES_PER_SECOND_MIN = MIB;
