@@ -63,7 +63,7 @@ async function loadCommands([first]: readonly string[]): Promise<readonly (Comma
 
 function createProgram(commands: readonly (CommandDefinition | CommandGroup)[], run: ProgramRun): Command {
   const program = new Command("pico")
-    .description("Durable stream server: append-only streams at URLs, in one executable.")
+    .description("Event streams and job queues for HTTP, Kafka and SQS clients, in one executable.")
     .usage("COMMAND [FLAGS]")
     .version(`pico ${PROGRAM_VERSION} (${PROGRAM_COMMIT})`, "-V, --version", "print version and commit")
     .helpOption("-h, --help", "print help")

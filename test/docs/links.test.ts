@@ -68,9 +68,9 @@ test("every relative link and anchor in the documentation resolves", () => {
   expect(links.filter((link) => !resolves(linkFromRoot(link))).map(format)).toEqual([]);
 });
 
-test("the README links to every page", () => {
-  const linked = links.filter(({ file }) => file === "README.md").map(({ target }) => target.split("#")[0]);
-  expect(pages.filter((page) => page !== "README.md" && !linked.includes(page))).toEqual([]);
+test("the index links to every page", () => {
+  const linked = links.filter(({ file }) => file === "docs/README.md").map((link) => linkFromRoot(link).split("#")[0]);
+  expect(pages.filter((page) => !page.endsWith("README.md") && !linked.includes(page))).toEqual([]);
 });
 
 test("every page and anchor that the code names exists", () => {

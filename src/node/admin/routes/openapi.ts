@@ -30,7 +30,7 @@ export function documentRoutes(
     {
       ...requires("open"),
       response: {
-        200: response(OpenApi, "An OpenAPI document", { openapi: "3.1.0", info: { title: "PicoMQ", version: "0.1.0" }, paths: {} }),
+        200: response(OpenApi, "An OpenAPI document", { openapi: "3.1.0", info: { title: "PicoMQ", version: "0.4.0" }, paths: {} }),
       },
       detail: {
         summary: "Get this OpenAPI document",
