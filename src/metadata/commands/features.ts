@@ -46,6 +46,7 @@ const FEATURES = {
   columnSizes: { version: 10, label: "the sizes of columns in a table's manifests" },
   version10: { version: 10, label: "the features of command version 10" },
   deadLetterQueues: { version: 10, label: "moving messages out of a dead-letter queue" },
+  singleJobs: { version: 10, label: "requests for single jobs" },
   secondQueueRecord: { version: 10, label: "the second version of a queue's records" },
   viewPermission: { version: 10, label: "tokens that may only view" },
 } as const satisfies Record<string, { version: number; label: string }>;

@@ -3,7 +3,7 @@
  * be redirected. A coordinator cannot: a queue on node 1 may read a topic on nodes 2 and 3, and append its dead letters on node 4.
  */
 import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
-import type { ProducerStamp } from "../../engine/records/tail-state.ts";
+import type { ProducerStamp, ProducerState } from "../../engine/records/tail-state.ts";
 import { assert } from "../../lib/assert.ts";
 import { decodeClaimCheck, pathOfClaimCheck } from "../../lib/claim-check.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
@@ -61,6 +61,10 @@ export interface Sent {
   readonly timestampMs: number;
 }
 
+export interface SentStamp extends Producer {
+  readonly seq: number;
+}
+
 /** Sends one request in each epoch. */
 interface Producer {
   readonly id: string;
@@ -71,19 +75,29 @@ interface Append {
   readonly items: readonly { readonly record: NewRecord }[];
   readonly producer: Producer | null;
   readonly payloads: PayloadTerms | undefined;
+  /** As in an `AppendRequest`. Only for a plain stream. */
+  readonly terms?: { readonly close: boolean; readonly streamSeq: string | null; readonly matchTail: number | null } | undefined;
 }
 
 export class ClusterStreams {
   readonly #appendAtOwner: OwnerCall<Append, Sent | "partitioned">;
   readonly #trimAtOwner: OwnerCall<number, void>;
   readonly #epochAtOwner: OwnerCall<string, number>;
+  readonly #timeAtOwner: OwnerCall<SentStamp, number | null>;
 
   constructor(private readonly deps: ClusterStreamsDeps) {
-    this.#epochAtOwner = defineOwnerCall(deps, "producer epoch", async ({ name, streamId }, producerId: string) => {
+    const producerOf = async ({ name, streamId }: StreamEntry, producerId: string): Promise<ProducerState | undefined> => {
       await deps.streams.head(name);
       const session = deps.streams.inspect(streamId);
       if (session === null) throw unavailable(`${name} is moving to another node`);
-      return Number(session.producers.get(producerId)?.producerEpoch ?? 0);
+      return session.producers.get(producerId);
+    };
+    this.#epochAtOwner = defineOwnerCall(deps, "producer epoch", async (entry, id: string) =>
+      Number((await producerOf(entry, id))?.producerEpoch ?? 0),
+    );
+    this.#timeAtOwner = defineOwnerCall(deps, "producer time", async (entry, { id, epoch, seq }: SentStamp) => {
+      const known = await producerOf(entry, id);
+      return known?.producerEpoch === BigInt(epoch) && known.lastSeq === BigInt(seq) ? known.lastUsedMs : null;
     });
     this.#appendAtOwner = defineOwnerCall(deps, "queue append", (entry, append: Append) => this.#appendHere(entry, append));
     this.#trimAtOwner = defineOwnerCall(deps, "queue trim", ({ streamId }, offset: number) =>
@@ -189,10 +203,10 @@ export class ClusterStreams {
   }
 
   /** Creates a plain stream, unless there is a stream or topic of this name. Returns its id if it is new. */
-  async ensure(name: string, contentType: string = OCTET_STREAM): Promise<number | null> {
+  async ensure(name: string, contentType: string = OCTET_STREAM, ttlSeconds: bigint | null = null): Promise<number | null> {
     if (this.exists(name)) return null;
     try {
-      const { isNew, info } = await this.deps.streams.create({ ...STATE_STREAM, name, contentType, records: [] });
+      const { isNew, info } = await this.deps.streams.create({ ...STATE_STREAM, name, contentType, ttlSeconds, records: [] });
       return isNew ? info.streamId : null;
     } catch (error) {
       if (!isPicoError(error) || !this.exists(name)) throw error;
@@ -200,16 +214,22 @@ export class ClusterStreams {
     }
   }
 
-  async append(name: string, records: readonly NewRecord[], producer: Producer | null = null, payloads?: PayloadTerms): Promise<Sent> {
+  async append(
+    name: string,
+    records: readonly NewRecord[],
+    producer: Producer | null = null,
+    payloads?: PayloadTerms,
+    terms?: Append["terms"],
+  ): Promise<Sent> {
     const { metadata, topics } = this.deps;
     if (!this.exists(name)) await requireCurrentView(metadata);
     const [first] = streamsOf(metadata.view, name);
     if (first === undefined) throw notFound(name);
     if (first.segment === undefined) {
-      const done = await this.#appendAtOwner(first.streamId, { items: records.map((record) => ({ record })), producer, payloads });
+      const done = await this.#appendAtOwner(first.streamId, { items: records.map((record) => ({ record })), producer, payloads, terms });
       if (done !== null && done.result !== "partitioned") return done.result;
       if (done !== null) await requireCurrentView(metadata);
-      return this.append(name, records, producer, payloads);
+      return this.append(name, records, producer, payloads, terms);
     }
     const listener = listenerOf(metadata.view, first.streamId);
     const request = { name, records, producer: stampOf(producer), partitionCount: null, mimeType: null, payloads, listener };
@@ -218,11 +238,12 @@ export class ClusterStreams {
     return sentOf(written.parts[0].result);
   }
 
-  async #appendHere({ name, segment }: StreamEntry, { items, producer, payloads }: Append): Promise<Sent | "partitioned"> {
+  async #appendHere({ name, segment }: StreamEntry, { items, producer, payloads, terms }: Append): Promise<Sent | "partitioned"> {
     if (segment !== undefined) return "partitioned";
     const records = items.map(({ record }) => record);
-    const terms = { close: false, producer: stampOf(producer), matchTail: null, streamSeq: null, mimeType: null, payloads };
-    return sentOf(await this.deps.streams.append({ name, records, ...terms }));
+    const { close = false, streamSeq = null, matchTail = null } = terms ?? {};
+    const request = { name, records, close, producer: stampOf(producer), streamSeq, mimeType: null, payloads };
+    return sentOf(await this.deps.streams.append({ ...request, matchTail: matchTail === null ? null : BigInt(matchTail) }));
   }
 
   /** Appends records that were read from `source`. A payload belongs to its stream, so it is copied. Creates the stream if needed. */
@@ -264,6 +285,11 @@ export class ClusterStreams {
     const owner = this.deps.metadata.view.ownerOf(entry)?.owner;
     if (owner?.state === "live" && !supports(owner, "producerEpochs")) return null;
     return (await this.#epochAtOwner(entry.streamId, producerId))?.result ?? null;
+  }
+
+  /** Returns the timestamp of this request's records, or null unless it is the producer's last one in the stream. */
+  async timeOfAppend(streamId: number, stamp: SentStamp): Promise<number | null> {
+    return (await this.#timeAtOwner(streamId, stamp))?.result ?? null;
   }
 
   async trim(streamId: number, offset: number): Promise<void> {

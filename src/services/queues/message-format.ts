@@ -4,7 +4,8 @@ import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records
 import { SUBJECT_HEADER } from "../../lib/auth/subject-header.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
-import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX } from "../../wire/queue-settings.ts";
+import { JOB_HEADERS, type JobOrigin } from "../../wire/jobs.ts";
+import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_SETTINGS } from "../../wire/queue-settings.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import type { DeadLetter, SentMessage } from "./queue-service.ts";
 
@@ -39,6 +40,23 @@ export function dueTimeOf(record: StoredRecord, queueDelayMs: number): number | 
   const dueAtMs = Number(text);
   if (/^\d+$/.test(text) && dueAtMs <= record.timestampMs + QUEUE_DELAY_MS_MAX + CLOCK_MARGIN_MS) return dueAtMs;
   return `header ${MESSAGE_HEADERS.deliverAt} must be a time in ms since 1970, at most 30 days ahead; it is ${quoteInput(text)}`;
+}
+
+/** Returns the message's own limit of attempts, null if it has none, or why its header is invalid. */
+export function attemptsMaxOf(record: NewRecord): number | string | null {
+  const text = headerText(record, JOB_HEADERS.attemptsMax);
+  const { max } = QUEUE_SETTINGS.attemptsMax.type;
+  if (text === null) return null;
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= max) return Number(text);
+  return `header ${JOB_HEADERS.attemptsMax} must be a whole number from 1 to ${max}; it is ${quoteInput(text)}`;
+}
+
+export function wantsOutput(record: NewRecord): boolean {
+  return headerText(record, JOB_HEADERS.output) === "true";
+}
+
+export function originOf({ record: { offset, timestampMs }, segmentId }: SentMessage): JobOrigin {
+  return { segmentId: segmentId ?? 0, offset, timestampMs };
 }
 
 export interface Origin {

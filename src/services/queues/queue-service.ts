@@ -5,9 +5,11 @@
  * Every result is durable. Any method that takes a queue may throw `not_found`, `unavailable` or `unknown_outcome`.
  */
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
+import type { JobEnd, JobEvent, ListedState } from "../../wire/jobs.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
 import type { Sent } from "../cluster/cluster-streams.ts";
+import type { JobService } from "./jobs/job-service.ts";
 
 const STREAM_PREFIX = "queue ";
 
@@ -121,6 +123,39 @@ export interface DeadLetterPage {
   readonly next: string | null;
 }
 
+export interface Job extends SentMessage {
+  readonly state: ListedState;
+  readonly attempts: number;
+  readonly error: string | null;
+  /** The end of its delay or lease. */
+  readonly dueAtMs?: number;
+  /** Only once its dead letter is stored. */
+  readonly deadAtMs?: number;
+  /** That of its latest delivery. It must not be shown, because it settles the job. */
+  readonly receipt?: string;
+}
+
+export interface JobPage {
+  readonly messages: readonly Job[];
+  readonly next: string | null;
+}
+
+/** `routes/jobs.ts` explains the fields. */
+export interface Report {
+  readonly receipt: string;
+  readonly seq: number | null;
+  readonly progress: readonly unknown[];
+  readonly result?: unknown;
+}
+
+export type ReportStatus = "running" | "finished" | "stale";
+
+export interface OutputPage {
+  readonly events: readonly JobEvent[];
+  readonly next: number;
+  readonly end: JobEnd | null;
+}
+
 export interface QueueService {
   /**
    * Returns the same service, except that each call must be allowed by the token. Null means that auth is off. Names are those that are
@@ -143,6 +178,7 @@ export interface QueueService {
   receive(queue: string, request: ReceiveRequest, signal: AbortSignal): Promise<Received>;
   /** Returns the receipts that had no effect. Throws `bad_request`, and does nothing, if one is malformed or of another existing queue. */
   settle(queue: string, settlement: Settlement): Promise<readonly string[]>;
+  jobs(queue: string): JobService;
   /** Lists the dead letters that a redrive would bring back, oldest first. */
   deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage>;
   /** Makes all dead letters messages again, with no attempts, and returns their number. Those in a dead-letter queue leave it. */

@@ -89,6 +89,7 @@ export const Settled = t.Object({ stale: Stale }, { $id: "QueueSettled" });
 
 const AS_IN_A_READ = { additionalProperties: true, description: "A record as in a JSON read, with these members added" };
 const recordFields = {
+  ref: Text("The job's reference, which stays the same through retries and a redrive"),
   segment: t.Optional(Count("The partition or segment, if the source is a topic")),
   seq: Count("The record's sequence in the source"),
   timestamp: Timestamp("When the message was sent"),
@@ -143,6 +144,7 @@ const statusFields = {
   lost: Count("Messages that a trim, retention or a delete removed from the source before they were settled"),
   stalled: Nullable(Text("Why the queue cannot take new messages or store dead letters"), "if it can"),
   nodeId: t.Integer({ description: "The node that coordinates the queue" }),
+  refPrefix: Text("A job's reference is this, its segment or 0, its sequence and its timestamp, joined by hyphens"),
   createdAtMs: Timestamp("When the queue was created"),
   updatedAtMs: Timestamp("When its settings last changed"),
 };

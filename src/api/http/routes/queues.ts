@@ -3,8 +3,10 @@ import { type Static, Type as t } from "@sinclair/typebox";
 import { MIB } from "../../../lib/limits.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import { GroupAccess } from "../../../services/groups/group-access.ts";
+import { originOf } from "../../../services/queues/message-format.ts";
 import { requireAction } from "../../../services/queues/queue-access.ts";
 import type { Message, QueueDescription, QueueService, SentMessage, Settlement } from "../../../services/queues/queue-service.ts";
+import { formatRef, refPrefixOf } from "../../../wire/jobs.ts";
 import { QUEUE_NAME_BYTES_MAX, QUEUE_RECEIVE_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { Document } from "../../../wire/schemas/parts.ts";
 import {
@@ -36,7 +38,8 @@ const DEAD_LETTERS_DEFAULT = 100;
 
 const RECEIPT = "12-11-0-1";
 const SENT_AT_MS = 1_790_000_000_000;
-const RECORD = { seq: 0, timestamp: SENT_AT_MS, body: "hello" };
+export const REF = formatRef(refPrefixOf("emails"), { segmentId: 0, offset: 0, timestampMs: SENT_AT_MS });
+const RECORD = { ref: REF, seq: 0, timestamp: SENT_AT_MS, body: "hello" };
 const QUEUE = {
   queue: "emails",
   ready: 3,
@@ -48,6 +51,7 @@ const QUEUE = {
   lost: 0,
   stalled: null,
   nodeId: 1,
+  refPrefix: refPrefixOf("emails"),
   createdAtMs: SENT_AT_MS,
   updatedAtMs: SENT_AT_MS,
   source: "/emails",
@@ -64,17 +68,18 @@ const QUEUE = {
   labels: {},
 };
 
-const FAMILY = {
+export const FAMILY = {
   listeners: ["pico"],
   tag: "Queues",
   bodyBytesMax: 4 * MIB,
   isBodyOptional: true,
   locate: ({ rawPath }: Exchange) => (ROOT.test(rawPath) ? { path: rawPath.replace(/\/$/, "") } : null),
   unknownPath: {
-    message: "a queue has only /receive, /settle, /dead, /redrive and /purge; write a slash in its name as %2F",
+    message: "a queue has only /receive, /settle, /messages, /locate, /dead, /redrive and /purge; write a slash in its name as %2F",
     allow: "GET, HEAD",
   },
   parameters: {
+    ref: { description: "The job's reference.", schema: t.String(), example: REF, parse: (raw: string) => raw },
     queue: {
       description: `The queue's name: one percent-encoded path segment of at most ${QUEUE_NAME_BYTES_MAX} bytes, without control characters.`,
       schema: t.String({ minLength: 1, maxLength: QUEUE_NAME_BYTES_MAX }),
@@ -92,18 +97,22 @@ const ANY_QUEUE = {
   500: failure("Internal error; a change may or may not have taken effect", "unknown_outcome", "the node stopped"),
   503: failure("The queue is moving or being recovered; retry", "unavailable", "this node is stopping", RETRY_AFTER),
 };
-const OF_QUEUE = { ...ANY_QUEUE, 404: failure("No such queue or route", "not_found", 'there is no queue "emails"; create it first') };
+export const OF_QUEUE = {
+  ...ANY_QUEUE,
+  404: failure("No such queue or route", "not_found", 'there is no queue "emails"; create it first'),
+};
 const TOO_LARGE = failure("The body is larger than 4 MiB", "internal", "request body has 4194305 bytes, the limit is 4194304");
-const WITH_BODY = { ...OF_QUEUE, 413: TOO_LARGE };
+export const WITH_BODY = { ...OF_QUEUE, 413: TOO_LARGE };
 const THE_QUEUE = { description: "The queue", schema: Queue, example: QUEUE };
 
 const route = routeOf(FAMILY);
 
-const requireInspect: Check = (grant) => requireAction(grant, "inspect");
+export const requireInspect: Check = (grant) => requireAction(grant, "inspect");
 
 type AnyCall = Pick<Call<unknown>, "context" | "exchange" | "protocol">;
+export type QueueCall = AnyCall & { readonly params: { readonly queue: string } };
 
-function queuesOf({ context, exchange }: AnyCall): QueueService {
+export function queuesOf({ context, exchange }: AnyCall): QueueService {
   return context.queues.authorizedBy(exchange.grant);
 }
 
@@ -119,7 +128,7 @@ function queueDocument({ exchange }: AnyCall, queue: string, description: QueueD
   const { settings, ready, blocked = 0, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId, createdAtMs, updatedAtMs } = description;
   const names = { source: access.shown(settings.source), deadLetters: access.shown(settings.deadLetters) };
   const counts = { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId };
-  return { queue: access.listedName(queue), ...counts, createdAtMs, updatedAtMs, ...settings, ...names };
+  return { queue: access.listedName(queue), ...counts, createdAtMs, updatedAtMs, ...settings, ...names, refPrefix: refPrefixOf(queue) };
 }
 
 function settlementOf({ ack, retry, reject, release, extend, interrupt }: Static<typeof Settle>): Settlement | null {
@@ -130,15 +139,16 @@ function settlementOf({ ack, retry, reject, release, extend, interrupt }: Static
 }
 
 /** The records are encoded as in a read. `membersOf` returns the JSON members that precede a record's own. */
-function messagesResponse<Item extends SentMessage>(
-  { protocol, exchange }: AnyCall,
+export function messagesResponse<Item extends SentMessage>(
+  { protocol, exchange, params }: QueueCall,
   messages: readonly Item[],
   membersOf: (message: Item) => string,
   others: object,
 ): Response {
+  const prefix = refPrefixOf(params.queue);
   const items = messages.map((message) => {
     const segment = message.segmentId === null ? "" : `"segment":${message.segmentId},`;
-    return `{${membersOf(message)},${segment}${encodeBoundedJsonRecord(message.record).slice(1)}`;
+    return `{${membersOf(message)},"ref":"${formatRef(prefix, originOf(message))}",${segment}${encodeBoundedJsonRecord(message.record).slice(1)}`;
   });
   const rest = JSON.stringify(others).slice(1);
   const body = `{"messages":[${items.join(",")}]${rest === "}" ? "" : ","}${rest}`;

@@ -6,6 +6,7 @@ import type { Exchange } from "../server/exchange.ts";
 import { METHODS, type Route, type RouteFamily } from "./framework/route.ts";
 import { GROUP_ROUTES } from "./groups.ts";
 import { ICEBERG_ROUTES } from "./iceberg.ts";
+import { JOB_ROUTES } from "./jobs.ts";
 import { PAYLOAD_ROUTES } from "./payloads.ts";
 import { PEER_ROUTES } from "./peer.ts";
 import { QUEUE_ROUTES } from "./queues.ts";
@@ -19,7 +20,7 @@ import { LAYOUT_ROUTES } from "./topic-layout.ts";
 /** The first family that has a path serves it. Every path has a segment that begins with `_`. */
 export const ROUTE_FAMILIES: readonly RouteFamily[] = [
   GROUP_ROUTES,
-  QUEUE_ROUTES,
+  { ...QUEUE_ROUTES, routes: [...QUEUE_ROUTES.routes, ...JOB_ROUTES] },
   SUBSCRIPTION_ROUTES,
   SUBSCRIPTION_ADMIN_ROUTES,
   CONFIG_ROUTES,

@@ -3,6 +3,7 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { View } from "../../../metadata/state/view.ts";
+import { invalidField } from "../../../wire/schema-check.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import { fromDeadLetter } from "../message-format.ts";
@@ -42,8 +43,14 @@ export interface QueueContext {
   inBackground(work: Promise<unknown>): void;
 }
 
+export function parsePageCursor(cursor: string | null): [streamId: number, offset: number] {
+  const [, streamId, offset] = /^(\d{1,15})-(\d{1,15})$/.exec(cursor ?? "0-0") ?? [];
+  if (streamId === undefined) throw invalidField("parameter", "cursor", "the next field of the previous response", cursor ?? "");
+  return [Number(streamId), Number(offset)];
+}
+
 /** The record of a redriven entry is a dead letter. */
-export function messageOfEntry({ state, view }: QueueContext, { streamId }: Entry, record: StoredRecord): SentMessage {
+export function messageOfEntry({ state, view }: QueueContext, { streamId }: Pick<Entry, "streamId">, record: StoredRecord): SentMessage {
   if (state.cursors.get(streamId)?.end === null) return { record, segmentId: view.streamById(streamId)?.segment?.segmentId ?? null };
   const letter = fromDeadLetter(record);
   return { record: letter.record, segmentId: letter.segmentId };

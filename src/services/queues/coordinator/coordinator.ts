@@ -12,9 +12,9 @@ import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { hasFeature } from "../../../metadata/commands/features.ts";
+import { hasFeature, supports } from "../../../metadata/commands/features.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
-import { enableFeature } from "../../../metadata/log/enable-feature.ts";
+import { enableFeature, tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { isFifoQueue, QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
@@ -23,6 +23,8 @@ import { BaseCoordinator } from "../../coordination/base-coordinator.ts";
 import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { Jobs } from "../jobs/jobs.ts";
+import { Outputs } from "../jobs/outputs.ts";
 import {
   type DeadLetterPage,
   type Message,
@@ -58,6 +60,7 @@ const LAYOUT_CHECK_MS = 1000;
 const LEASE_GRACE_MS = 3000;
 /** How long a description waits for the look ahead, which then goes on in the background. */
 const LOOKAHEAD_WAIT_MS = 2000;
+const ENABLE_WAIT_MS = 1000;
 /** A receive without a wait gives up after this long, if all that it finds is delayed. */
 const SEARCH_MS_MAX = 10_000;
 /** A message whose record cannot be read is tried again after this long. */
@@ -77,6 +80,8 @@ export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, Trimmer
 }
 
 export class Coordinator extends BaseCoordinator<QueueRecord> {
+  readonly jobs: Jobs;
+  readonly outputs: Outputs;
   readonly #context: QueueContext;
   readonly #intake: Intake;
   readonly #receivers: Receivers;
@@ -86,6 +91,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   #timerAtMs = Number.POSITIVE_INFINITY;
   #upkeepAtMs: number;
   #isFilling = false;
+  #enablingDetails: Promise<unknown> | null = null;
   #isTrimming = false;
   #lastStall: string | null = null;
   #loggedLost: number;
@@ -113,7 +119,9 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     };
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);
-    this.#deadLetters = new DeadLetters(this.#context, deps.queues);
+    this.#deadLetters = new DeadLetters(this.#context, deps.queues, (message) => this.outputs.noteDeath(message));
+    this.jobs = new Jobs(this.#context, deps, this.#intake, this.#deadLetters);
+    this.outputs = new Outputs(this.#context, this.jobs);
     this.#loggedLost = state.totals.lost;
     this.#upkeepAtMs = clock.monotonicMs() + UPKEEP_MS;
   }
@@ -126,6 +134,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const nowMs = Math.floor(metadata.databaseNowMs());
     const depthOf = (streamId: number) =>
       state.cursors.get(streamId)?.end === null ? (metadata.view.streamById(streamId)?.segment?.segmentId ?? 0) : Number.MAX_SAFE_INTEGER;
+    state.details.isStorable = supports(metadata.view, "secondQueueRecord");
     state.finishLoad(nowMs, nowMs + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs), depthOf);
     await repairAfterRestore(deps, log, state);
     const change = state.takeChange();
@@ -196,7 +205,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     let untaken = 0;
     for (const [streamId, { position, end }] of state.cursors) {
       const tail = end ?? sealedEndOf(streamId) ?? tails.get(streamId);
-      if (typeof tail === "number") untaken += Math.max(0, tail - position);
+      if (typeof tail === "number") untaken += state.marks.countLeft(streamId, position, tail);
     }
     const counts = { ...state.count(nowMs()), blocked: state.entries.counts.blocked };
     const stalled = this.#intake.stall ?? this.#deadLetters.failure ?? this.#intake.failure;
@@ -308,7 +317,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     let count = 0;
     for (const [streamId, { position, end }] of state.cursors) {
       const tail = end ?? tails.get(streamId) ?? 0;
-      count += state.discard(streamId, (offset, entry) => offset < tail && entry?.state !== "dead") + Math.max(0, tail - position);
+      count += state.discard(streamId, (offset, entry) => (end !== null || offset < tail) && entry?.state !== "dead");
+      count += state.marks.countLeft(streamId, position, tail);
       if (tail > position) state.moveCursor(streamId, tail);
     }
     this.#intake.noteMove();
@@ -327,6 +337,13 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   async deadLetters(cursor: string | null, limit: number): Promise<DeadLetterPage> {
     this.#begin();
     return this.#stored(await this.#deadLetters.list(cursor, limit));
+  }
+
+  /** Runs a request about single jobs. Looking ahead drops the duplicates among them. */
+  async withJobs<Result>(request: (context: QueueContext) => Promise<Result>, looksAhead = true): Promise<Result> {
+    this.#begin();
+    if (looksAhead) await this.#lookAhead();
+    return this.#stored(await request(this.#context));
   }
 
   /** This and `discard` serve the queues whose dead-letter queue this one is. */
@@ -445,6 +462,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   #write(): void {
+    this.state.details.isStorable ||= supports(this.#context.view, "secondQueueRecord");
     const change = this.ended.aborted ? null : this.state.takeChange();
     if (change === null) return;
     this.write(change);
@@ -467,6 +485,12 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   async #storeLeases(entries: readonly Entry[]): Promise<void> {
     const { state, nowMs } = this.#context;
     const resume = state.entries.pauseLeases(entries, nowMs());
+    if (state.details.hasChanges && !state.details.isStorable) {
+      // The queue must work without the database, so it waits only once, and briefly.
+      const enabling = tryEnableFeature(this.deps.metadata, "secondQueueRecord");
+      this.#enablingDetails ??= enabling && settlesWithin(this.deps.clock, enabling, ENABLE_WAIT_MS);
+      await this.#enablingDetails;
+    }
     await this.#store().finally(() => resume(nowMs()));
     this.react();
   }

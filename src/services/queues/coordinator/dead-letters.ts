@@ -13,13 +13,12 @@ import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { BATCH_PAYLOADS_MAX, MIB } from "../../../lib/limits.ts";
 import { toRejection } from "../../../wire/error-table.ts";
-import { invalidField } from "../../../wire/schema-check.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { fromDeadLetter, isDeadLetterOf, toDeadLetter, toRedriven } from "../message-format.ts";
-import type { DeadLetter, DeadLetterPage } from "../queue-service.ts";
+import type { DeadLetter, DeadLetterPage, SentMessage } from "../queue-service.ts";
 import type { Entry } from "../state/entries.ts";
-import { messageOfEntry, noteMissing, type OtherQueues, type QueueContext } from "./context.ts";
+import { messageOfEntry, noteMissing, type OtherQueues, parsePageCursor, type QueueContext } from "./context.ts";
 import { checkDeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
 import { noteDeadLetters } from "./owned-streams.ts";
 import type { Found } from "./records.ts";
@@ -62,6 +61,7 @@ export class DeadLetters {
   constructor(
     private readonly context: QueueContext,
     private readonly queues: OtherQueues,
+    private readonly onStored: (message: SentMessage) => void,
   ) {}
 
   get isBeingTaken(): boolean {
@@ -151,6 +151,9 @@ export class DeadLetters {
     if (name === this.#name) state.setTotals({ dead: state.totals.dead + letters.length });
     noteDeadLetters(this.context, name, letters.length);
     await store();
+    for (const [entry, record] of batch) {
+      if (record !== "missing" && !(record instanceof PicoError)) this.onStored(messageOfEntry(this.context, entry, record));
+    }
   }
 
   /** Returns the batch that was begun earlier, or else begins one. */
@@ -194,7 +197,9 @@ export class DeadLetters {
   async count(): Promise<number> {
     const { state, view, cluster } = this.context;
     const tails = await cluster.tails(state.totals.dead === 0 ? [] : streamsOf(view, this.#name).map(({ streamId }) => streamId));
-    const sizes = Array.from(tails, ([streamId, tail]) => (tail instanceof PicoError ? state.totals.dead : tail - this.#startOf(streamId)));
+    const sizes = Array.from(tails, ([streamId, tail]) =>
+      tail instanceof PicoError ? state.totals.dead : state.marks.countLeft(streamId, this.#startOf(streamId), tail),
+    );
     const size = sizes.reduce((sum, each) => sum + Math.max(0, each), 0);
     return Math.min(state.totals.dead, size) + state.entries.dead.size;
   }
@@ -255,7 +260,8 @@ export class DeadLetters {
     const { cluster, queueId } = this.context;
     const page = await cluster.readRange(streamId, from, to);
     const next = page.records.find(({ offset }) => offset >= to)?.offset ?? page.next;
-    const own = page.records.filter((record) => record.offset < to && isDeadLetterOf(queueId, record));
+    const marks = this.context.state.marks.of(streamId);
+    const own = page.records.filter((record) => record.offset < to && !marks?.has(record.offset) && isDeadLetterOf(queueId, record));
     if (holderId === null || own.length === 0) return { letters: own, leasedCount: 0, next };
     const statuses = (await this.queues.statuses(holderId, [streamId, own.map(({ offset }) => offset)]))?.result ?? [];
     const leasedCount = statuses.filter((status) => status === "leased").length;
@@ -275,7 +281,7 @@ export class DeadLetters {
       if (action === "purge" && position < end) {
         throw new PicoError("conflict", "the queue is still taking the dead letters of a redrive; purge the newer ones after that");
       }
-      size += tail - start;
+      size += state.marks.countLeft(streamId, start, tail);
       state.moveCursor(streamId, action === "purge" ? tail : position, tail);
     }
     state.setTotals({ dead: Math.max(0, state.totals.dead - counted) });
@@ -284,10 +290,7 @@ export class DeadLetters {
 
   async list(cursor: string | null, limit: number): Promise<DeadLetterPage> {
     const { cluster } = this.context;
-    if (cursor !== null && !/^\d{1,16}-\d{1,16}$/.test(cursor)) {
-      throw invalidField("parameter", "cursor", "the next field of the previous response", cursor);
-    }
-    const [firstId = 0, firstOffset = 0] = cursor?.split("-").map(Number) ?? [];
+    const [firstId, firstOffset] = parsePageCursor(cursor);
     await this.flush();
     const holderId = await findDeadLetterQueue(this.context, this.queues);
     const messages: DeadLetter[] = [];

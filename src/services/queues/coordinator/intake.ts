@@ -16,7 +16,7 @@ import type { SourcePage } from "../../cluster/cluster-streams.ts";
 import { streamsOf, unitsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
-import { dueTimeOf, isDeadLetterOf, messageIdOf } from "../message-format.ts";
+import { attemptsMaxOf, dueTimeOf, isDeadLetterOf, messageIdOf } from "../message-format.ts";
 import { type Block, offsetsOf } from "../state/delayed-blocks.ts";
 import { Entry } from "../state/entries.ts";
 import { noteMissing, type QueueContext } from "./context.ts";
@@ -171,7 +171,7 @@ export class Intake {
       if (startOffset > progress.startOffset) state.noteLost(state.discard(streamId, isLost));
       progress.startOffset = startOffset;
       if (position < startOffset) {
-        if (end === null) state.noteLost(startOffset - position);
+        if (end === null) state.noteLost(state.marks.countLeft(streamId, position, startOffset));
         state.moveCursor(streamId, startOffset);
       }
       if (end !== null && Math.max(position, startOffset) < end) redriven.push(streamId);
@@ -275,13 +275,15 @@ export class Intake {
     const nowMs = this.context.nowMs();
     for (const record of records) {
       this.#takenBytes += sizeOf(record);
+      const mark = state.marks.of(streamId)?.get(record.offset);
+      if (mark === "skip") continue;
       if (end !== null) {
         if (record.offset < end && isDeadLetterOf(queueId, record)) this.#addEntry(streamId, record, nowMs, nowMs);
         continue;
       }
       const id = deduplicationMs === 0 ? null : messageIdOf(record);
       if (id !== null && !state.ids.admit(id, record.timestampMs, deduplicationMs)) continue;
-      const due = dueTimeOf(record, delayAt(record.offset));
+      const due = mark === "now" ? nowMs : dueTimeOf(record, delayAt(record.offset));
       // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
       const isFar = typeof due === "number" && due > nowMs + SOON_MS && this.#keyHashOf(record) === 0;
       if (isFar) state.blocks.add(streamId, record.offset, due);
@@ -291,13 +293,22 @@ export class Intake {
     if (next >= (end ?? view.streamById(streamId)?.segment?.seal?.finalOffset ?? Number.POSITIVE_INFINITY)) this.noteMove();
   }
 
-  /** `due` is as `dueTimeOf` returns it. A message with an invalid delay becomes a dead letter, where its sender can see why. */
+  /** Makes an entry that is due now. The caller must keep the record from being taken again. */
+  takeNow(streamId: number, record: StoredRecord): void {
+    const nowMs = this.context.nowMs();
+    this.#addEntry(streamId, record, nowMs, nowMs);
+  }
+
+  /** `due` is as `dueTimeOf` returns it. A message with an invalid header becomes a dead letter, where its sender can see why. */
   #addEntry(streamId: number, record: StoredRecord, due: number | string, nowMs: number): void {
     const { state, records } = this.context;
     const dueAtMs = typeof due === "number" ? due : 0;
     const entry = new Entry(streamId, record.offset, Math.max(record.timestampMs, dueAtMs), this.#keyHashOf(record));
     if (dueAtMs > nowMs) entry.dueAtMs = dueAtMs;
     if (typeof due === "string") entry.error = due;
+    const attemptsMax = attemptsMaxOf(record);
+    if (typeof attemptsMax === "number") state.details.set(entry, null, attemptsMax);
+    else if (state.cursors.get(streamId)?.end === null) entry.error ??= attemptsMax;
     state.entries.add(entry, entry.error === null ? "waiting" : "dead", nowMs);
     if (entry.state === "ready") records.remember(entry, record);
   }

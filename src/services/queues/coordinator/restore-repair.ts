@@ -23,8 +23,9 @@ type Rewinds = ReadonlyMap<number, number>;
 
 /** Changes only the state in memory. The caller must store it before anything else. */
 export async function repairAfterRestore(deps: RestoreRepairDeps, log: StateLog<QueueRecord>, state: QueueState): Promise<void> {
-  const positions = Array.from(state.cursors, ([streamId, { position, end }]) => [streamId, end ?? position] as const);
-  const rewinds: Rewinds = new Map(await findRewinds(deps, log, positions));
+  const positions = new Map(Array.from(state.cursors, ([streamId, { position, end }]) => [streamId, end ?? position]));
+  for (const [streamId, offset] of state.marks.all()) positions.set(streamId, Math.max(positions.get(streamId) ?? 0, offset + 1));
+  const rewinds: Rewinds = new Map(await findRewinds(deps, log, [...positions]));
   const storedBatch = await findStoredBatch(deps, log, state);
   if (rewinds.size === 0 && storedBatch >= state.totals.lastBatch) return;
   const history: QueueRecord[] = [];
@@ -44,9 +45,10 @@ export async function repairAfterRestore(deps: RestoreRepairDeps, log: StateLog<
   // New messages get the offsets of the lost ones.
   for (const [streamId, to] of rewinds) {
     const { position = to, end = null } = state.cursors.get(streamId) ?? {};
-    const untaken = end === null ? 0 : end - Math.max(position, to);
+    const untaken = end === null ? 0 : state.marks.countLeft(streamId, Math.max(position, to), end);
+    state.marks.clear(streamId, to, Number.POSITIVE_INFINITY);
     state.noteLost(state.discard(streamId, (offset) => offset >= to) + untaken);
-    state.moveCursor(streamId, Math.min(position, to), end === null ? null : to);
+    state.moveCursor(streamId, Math.min(position, to), end === null ? null : Math.min(end, to));
   }
   const counts = { lost: state.totals.lost - lost, missingDeadLetters: missing.length, forgottenIds: lostIds.size };
   deps.log.warn("repaired a queue that was ahead of its streams", { reader: log.name, ...counts });
@@ -75,8 +77,9 @@ async function findStoredBatch(deps: RestoreRepairDeps, log: StateLog<QueueRecor
 function deathsAfter(history: readonly QueueRecord[], storedBatch: number): Entry[] {
   const deaths = new Map<string, Entry>();
   let deadCount = 0;
-  for (const { totals, entries = [] } of history) {
-    if (totals !== undefined && totals.dead < deadCount) deaths.clear();
+  for (const { totals, entries = [], marks = [] } of history) {
+    // A new mark means that only one letter was taken.
+    if (totals !== undefined && totals.dead < deadCount && marks.every(([, , mark]) => mark === null)) deaths.clear();
     deadCount = totals?.dead ?? deadCount;
     for (const [streamId, first, count, kind, attempts, leaseId, batch, firstReceivedAtMs, sinceMs, keyHash, error] of entries) {
       if (kind !== STORED_DEAD || batch <= storedBatch) continue;

@@ -8,6 +8,7 @@ import type { StreamService } from "../../streams/stream-service.ts";
 import type { TopicService } from "../../topics/topic-service.ts";
 import type { OtherQueues } from "../coordinator/context.ts";
 import { Coordinator, type CoordinatorDeps } from "../coordinator/coordinator.ts";
+import { defineJobCalls } from "../jobs/job-service.ts";
 import type { ReceiveRequest, Settlement } from "../queue-service.ts";
 
 export type ClusterQueuesDeps = OwnerCallsDeps &
@@ -33,6 +34,7 @@ export function hostQueues(deps: ClusterQueuesDeps) {
   };
   return {
     info: queues.info,
+    jobs: defineJobCalls(define),
     adoptSource: define("adoptSource", (queue, [sourceId]: [number]) => queue.adoptSource(sourceId)),
     ownedStreams: define("ownedStreams", (queue) => queue.ownedStreams()),
     update: define("update", (queue, [input]: [QueueSettingsInput]) => queue.update(input)),

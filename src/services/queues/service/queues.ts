@@ -13,6 +13,7 @@ import { streamsOf } from "../../cluster/units.ts";
 import { encodeStateRecord } from "../../coordination/state-log.ts";
 import { STATE_STREAM } from "../../streams/stream-service.ts";
 import { queueStreamType, queuesOf, sourceOfQueue } from "../directory.ts";
+import { JobService } from "../jobs/job-service.ts";
 import { textHeader } from "../message-format.ts";
 import { QueueAccess, type QueueAction } from "../queue-access.ts";
 import {
@@ -123,6 +124,10 @@ export class Queues implements QueueService {
 
   settle(queue: string, settlement: Settlement): Promise<readonly string[]> {
     return this.#call(queue, "consume", this.calls.settle, [settlement]);
+  }
+
+  jobs(queue: string): JobService {
+    return new JobService(this.deps, this.calls.jobs, this.access, queue, (action) => this.#find(queue, action));
   }
 
   deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage> {

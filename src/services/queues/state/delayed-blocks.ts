@@ -3,6 +3,7 @@
  * times. The records are read again when that time comes, so a message costs a few bytes however long it waits. Pure.
  */
 import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
+import { OffsetIndex } from "./offset-index.ts";
 import type { StoredBlock } from "./record-format.ts";
 
 const BLOCK_OFFSETS = 32;
@@ -18,6 +19,7 @@ export interface Block {
 }
 
 export class DelayedBlocks {
+  readonly index = new OffsetIndex();
   readonly #byStream = new Map<number, Map<number, Block>>();
   readonly #byDueTime = new IndexedHeap<Block>((block) => block.dueAtMs);
   readonly #changed = new Set<Block>();
@@ -69,6 +71,7 @@ export class DelayedBlocks {
     block.mask = mask;
     block.dueAtMs = dueAtMs;
     this.#changed.add(block);
+    if (blocks.has(base) === (mask === 0)) this.index.count(streamId, base, mask === 0 ? -1 : 1);
     if (mask === 0) blocks.delete(base);
     else {
       blocks.set(base, block);

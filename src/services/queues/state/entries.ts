@@ -10,6 +10,7 @@
  */
 import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 import type { ReceiveRequest } from "../queue-service.ts";
+import { OffsetIndex } from "./offset-index.ts";
 
 /** A suspect whose lease has been extended by this much no longer holds up the others, because its handler may hang. */
 const ISOLATION_MS_MAX = 600_000;
@@ -22,6 +23,17 @@ type Demand = Pick<ReceiveRequest, "max" | "keyRuns" | "isolatesSuspects">;
  * - `dead`: waits to be appended to the dead letters.
  */
 export type EntryState = "ready" | "blocked" | "delayed" | "reserved" | "leased" | "dead" | "settled";
+
+/** The list in which users find an entry. */
+export const SHOWN_STATES = {
+  ready: "ready",
+  blocked: "ready",
+  reserved: "ready",
+  delayed: "delayed",
+  leased: "leased",
+  dead: "dead",
+  settled: null,
+} as const;
 
 export class Entry {
   state: EntryState = "settled";
@@ -56,6 +68,7 @@ export class EntryTable {
   /** In the order in which they died. */
   readonly dead = new Set<Entry>();
   readonly counts: Record<EntryState, number> = { ready: 0, blocked: 0, delayed: 0, reserved: 0, leased: 0, dead: 0, settled: 0 };
+  readonly indexes = { ready: new OffsetIndex(), leased: new OffsetIndex(), delayed: new OffsetIndex(), dead: new OffsetIndex() };
   readonly #byStream = new Map<number, Map<number, Entry>>();
   /** The ready entries that have had no attempt, and those that have. */
   readonly #fresh = new IndexedHeap<Entry>((entry) => entry.rank);
@@ -202,7 +215,7 @@ export class EntryTable {
     this.#unblock(headOf(entry));
   }
 
-  /** Changes the delay of an entry that waits for its first delivery. */
+  /** Changes the delay of an entry that is not with a worker. */
   reschedule(entry: Entry, sentAtMs: number, dueAtMs: number, nowMs: number): void {
     if (entry.state !== "delayed" && dueAtMs <= nowMs) return;
     entry.sinceMs = Math.max(sentAtMs, dueAtMs);
@@ -278,6 +291,9 @@ export class EntryTable {
     this.#trackIsolation(entry, state, dueAtMs);
     this.counts[entry.state] -= 1;
     this.counts[state] += 1;
+    const [before, after] = [SHOWN_STATES[entry.state], SHOWN_STATES[state]];
+    if (before !== after && before !== null) this.indexes[before].count(entry.streamId, entry.offset, -1);
+    if (before !== after && after !== null) this.indexes[after].count(entry.streamId, entry.offset, 1);
     entry.state = state;
     entry.dueAtMs = dueAtMs;
     if (state === "ready") this.#readyHeapOf(entry).push(entry);

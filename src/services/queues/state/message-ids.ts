@@ -51,6 +51,12 @@ export class MessageIds {
     }
   }
 
+  /** Does nothing if a later message has the id by now. */
+  forgetOne(id: Uint8Array, sentAtMs: number): void {
+    const digest = digestOf(id);
+    if (this.#sentAtMs.get(digest) === sentAtMs && this.#sentAtMs.delete(digest)) this.#removed.push(digest);
+  }
+
   forgetBefore(timestampMs: number): void {
     // An iterator that stands still keeps the map's earlier tables in memory.
     this.#oldest = null;

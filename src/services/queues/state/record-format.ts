@@ -8,7 +8,8 @@ import type { QueueSettings } from "../../../wire/queue-settings.ts";
 export const QUEUE_RECORD_VERSION = 2;
 
 /** Returns the lowest version that can hold the record. Version 2 needs the feature `secondQueueRecord`. */
-export function versionOfRecord({ config }: QueueRecord): number {
+export function versionOfRecord({ config, marks, details }: QueueRecord): number {
+  if (marks !== undefined || details !== undefined) return 2;
   return config?.earlierDelays === undefined ? 1 : 2;
 }
 
@@ -66,6 +67,14 @@ export type StoredBlock = readonly [streamId: number, base: number, mask: number
 /** An id with the timestamp 0 matches no message, so that removes it. */
 export type StoredId = readonly [digest: string, timestampMs: number];
 
+/** `skip` is for a record that was cancelled, or redriven by itself. `now` ignores a message's delay. */
+export type Mark = "skip" | "now";
+
+/** Null removes the mark. */
+export type StoredMark = readonly [streamId: number, offset: number, mark: Mark | null];
+
+export type StoredDetails = readonly [error: string | null, attemptsMax: number | null, entries: [streamId: number, offset: number][]];
+
 /** The members are applied in this order. */
 export interface QueueRecord {
   readonly config?: QueueConfig;
@@ -77,4 +86,7 @@ export interface QueueRecord {
   readonly settled?: readonly StoredRange[];
   readonly blocks?: readonly StoredBlock[];
   readonly ids?: readonly StoredId[];
+  /** Both since version 2. */
+  readonly marks?: readonly StoredMark[];
+  readonly details?: readonly StoredDetails[];
 }

@@ -108,12 +108,13 @@ export function releaseLease({ entries }: QueueState, entry: Entry, nowMs: numbe
   entries.putBack(entry, nowMs, 0);
 }
 
-function fail({ entries, config }: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number): void {
-  const { attemptsMax } = config.settings;
+function fail({ entries, config, details }: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number): void {
+  const attemptsMax = details.of(entry)?.attemptsMax ?? config.settings.attemptsMax;
   // This makes the entry a suspect.
   entry.error = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax ? error : null;
   if (attemptsMax !== null && entry.attempts >= attemptsMax) entries.kill(entry, cut(error));
   else entries.putBack(entry, nowMs, delayMs);
+  if (entry.state !== "dead") details.noteError(entry, cut(error));
 }
 
 function backoffMs({ backoffMs: firstMs, backoffMaxMs }: QueueSettings, attempts: number, fraction: number): number {

@@ -6,7 +6,9 @@
  */
 import { assert } from "../../../lib/assert.ts";
 import { countOf, DelayedBlocks, offsetsOf, storedBlock } from "./delayed-blocks.ts";
+import { Details } from "./details.ts";
 import { Entry, EntryTable } from "./entries.ts";
+import { Marks } from "./marks.ts";
 import { MessageIds } from "./message-ids.ts";
 import {
   type QueueConfig,
@@ -15,6 +17,7 @@ import {
   STORED_LEASED,
   STORED_WAITING,
   type StoredCursor,
+  type StoredDetails,
   type StoredEntries,
   type StoredRange,
   type Totals,
@@ -37,6 +40,8 @@ export class QueueState {
   readonly entries = new EntryTable();
   readonly blocks = new DelayedBlocks();
   readonly ids = new MessageIds();
+  readonly marks = new Marks();
+  readonly details = new Details();
   readonly #cursors = new Map<number, Cursor>();
   readonly #movedCursors = new Set<number>();
   #config: QueueConfig | null = null;
@@ -44,6 +49,7 @@ export class QueueState {
   #pending: Pick<QueueRecord, "config" | "totals"> = {};
   /** The stored entries by stream and offset, until `finishLoad`. */
   readonly #loaded = new Map<number, Map<number, StoredEntries>>();
+  readonly #loadedDetails = new Map<string, StoredDetails>();
 
   get config(): QueueConfig {
     assert(this.#config !== null, "the first record of a queue has its settings");
@@ -79,6 +85,7 @@ export class QueueState {
 
   moveCursor(streamId: number, position: number, end: number | null = this.#cursors.get(streamId)?.end ?? null): void {
     this.#cursors.set(streamId, { position, end });
+    this.marks.clear(streamId, 0, position);
     this.#movedCursors.add(streamId);
   }
 
@@ -101,11 +108,13 @@ export class QueueState {
   drop(streamId: number): void {
     this.noteLost(this.discard(streamId, () => true));
     this.#cursors.delete(streamId);
+    this.marks.clear(streamId, 0, Number.POSITIVE_INFINITY);
     this.#movedCursors.add(streamId);
   }
 
   statusOf(streamId: number, offset: number): MessageStatus {
-    if (offset >= (this.#cursors.get(streamId)?.position ?? 0) || this.blocks.find(streamId, offset) !== undefined) return "waiting";
+    const isAhead = offset >= (this.#cursors.get(streamId)?.position ?? 0) && this.marks.of(streamId)?.get(offset) !== "skip";
+    if (isAhead || this.blocks.find(streamId, offset) !== undefined) return "waiting";
     const state = this.entries.find(streamId, offset)?.state;
     if (state === undefined || state === "dead") return "settled";
     return state === "leased" || state === "reserved" ? "leased" : "waiting";
@@ -137,6 +146,7 @@ export class QueueState {
   /** Returns a record with everything that has changed since the last call, or null if nothing has. */
   takeChange(): QueueRecord | null {
     const changed = this.entries.takeChanged();
+    for (const entry of changed) if (entry.state === "settled") this.details.delete(entry);
     const moved = [...this.#movedCursors];
     const lists = {
       cursors: this.#storedCursors(moved),
@@ -145,6 +155,8 @@ export class QueueState {
       settled: rangesOf(changed.filter(({ state }) => state === "settled")),
       blocks: this.blocks.takeChanged(),
       ids: this.ids.takeAdded(),
+      marks: this.marks.takeChanged(),
+      details: this.details.takeChanged(),
     };
     const record = { ...this.#pending, ...Object.fromEntries(Object.entries(lists).filter(([, list]) => list.length > 0)) };
     this.#movedCursors.clear();
@@ -155,7 +167,11 @@ export class QueueState {
   /** Take each record directly after `takeChange`. The state may change between two of them. */
   *snapshot(): Generator<QueueRecord> {
     yield { config: this.config, totals: this.#totals, cursors: this.#storedCursors([...this.#cursors.keys()]) };
-    for (const entries of chunksOf(this.entries.all())) yield { entries: [...entryRows(entries)] };
+    for (const entries of chunksOf(this.entries.all())) {
+      const details = this.details.rowsOf(entries);
+      yield { entries: [...entryRows(entries)], ...(details.length > 0 && { details }) };
+    }
+    for (const marks of chunksOf(this.marks.all())) yield { marks };
     for (const blocks of chunksOf(this.blocks.all().map(storedBlock))) yield { blocks };
     for (const ids of chunksOf(this.ids.all())) yield { ids };
   }
@@ -181,9 +197,12 @@ export class QueueState {
     }
     for (const [streamId, offset, count] of record.settled ?? []) {
       for (let at = 0; at < count; at++) this.#loaded.get(streamId)?.delete(offset + at);
+      for (let at = 0; at < count && this.#loadedDetails.size > 0; at++) this.#loadedDetails.delete(`${streamId}-${offset + at}`);
     }
     for (const block of record.blocks ?? []) this.blocks.put(block);
     for (const id of record.ids ?? []) this.ids.put(id);
+    for (const mark of record.marks ?? []) this.marks.put(mark);
+    for (const row of record.details ?? []) for (const position of row[2]) this.#loadedDetails.set(position.join("-"), row);
   }
 
   /** `depthOf` orders the streams, so that a parent's messages precede its children's. No lease ends before `leasesUntilMs`. */
@@ -195,12 +214,17 @@ export class QueueState {
         const [, , , kind, attempts, leaseId, dueAtMs, firstReceivedAtMs, sinceMs, keyHash, error] = row;
         const entry = Object.assign(new Entry(streamId, offset, sinceMs, keyHash), { attempts, leaseId, firstReceivedAtMs, error });
         entry.dueAtMs = kind === STORED_LEASED ? Math.max(dueAtMs, leasesUntilMs) : dueAtMs;
+        const details = this.#loadedDetails.size === 0 ? undefined : this.#loadedDetails.get(`${streamId}-${offset}`);
+        if (details !== undefined) this.details.set(entry, details[0], details[1]);
         (leaseId === 0 ? undelivered : delivered).push([entry, row]);
       }
     }
     for (const [entry, [, , , kind]] of delivered.concat(undelivered)) this.entries.add(entry, KINDS[kind], nowMs);
     this.entries.blockLeasedKeys();
     this.#loaded.clear();
+    this.#loadedDetails.clear();
+    this.details.takeChanged();
+    this.marks.takeChanged();
     this.entries.takeChanged();
     this.blocks.takeChanged();
   }

@@ -1,0 +1,101 @@
+/** Describes the jobs of a queue without leasing them. A list is in the order of streams and offsets. */
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/limits.ts";
+import type { ListedState } from "../../../wire/jobs.ts";
+import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { messageOfEntry, parsePageCursor, type QueueContext } from "../coordinator/context.ts";
+import { delaysOf } from "../coordinator/delays.ts";
+import { dueTimeOf, fromDeadLetter, isDeadLetterOf } from "../message-format.ts";
+import type { Job, JobPage } from "../queue-service.ts";
+import { formatReceipt } from "../receipt.ts";
+import { SHOWN_STATES } from "../state/entries.ts";
+import { RUN_OFFSETS } from "../state/offset-index.ts";
+import type { QueueState } from "../state/state.ts";
+import type { Located } from "./letter-index.ts";
+
+const PAGE_BYTES = 4 * MIB;
+/** Only its record shows whether a job of the backlog is delayed. A page ends early after this many that are in another state. */
+const MISSES_MAX = 2000;
+
+/** Returns null if the queue no longer holds this record, which is one of the source or a dead letter. */
+export function jobAt(context: QueueContext, { streamId, record }: Located): Job | null {
+  const { state } = context;
+  const { offset } = record;
+  const { position = 0, end = 0 } = state.cursors.get(streamId) ?? {};
+  const entry = state.entries.find(streamId, offset);
+  const mark = state.marks.of(streamId)?.get(offset);
+  if (entry === undefined && state.statusOf(streamId, offset) === "settled") return null;
+  if (end !== null && !isDeadLetterOf(context.queueId, record)) return null;
+  const message = messageOfEntry(context, { streamId }, record);
+  if (entry !== undefined) {
+    const shown = SHOWN_STATES[entry.state] ?? "dead";
+    const error = entry.error ?? state.details.of(entry)?.error ?? null;
+    const receipt = formatReceipt({ queueId: context.queueId, streamId, offset, leaseId: entry.leaseId });
+    const isTimed = shown === "leased" || shown === "delayed";
+    return { ...message, state: shown, attempts: entry.attempts, error, receipt, ...(isTimed && { dueAtMs: entry.dueAtMs }) };
+  }
+  if (end !== null && offset >= end) return { ...fromDeadLetter(record), state: "dead" };
+  const dueAtMs = end !== null || mark === "now" ? 0 : Number(dueTimeOf(record, delaysOf(state, streamId)(offset)));
+  const isDelayed = offset < position || dueAtMs > context.nowMs();
+  return { ...message, attempts: 0, error: null, ...(isDelayed ? { state: "delayed", dueAtMs } : { state: "ready" }) };
+}
+
+export async function listJobs(context: QueueContext, wanted: ListedState, cursor: string | null, limit: number): Promise<JobPage> {
+  const { state, cluster } = context;
+  const [firstId, firstOffset] = parsePageCursor(cursor);
+  const tails = wanted === "leased" ? null : await cluster.requireTails(state.config.settings.source);
+  const messages: Job[] = [];
+  let [sizeBytes, misses] = [0, 0];
+  for (const streamId of [...state.cursors.keys()].filter((each) => each >= firstId).sort((left, right) => left - right)) {
+    for (let from = streamId === firstId ? firstOffset : 0; ; ) {
+      const { position = 0, end = null } = state.cursors.get(streamId) ?? {};
+      const tail = (wanted === "ready" ? end : null) ?? tails?.get(streamId) ?? 0;
+      const count = Math.max(1, limit - messages.length, misses);
+      const start = Math.max(from, position);
+      // The entry of a single redriven letter lies beyond the cursor, and must not make the list jump over the backlog.
+      const offsets = Array.from(takenOffsets(state, wanted, streamId, from).take(count)).filter((each) => each < start || start >= tail);
+      for (let offset = start; offset < tail && offsets.length < count; offset++) offsets.push(offset);
+      if (offsets.length === 0) break;
+      const isFull = (): boolean => messages.length >= limit || sizeBytes >= PAGE_BYTES || misses >= MISSES_MAX;
+      if (isFull()) return { messages, next: `${streamId}-${from}` };
+      for (const [offset, record] of await readRecords(context, streamId, offsets)) {
+        if (isFull()) break;
+        const job = record === null ? null : jobAt(context, { streamId, record });
+        if (job?.state === wanted) messages.push(job);
+        else misses += 1;
+        sizeBytes += record === null ? 0 : sizeOf(record);
+        from = offset + 1;
+      }
+    }
+  }
+  return { messages, next: null };
+}
+
+/** Returns the first of the records, up to the size of a page. One that no longer exists is null. */
+export async function readRecords(context: QueueContext, streamId: number, offsets: number[]): Promise<Map<number, StoredRecord | null>> {
+  const positions = offsets.map((offset) => ({ streamId, offset }));
+  const found = await context.records.load(positions, PAGE_BYTES);
+  const read = new Map<number, StoredRecord | null>();
+  for (const position of positions) {
+    const record = found.get(position);
+    if (record === undefined) break;
+    if (record instanceof PicoError) throw record;
+    read.set(position.offset, record === "missing" ? null : record);
+  }
+  return read;
+}
+
+function* takenOffsets({ entries, blocks }: QueueState, wanted: ListedState, streamId: number, from: number): Generator<number> {
+  const runs = Float64Array.from([
+    ...entries.indexes[wanted].runsOf(streamId),
+    ...(wanted === "delayed" ? blocks.index.runsOf(streamId) : []),
+  ]);
+  let offset = from;
+  for (const start of runs.sort()) {
+    for (offset = Math.max(offset, start); offset < start + RUN_OFFSETS; offset++) {
+      const entry = entries.find(streamId, offset);
+      if (wanted === (entry === undefined ? blocks.find(streamId, offset) && "delayed" : SHOWN_STATES[entry.state])) yield offset;
+    }
+  }
+}

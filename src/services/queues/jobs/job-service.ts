@@ -1,0 +1,149 @@
+/** The operations on single jobs that the routes call. Each checks the token, and most then run on the queue's coordinator. */
+import type { NewRecord } from "../../../engine/records/record.ts";
+import type { Permission } from "../../../lib/auth/scope.ts";
+import { SUBJECT_HEADER } from "../../../lib/auth/subject-header.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { hashKey } from "../../../lib/key-hash.ts";
+import { requireFeature } from "../../../metadata/commands/features.ts";
+import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import type { JobState, ListedState } from "../../../wire/jobs.ts";
+import { type JobOrigin, parseRef, refPrefixOf, TRIMMED_ORIGIN, UNKNOWN_ORIGIN } from "../../../wire/jobs.ts";
+import { encodePicoNewRecord } from "../../../wire/pico-binary-batch.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+import type { SentStamp } from "../../cluster/cluster-streams.ts";
+import type { DefineOwnerMethod, OwnerCall } from "../../cluster/owner-calls.ts";
+import { streamsOf } from "../../cluster/units.ts";
+import type { Coordinator, CoordinatorDeps } from "../coordinator/coordinator.ts";
+import { sourceOfQueue } from "../directory.ts";
+import type { QueueAccess, QueueAction } from "../queue-access.ts";
+import type { Job, JobPage, OutputPage, Report, ReportStatus } from "../queue-service.ts";
+import { listJobs } from "./job-list.ts";
+import { outputName } from "./outputs.ts";
+
+export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
+  return {
+    list: define("listJobs", (queue, values: [ListedState, string | null, number]) =>
+      queue.withJobs((context) => listJobs(context, ...values)),
+    ),
+    find: define("findJob", (queue, [origin]: [JobOrigin]) => queue.withJobs(() => queue.jobs.find(origin))),
+    change: define("changeJob", (queue, [origin, action]: [JobOrigin, "cancel" | "retry"]) =>
+      queue.withJobs(async ({ store, inBackground }): Promise<JobState> => {
+        const job = await queue.jobs.change(origin, action);
+        if (job !== null && action === "cancel") inBackground(store().then(() => queue.outputs.noteCancel(job)));
+        return job?.state ?? "done";
+      }),
+    ),
+    open: define("openOutput", (queue, [origin]: [JobOrigin]) => queue.withJobs(() => queue.outputs.open(origin))),
+    // Users' values travel as text, because a member named `record` has a meaning between nodes.
+    write: define("writeOutput", (queue, [origin, report]: [JobOrigin, string]) =>
+      queue.withJobs(() => queue.outputs.write(origin, JSON.parse(report)), false),
+    ),
+    read: define("readOutput", (queue, values: [JobOrigin, number | null, number], signal) =>
+      queue.withJobs(async () => JSON.stringify(await queue.outputs.read(...values, signal))),
+    ),
+  };
+}
+
+export class JobService {
+  constructor(
+    private readonly deps: Pick<CoordinatorDeps, "metadata" | "cluster">,
+    private readonly calls: ReturnType<typeof defineJobCalls>,
+    private readonly access: QueueAccess,
+    private readonly queue: string,
+    private readonly findQueue: (action: QueueAction) => Promise<StreamEntry>,
+  ) {}
+
+  list(state: Exclude<ListedState, "dead">, cursor: string | null, limit: number): Promise<JobPage> {
+    return this.#call("view", this.calls.list, [state, cursor, limit]);
+  }
+
+  /** Returns null if the job is done. */
+  find(ref: string): Promise<Job | null> {
+    return this.#call("view", this.calls.find, [this.#parse(ref)]);
+  }
+
+  /** Returns the job's state before the call. A retry changes only a delayed or dead job. */
+  change(ref: string, action: "cancel" | "retry"): Promise<JobState> {
+    return this.#call(action === "cancel" ? "purge" : "redrive", this.calls.change, [this.#parse(ref), action]);
+  }
+
+  /** Returns the name of the stream. */
+  async openOutput(ref: string): Promise<string> {
+    const name = await this.#checkOutput(ref, "inspect", ["create"]);
+    await this.#call("inspect", this.calls.open, [this.#parse(ref)]);
+    return name;
+  }
+
+  async report(ref: string, report: Report): Promise<ReportStatus> {
+    await this.#checkOutput(ref, "consume", ["create", "append"]);
+    return this.#call("consume", this.calls.write, [this.#parse(ref), JSON.stringify(report)]);
+  }
+
+  async readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<OutputPage> {
+    await this.#checkOutput(ref, "view", ["view"]);
+    return JSON.parse(await this.#call("view", this.calls.read, [this.#parse(ref), from, waitMs], signal));
+  }
+
+  /** Finds the records of a producer's last request. Each stream knows when it stored its part, and the digests tell them from others of that time. */
+  async locate(stamp: SentStamp, digests: readonly number[]): Promise<{ origins: JobOrigin[]; partitions: number }> {
+    const { metadata, cluster } = this.deps;
+    const source = sourceOfQueue(await this.findQueue("send"));
+    requireFeature(metadata.view, "singleJobs");
+    await refreshView(metadata);
+    const streams = streamsOf(metadata.view, source);
+    const found = new Map(digests.map((digest): [number, JobOrigin[]] => [digest, []]));
+    let missing = UNKNOWN_ORIGIN;
+    for (const { streamId, segment } of streams) {
+      const sinceMs = await cluster.timeOfAppend(streamId, stamp);
+      if (sinceMs === null) continue;
+      const bounds = await Promise.all([sinceMs, sinceMs + 1].map((atMs) => cluster.knownTails([streamId], { sinceMs: atMs })));
+      const [first, end] = bounds.map((each) => each.get(streamId));
+      if (first === undefined || end === undefined) throw unavailable(`${source} cannot be read now`);
+      for (let from = first; from < end; ) {
+        const { records, next } = await cluster.readRange(streamId, from, end);
+        for (const record of records.filter(({ offset }) => offset < end)) {
+          found.get(digestOf(record))?.push({ segmentId: segment?.segmentId ?? 0, offset: record.offset, timestampMs: record.timestampMs });
+        }
+        from = next;
+      }
+      if ((metadata.view.streamById(streamId)?.startOffset ?? 0) >= Math.max(1, first)) missing = TRIMMED_ORIGIN;
+    }
+    const origins = digests.toReversed().map((digest) => found.get(digest)?.pop() ?? missing);
+    return { origins: origins.reverse(), partitions: streams.length };
+  }
+
+  async #checkOutput(ref: string, action: QueueAction, permissions: readonly Permission[]): Promise<string> {
+    const entry = await this.findQueue(action);
+    const name = outputName(sourceOfQueue(entry), entry.streamId, this.#parse(ref));
+    for (const permission of permissions) this.access.require(permission, name);
+    return name;
+  }
+
+  #parse(ref: string): JobOrigin {
+    const origin = parseRef(ref);
+    if (origin?.timestampMs === UNKNOWN_ORIGIN.timestampMs) {
+      throw new PicoError("not_found", "the job was sent, but an outage kept its sender from learning its reference; find it in the list");
+    }
+    if (origin?.prefix === refPrefixOf(this.queue)) return origin;
+    const problem = origin === null ? "is malformed" : "belongs to another queue";
+    throw new PicoError("bad_request", `reference ${quoteInput(ref)} ${problem}; use one from this queue's send or list`, { what: "ref" });
+  }
+
+  async #call<Values, Result>(
+    action: QueueAction,
+    call: OwnerCall<Values, Result>,
+    values: NoInfer<Values>,
+    signal?: AbortSignal,
+  ): Promise<Result> {
+    const { streamId } = await this.findQueue(action);
+    requireFeature(this.deps.metadata.view, "singleJobs");
+    const done = await call(streamId, values, signal);
+    return done === null ? this.#call(action, call, values, signal) : done.result;
+  }
+}
+
+/** The hash of the record as its sender encoded it. */
+function digestOf({ key, headers, body }: NewRecord): number {
+  return hashKey(encodePicoNewRecord({ key, body, headers: headers.filter(({ name }) => name !== SUBJECT_HEADER) }));
+}

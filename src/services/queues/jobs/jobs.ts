@@ -1,0 +1,151 @@
+/**
+ * Looks up, cancels and retries single jobs, on the queue's coordinator.
+ *
+ * A job only moves forward: from its record in the source to a dead letter, and after each redrive perhaps to a later one. A letter is
+ * appended before the previous record is given up, so a search in that order cannot miss a job that moves meanwhile.
+ */
+import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { enableFeature } from "../../../metadata/log/enable-feature.ts";
+import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
+import { type JobOrigin, type JobState, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
+import { streamsOf } from "../../cluster/units.ts";
+import type { QueueContext } from "../coordinator/context.ts";
+import type { CoordinatorDeps } from "../coordinator/coordinator.ts";
+import { findDeadLetterQueue } from "../coordinator/dead-letter-queue.ts";
+import type { DeadLetters } from "../coordinator/dead-letters.ts";
+import type { Intake } from "../coordinator/intake.ts";
+import { messageIdOf, toRedriven } from "../message-format.ts";
+import type { Job } from "../queue-service.ts";
+import type { Mark } from "../state/record-format.ts";
+import { jobAt, readRecords } from "./job-list.ts";
+import { LetterIndex, type Located } from "./letter-index.ts";
+
+/** For each stream. */
+const MARKS_MAX = 100_000;
+
+interface Held extends Located {
+  readonly job: Job;
+  /** The dead-letter queue in which the job waits, if it does. */
+  readonly holderId: number | null;
+}
+
+export class Jobs {
+  readonly #letters: LetterIndex;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: Pick<CoordinatorDeps, "metadata" | "queues">,
+    private readonly intake: Intake,
+    private readonly deadLetters: DeadLetters,
+  ) {
+    this.#letters = new LetterIndex(context);
+  }
+
+  /** Returns null if the job is done. */
+  async find(origin: JobOrigin): Promise<Job | null> {
+    return (await this.#search(origin))?.job ?? null;
+  }
+
+  /** Returns the job as it was before, or null if it was done. */
+  async change(origin: JobOrigin, action: "cancel" | "retry"): Promise<Job | null> {
+    const { state, clock } = this.context;
+    await enableFeature(this.deps.metadata, "secondQueueRecord", clock);
+    for (;;) {
+      await this.deadLetters.catchUp();
+      const held = await this.#search(origin);
+      if (held === null) return null;
+      const job = jobAt(this.context, held);
+      if (job?.state !== held.job.state) continue;
+      if (job.state !== "dead") this.#changeWaiting(held, job.state, action);
+      else if (this.deadLetters.isBeingTaken || state.entries.find(held.streamId, held.record.offset) !== undefined) {
+        throw unavailable(this.deadLetters.failure ?? "the job's dead letter is being moved");
+      } else await this.#changeDead(held, action);
+      return job;
+    }
+  }
+
+  #changeWaiting(held: Held, from: JobState, action: "cancel" | "retry"): void {
+    if (action === "retry" && from !== "delayed") return;
+    const { state, nowMs } = this.context;
+    const { streamId, record } = held;
+    const entry = state.entries.find(streamId, record.offset);
+    const block = state.blocks.find(streamId, record.offset);
+    if (block !== undefined) {
+      state.blocks.retain(block, (offset) => offset !== record.offset);
+      if (action === "retry") this.intake.takeNow(streamId, record);
+    } else if (entry === undefined) this.#mark(held, action === "retry" ? "now" : "skip");
+    else if (action === "retry") state.entries.reschedule(entry, Math.min(entry.sinceMs, nowMs()), 0, nowMs());
+    else state.entries.remove(entry);
+    const id = action === "cancel" && (entry ?? block) !== undefined ? messageIdOf(record) : null;
+    if (id !== null) state.ids.forgetOne(id, record.timestampMs);
+  }
+
+  async #changeDead(held: Held, action: "cancel" | "retry"): Promise<void> {
+    const { state, cluster, view, store } = this.context;
+    const { source, deadLetters } = state.config.settings;
+    const { streamId, record, holderId } = held;
+    if (holderId === null) {
+      this.#mark(held, "skip");
+      const start = view.streamById(streamId)?.startOffset ?? 0;
+      const { position = start, end = start } = state.cursors.get(streamId) ?? {};
+      // The cursor follows if the oldest letters are gone, so that their marks are freed and their records can be trimmed.
+      let next = position;
+      while (state.marks.of(streamId)?.has(next) === true) next += 1;
+      state.moveCursor(streamId, next, Math.max(next, end ?? 0));
+      this.intake.noteMove();
+      if (action === "retry") this.intake.takeNow(streamId, record);
+    } else {
+      // A coordinator that has been replaced must not change other streams.
+      await store();
+      if (action === "retry") await cluster.appendCopies(source, deadLetters, [toRedriven(streamId, record)], null);
+      await this.deps.queues.discard(holderId, [streamId, [record.offset]]);
+    }
+    state.setTotals({ dead: Math.max(0, state.totals.dead - 1) });
+  }
+
+  #mark({ streamId, record }: Located, mark: Mark): void {
+    const { marks } = this.context.state;
+    if ((marks.of(streamId)?.size ?? 0) >= MARKS_MAX) {
+      const remedy = "let the workers catch up, or purge or redrive them all";
+      throw new PicoError(
+        "conflict",
+        `${MARKS_MAX} jobs of the backlog or dead letters have been changed singly, which is the limit; ${remedy}`,
+      );
+    }
+    marks.put([streamId, record.offset, mark]);
+  }
+
+  async #search(origin: JobOrigin): Promise<Held | null> {
+    if (origin.timestampMs === TRIMMED_ORIGIN.timestampMs) return null;
+    const { context, deps } = this;
+    for (let found = await this.#findInSource(origin); ; ) {
+      const job = found === null ? null : jobAt(context, found);
+      if (found !== null && job !== null) {
+        const holderId = job.deadAtMs === undefined ? null : await findDeadLetterQueue(context, deps.queues);
+        const statuses = holderId === null ? null : await deps.queues.statuses(holderId, [found.streamId, [found.record.offset]]);
+        return statuses === null || statuses.result[0] === "waiting" ? { ...found, job, holderId } : null;
+      }
+      const letter = await this.#letters.find(origin);
+      if (letter === null || (letter.streamId === found?.streamId && letter.record.offset === found.record.offset)) return null;
+      found = letter;
+    }
+  }
+
+  /** Returns null if the queue has finished with that record. */
+  async #findInSource({ segmentId, offset, timestampMs }: JobOrigin): Promise<Located | null> {
+    const { state, view, cluster } = this.context;
+    const lookUp = () => streamsOf(view, state.config.settings.source).find(({ segment }) => (segment?.segmentId ?? 0) === segmentId);
+    if (lookUp() === undefined) await requireCurrentView(this.deps.metadata);
+    this.intake.followView();
+    const streamId = lookUp()?.streamId;
+    if (streamId === undefined) return null;
+    if (state.statusOf(streamId, offset) === "settled" && state.entries.find(streamId, offset) === undefined) return null;
+    const position = state.cursors.get(streamId)?.position ?? 0;
+    const tail = offset < position ? position : ((await cluster.tails([streamId])).get(streamId) ?? 0);
+    if (tail instanceof PicoError) throw tail;
+    const record = offset < tail ? (await readRecords(this.context, streamId, [offset])).get(offset) : undefined;
+    if (record === null) return null;
+    if (record?.timestampMs === timestampMs) return { streamId, record };
+    throw new PicoError("not_found", "the queue has no job with this reference; its source may have been created again or restored");
+  }
+}

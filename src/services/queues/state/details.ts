@@ -1,0 +1,74 @@
+/**
+ * The last error and the own limit of attempts, for the entries that have either. A million jobs can fail with one text, so entries with
+ * equal details share them, in memory and in a record. Pure.
+ */
+import type { Entry } from "./entries.ts";
+import type { StoredDetails } from "./record-format.ts";
+
+/** Once the distinct errors have this many characters, new ones are shortened. At twice as many, they are not kept. */
+const CHARACTERS_MAX = 1_000_000;
+const SHORT_CHARACTERS = 100;
+const NOT_KEPT = "the error was not kept, because too many different ones are waiting";
+
+interface Shared {
+  readonly key: string;
+  readonly error: string | null;
+  readonly attemptsMax: number | null;
+  users: number;
+}
+
+export class Details {
+  /** False while an older node may have to read the records. Until then, the details are only in memory. */
+  isStorable = false;
+  readonly #byEntry = new Map<Entry, Shared>();
+  readonly #byKey = new Map<string, Shared>();
+  readonly #changed = new Set<Entry>();
+  #characters = 0;
+
+  get hasChanges(): boolean {
+    return this.#changed.size > 0;
+  }
+
+  of(entry: Entry): Pick<Shared, "error" | "attemptsMax"> | undefined {
+    return this.#byEntry.get(entry);
+  }
+
+  noteError(entry: Entry, error: string): void {
+    const attemptsMax = this.of(entry)?.attemptsMax ?? null;
+    const fits = this.#characters < CHARACTERS_MAX || this.#byKey.has(`${attemptsMax} ${error}`);
+    const short = this.#characters < 2 * CHARACTERS_MAX ? error.slice(0, SHORT_CHARACTERS).toWellFormed() : NOT_KEPT;
+    this.set(entry, fits ? error : short, attemptsMax);
+  }
+
+  set(entry: Entry, error: string | null, attemptsMax: number | null): void {
+    const key = `${attemptsMax} ${error ?? ""}`;
+    if (this.#byEntry.get(entry)?.key === key) return;
+    this.delete(entry);
+    const shared = this.#byKey.get(key) ?? { key, error, attemptsMax, users: 0 };
+    if (shared.users++ === 0) this.#characters += key.length;
+    this.#byKey.set(key, shared);
+    this.#byEntry.set(entry, shared);
+    this.#changed.add(entry);
+  }
+
+  delete(entry: Entry): void {
+    const shared = this.#byEntry.get(entry);
+    if (shared === undefined) return;
+    this.#byEntry.delete(entry);
+    this.#changed.delete(entry);
+    if (--shared.users === 0 && this.#byKey.delete(shared.key)) this.#characters -= shared.key.length;
+  }
+
+  takeChanged(): StoredDetails[] {
+    const rows = this.hasChanges ? this.rowsOf(this.#changed) : [];
+    if (rows.length > 0) this.#changed.clear();
+    return rows;
+  }
+
+  rowsOf(entries: Iterable<Entry>): StoredDetails[] {
+    return [...Map.groupBy(this.isStorable ? entries : [], (entry) => this.#byEntry.get(entry))].flatMap(
+      ([shared, group]): StoredDetails[] =>
+        shared === undefined ? [] : [[shared.error, shared.attemptsMax, group.map(({ streamId, offset }) => [streamId, offset])]],
+    );
+  }
+}

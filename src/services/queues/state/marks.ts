@@ -1,0 +1,38 @@
+/** What has been done to single records beyond a cursor, until the cursor passes them. Pure. */
+import type { Mark, StoredMark } from "./record-format.ts";
+
+export class Marks {
+  readonly #byStream = new Map<number, Map<number, Mark>>();
+  readonly #changed: StoredMark[] = [];
+
+  of(streamId: number): ReadonlyMap<number, Mark> | undefined {
+    return this.#byStream.get(streamId);
+  }
+
+  put(row: StoredMark): void {
+    const [streamId, offset, mark] = row;
+    const marks = this.#byStream.get(streamId) ?? new Map<number, Mark>();
+    if (mark !== null) this.#byStream.set(streamId, marks.set(offset, mark));
+    else if (marks.delete(offset) && marks.size === 0) this.#byStream.delete(streamId);
+    this.#changed.push(row);
+  }
+
+  clear(streamId: number, from: number, to: number): void {
+    for (const offset of this.of(streamId)?.keys() ?? []) if (offset >= from && offset < to) this.put([streamId, offset, null]);
+  }
+
+  /** Counts the offsets in `[from, to)` that are not skipped. */
+  countLeft(streamId: number, from: number, to: number): number {
+    let count = Math.max(0, to - from);
+    for (const [offset, mark] of this.of(streamId) ?? []) if (mark === "skip" && offset >= from && offset < to) count -= 1;
+    return count;
+  }
+
+  takeChanged(): StoredMark[] {
+    return this.#changed.splice(0);
+  }
+
+  *all(): Generator<StoredMark> {
+    for (const [streamId, marks] of this.#byStream) for (const [offset, mark] of marks) yield [streamId, offset, mark];
+  }
+}

@@ -1,0 +1,45 @@
+/** What the client and the server share about single jobs: their references, states, record headers and output. */
+import { utf8Encoder } from "../lib/bytes.ts";
+import { hashKey } from "../lib/key-hash.ts";
+
+export const LISTED_STATES = ["ready", "leased", "delayed", "dead"] as const;
+export type ListedState = (typeof LISTED_STATES)[number];
+/** `done` means that the queue no longer holds the job. It may have succeeded, or have been cancelled, purged or dropped as a duplicate. */
+export type JobState = ListedState | "done";
+
+/** A dead letter keeps these record headers, so they still apply after a redrive. */
+export const JOB_HEADERS = { attemptsMax: "pico-attempts-max", output: "pico-output" } as const;
+
+/** A record of a job's output. `result` and `removed` close the stream. `dead` does not, because a redrive may follow. */
+export type JobEvent =
+  | { readonly type: "started"; readonly attempt: number }
+  | { readonly type: "progress"; readonly value: unknown }
+  | JobEnd;
+
+export type JobEnd = { readonly type: "result"; readonly value: unknown } | { readonly type: "dead" | "removed"; readonly error: string };
+
+/** Where a job was sent. A plain stream is segment 0. The time tells it from a job that got the same offset after a delete or a restore. */
+export interface JobOrigin {
+  readonly segmentId: number;
+  readonly offset: number;
+  readonly timestampMs: number;
+}
+
+/** These stand in if a send's response was lost, and then the server could not be asked, or had already trimmed the job. */
+export const UNKNOWN_ORIGIN: JobOrigin = { segmentId: 0, offset: 0, timestampMs: 0 };
+export const TRIMMED_ORIGIN: JobOrigin = { segmentId: 0, offset: 0, timestampMs: 1 };
+
+/** `queue` is the stored name, with any automatic prefix of a token. */
+export function refPrefixOf(queue: string): string {
+  return hashKey(utf8Encoder.encode(queue)).toString(36);
+}
+
+export function formatRef(prefix: string, { segmentId, offset, timestampMs }: JobOrigin): string {
+  return `${prefix}-${segmentId}-${offset}-${timestampMs}`;
+}
+
+/** Returns null if the text is not a reference. */
+export function parseRef(text: string): (JobOrigin & { readonly prefix: string }) | null {
+  const [, prefix, segmentId, offset, timestampMs] = /^([0-9a-z]{1,7})-(\d{1,15})-(\d{1,15})-(\d{1,15})$/.exec(text) ?? [];
+  return prefix === undefined ? null : { prefix, segmentId: Number(segmentId), offset: Number(offset), timestampMs: Number(timestampMs) };
+}
