@@ -92,6 +92,9 @@ async function measureCatchUp(count: number, bytes: number): Promise<string[][]>
   await using node = await startNode();
   const partitions = await createPartitions(node, count);
   const recordCount = await fill(node, partitions, bytes);
+  // Merging would add its own reads.
+  await node.restart();
+  await node.awaitMerging();
   const rows: string[][] = [];
   for (const usesSession of [true, false]) {
     await node.restart();

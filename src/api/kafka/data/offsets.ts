@@ -21,6 +21,8 @@ const HIGHEST_TIMESTAMP = -3;
 const HIGH_WATERMARK = -1;
 /** Partitions of one request in progress at once. Each may read from the store. */
 const CONCURRENCY = 16;
+/** The ends of a partition need no search. Partitions that are opened together share a write to the command log. */
+const ENDS_CONCURRENCY = 256;
 /** A trim stops at an open transaction, and a partition learns of a commit only after the producer. So DeleteRecords waits this long. */
 const MARKER_WAIT_MS_MAX = 2000;
 const MARKER_POLL_MS = 20;
@@ -30,7 +32,9 @@ export async function listOffsets(
   { body: { topics, isolationLevel }, version }: KafkaRequest<"ListOffsets">,
   call: Call,
 ): Promise<ResponseBody<"ListOffsets">> {
-  const results = await forEachPartition(context, topics, async ({ name }, { partitionIndex, timestamp }) => {
+  const isSearch = topics.some(({ partitions }) => partitions.some(({ timestamp }) => timestamp !== LATEST && timestamp !== EARLIEST));
+  const concurrency = isSearch ? CONCURRENCY : ENDS_CONCURRENCY;
+  const results = await forEachPartition(context, topics, concurrency, async ({ name }, { partitionIndex, timestamp }) => {
     if (timestamp < (version >= 7 ? HIGHEST_TIMESTAMP : EARLIEST)) {
       throw new KafkaError("UNSUPPORTED_VERSION", `version ${version} has no special timestamp ${timestamp}`);
     }
@@ -73,7 +77,7 @@ export async function offsetForLeaderEpoch(
   { topics }: RequestBody<"OffsetForLeaderEpoch">,
   { grant }: Call,
 ): Promise<ResponseBody<"OffsetForLeaderEpoch">> {
-  const results = await forEachPartition(context, topics, async ({ topic }, { partition, leaderEpoch }) => {
+  const results = await forEachPartition(context, topics, CONCURRENCY, async ({ topic }, { partition, leaderEpoch }) => {
     const entry = await context.partitions.resolve(topic, partition, grant, ["head", "view"]);
     const { nextOffset, highWatermark = nextOffset } = await context.streams.head(entry.name);
     return leaderEpoch === NO_LEADER_EPOCH ? {} : { leaderEpoch, endOffset: highWatermark };
@@ -93,7 +97,7 @@ export async function deleteRecords(
 ): Promise<ResponseBody<"DeleteRecords">> {
   const { clock, partitions, streams } = context;
   const deadlineMs = clock.monotonicMs() + Math.min(timeoutMs / 2, MARKER_WAIT_MS_MAX);
-  const results = await forEachPartition(context, topics, async ({ name }, { partitionIndex, offset }) => {
+  const results = await forEachPartition(context, topics, CONCURRENCY, async ({ name }, { partitionIndex, offset }) => {
     const entry = await partitions.resolve(name, partitionIndex, grant, "trim");
     if (cleanupPolicyOf(entry.settings) === "compact")
       throw new KafkaError("POLICY_VIOLATION", `topic ${name} is only compacted; add delete to its cleanup.policy first`);
@@ -121,6 +125,7 @@ function trimPointOf(offset: Int64, { nextOffset, highWatermark = nextOffset }: 
 async function forEachPartition<Topic extends { readonly partitions: readonly unknown[] }, Result>(
   context: KafkaContext,
   topics: readonly Topic[],
+  concurrency: number,
   run: (topic: Topic, partition: Topic["partitions"][number]) => Promise<Result>,
 ) {
   checkPartitionCount(topics, (topic) => topic.partitions);
@@ -131,7 +136,7 @@ async function forEachPartition<Topic extends { readonly partitions: readonly un
     partitions: topic.partitions.map((partition): Item => ({ topic, partition, result: notOwner })),
   }));
   const items = results.flatMap(({ partitions }) => partitions);
-  await mapConcurrently(items, CONCURRENCY, async (item) => {
+  await mapConcurrently(items, concurrency, async (item) => {
     if (items.length > CONCURRENCY) await takeTurn(context.work);
     item.result = await run(item.topic, item.partition).catch((error: unknown) => ({ errorCode: toKafkaError(context, error).errorCode }));
   });
