@@ -21,6 +21,7 @@ function startListener(batch?: RecordBatchView) {
   const { connect, clock, stats } = fakeListener({ Fetch: (request, call) => fetchHandlers(context).Fetch?.(request, call) ?? null });
   const context = {
     clock,
+    settings: {},
     fetchStats: stats.fetches,
     log: { error: () => {} },
     responses: new ResponseBudget({ pendingRequests: 1 }),

@@ -31,6 +31,7 @@ export function serveFetches({ clock }: NodeGroup, node: NodeCore, { shareBytes 
     engine,
     log: silentLog,
     notices: new Notices(clock, { warn: (message) => warnings.push(message) }),
+    settings: {},
     fetchStats: new KafkaStats().fetches,
     responses: { shareBytes },
     partitions: new Partitions({ clock, metadata, router, gate }),
@@ -43,7 +44,7 @@ export function serveFetches({ clock }: NodeGroup, node: NodeCore, { shareBytes 
     const request: RawKafkaClient["request"] = async (api, version, body) => {
       const correlationId = socket.frames.length;
       socket.receive(frameOf(api, version, correlationId, body));
-      while (socket.frames.length === correlationId) await quiet();
+      while (socket.frames.length === correlationId && socket.state === "open") await quiet();
       return decodeResponse({ api, version, correlationId }, socket.frames[correlationId] ?? new Uint8Array());
     };
     return { socket, request };
