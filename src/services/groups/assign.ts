@@ -97,9 +97,13 @@ function localize(units: readonly PlacedUnit[], shares: readonly Share[]): boole
     const fuller = sharesByZone.get(zone)?.find((share) => share.count > count);
     return fuller && units.find(({ share, candidates }) => share === fuller && candidates.has(memberId));
   };
+  let tried: PlacedUnit | undefined;
   for (const unit of remote) {
     const { zone, share: from, before, candidates } = unit;
     if (zone === undefined || !isRemote(unit)) continue;
+    // If the last unit had to stay, so does another like it.
+    if (tried?.share === from && tried.zone === zone && tried.candidates === candidates) continue;
+    tried = unit;
     const spareOf = (share: Share): PlacedUnit | undefined =>
       spares
         .get(share)
