@@ -173,7 +173,7 @@ class Fetch {
   }
 
   #isBehind(partition: SessionPartition): boolean {
-    return (this.#reads.get(partition)?.offset ?? partition.request.fetchOffset) < partition.end;
+    return partition.end >= 0 && (this.#reads.get(partition)?.offset ?? partition.request.fetchOffset) < partition.end;
   }
 
   #isCold({ streamId, request }: SessionPartition): boolean {

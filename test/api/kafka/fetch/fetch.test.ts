@@ -37,6 +37,13 @@ describe("offsets", () => {
       expect(await at(offset)).toMatchObject({ error: "OFFSET_OUT_OF_RANGE", highWatermark: -1 });
   });
 
+  test("a negative offset is out of range even if the response is full", async () => {
+    await createStream(node, "negative", { "Pico-Partitions": "2" });
+    await produce(client, "negative", ["a"]);
+    const positions = [0, -2].map((offset, partition) => ({ topic: "negative", partition, offset }));
+    expect(await fetchAll(client, positions, { maxBytes: 0 })).toMatchObject([{ values: ["a"] }, { error: "OFFSET_OUT_OF_RANGE" }]);
+  });
+
   test("DeleteRecords never moves back or beyond the tail", async () => {
     await createStream(node, "trimmed");
     await produce(client, "trimmed", ["a", "b", "c"]);
