@@ -24,9 +24,9 @@ export class BucketNode implements AsyncDisposable {
     public server: ServerProcess,
   ) {}
 
-  static async start(options: OurServerOptions): Promise<BucketNode> {
+  static async start(options: OurServerOptions, mibPerSecond?: number): Promise<BucketNode> {
     Object.assign(process.env, CloudBucket.environment);
-    const [bucket, port, directory] = [await CloudBucket.start(), await freePort(), makeTempDirectory()];
+    const [bucket, port, directory] = [await CloudBucket.start(mibPerSecond), await freePort(), makeTempDirectory()];
     try {
       const flags = [...options.flags, "--storage", bucket.uri, "--kafka-listen", `127.0.0.1:${port}`];
       const command = await ourServer({ ...options, flags }).prepare(join(directory, "node"));
@@ -42,6 +42,10 @@ export class BucketNode implements AsyncDisposable {
   /** The base URL of the Durable Streams listener. */
   get url(): string {
     return this.command.endpoints.durableStreams;
+  }
+
+  get picoUrl(): string {
+    return this.command.endpoints.pico ?? "";
   }
 
   get peakBytes(): number {

@@ -34,8 +34,9 @@ export class CloudBucket implements AsyncDisposable {
     private readonly endpoint: string,
   ) {}
 
-  static async start(): Promise<CloudBucket> {
-    const child = Bun.spawn([process.execPath, import.meta.path], { stdin: "ignore", stdout: "pipe", stderr: "inherit" });
+  /** `mibPerSecond` is the rate of each request. */
+  static async start(mibPerSecond = MIB_PER_SECOND): Promise<CloudBucket> {
+    const child = Bun.spawn([process.execPath, import.meta.path, String(mibPerSecond)], { stdin: "ignore", stdout: "pipe", stderr: "inherit" });
     for await (const text of child.stdout.pipeThrough(new TextDecoderStream())) return new CloudBucket(child, text.trim());
     throw new Error("the bucket did not start");
   }
@@ -145,7 +146,7 @@ class BucketServer {
 function delay(baseMs: number, bytes = 0): Promise<void> {
   const draw = Math.random();
   const factor = draw < 0.5 ? 1 : draw < 0.98 ? 0.5 + draw : 4;
-  return Bun.sleep(baseMs * factor + (1000 * bytes) / (MIB_PER_SECOND * 2 ** 20));
+  return Bun.sleep(baseMs * factor + (1000 * bytes) / (Number(process.argv[2] ?? MIB_PER_SECOND) * 2 ** 20));
 }
 
 function xml(body: string, status = 200): Response {

@@ -1,0 +1,179 @@
+/**
+ * Measures what queues cost at two sizes, in CPU time, memory and requests to a stand-in for a cloud bucket.
+ *
+ *   bun bench/queues/scale.ts [delays] [many] [held] [key] [flood] [--size N] [--checkout DIR] [--source]
+ */
+import { randomBytes } from "node:crypto";
+import { Agent, request } from "node:http";
+import { join } from "node:path";
+import { json } from "node:stream/consumers";
+import { parseArgs } from "node:util";
+import { PicoClient } from "../../src/client/index.ts";
+import { mapConcurrently } from "../../src/lib/async/map-concurrently.ts";
+import { MIB } from "../../src/lib/limits.ts";
+import { MESSAGE_HEADERS } from "../../src/wire/queue-settings.ts";
+import { BucketNode } from "../bucket/bucket-node.ts";
+import { memoryBytesOf } from "../lib/process-stats.ts";
+
+const BATCH = 500;
+const MONTH_MS = 29 * 86_400_000;
+const PHASE_MS = 20_000;
+const FLOOD_MS = 100_000;
+
+interface Case {
+  readonly sizes: readonly number[];
+  readonly run: (node: BucketNode, size: number) => Promise<void>;
+}
+
+const CASES: Readonly<Record<string, Case>> = {
+  delays: { sizes: [30_000, 300_000], run: scatteredDelays },
+  many: { sizes: [500, 5000], run: manyQueues },
+  held: { sizes: [20_000, 200_000], run: heldBytes },
+  key: { sizes: [100_000, 1_001_000], run: busyKey },
+  // The size is the bucket's MiB/s per request.
+  flood: { sizes: [1, 4], run: flood },
+};
+
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    size: { type: "string" },
+    checkout: { type: "string", default: join(import.meta.dir, "../..") },
+    source: { type: "boolean", default: false },
+  },
+});
+for (const [name, { sizes, run }] of Object.entries(CASES)) {
+  if (positionals.length > 0 && !positionals.includes(name)) continue;
+  for (const size of values.size === undefined ? sizes : [Number(values.size)]) {
+    const options = { id: "pico", checkout: values.checkout, fromSource: values.source, flags: [] } as const;
+    await using node = await BucketNode.start(options, run === flood ? size : undefined);
+    console.log(`${name}, size ${size}`);
+    await run(node, size);
+  }
+}
+
+/** Prints the cost of `work`, followed by its result. */
+async function measure({ bucket, server }: BucketNode, work: () => Promise<string>): Promise<void> {
+  const [before, cpuBefore, startedMs] = [await bucket.counts(), server.cpuSeconds(), performance.now()];
+  const result = await work();
+  const after = await bucket.counts();
+  const costs = [
+    `${(server.cpuSeconds() - cpuBefore).toFixed(2)} s of CPU in ${((performance.now() - startedMs) / 1000).toFixed(0)} s`,
+    `${(memoryBytesOf(server.pid, "RssAnon") / MIB).toFixed(0)} MiB (peak ${(memoryBytesOf(server.pid, "VmHWM") / MIB).toFixed(0)})`,
+    `${after.puts - before.puts} PUTs`,
+    `${after.gets - before.gets} GETs of ${((after.readBytes - before.readBytes) / MIB).toFixed(0)} MiB`,
+  ];
+  console.log(`  ${costs.join(", ")}: ${result}`);
+}
+
+async function createQueue(node: BucketNode, ordered = false) {
+  const client = new PicoClient({ url: node.picoUrl });
+  const [queue, stream] = [client.queue("jobs"), client.stream("/jobs")];
+  await queue.create({ ordered });
+  const send = async (count: number, jobOf: (index: number) => ReturnType<typeof jobDueAt> | { key: string; body: string }) => {
+    const starts = Array.from({ length: count / BATCH }, (_, batch) => batch * BATCH);
+    await mapConcurrently(starts, 16, (start) => stream.append(Array.from({ length: BATCH }, (_, at) => jobOf(start + at))));
+  };
+  const finish = async (count: number) => {
+    for (let left = count; left > 0; ) {
+      const messages = await queue.receive({ max: 1000, waitMs: 10_000 });
+      await queue.settle({ ack: messages.map(({ receipt }) => receipt) });
+      left -= messages.length;
+    }
+  };
+  return { client, queue, stream, send, finish };
+}
+
+function jobDueAt(dueAtMs: number) {
+  return { body: randomBytes(1000), headers: [{ name: MESSAGE_HEADERS.deliverAt, value: String(Math.round(dueAtMs)) }] };
+}
+
+/** One job in a hundred falls due, in random order, on a node with empty caches. */
+async function scatteredDelays(node: BucketNode, count: number): Promise<void> {
+  const { queue, send, finish } = await createQueue(node);
+  const startMs = Date.now() + PHASE_MS + count / 5;
+  await send(count, (index) => jobDueAt(startMs + (index % 100 === 0 ? Math.random() * PHASE_MS : MONTH_MS)));
+  while ((await queue.describe()).delayed < count * 0.99) await Bun.sleep(100);
+  await node.restart();
+  await Bun.sleep(Math.max(0, startMs - Date.now()));
+  await measure(node, () => finish(count / 100).then(() => `${count / 100} due jobs`));
+}
+
+/** Each queue has a worker with a long poll. It is idle at first, and then gets one job. */
+async function manyQueues(node: BucketNode, count: number): Promise<void> {
+  const client = new PicoClient({ url: node.picoUrl });
+  const names = Array.from({ length: count }, (_, index) => `q${index}`);
+  await measure(node, () => mapConcurrently(names, 128, (name) => client.queue(name).create()).then(() => "created"));
+  // Unlike `fetch`, this has no limit of concurrent requests.
+  const agent = new Agent({ keepAlive: true, maxFreeSockets: count });
+  const receive = (name: string) =>
+    new Promise<unknown>((resolve, reject) => {
+      request(`${node.picoUrl}/_sys/queues/${name}/receive`, { method: "POST", agent }, (response) => resolve(json(response)))
+        .on("error", reject)
+        .end(JSON.stringify({ waitMs: PHASE_MS }));
+    }) as Promise<{ messages: { receipt: string }[] }>;
+  const spread = (work: (name: string) => Promise<unknown>) =>
+    Promise.all(names.map((name, index) => Bun.sleep((PHASE_MS * index) / count).then(() => work(name))));
+  const finished = spread(async (name) => {
+    let ack: string[] = [];
+    while (ack.length === 0) ack = (await receive(name)).messages.map(({ receipt }) => receipt);
+    await client.queue(name).settle({ ack });
+  });
+  await Bun.sleep(PHASE_MS);
+  await measure(node, () => Bun.sleep(PHASE_MS).then(() => "idle"));
+  await measure(node, async () => {
+    await Promise.all([spread((name) => client.stream(`/${name}`).append("job")), finished]);
+    await Bun.sleep(PHASE_MS / 2);
+    return "one job each, and its trim";
+  });
+  agent.destroy();
+}
+
+async function heldBytes(node: BucketNode, count: number): Promise<void> {
+  const { queue, stream, send, finish } = await createQueue(node);
+  await stream.append([jobDueAt(Date.now() + MONTH_MS)]);
+  await send(count, () => jobDueAt(Date.now()));
+  await finish(count);
+  await measure(node, async () => `held: ${JSON.stringify((await queue.describe()).held)}`);
+}
+
+/** One job of another key follows the backlog of a key whose first job is leased. */
+async function busyKey(node: BucketNode, count: number): Promise<void> {
+  const { queue, stream, send } = await createQueue(node, true);
+  await send(count, () => ({ key: "busy", body: "job" }));
+  await stream.append([{ key: "other", body: "job" }]);
+  await queue.receive({ max: 1, leaseMs: 600_000 });
+  await measure(node, async () => {
+    while ((await queue.receive({ max: 1, waitMs: 1000 })).length === 0) {
+      const { stalled } = await queue.describe();
+      if (stalled !== null) return `stalled: ${stalled}`;
+    }
+    return "the other key was served";
+  });
+}
+
+/** Sixteen clients append faster than the bucket takes uploads, while a worker receives one job after another. */
+async function flood(node: BucketNode): Promise<void> {
+  const { client, send } = await createQueue(node);
+  await send(4 * BATCH, () => jobDueAt(Date.now()));
+  await client.stream("/flood").create();
+  const endMs = performance.now() + FLOOD_MS;
+  const repeat = async (path: string, body: string | Uint8Array<ArrayBuffer>, clients: number): Promise<string> => {
+    let [accepted, rejected, lastMs, pauseMs] = [0, 0, performance.now(), 0];
+    const run = async () => {
+      while (performance.now() < endMs) {
+        const response = await fetch(node.picoUrl + path, { method: "POST", body });
+        await response.bytes();
+        pauseMs = Math.max(pauseMs, performance.now() - lastMs);
+        if (response.ok) [accepted, lastMs] = [accepted + 1, performance.now()];
+        else rejected += 1;
+        await Bun.sleep(response.ok ? 50 : 1000);
+      }
+    };
+    await Promise.all(Array.from({ length: clients }, run));
+    return `${path}: ${accepted} accepted, ${rejected} rejected, longest pause ${(pauseMs / 1000).toFixed(0)} s`;
+  };
+  await measure(node, async () =>
+    (await Promise.all([repeat("/flood", randomBytes(MIB), 16), repeat("/_sys/queues/jobs/receive", '{"max":1}', 1)])).join("; "),
+  );
+}
