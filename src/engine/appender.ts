@@ -63,7 +63,7 @@ export class Appender {
   /** See `Engine.append`. */
   append(log: StreamLog, tail: TailFold, append: StreamAppend, completion: EntryCompletion): void {
     const { writer, cache, backlog, uploads } = this.#deps;
-    this.#checkCapacity();
+    this.#checkCapacity(append);
     writer.formatVersion = Math.max(writer.formatVersion, segmentVersionOf(append, tail));
     const needsBase = log.lastNumber <= uploads.cutNumber;
     let encoded: readonly EncodedEntry[] = [];
@@ -88,6 +88,7 @@ export class Appender {
     const { nextOffset, changeNumber, transactions } = tail;
     this.#pending.add(segment.number, { log, nextOffset, changeNumber, transactions, completion });
     uploads.noteEntry(append.closes);
+    if (backlog.hasUncutPart) uploads.cutIfSlow();
     if (backlog.isUploadDue) uploads.request();
   }
 
@@ -134,10 +135,10 @@ export class Appender {
     this.#backlogOutage.stop();
   }
 
-  #checkCapacity(): void {
+  #checkCapacity({ mayUseReserve = false }: StreamAppend): void {
     const { writer, backlog } = this.#deps;
     if (writer.isStalled) throw unavailable("the write-ahead log is not accepting writes");
-    if (!backlog.isFull) return;
+    if (!backlog.isFull || (mayUseReserve && backlog.hasReserve)) return;
     const { costBytes, costBytesMax } = backlog;
     const rejection = unavailable(`the upload backlog is full: it uses ${costBytes} bytes of memory, the limit is ${costBytesMax}`);
     this.#backlogOutage.failed(rejection);

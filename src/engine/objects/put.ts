@@ -31,6 +31,9 @@ const OBJECT_CREATE_ATTEMPTS_MAX = 5;
 /** The caller builds its next object while fewer objects and bytes than this are being stored. */
 const STORING_OBJECTS_MAX = 8;
 const STORING_BYTES_MAX = 24 * MIB;
+/** A store is slow if one request moves less than this. The time of a small object says nothing about that. */
+const SLOW_BYTES_PER_MS = (8 * MIB) / 1000;
+const TIMED_OBJECT_BYTES_MIN = 3 * MIB;
 /** How long a failed attempt waits for the commands that destroy its objects. */
 export const OBJECT_ABANDON_TIMEOUT_MS = 10_000;
 
@@ -47,6 +50,8 @@ export class ObjectStorer {
   /** Objects that the store has confirmed since the start, and their bytes. */
   objectCount = 0;
   objectBytes = 0;
+  /** Whether the last large object was stored slowly. */
+  isSlow = false;
 
   /** The buffer of the last stored object. */
   #spare: Uint8Array | null = null;
@@ -148,7 +153,7 @@ export class ObjectBatch {
 
   async #store(draft: DataObjectDraft): Promise<void> {
     const { storer } = this;
-    const { metadata, random, clusterId } = storer.deps;
+    const { clock, metadata, random, clusterId } = storer.deps;
     const objectRandom = randomHex(random, 8);
     const expiresAtMs = metadata.databaseNowMs() + this.ttlMs;
     const outcome = await metadata.propose({ type: "prepare_objects", randoms: [objectRandom], expiresAtMs }).outcome;
@@ -158,7 +163,9 @@ export class ObjectBatch {
     this.#preparedIds.push(objectId);
     this.expiresAtMs = Math.min(this.expiresAtMs, expiresAtMs);
     const { bytes, summary } = draft.seal(objectId);
+    const startedMs = clock.monotonicMs();
     const attempts = await this.#create(objectKey(clusterId, { random: objectRandom, objectId }), bytes, expiresAtMs);
+    if (bytes.length >= TIMED_OBJECT_BYTES_MIN) storer.isSlow = clock.monotonicMs() - startedMs > bytes.length / SLOW_BYTES_PER_MS;
     // An attempt that timed out may still be reading the bytes.
     if (attempts === 1) storer.keepSpare(draft.buffer);
     storer.objectCount += 1;

@@ -9,6 +9,7 @@
  * starts at the current committed position, and the `end` command is rejected until that position is the WAL's last
  * number.
  */
+
 import { sleep } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
@@ -16,6 +17,7 @@ import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { WalTrimmer } from "../gc/wal-trimmer.ts";
+import { BACKLOG_RESERVE_SHARE } from "../log-cache/backlog.ts";
 import type { CachedSegment } from "../log-cache/cached-segment.ts";
 import { WalInterval } from "../log-cache/interval.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
@@ -149,7 +151,7 @@ export class SelfRecovery {
 
   /** True if the WAL is larger than any backlog that a node using this database could have left. */
   #exceedsBacklog({ cacheCostBytes }: TakenWal): boolean {
-    return cacheCostBytes > this.#deps.backlogBytesMax;
+    return cacheCostBytes > this.#deps.backlogBytesMax * (1 + BACKLOG_RESERVE_SHARE);
   }
 
   /** Returns the number up to which everything is committed. */

@@ -1,7 +1,7 @@
 /**
  * Decides when a live registration uploads: at a threshold of bytes, segments, closed streams or entry age, and on
  * request. Each round uploads everything that is in the WAL when it starts. That is one cut, or several if more streams
- * were closed than one commit allows.
+ * were closed than one commit allows, or if uploads are slow.
  *
  * A local WAL on a full disk regains space only after an upload, and a cut cannot be moved back. Segments that such a WAL
  * cannot store are therefore uploaded from memory with the rest of their cut. They are still written to the WAL
@@ -24,6 +24,8 @@ import { UPLOAD_POLL_MS, type Uploader } from "./uploader.ts";
 
 /** Maximum streams closed per commit, since every node applies them in one event loop turn. A replayed WAL may exceed it by one segment. */
 export const CLOSES_PER_COMMIT_MAX = 5000;
+/** A round that has run for this long counts as slow. */
+const SLOW_ROUND_MS = 5000;
 
 export interface UploadLoopOptions {
   readonly clock: Clock;
@@ -66,6 +68,8 @@ export class UploadLoop {
   #running: Promise<void> | null = null;
   /** Settles when the most recently started round ends. */
   #round: Promise<void> = Promise.resolve();
+  /** Infinite between rounds. */
+  #roundStartedMs = Number.POSITIVE_INFINITY;
   #isWanted = false;
   #isStopping = false;
   #endWait: (() => void) | null = null;
@@ -110,6 +114,14 @@ export class UploadLoop {
     this.#oldestPendingMs ??= this.#options.clock.monotonicMs();
     if (closes) this.#closeCount += 1;
     if (this.#closeCount < CLOSES_PER_COMMIT_MAX) return;
+    this.#cut();
+    this.request();
+  }
+
+  /** Only a commit frees memory, so a slow upload of the whole backlog in one cut would reject appends until its very end. */
+  cutIfSlow(): void {
+    const { clock, uploader } = this.#options;
+    if (!uploader.isStoreSlow && clock.monotonicMs() - this.#roundStartedMs < SLOW_ROUND_MS) return;
     this.#cut();
     this.request();
   }
@@ -223,7 +235,9 @@ export class UploadLoop {
     this.#cut();
     const cuts = this.#cuts;
     this.#cuts = [];
+    this.#roundStartedMs = this.#options.clock.monotonicMs();
     for (const cut of cuts) await this.#upload(cut);
+    this.#roundStartedMs = Number.POSITIVE_INFINITY;
   }
 
   async #upload({ to, interval }: Cut): Promise<void> {

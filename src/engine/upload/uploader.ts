@@ -20,7 +20,7 @@ import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { KIB } from "../../lib/limits.ts";
+import { KIB, MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -83,6 +83,8 @@ export interface UploadStats {
 export const UPLOAD_POLL_MS = 1000;
 /** How many of a stream's batches an upload looks at to tell whether the stream is busy. */
 const SAMPLED_BATCHES_MAX = 1024;
+/** A bucket limits the rate of each request, so a slow one gets objects that are small enough to be stored concurrently. */
+const SLOW_STORE_OBJECT_BYTES = 4 * MIB;
 
 /** One attempt of an upload, with the writer that takes the current stream. */
 interface Attempt {
@@ -125,6 +127,10 @@ export class Uploader {
     const { failingSinceMs, lastFailureMs } = this.loopStats;
     // Measure up to the last failure, not to now: an attempt in flight may be slow and still succeed.
     return failingSinceMs !== null && lastFailureMs !== null && lastFailureMs - failingSinceMs >= UPLOADS_FAILING_MS;
+  }
+
+  get isStoreSlow(): boolean {
+    return this.#storer.isSlow;
   }
 
   /** Frees the memory that is kept for the next upload. */
@@ -214,8 +220,9 @@ export class Uploader {
     const { streams } = source;
     const sourceBytes = bytesOf(source);
     const compressor = await compressorFor(metadata, sourceBytes, codec);
+    const objectBytesTarget = this.isStoreSlow ? SLOW_STORE_OBJECT_BYTES : OBJECT_BYTES_TARGET;
     const writerOf = (level: number, bytesExpected: number): DataObjectWriter =>
-      new DataObjectWriter({ clusterId, level, bytesExpected, allocate: this.#storer.allocate, compressor });
+      new DataObjectWriter({ clusterId, level, bytesExpected, objectBytesTarget, allocate: this.#storer.allocate, compressor });
     // Appends and reads run between slices.
     const shared: Attempt = { source, writer: writerOf(0, sourceBytes), slices: new TimeSlicer(clock, null, true), objects };
     const busyBytesMin = dedicatedBytesMin / this.#storedShare;

@@ -34,6 +34,8 @@ export interface StreamAppend {
   readonly closes: boolean;
   /** Must be true if any record is a payload reference. @default false */
   readonly hasReferences?: boolean;
+  /** For a coordinator's state: consumers must be able to settle and commit while producers keep the backlog full. @default false */
+  readonly mayUseReserve?: boolean;
   readonly kafkaStamp?: KafkaStamp | undefined;
   readonly transaction?: TransactionChange | undefined;
 }

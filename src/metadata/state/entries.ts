@@ -118,3 +118,8 @@ export function parseObjectKey(clusterId: string, key: string): { readonly rando
   const named = { random, objectId: Number(digits) };
   return Number.isSafeInteger(named.objectId) && objectKey(clusterId, named) === key ? named : null;
 }
+
+/** Whether the stream holds the server's own state, such as that of a group or a queue. */
+export function isHiddenStream({ name, segment }: StreamEntry): boolean {
+  return segment === undefined && !name.startsWith("/");
+}

@@ -312,6 +312,18 @@ describe("an upload", () => {
 });
 
 describe("large uploads", () => {
+  test("are small while the store is slow, and large again once it is fast", async () => {
+    const harness = new Harness();
+    const streamId = await harness.create();
+    const objectCounts: number[] = [];
+    for (const createMs of [10_000, 0, 0]) {
+      harness.store.before = () => (createMs === 0 ? undefined : harness.clock.advance(createMs));
+      await harness.upload(Array.from({ length: 20 }, () => harness.wal.segment({ streamId, count: 1, bodyBytes: MIB / 2 })));
+      objectCounts.push(harness.store.creates.splice(0).length);
+    }
+    expect(objectCounts).toEqual([1, 3, 1]);
+  });
+
   test("store a large object before building the next, and commit once all are stored", async () => {
     const harness = new Harness();
     const [a, b] = [await harness.create(), await harness.create()];

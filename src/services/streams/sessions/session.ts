@@ -23,7 +23,7 @@ import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../../lib/limits.ts";
 import { mimeOf, OCTET_STREAM } from "../../../lib/mime.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
-import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { isHiddenStream, type StreamEntry } from "../../../metadata/state/entries.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import { isSincePosition } from "../read-position.ts";
 import type { AppendRequest, AppendResult, ReadPage, ReadRequest, StreamInfo, WaitOutcome } from "../stream-service.ts";
@@ -302,7 +302,9 @@ export class StreamSession implements AppendState {
       producerSeq: producer?.seq ?? null,
     };
     const ack = Promise.withResolvers<AppendResult>();
-    const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp: request.kafka?.stamp, transaction };
+    const kafkaStamp = request.kafka?.stamp;
+    const mayUseReserve = isHiddenStream(this.entry);
+    const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp, transaction, mayUseReserve };
     this.engine.append(this.log, this.tail, append, this.#completionOf(result, ack, onWritten));
     return ack.promise;
   }
