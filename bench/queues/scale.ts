@@ -1,7 +1,7 @@
 /**
  * Measures what queues cost at two sizes, in CPU time, memory and requests to a stand-in for a cloud bucket.
  *
- *   bun bench/queues/scale.ts [delays] [many] [held] [key] [flood] [--size N] [--checkout DIR] [--source]
+ *   bun bench/queues/scale.ts [delays] [restart] [many] [held] [key] [flood] [--size N] [--checkout DIR] [--source]
  */
 import { randomBytes } from "node:crypto";
 import { Agent, request } from "node:http";
@@ -27,6 +27,7 @@ interface Case {
 
 const CASES: Readonly<Record<string, Case>> = {
   delays: { sizes: [30_000, 300_000], run: scatteredDelays },
+  restart: { sizes: [30_000, 300_000], run: (node, size) => scatteredDelays(node, size, true) },
   many: { sizes: [500, 5000], run: manyQueues },
   held: { sizes: [20_000, 200_000], run: heldBytes },
   key: { sizes: [100_000, 1_001_000], run: busyKey },
@@ -88,13 +89,13 @@ function jobDueAt(dueAtMs: number) {
   return { body: randomBytes(1000), headers: [{ name: MESSAGE_HEADERS.deliverAt, value: String(Math.round(dueAtMs)) }] };
 }
 
-/** One job in a hundred falls due, in random order, on a node with empty caches. */
-async function scatteredDelays(node: BucketNode, count: number): Promise<void> {
+/** One job in a hundred falls due, in random order. */
+async function scatteredDelays(node: BucketNode, count: number, restarts = false): Promise<void> {
   const { queue, send, finish } = await createQueue(node);
   const startMs = Date.now() + PHASE_MS + count / 5;
   await send(count, (index) => jobDueAt(startMs + (index % 100 === 0 ? Math.random() * PHASE_MS : MONTH_MS)));
   while ((await queue.describe()).delayed < count * 0.99) await Bun.sleep(100);
-  await node.restart();
+  if (restarts) await node.restart();
   await Bun.sleep(Math.max(0, startMs - Date.now()));
   await measure(node, () => finish(count / 100).then(() => `${count / 100} due jobs`));
 }

@@ -117,13 +117,14 @@ export class ObjectReader {
    * Returns the stream's batches, starting with the one that contains `fromOffset` or, failing that, the first one after it.
    * Returns at least one batch if there is any, and about `bytesMax` bytes, but no more than `PAGE_BYTES_MAX` plus one batch.
    * A short result does not mean that there are no more: call again from its end. An empty result means that the object has no
-   * records of the stream at or above `fromOffset`.
+   * records of the stream at or above `fromOffset`. Blocks that start at or after `endOffset` are read only to find that one batch.
    */
   readBatches(
     object: ReadableObject,
     streamId: number,
     fromOffset: number,
     bytesMax: number,
+    endOffset = Number.POSITIVE_INFINITY,
   ): Promise<readonly RecordBatchView[] | "object_missing"> {
     return orMissing(async () => {
       const target = this.#loader.target(object);
@@ -132,6 +133,8 @@ export class ObjectReader {
       const bytesNeeded = Math.min(bytesMax, PAGE_BYTES_MAX);
       const batches: RecordBatchView[] = [];
       let { entries, next } = await this.#findRun(target, head, streamId, fromOffset, bytesNeeded);
+      const firstUnwanted = entries.findIndex(({ offset }, at) => at > 0 && offset >= endOffset);
+      if (firstUnwanted > 0) [entries, next] = [entries.slice(0, firstUnwanted), entries[firstUnwanted] ?? null];
       for (;;) {
         const only = entries.length === 1 ? entries[0] : undefined;
         const blocks = only === undefined ? await this.#loader.blocks(target, entries) : [await this.#loader.block(target, only)];

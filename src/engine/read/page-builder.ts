@@ -63,6 +63,11 @@ export class PageBuilder {
     return this.#bytesLeft;
   }
 
+  /** Where the record limit ends the page if it has no gaps. Wrapped batches do not count towards that limit. */
+  get expectedEnd(): number {
+    return this.wrappedCodecs.length === 0 ? this.next + this.#recordsLeft : Number.POSITIVE_INFINITY;
+  }
+
   /** The stored bytes other than names, values and bodies: at least two per record and per header. */
   get framingBytes(): number {
     return PAGE_FRAMING_BYTES_MAX - this.#framingLeft;

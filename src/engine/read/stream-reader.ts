@@ -382,8 +382,10 @@ export class StreamReader {
     const known = this.#ranges.find(objectId, streamId);
     if (known !== null && wanted >= known.end) return "nothing";
     if (known !== null && known.from <= wanted && wanted < known.to) return "above";
+    // The offsets of a base say little about its number of records.
+    const end = origin.isBase ? Number.POSITIVE_INFINITY : page.expectedEnd;
     // One block shows whether this is the right object. Request a whole page only from an object known to contain the stream.
-    const batches = await this.objects.readBatches(object, streamId, wanted, known?.isHolder === true ? page.bytesLeft : 1);
+    const batches = await this.objects.readBatches(object, streamId, wanted, known?.isHolder === true ? page.bytesLeft : 1, end);
     if (batches === "object_missing") return "missing";
     const first = batches[0]?.baseOffset ?? Number.POSITIVE_INFINITY;
     if (first > wanted) {

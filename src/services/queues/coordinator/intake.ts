@@ -322,13 +322,13 @@ export class Intake {
   async #readBlock(block: Block): Promise<void> {
     const { state, records, react } = this.context;
     const { streamId } = block;
-    const positions = offsetsOf(block).map((offset) => ({ streamId, offset }));
+    const isOneDue = block.othersDueAtMs > this.context.nowMs() + SOON_MS;
+    const positions = (isOneDue ? [block.base + block.firstBit] : offsetsOf(block)).map((offset) => ({ streamId, offset }));
     const found = await records.load(positions, Number.POSITIVE_INFINITY);
     const byOffset = new Map(Array.from(found, ([{ offset }, record]) => [offset, record]));
     const nowMs = this.context.nowMs();
     const delayAt = delaysOf(state, streamId);
-    const kept = new Set<number>();
-    let dueAtMs = Number.POSITIVE_INFINITY;
+    const kept = new Map<number, number>();
     // The block may have gained or lost messages during the read.
     for (const offset of offsetsOf(block)) {
       const record = byOffset.get(offset);
@@ -337,14 +337,12 @@ export class Intake {
         continue;
       }
       const isRead = record !== undefined && !(record instanceof PicoError);
-      const due = isRead ? dueTimeOf(record, delayAt(offset)) : nowMs + RETRY_MS;
+      const earliestMs = offset === block.base + block.firstBit ? block.dueAtMs : block.othersDueAtMs;
+      const due = isRead ? dueTimeOf(record, delayAt(offset)) : Math.max(earliestMs, nowMs + RETRY_MS);
       if (isRead && (typeof due === "string" || due <= nowMs + SOON_MS)) this.#addEntry(streamId, record, due, nowMs);
-      else {
-        kept.add(offset);
-        dueAtMs = Math.min(dueAtMs, Number(due));
-      }
+      else kept.set(offset, Number(due));
     }
-    state.blocks.retain(block, (offset) => kept.has(offset), kept.size === 0 ? 0 : dueAtMs);
+    state.blocks.reschedule(block, kept);
     react();
   }
 }

@@ -7,6 +7,7 @@ import { OffsetIndex } from "./offset-index.ts";
 import type { StoredBlock } from "./record-format.ts";
 
 const BLOCK_OFFSETS = 32;
+const EMPTY_BLOCK = { mask: 0, firstBit: 0, dueAtMs: Number.POSITIVE_INFINITY, othersDueAtMs: Number.POSITIVE_INFINITY };
 
 export interface Block {
   readonly streamId: number;
@@ -14,6 +15,9 @@ export interface Block {
   readonly base: number;
   mask: number;
   dueAtMs: number;
+  /** Only this bit's message may be due before `othersDueAtMs`, so the others need not be read with it. Neither is stored. */
+  firstBit: number;
+  othersDueAtMs: number;
   /** -1 while the block's records are being read. */
   heapIndex: number;
 }
@@ -61,13 +65,17 @@ export class DelayedBlocks {
   add(streamId: number, offset: number, dueAtMs: number): void {
     const base = offset - (offset % BLOCK_OFFSETS);
     const known = this.#byStream.get(streamId)?.get(base);
-    this.put([streamId, base, (known?.mask ?? 0) | (1 << (offset - base)), Math.min(known?.dueAtMs ?? dueAtMs, dueAtMs)]);
+    const { mask, firstBit, dueAtMs: firstDueAtMs, othersDueAtMs } = known ?? EMPTY_BLOCK;
+    const block = this.put([streamId, base, mask | (1 << (offset - base)), Math.min(firstDueAtMs, dueAtMs)]);
+    block.firstBit = dueAtMs < firstDueAtMs ? offset - base : firstBit;
+    block.othersDueAtMs = Math.min(othersDueAtMs, Math.max(firstDueAtMs, dueAtMs));
   }
 
-  put([streamId, base, mask, dueAtMs]: StoredBlock): void {
+  put([streamId, base, mask, dueAtMs]: StoredBlock): Block {
     const blocks = this.#byStream.get(streamId) ?? new Map<number, Block>();
-    const block = blocks.get(base) ?? { streamId, base, mask, dueAtMs, heapIndex: -1 };
+    const block = blocks.get(base) ?? { streamId, base, mask, dueAtMs, firstBit: 0, othersDueAtMs: dueAtMs, heapIndex: -1 };
     this.#byDueTime.remove(block);
+    block.othersDueAtMs = dueAtMs;
     block.mask = mask;
     block.dueAtMs = dueAtMs;
     this.#changed.add(block);
@@ -79,6 +87,7 @@ export class DelayedBlocks {
     }
     if (blocks.size === 0) this.#byStream.delete(streamId);
     else this.#byStream.set(streamId, blocks);
+    return block;
   }
 
   /** Keeps only the offsets for which `isKept` returns true. Returns how many it has removed. */
@@ -88,6 +97,15 @@ export class DelayedBlocks {
     // An empty block has been removed, and another may have taken its place.
     if (block.mask !== 0) this.put([block.streamId, block.base, mask, dueAtMs]);
     return removed.length;
+  }
+
+  /** Keeps only these offsets, none of which is due before its given time. */
+  reschedule(block: Block, dueTimes: ReadonlyMap<number, number>): void {
+    const [first, second] = [...dueTimes].sort(([, left], [, right]) => left - right);
+    this.retain(block, (offset) => dueTimes.has(offset), first?.[1] ?? 0);
+    if (first === undefined || second === undefined) return;
+    block.firstBit = first[0] - block.base;
+    block.othersDueAtMs = second[1];
   }
 
   /** Returns a block that is due. It is not returned again until it is changed. */
