@@ -29,6 +29,8 @@ export interface View {
   streamById(streamId: number): StreamEntry | null;
   /** Lists streams whose names start with `prefix` and follow `after`, in UTF-8 byte order. Excludes deleted ones and segments. */
   listStreams(prefix: string, after: string | null, limit: number): readonly StreamEntry[];
+  /** In the order of their names. Excludes deleted ones. */
+  hiddenStreamsOfType(contentType: string): readonly StreamEntry[];
   /** The forks that still need this stream's records, including deleted forks that are retained. */
   forksOf(streamId: number): Iterable<StreamEntry>;
   /**

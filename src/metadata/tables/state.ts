@@ -102,6 +102,10 @@ export class MetadataState implements View {
     return this.#streams.byId(streamId);
   }
 
+  hiddenStreamsOfType(contentType: string): readonly StreamEntry[] {
+    return this.#streams.hiddenOfType(contentType);
+  }
+
   listStreams(prefix: string, after: string | null, limit: number): readonly StreamEntry[] {
     return this.#streams.list(prefix, after, limit);
   }

@@ -8,7 +8,7 @@ import { assert } from "../../lib/assert.ts";
 import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { StreamSettings } from "../commands/command.ts";
-import type { StreamEntry } from "../state/entries.ts";
+import { isHiddenStream, type StreamEntry } from "../state/entries.ts";
 import { NameIndex } from "./name-index.ts";
 import { StreamCounts } from "./stream-counts.ts";
 
@@ -23,6 +23,7 @@ export class StreamTable {
   readonly #streams = new PagedIdMap<StreamEntry | PlainStream>();
   readonly #names = new NameIndex();
   readonly #sharedSettings = new Map<string, StreamSettings>();
+  readonly #hiddenIdsByType = new Map<string, Set<number>>();
   #lastSettings: StreamSettings | null = null;
 
   /** `internOwner` returns the one object that stands for a registration's name. */
@@ -55,6 +56,11 @@ export class StreamTable {
       if (found.length >= limit) break;
     }
     return found;
+  }
+
+  /** See `View.hiddenStreamsOfType`. */
+  hiddenOfType(contentType: string): readonly StreamEntry[] {
+    return [...this.entriesOf(this.#hiddenIdsByType.get(contentType) ?? [])].sort((left, right) => (left.name < right.name ? -1 : 1));
   }
 
   ids(): Iterable<number> {
@@ -91,6 +97,7 @@ export class StreamTable {
 
   remove(entry: StreamEntry): void {
     this.counts.change(entry, null);
+    this.#indexHidden(entry, null);
     this.#streams.delete(entry.streamId);
     this.#names.remove(entry.name);
   }
@@ -103,7 +110,19 @@ export class StreamTable {
     this.#streams.set(streamId, stored);
     const after = expand(streamId, stored);
     this.counts.change(before, after);
+    this.#indexHidden(before, after);
     return after;
+  }
+
+  #indexHidden(before: StreamEntry | null, after: StreamEntry | null): void {
+    const index = this.#hiddenIdsByType;
+    if (before !== null && isHiddenStream(before)) {
+      const ids = index.get(before.settings.contentType);
+      if (ids?.delete(before.streamId) && ids.size === 0) index.delete(before.settings.contentType);
+    }
+    if (after === null || after.isDeleted || !isHiddenStream(after)) return;
+    const { contentType } = after.settings;
+    index.set(contentType, (index.get(contentType) ?? new Set<number>()).add(after.streamId));
   }
 
   /** Interns settings, because most streams use one of a few combinations. */

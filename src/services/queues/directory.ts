@@ -4,7 +4,6 @@
  */
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { queueStreamName } from "./queue-service.ts";
 
 const TYPE_PREFIX = "application/json; source=";
 
@@ -18,6 +17,5 @@ export function sourceOfQueue({ settings }: StreamEntry): string {
 
 /** Returns the hidden streams of the queues that have this source. */
 export function queuesOf(view: View, source: string): readonly StreamEntry[] {
-  const type = queueStreamType(source);
-  return view.listStreams(queueStreamName(""), null, Number.MAX_SAFE_INTEGER).filter(({ settings }) => settings.contentType === type);
+  return view.hiddenStreamsOfType(queueStreamType(source));
 }

@@ -54,8 +54,8 @@ import { durableFloors, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
 /** The interval between trims of the source. */
 const UPKEEP_MS = 10_000;
-/** While receives wait, new partitions are looked for this often. */
-const LAYOUT_CHECK_MS = 1000;
+/** While receives wait, due blocks and failed background work are tried again after this long. */
+const RETRY_MS = 1000;
 /** Workers could not extend their leases while the queue had no coordinator, so a new one gives them this long. */
 const LEASE_GRACE_MS = 3000;
 /** How long a description waits for the look ahead, which then goes on in the background. */
@@ -93,6 +93,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   #isFilling = false;
   #enablingDetails: Promise<unknown> | null = null;
   #isTrimming = false;
+  /** A delete of the queue asks for its streams, and deletes them first. */
+  #isDeleteExpected = false;
   #lastStall: string | null = null;
   #loggedLost: number;
 
@@ -168,6 +170,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     this.#begin();
     await refreshView(this.deps.metadata);
     await this.#deadLetters.flush();
+    this.#isDeleteExpected = true;
     return this.#stored(await ownedStreams(this.#context));
   }
 
@@ -366,7 +369,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   /** Does whatever the state calls for now, and sets the timer for what it will call for next. */
   react(): void {
     if (this.ended.aborted) return;
-    const { clock, state } = this.#context;
+    const { state } = this.#context;
     const nowMs = this.#context.nowMs();
     advance(state, nowMs);
     this.#receivers.distribute();
@@ -376,8 +379,13 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       const isBlockDue = state.blocks.nextDueAtMs <= nowMs;
       if (this.#intake.hasDueBlocks && !this.#isFilling) this.#fillInBackground();
       this.#intake.watch(() => this.#fillForWaiters());
-      dueInMs = Math.min(dueInMs, LAYOUT_CHECK_MS, isBlockDue ? LAYOUT_CHECK_MS : state.blocks.nextDueAtMs - nowMs);
+      dueInMs = Math.min(dueInMs, isBlockDue ? RETRY_MS : state.blocks.nextDueAtMs - nowMs);
     }
+    this.#wakeWithin(dueInMs);
+  }
+
+  #wakeWithin(dueInMs: number): void {
+    const { clock } = this.deps;
     const monotonicMs = clock.monotonicMs();
     const atMs = Math.min(monotonicMs + dueInMs, this.#upkeepAtMs);
     if (atMs > this.#timerAtMs - 1) return;
@@ -477,6 +485,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const count = this.state.totals.lost - this.#loggedLost;
     if (count <= 0) return;
     this.#loggedLost += count;
+    if (this.#isDeleteExpected && !this.deps.cluster.exists(this.state.config.settings.source)) return;
     const fields = { queue: this.#context.queue, source: this.state.config.settings.source, count };
     this.deps.log.warn("a queue lost unfinished messages to retention, a trim or a delete of its source", fields);
   }
@@ -509,5 +518,6 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   #noteFailure(error: unknown): void {
     if (isPicoError(error)) this.deps.log.debug("background work of a queue failed", { queue: this.#context.queue, error });
     else this.deps.onFatal(error);
+    if (this.#receivers.size > 0) this.#wakeWithin(RETRY_MS);
   }
 }

@@ -23,7 +23,8 @@ export async function durableFloors({ state, store }: QueueContext): Promise<Flo
 export async function trimSettled(context: QueueContext, { metadata, cluster, queues }: TrimmerDeps): Promise<void> {
   const { state, view, queueId } = context;
   const { source, deadLetters, trim } = state.config.settings;
-  if (!trim) return;
+  const hasTaken = state.cursors.entries().some(([streamId, { position }]) => position > (view.streamById(streamId)?.startOffset ?? 0));
+  if (!trim || !hasTaken) return;
   const own = new Map(await durableFloors(context));
   for (const name of [source, deadLetters]) {
     const behind = streamsOf(view, name).filter(({ streamId, startOffset }) => (own.get(streamId) ?? 0) > startOffset);

@@ -1,5 +1,7 @@
 /** Hosts this node's queues, and defines the calls that reach the coordinator of any queue, on this node or another. */
+
 import { QUEUES_IN_MEMORY_MAX } from "../../../lib/limits.ts";
+import { onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
 import type { QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import { defineOwnerMethods, type OwnerCallsDeps } from "../../cluster/owner-calls.ts";
 import { CoordinatorHost } from "../../coordination/coordinator-host.ts";
@@ -9,6 +11,7 @@ import type { TopicService } from "../../topics/topic-service.ts";
 import type { OtherQueues } from "../coordinator/context.ts";
 import { Coordinator, type CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { defineJobCalls } from "../jobs/job-service.ts";
+import { queuesOf } from "../directory.ts";
 import type { ReceiveRequest, Settlement } from "../queue-service.ts";
 
 export type ClusterQueuesDeps = OwnerCallsDeps &
@@ -19,6 +22,11 @@ export function hostQueues(deps: ClusterQueuesDeps) {
   const host = new CoordinatorHost(deps, {
     load: (name) => Coordinator.load({ ...deps, queues }, name),
     limit: { max: QUEUES_IN_MEMORY_MAX, noun: "queues" },
+  });
+  // Receives that wait must also watch a new partition.
+  onOwnershipEvent(deps.metadata, (event) => {
+    if (event.type !== "layout_changed") return;
+    for (const { streamId } of queuesOf(deps.metadata.view, event.name)) deps.clock.soon(() => host.running.get(streamId)?.react());
   });
   const define = defineOwnerMethods(deps, "queue", async ({ name, streamId }) => {
     const coordinator = await host.get(name);
