@@ -112,12 +112,16 @@ async function manyQueues(node: BucketNode, count: number): Promise<void> {
       request(`${node.picoUrl}/_sys/queues/${name}/receive`, { method: "POST", agent }, (response) => resolve(json(response)))
         .on("error", reject)
         .end(JSON.stringify({ waitMs: PHASE_MS }));
-    }) as Promise<{ messages: { receipt: string }[] }>;
+    }) as Promise<{ messages?: { receipt: string }[]; message?: string }>;
   const spread = (work: (name: string) => Promise<unknown>) =>
     Promise.all(names.map((name, index) => Bun.sleep((PHASE_MS * index) / count).then(() => work(name))));
   const finished = spread(async (name) => {
     let ack: string[] = [];
-    while (ack.length === 0) ack = (await receive(name)).messages.map(({ receipt }) => receipt);
+    while (ack.length === 0) {
+      const { messages, message } = await receive(name);
+      if (messages === undefined) await Bun.sleep(1000).then(() => console.error(message));
+      else ack = messages.map(({ receipt }) => receipt);
+    }
     await client.queue(name).settle({ ack });
   });
   await Bun.sleep(PHASE_MS);
@@ -153,7 +157,7 @@ async function busyKey(node: BucketNode, count: number): Promise<void> {
   });
 }
 
-/** Sixteen clients append faster than the bucket takes uploads, while a worker receives one job after another. */
+/** Many clients append faster than the bucket takes uploads, while a worker receives one job after another. */
 async function flood(node: BucketNode): Promise<void> {
   const { client, send } = await createQueue(node);
   await send(4 * BATCH, () => jobDueAt(Date.now()));
@@ -175,6 +179,6 @@ async function flood(node: BucketNode): Promise<void> {
     return `${path}: ${accepted} accepted, ${rejected} rejected, longest pause ${(pauseMs / 1000).toFixed(0)} s`;
   };
   await measure(node, async () =>
-    (await Promise.all([repeat("/flood", randomBytes(MIB), 16), repeat("/_sys/queues/jobs/receive", '{"max":1}', 1)])).join("; "),
+    (await Promise.all([repeat("/flood", randomBytes(MIB), 128), repeat("/_sys/queues/jobs/receive", '{"max":1}', 1)])).join("; "),
   );
 }

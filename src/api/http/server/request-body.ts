@@ -21,6 +21,8 @@ import { parseStrictSize } from "../../../wire/integers.ts";
 import { type Exchange, holderOf } from "./exchange.ts";
 import { IDLE_SECONDS } from "./listener.ts";
 
+/** Settlements and commits may exceed the budget by this share, so that a flood of appends does not stop consumers. */
+const SETTLE_RESERVE_SHARE = 1 / 8;
 /** A body of this size arrives in a few packets. */
 const SMALL_BYTES_MAX = 64 * KIB;
 
@@ -241,11 +243,12 @@ export class RequestBodies {
   }
 
   #reserve(exchange: Exchange, count: number): void {
-    if (this.#bytesInFlight + count > this.#bytesInFlightMax) {
+    const bytesMax = this.#bytesInFlightMax * (exchange.traffic === "settle" ? 1 + SETTLE_RESERVE_SHARE : 1);
+    if (this.#bytesInFlight + count > bytesMax) {
       throw unavailable(`${this.#bytesInFlight} bytes of request bodies are in flight, the limit is ${this.#bytesInFlightMax}`);
     }
     const holder = holderOf(exchange);
-    if (!this.#shares.allows(holder, count, this.#bytesInFlightMax - this.#bytesInFlight)) throw shareUsedUp();
+    if (!this.#shares.allows(holder, count, bytesMax - this.#bytesInFlight)) throw shareUsedUp();
     this.charge(count, holder);
   }
 }

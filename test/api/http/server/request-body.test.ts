@@ -74,6 +74,13 @@ test("a body that exceeds the budget gets 503 with Retry-After, and earlier bodi
   expect((await append(BODY_BYTES)).status).toBe(200);
 });
 
+test("the body of a settlement is read although appends have used up the budget", async () => {
+  bodies.charge(BUDGET_BYTES, null);
+  expect((await append(1)).status).toBe(503);
+  const response = await fetch(`${listeners.pico}/_sys/queues/jobs/receive`, { method: "POST", body: "not JSON" });
+  expect(response.status).toBe(400);
+});
+
 test("large bodies that are declared but not sent use no budget", async () => {
   for (let count = 0; count < 20; count++) begin(0);
   for (let count = 0; count < 5; count++) expect((await append(BODY_BYTES)).status).toBe(200);
