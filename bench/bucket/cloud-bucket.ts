@@ -36,7 +36,11 @@ export class CloudBucket implements AsyncDisposable {
 
   /** `mibPerSecond` is the rate of each request. */
   static async start(mibPerSecond = MIB_PER_SECOND): Promise<CloudBucket> {
-    const child = Bun.spawn([process.execPath, import.meta.path, String(mibPerSecond)], { stdin: "ignore", stdout: "pipe", stderr: "inherit" });
+    const child = Bun.spawn([process.execPath, import.meta.path, String(mibPerSecond)], {
+      stdin: "ignore",
+      stdout: "pipe",
+      stderr: "inherit",
+    });
     for await (const text of child.stdout.pipeThrough(new TextDecoderStream())) return new CloudBucket(child, text.trim());
     throw new Error("the bucket did not start");
   }

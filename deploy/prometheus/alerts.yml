@@ -192,6 +192,15 @@ groups:
           summary: "A message of the queue {{ $labels.queue }} has been unfinished for {{ $value | humanizeDuration }}."
           remedy: If no message is leased, start the workers. If many are ready, add workers. Otherwise look for a handler that hangs or keeps failing.
 
+      - alert: PicoQueueHoldsStorage
+        expr: max by (queue) (pico_queue_held_bytes{job="picomq"}) > 2^30
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A delayed or stuck message of the queue {{ $labels.queue }} keeps {{ $value | humanize1024 }}B of finished ones stored."
+          remedy: pico queue describe names the message. Send messages with long delays to a queue of their own.
+
       - alert: PicoQueueDeadLetters
         expr: max by (queue) (delta(pico_queue_messages{job="picomq", state="dead"}[1h])) > 0
         labels:

@@ -159,6 +159,7 @@ tests:
       - { series: 'pico_queue_stalled{job="picomq", instance="a", queue="bad"}', values: 1x20 }
       - { series: 'pico_queue_oldest_age_seconds{job="picomq", instance="a", queue="bad"}', values: 3600+60x20 }
       - { series: 'pico_queue_messages{job="picomq", instance="a", queue="bad", state="dead"}', values: 0+1x20 }
+      - { series: 'pico_queue_held_bytes{job="picomq", instance="a", queue="bad"}', values: 2000000000x20 }
       - { series: 'pico_queue_lost_messages{job="picomq", instance="a", queue="bad"}', values: 0+1x20 }
       - { series: 'pico_queue_messages{job="picomq", instance="a", queue="good", state="dead"}', values: 3x20 }
       - { series: 'pico_queue_messages{job="picomq", instance="a", queue="good", state="ready"}', values: 0+1x20 }
@@ -167,6 +168,7 @@ tests:
         eval_time: 20m
         exp_samples:
           - { labels: '{alertname="PicoQueueStalled"}', value: 1 }
+          - { labels: '{alertname="PicoQueueHoldsStorage"}', value: 1 }
           - { labels: '{alertname="PicoQueueBehind"}', value: 1 }
           - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
           - { labels: '{alertname="PicoQueueLosingMessages"}', value: 1 }

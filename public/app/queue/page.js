@@ -2,7 +2,7 @@
 import { makeChart } from "../charts.js";
 import { confirmByName, showToast } from "../dialogs.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
-import { formatCompact, formatCount, formatDuration, formatNumberOf, NO_VALUE } from "../format.js";
+import { formatBytes, formatCompact, formatCount, formatDuration, formatNumberOf, NO_VALUE } from "../format.js";
 import { withSample } from "../group/lag.js";
 import { statTile } from "../pages/page-parts.js";
 import { errorMessage } from "../requests.js";
@@ -102,9 +102,11 @@ function settingTags({ source, ordered, leaseMs, attemptsMax, backoffMs, backoff
   ];
 }
 
-function warningsOf({ stalled, lost }) {
+function warningsOf({ stalled, lost, held }) {
   return [
     stalled !== null && `The queue is stalled: ${stalled}.`,
+    held &&
+      `${formatBytes(held.bytes)} of finished messages stay stored until the one at seq ${held.seq}${held.segment === null ? "" : ` of partition ${held.segment}`} is finished.`,
     lost > 0 && `A trim, retention or a delete removed ${formatNumberOf(lost, "unfinished message")} from the source.`,
   ].filter(Boolean);
 }

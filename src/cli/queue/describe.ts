@@ -1,5 +1,5 @@
 /** `pico queue ls` and `pico queue describe`. */
-import { formatCount } from "../../lib/format-count.ts";
+import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
@@ -53,6 +53,11 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
       await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(status)] : [counts, describeQueueSettings(status)]);
       if (blocked > 0) printNote(call.self, `blocked by an earlier message of the same key: ${blocked} of the ${ready} ready`);
       if (stalled !== null) printNote(call.self, `the queue is stalled: ${stalled}`);
+      if (status.held) {
+        const { bytes, seq, segment } = status.held;
+        const position = segment === null ? seq : `${seq} of partition ${segment}`;
+        printNote(call.self, `${formatBytes(bytes)} of finished messages stay stored until the one at seq ${position} is finished`);
+      }
       if (lost > 0)
         printNote(call.self, `a trim, retention or a delete removed ${formatCount(lost, "unfinished message")} from the source`);
     }),

@@ -38,6 +38,8 @@ export interface QueueStatus extends QueueSettings {
   readonly lost: number;
   /** Why the queue cannot take new messages or store dead letters, or null if it can. */
   readonly stalled: string | null;
+  /** The size of the finished messages that stay stored behind a delayed or stuck one, and its position. Null if there are few. */
+  readonly held?: { readonly bytes: number; readonly seq: number; readonly segment: number | null } | null;
   /** The node that coordinates the queue. */
   readonly nodeId: number;
 }

@@ -186,6 +186,14 @@ export class ClusterStreams {
     return timestamps;
   }
 
+  /** Returns the average stored size of the stream's records. */
+  async bytesPerOffset(streamId: number): Promise<number> {
+    const parts = [{ streamId }];
+    const tail = valueOrError((await this.deps.topics.dispatcher.send("peek", { parts, withSizes: true }, this.#listenerOf(parts)))[0]);
+    if (tail instanceof PicoError) throw tail;
+    return (tail.sizeBytes ?? 0) / Math.max(1, tail.nextOffset - (this.deps.metadata.view.streamById(streamId)?.startOffset ?? 0));
+  }
+
   async #locate(all: SegmentRequests["locate"]["parts"], { sinceMs = null, isUncommitted = false }: TailOptions): Promise<Located[]> {
     const locate = async (parts: typeof all): Promise<Located[]> => {
       const results = await this.deps.topics.dispatcher.send("locate", { parts, sinceMs, isUncommitted }, this.#listenerOf(parts));

@@ -27,6 +27,10 @@ export class QueueAccess {
   /** `grant` is null if auth is off. */
   constructor(private readonly grant: Grant | null) {}
 
+  get maySeeMessages(): boolean {
+    return this.grant?.allows("view") ?? true;
+  }
+
   /** Call it before the queue is looked up. */
   checkName(queue: string, action: QueueAction): void {
     const { grant } = this;

@@ -42,11 +42,27 @@ export interface QueueCounts {
   readonly oldestAgeMs: number;
   readonly lost: number;
   readonly stalled: string | null;
+  /** Absent if the coordinator runs an older release. */
+  readonly held?: Held | null;
   /** The node that coordinates the queue. */
   readonly nodeId: number;
 }
 
-export interface QueueDescription extends QueueInfo, QueueCounts {}
+export interface Held {
+  readonly bytes: number;
+  readonly seq: number;
+  readonly segment: number | null;
+}
+
+export interface BusiestKey {
+  readonly key: string;
+  readonly count: number;
+}
+
+export interface QueueDescription extends QueueInfo, QueueCounts {
+  /** The coordinator leaves it out of `stalled`, because not every caller may see keys. */
+  readonly busiestKey?: BusiestKey | null;
+}
 
 /** Each list holds receipts. All of them are applied in one write, in the order of these fields. */
 export interface Settlement {

@@ -143,6 +143,17 @@ const statusFields = {
   oldestAgeMs: Count("How long ago the oldest unsettled message first became due; 0 if there is none"),
   lost: Count("Messages that a trim, retention or a delete removed from the source before they were settled"),
   stalled: Nullable(Text("Why the queue cannot take new messages or store dead letters"), "if it can"),
+  held: Nullable(
+    t.Object(
+      {
+        bytes: Count("Their estimated size in the store"),
+        seq: Count("The unsettled message that holds the most"),
+        segment: Nullable(Count("Its partition or segment"), "in a plain stream"),
+      },
+      { description: "Settled messages that cannot be trimmed, because an earlier one has a long delay or is stuck" },
+    ),
+    "if there are few",
+  ),
   nodeId: t.Integer({ description: "The node that coordinates the queue" }),
   refPrefix: Text("A job's reference is this, its segment or 0, its sequence and its timestamp, joined by hyphens"),
   createdAtMs: Timestamp("When the queue was created"),

@@ -1,5 +1,9 @@
 /** What a queue costs, and what it reports when it grows. */
 import { expect, spyOn, test } from "bun:test";
+import { findBusiestKey } from "../../../src/services/queues/coordinator/diagnosis.ts";
+import { Records } from "../../../src/services/queues/coordinator/records.ts";
+import { Entry } from "../../../src/services/queues/state/entries.ts";
+import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { MESSAGE_HEADERS } from "../../../src/wire/queue-settings.ts";
 import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
 import { bodiesOf, QueueRequests, receiptsOf } from "./queue-requests.ts";
@@ -47,4 +51,30 @@ test("a trim does not list the other queues", async () => {
   await cluster.clock.advance(11_000);
   expect(view.streamByName("/jobs")?.startOffset).toBe(1);
   expect(lists.mock.calls.filter(([prefix]) => prefix === "queue ")).toEqual([]);
+});
+
+test("a description names the delayed job that keeps finished ones stored", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster);
+  await queue.sendAll(["first", delayed(queue, "later", HOUR_MS)]);
+  await queue.sendAll(Array(1000).fill("x".repeat(100)));
+  expect(await queue.describe()).toMatchObject({ held: null });
+  for (const max of [1, 1000]) await queue.settle({ ack: receiptsOf(await queue.receive({ max })) });
+  expect(await queue.describe()).toMatchObject({ held: { seq: 1, segment: null, bytes: expect.closeTo(100_000, -5) } });
+  await cluster.skip(HOUR_MS);
+  await queue.settle({ ack: receiptsOf(await queue.receive()) });
+  expect(await queue.describe()).toMatchObject({ held: null });
+});
+
+test("the key with the most messages is named once the limit of entries is reached", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster);
+  const { core } = queue.node;
+  const keys = ["a", "busy", "a", "busy", "busy"];
+  await queue.sendAll(keys.map((key) => ({ key, body: "job" })));
+  const context = { state: new QueueState(), records: new Records(core.cluster) };
+  const streamId = core.metadata.view.streamByName("/jobs")?.streamId ?? 0;
+  for (const [offset, key] of keys.entries()) context.state.entries.add(new Entry(streamId, offset, 0, key.length), "waiting", 0);
+  expect(await findBusiestKey(context, 6)).toBeNull();
+  expect(await findBusiestKey(context, 5)).toEqual({ key: "busy", count: 3 });
 });

@@ -50,6 +50,7 @@ const QUEUE = {
   oldestAgeMs: 250,
   lost: 0,
   stalled: null,
+  held: null,
   nodeId: 1,
   refPrefix: refPrefixOf("emails"),
   createdAtMs: SENT_AT_MS,
@@ -127,7 +128,7 @@ function queueDocument({ exchange }: AnyCall, queue: string, description: QueueD
   const access = new GroupAccess(exchange.grant);
   const { settings, ready, blocked = 0, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId, createdAtMs, updatedAtMs } = description;
   const names = { source: access.shown(settings.source), deadLetters: access.shown(settings.deadLetters) };
-  const counts = { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId };
+  const counts = { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, held: description.held ?? null, nodeId };
   return { queue: access.listedName(queue), ...counts, createdAtMs, updatedAtMs, ...settings, ...names, refPrefix: refPrefixOf(queue) };
 }
 

@@ -6,7 +6,7 @@ import type { View } from "../../../metadata/state/view.ts";
 import type { Router } from "../../../services/ownership/router.ts";
 
 export const SAMPLE_INTERVAL_MS = 15_000;
-/** Bounds the values of the `group` label across the cluster, and those of the `queue` label. */
+/** How many groups of the cluster always have metrics, and how many queues. */
 export const SAMPLED_MAX = 200;
 
 export interface CoordinatingCore {
@@ -24,7 +24,7 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
   #timer: Timer | null = null;
 
   constructor(
-    private readonly clock: Clock,
+    protected readonly clock: Clock,
     private readonly log: Logger,
     private readonly core: () => Core | null,
   ) {}
@@ -44,19 +44,31 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
     this.#timer = null;
   }
 
-  /** Leaves out those that are not coordinated here, or are moving or have been deleted. */
+  /** Adds samples from beyond the `first` streams. */
+  protected async sampleOthers(_core: Core, _first: readonly string[]): Promise<Sample[]> {
+    return [];
+  }
+
+  /** Returns null if the stream is not coordinated here, or is moving or has been deleted. */
+  protected async sampleIfHere(core: Core, name: string): Promise<Sample | null> {
+    try {
+      if (core.isReady && (await core.router.route(name, "pico")).kind === "here")
+        return await this.sample(core, name.slice(this.prefix.length));
+    } catch (error) {
+      if (!isPicoError(error)) this.log.warn("failed to sample metrics", { of: name, error });
+    }
+    return null;
+  }
+
   async #sampleAll(core: Core): Promise<void> {
     const entries = core.metadata.view.listStreams(this.prefix, null, SAMPLED_MAX + 1);
+    const first = entries.slice(0, SAMPLED_MAX).map(({ name }) => name);
     const samples: Sample[] = [];
-    for (const { name } of entries.slice(0, SAMPLED_MAX)) {
-      if (!core.isReady) break;
-      try {
-        if ((await core.router.route(name, "pico")).kind === "here") samples.push(await this.sample(core, name.slice(this.prefix.length)));
-      } catch (error) {
-        if (!isPicoError(error)) this.log.warn("failed to sample metrics", { of: name, error });
-      }
+    for (const name of first) {
+      const sample = await this.sampleIfHere(core, name);
+      if (sample !== null) samples.push(sample);
     }
-    this.samples = samples;
+    this.samples = samples.concat(await this.sampleOthers(core, first));
     this.isTruncated = entries.length > SAMPLED_MAX;
   }
 }

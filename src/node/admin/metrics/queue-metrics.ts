@@ -21,7 +21,12 @@ export const QUEUE_METRICS: readonly MetricDefinition[] = [
   ),
   perQueue("pico_queue_lost_messages", "Messages that were removed from a queue's source before they were settled", ({ lost }) => lost),
   perQueue("pico_queue_stalled", "1 if a queue cannot take messages or store dead letters", ({ stalled }) => Number(stalled !== null)),
-  gauge("pico_queue_metrics_truncated", "1 if the cluster has more queues than have metrics", ({ core, queues }) =>
+  perQueue(
+    "pico_queue_held_bytes",
+    "Bytes of settled messages that an earlier, unsettled one keeps stored",
+    ({ held }) => held?.bytes ?? 0,
+  ),
+  gauge("pico_queue_metrics_truncated", "1 if the cluster has more queues than always have metrics", ({ core, queues }) =>
     core === null ? null : Number(queues.isTruncated),
   ),
 ];

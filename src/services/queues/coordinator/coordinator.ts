@@ -45,6 +45,7 @@ import { type Floors, messageOfEntry, noteMissing, type QueueContext } from "./c
 import { discardMessages } from "./dead-letter-queue.ts";
 import { DeadLetters } from "./dead-letters.ts";
 import { applyDelay, keepDelay } from "./delays.ts";
+import { findBusiestKey, findHeld } from "./diagnosis.ts";
 import { Intake } from "./intake.ts";
 import { hasCreatedSource, ownedStreams } from "./owned-streams.ts";
 import { Receivers } from "./receivers.ts";
@@ -205,12 +206,13 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const sealedEndOf = (streamId: number) => view.streamById(streamId)?.segment?.seal?.finalOffset;
     const growing = [...state.cursors].filter(([streamId, { end }]) => end === null && sealedEndOf(streamId) === undefined);
     const [tails, dead] = await Promise.all([cluster.tails(growing.map(([streamId]) => streamId)), this.#deadLetters.count()]);
+    const causes = { held: await findHeld(this.#context), busiestKey: await findBusiestKey(this.#context) };
     let untaken = 0;
     for (const [streamId, { position, end }] of state.cursors) {
       const tail = end ?? sealedEndOf(streamId) ?? tails.get(streamId);
       if (typeof tail === "number") untaken += state.marks.countLeft(streamId, position, tail);
     }
-    const counts = { ...state.count(nowMs()), blocked: state.entries.counts.blocked };
+    const counts = { ...causes, ...state.count(nowMs()), blocked: state.entries.counts.blocked };
     const stalled = this.#intake.stall ?? this.#deadLetters.failure ?? this.#intake.failure;
     const nodeId = this.deps.metadata.registration?.nodeId ?? 0;
     return this.#stored({ ...this.#info(), ...counts, ready: counts.ready + untaken, dead, lost: state.totals.lost, stalled, nodeId });

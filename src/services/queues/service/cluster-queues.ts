@@ -10,8 +10,8 @@ import type { StreamService } from "../../streams/stream-service.ts";
 import type { TopicService } from "../../topics/topic-service.ts";
 import type { OtherQueues } from "../coordinator/context.ts";
 import { Coordinator, type CoordinatorDeps } from "../coordinator/coordinator.ts";
-import { defineJobCalls } from "../jobs/job-service.ts";
 import { queuesOf } from "../directory.ts";
+import { defineJobCalls } from "../jobs/job-service.ts";
 import type { ReceiveRequest, Settlement } from "../queue-service.ts";
 
 export type ClusterQueuesDeps = OwnerCallsDeps &

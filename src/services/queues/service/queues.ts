@@ -95,8 +95,11 @@ export class Queues implements QueueService {
     return this.#call(queue, "inspect", this.calls.info, []);
   }
 
-  describe(queue: string): Promise<QueueDescription> {
-    return this.#call(queue, "inspect", this.calls.describe, []);
+  async describe(queue: string): Promise<QueueDescription> {
+    const { busiestKey, ...description } = await this.#call(queue, "inspect", this.calls.describe, []);
+    if (!busiestKey || description.stalled === null) return description;
+    const key = this.access.maySeeMessages ? `the key ${JSON.stringify(busiestKey.key)}` : "one key";
+    return { ...description, stalled: `${description.stalled}. ${busiestKey.count} of them have ${key}` };
   }
 
   messageHeaders(delayMs: number | null, messageId: Uint8Array | null): RecordHeader[] {

@@ -151,7 +151,19 @@ const STATS: NodeStats = {
     isTruncated: true,
   },
   queues: {
-    queues: [{ queue: "q", ready: 511, leased: 512, delayed: 513, dead: 514, oldestAgeMs: 515_000, lost: 516, stalled: "full" }],
+    queues: [
+      {
+        queue: "q",
+        ready: 511,
+        leased: 512,
+        delayed: 513,
+        dead: 514,
+        oldestAgeMs: 515_000,
+        lost: 516,
+        stalled: "full",
+        held: { bytes: 517, seq: 0, segment: null },
+      },
+    ],
     isTruncated: false,
   },
   toWallMs: (monotonicMs) => monotonicMs + 1_000_000,
@@ -262,6 +274,7 @@ const EXPECTED = {
   'pico_queue_oldest_age_seconds{"queue":"q"}': 515,
   'pico_queue_lost_messages{"queue":"q"}': 516,
   'pico_queue_stalled{"queue":"q"}': 1,
+  'pico_queue_held_bytes{"queue":"q"}': 517,
   pico_queue_metrics_truncated: 0,
   pico_traffic_records_per_second: 301.5,
   pico_traffic_bytes_per_second: 302,

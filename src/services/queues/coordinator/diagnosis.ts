@@ -1,0 +1,57 @@
+/** Finds the causes of two problems that a queue's counts do not explain. */
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { QUEUE_ENTRIES_MAX } from "../../../wire/queue-settings.ts";
+import type { BusiestKey, Held } from "../queue-service.ts";
+import { countOf } from "../state/delayed-blocks.ts";
+import type { Entry } from "../state/entries.ts";
+import type { QueueContext } from "./context.ts";
+
+/** Measuring a stream may read the store, so it is done only for a message that is this old, or this far from being due. */
+const HOLD_MS_MIN = 600_000;
+const HELD_MESSAGES_MIN = 1000;
+const KEY_BYTES_MAX = 256;
+
+/** A trim removes only a prefix, so an unsettled message keeps the settled ones after it stored. Names the one that keeps the most. */
+export async function findHeld({ state, view, cluster, nowMs }: QueueContext): Promise<Held | null> {
+  if (!state.config.settings.trim) return null;
+  const holders: (Omit<Held, "bytes"> & { readonly streamId: number; readonly settled: number })[] = [];
+  for (const [streamId, { position, end }] of state.cursors) {
+    const seq = state.floorOf(streamId);
+    const dueAtMs = state.entries.find(streamId, seq)?.sinceMs ?? state.blocks.find(streamId, seq)?.dueAtMs;
+    if (end !== null || dueAtMs === undefined || Math.abs(dueAtMs - nowMs()) < HOLD_MS_MIN) continue;
+    let settled = position - seq;
+    for (const _ of state.entries.of(streamId)) settled -= 1;
+    for (const block of state.blocks.of(streamId)) settled -= countOf(block);
+    if (settled >= HELD_MESSAGES_MIN)
+      holders.push({ streamId, settled, seq, segment: view.streamById(streamId)?.segment?.segmentId ?? null });
+  }
+  const [worst] = holders.sort((left, right) => right.settled - left.settled);
+  if (worst === undefined) return null;
+  try {
+    const bytes = holders.reduce((sum, { settled }) => sum + settled, 0) * (await cluster.bytesPerOffset(worst.streamId));
+    return { bytes: Math.round(bytes), seq: worst.seq, segment: worst.segment };
+  } catch (error) {
+    if (isPicoError(error)) return null;
+    throw error;
+  }
+}
+
+/** Returns the key with the most waiting messages, if the queue has reached its limit of entries. */
+export async function findBusiestKey(
+  { state, records }: Pick<QueueContext, "state" | "records">,
+  entriesMax = QUEUE_ENTRIES_MAX,
+): Promise<BusiestKey | null> {
+  if (state.entries.size < entriesMax) return null;
+  let busiest: Entry | null = null;
+  let count = 1;
+  for (const head of state.entries.all()) {
+    if (head.previous !== null) continue;
+    let length = 1;
+    for (let entry = head.next; entry !== null; entry = entry.next) length += 1;
+    if (length > count) [busiest, count] = [head, length];
+  }
+  // An entry has only the hash of its key.
+  const record = busiest === null ? undefined : (await records.load([busiest], 1)).get(busiest);
+  if (record === undefined || record === "missing" || record instanceof PicoError) return null;
+  return { key: new TextDecoder().decode(record.key?.subarray(0, KEY_BYTES_MAX)), count };
+}

@@ -1,0 +1,27 @@
+import { expect, test } from "bun:test";
+import { SAMPLE_INTERVAL_MS, SAMPLED_MAX } from "../../../../src/node/admin/metrics/coordinator-sampler.ts";
+import { QueueSampler, type SampledCore } from "../../../../src/node/admin/metrics/queue-sampler.ts";
+import { ManualClock } from "../../../support/manual-clock.ts";
+import { silentLog } from "../../../support/silent-log.ts";
+
+test("queues beyond the first have metrics while they are in trouble", async () => {
+  const names = Array.from({ length: 500 }, (_, at) => `q${at}`);
+  const counts: Record<string, object> = { q499: { stalled: "full" }, q300: { dead: 2 } };
+  const listStreams = (prefix: string, _: null, limit: number) => names.slice(0, limit).map((name) => ({ name: prefix + name }));
+  const describe = async (queue: string) => ({ stalled: null, dead: 0, lost: 0, oldestAgeMs: 0, createdAtMs: -1, ...counts[queue] });
+  const core = { isReady: true, metadata: { view: { listStreams } }, router: { route: () => ({ kind: "here" }) }, queues: { describe } };
+  const clock = new ManualClock();
+  const sampler = new QueueSampler(clock, silentLog, () => core as unknown as SampledCore);
+  const othersAfter = async (rounds: number) => {
+    for (let round = 0; round < rounds; round++) await clock.advance(SAMPLE_INTERVAL_MS);
+    return sampler.latest.queues.slice(SAMPLED_MAX);
+  };
+  sampler.start();
+  expect(await othersAfter(4)).toMatchObject([{ queue: "q499", stalled: "full" }]);
+  Object.assign(counts, { q499: {}, q300: { dead: 3 } });
+  // The series starts at the earlier value, so that an alert sees it rise.
+  expect(await othersAfter(4)).toMatchObject([{ queue: "q300", dead: 2 }]);
+  expect(await othersAfter(8)).toMatchObject([{ queue: "q300", dead: 3 }]);
+  expect(await othersAfter(240)).toEqual([]);
+  sampler.stop();
+});
