@@ -58,6 +58,8 @@ function serveMatch(
   exchange.operation = "other";
   if (routes.length === 0) throw new PicoError("not_found", family.unknownPath?.message ?? "no such route", { what: "path" });
   if (route === undefined) throw methodNotAllowed(exchange);
+  // `authorize` sets this only if auth is on.
+  if (route.traffic === "settle") exchange.traffic = "settle";
   const { root: rawRoot, ...rawParams } = parameters;
   const root = rawRoot ? parseStreamName(rawRoot) : "";
   const params = Object.entries(rawParams).map(([name, raw = ""]) => [name, family.parameters[name]?.parse(raw, exchange)]);
