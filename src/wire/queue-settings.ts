@@ -38,6 +38,10 @@ export const MESSAGE_HEADERS = {
   messageId: "pico-message-id",
 } as const;
 
+/** The record headers of a message that a schedule has sent. The time is that of the tick, in ms since 1970. */
+export const TICK_HEADERS = { name: "pico-schedule", time: "pico-scheduled-at" } as const;
+export const SCHEDULE_EVERY_MS = { minimum: 100, maximum: 366 * 24 * HOUR_MS } as const;
+
 /** The record headers that a dead letter gains. It loses those of `MESSAGE_HEADERS`, so another queue neither delays nor drops it. */
 export const DEAD_LETTER_HEADERS = {
   queue: "pico-dead-queue",
@@ -70,6 +74,11 @@ export interface QueueSettings {
   readonly trim: boolean;
   readonly delayMs: number;
   readonly deduplicationMs: number;
+  readonly concurrencyMax: number | null;
+  readonly keyConcurrencyMax: number | null;
+  readonly rateMax: number | null;
+  readonly ratePeriodMs: number;
+  readonly paused: boolean;
   readonly labels: Readonly<Record<string, string>>;
 }
 
@@ -78,6 +87,14 @@ export type QueueSettingsInput = Partial<Omit<QueueSettings, "deadLetters" | "la
   readonly deadLetters?: string | null;
   readonly labels?: Readonly<Record<string, string | null>>;
 };
+
+/** The defaults of the limits, which a queue's stored settings may lack. */
+export const NO_LIMITS = { concurrencyMax: null, keyConcurrencyMax: null, rateMax: null, ratePeriodMs: 1000, paused: false } as const;
+const LIMIT = { section: "limits", type: { kind: "number", min: 1, max: 1_000_000_000 }, default: null, ifNull: "for no limit" } as const;
+
+export function hasLimits(settings: QueueSettingsInput): boolean {
+  return Object.entries(NO_LIMITS).some(([name, fallback]) => (Reflect.get(settings, name) ?? fallback) !== fallback);
+}
 
 /** `setting.ts` explains the fields. If a default depends on the queue, the description states it. */
 export const QUEUE_SETTINGS = {
@@ -148,6 +165,23 @@ export const QUEUE_SETTINGS = {
     default: 300_000,
     description: "A message is dropped if one with the same id was sent less than this long before it",
     flag: { name: "--deduplication" },
+  },
+  concurrencyMax: { ...LIMIT, description: "The most messages that all workers have at a time", flag: { name: "--concurrency-max" } },
+  keyConcurrencyMax: { ...LIMIT, description: "The most messages of one key that they have", flag: { name: "--key-concurrency-max" } },
+  rateMax: { ...LIMIT, description: "The most deliveries in any rate period, including retries", flag: { name: "--rate-max" } },
+  ratePeriodMs: {
+    section: "limits",
+    type: { kind: "duration", min: 10, max: QUEUE_DELAY_MS_MAX },
+    default: NO_LIMITS.ratePeriodMs,
+    description: "The period of the rate limit",
+    flag: { name: "--rate-period" },
+  },
+  paused: {
+    section: "limits",
+    type: { kind: "boolean" },
+    default: false,
+    description: "Delivers no messages. They can still be sent and settled",
+    flag: { name: "--paused" },
   },
   labels: {
     type: { kind: "labels" },

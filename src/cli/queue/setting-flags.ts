@@ -1,5 +1,5 @@
 /** The flags for a queue's settings, derived from their table, and settings written like those flags. */
-import { QUEUE_SETTINGS, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { hasLimits, QUEUE_SETTINGS, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { byName, listSettings, settingsWith } from "../../wire/setting.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import type { FlagDefinition } from "../framework/flag-definition.ts";
@@ -29,7 +29,8 @@ export function readQueueSettings(values: FlagValues): QueueSettingsInput {
 /** Returns words such as `lease=30s` and `ordered=off`. */
 export function describeQueueSettings(settings: QueueSettings): string {
   const shown = Object.entries(settings).map(([name, value]) => [name, typeof value === "boolean" ? (value ? "on" : "off") : value]);
-  return describeSettings(SETTINGS, Object.fromEntries(shown)).join(" ");
+  const inUse = SETTINGS.filter(({ section }) => section !== "limits" || hasLimits(settings));
+  return describeSettings(inUse, Object.fromEntries(shown)).join(" ");
 }
 
 /** Returns milliseconds, or undefined if the flag is not given. A bare number could be either unit, so it is an error. */

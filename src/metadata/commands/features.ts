@@ -45,6 +45,8 @@ const FEATURES = {
   schemaRegistry: { version: 10, label: "a schema registry" },
   columnSizes: { version: 10, label: "the sizes of columns in a table's manifests" },
   version10: { version: 10, label: "the features of command version 10" },
+  queueSchedules: { version: 10, label: "schedules" },
+  queueLimits: { version: 10, label: "the limits and the pause of a queue" },
   deadLetterQueues: { version: 10, label: "moving messages out of a dead-letter queue" },
   singleJobs: { version: 10, label: "requests for single jobs" },
   secondQueueRecord: { version: 10, label: "the second version of a queue's records" },

@@ -285,7 +285,7 @@ export class NodeCore {
       webhooks: context.webhooks,
       secret: context.secret,
     });
-    this.queues = new Queues({ ...shared, router, peers, onFatal });
+    this.queues = new Queues({ ...shared, router, peers, isOwn, onFatal });
     const { fileStore: store = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
     const { clusterId, fileBytes, tableUpkeep } = settings;
     this.files = new Files({ ...shared, store });
@@ -304,6 +304,7 @@ export class NodeCore {
       this.balancer.loop,
       this.topics.worker.loop,
       this.subscriptions.loop,
+      this.queues.loop,
       this.exporter.loop,
       this.tableCommitter.loop,
       this.cleaner,

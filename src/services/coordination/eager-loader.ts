@@ -2,6 +2,7 @@
  * Keeps coordinators running that have work to do without a request, such as timing out a transaction or calling a webhook. It loads
  * those whose streams this node owns, and acquires the unowned ones.
  */
+
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -9,6 +10,7 @@ import { isPicoError, unavailable } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { ListenerKind, Router } from "../ownership/router.ts";
 import type { CoordinatorHost, Hosted } from "./coordinator-host.ts";
 
@@ -28,6 +30,8 @@ interface EagerLoaderOptions {
   /** Names the loop in metrics and messages. */
   readonly name: string;
   readonly streamPrefix: string;
+  /** Selects among the streams with the prefix. @default all */
+  readonly isWanted?: (entry: StreamEntry) => boolean;
   /** An unowned stream is left to a better placed node only if that has this listener. */
   readonly listener: ListenerKind;
   readonly afterRound?: () => Promise<void>;
@@ -50,6 +54,7 @@ export class EagerLoader {
     onOwnershipEvent(metadata, (event) => {
       const mayBeOurs = event.type === "stream_gained" || event.type === "stream_released" || event.type === "stream_created";
       if (event.type !== "nodes_changed" && !(mayBeOurs && event.entry.name.startsWith(streamPrefix))) return;
+      if (mayBeOurs && options.isWanted?.(event.entry) === false) return;
       this.searchAgain();
       // The request that creates a stream goes on to load it.
       if (event.type !== "stream_created") this.loop.wake();
@@ -66,6 +71,7 @@ export class EagerLoader {
     const { metadata, router, isOwn } = this.deps;
     const { name, streamPrefix, listener } = this.options;
     const missing = metadata.view.listStreams(streamPrefix, null, Number.POSITIVE_INFINITY).filter((entry) => {
+      if (this.options.isWanted?.(entry) === false) return false;
       const ownership = metadata.view.ownerOf(entry);
       return !this.host.running.has(entry.streamId) && (ownership === null || isOwn(ownership.owner.name));
     });

@@ -15,6 +15,11 @@ export function sourceOfQueue({ settings }: StreamEntry): string {
   return settings.contentType.slice(TYPE_PREFIX.length);
 }
 
+/** Such a queue must run even if no client uses it. */
+export function hasSchedules(entry: StreamEntry | null): boolean {
+  return entry?.settings.options?.hasSchedules === true;
+}
+
 /** Returns the hidden streams of the queues that have this source. */
 export function queuesOf(view: View, source: string): readonly StreamEntry[] {
   return view.hiddenStreamsOfType(queueStreamType(source));

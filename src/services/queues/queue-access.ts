@@ -9,7 +9,7 @@ import type { Grant } from "../auth/grant.ts";
 import { requireConsume, requireViewOfConsumers } from "../auth/grant.ts";
 
 /** A sender may `inspect` the queue, because it needs the name of the source. `view` also shows messages. */
-export type QueueAction = "consume" | "view" | "inspect" | "send" | keyof typeof ALSO_NEEDED;
+export type QueueAction = "consume" | "view" | "inspect" | "send" | "schedule" | keyof typeof ALSO_NEEDED;
 
 /** A worker's token may only read. These actions affect all messages or all workers, so each needs another operation on the source. */
 const ALSO_NEEDED = { configure: "create", redrive: "append", purge: "trim", delete: "delete" } as const;
@@ -17,6 +17,7 @@ const ALSO_NEEDED = { configure: "create", redrive: "append", purge: "trim", del
 export function requireAction(grant: Grant, action: QueueAction): void {
   if (action === "send" || (action === "inspect" && grant.allows("append"))) grant.require("append");
   else if (action === "inspect" || action === "view") requireViewOfConsumers(grant);
+  else if (action === "schedule") for (const each of ["configure", "send"] as const) requireAction(grant, each);
   else {
     requireConsume(grant);
     if (action !== "consume") grant.require(ALSO_NEEDED[action]);

@@ -4,12 +4,14 @@
  *
  * Every result is durable. Any method that takes a queue may throw `not_found`, `unavailable` or `unknown_outcome`.
  */
+
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
 import type { JobEnd, JobEvent, ListedState } from "../../wire/jobs.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
 import type { Sent } from "../cluster/cluster-streams.ts";
 import type { JobService } from "./jobs/job-service.ts";
+import type { Timing } from "./schedule-timing.ts";
 
 const STREAM_PREFIX = "queue ";
 
@@ -47,6 +49,14 @@ export interface QueueCounts {
   /** The node that coordinates the queue. */
   readonly nodeId: number;
 }
+
+export interface ScheduleInput {
+  readonly name: string;
+  readonly timing: Timing;
+  readonly record: NewRecord;
+}
+
+export type Schedule = ScheduleInput & { readonly nextAtMs: number; readonly lastAtMs: number | null };
 
 export interface Held {
   readonly bytes: number;
@@ -178,10 +188,15 @@ export interface QueueService {
    * stored, so the caller applies a token's automatic prefix. `queue-access.ts` has the rules.
    */
   authorizedBy(grant: Grant | null): QueueService;
-  /** `isNew` is false if the queue exists with the settings named. Other settings throw `conflict`. */
-  create(queue: string, settings: QueueSettingsInput): Promise<QueueInfo & { readonly isNew: boolean }>;
+  /** `isNew` is false if the queue exists with the settings named. Other settings throw `conflict`, unless it `updates` them. */
+  create(queue: string, settings: QueueSettingsInput, updates?: boolean): Promise<QueueInfo & { readonly isNew: boolean }>;
   /** Throws `conflict` for a change of a fixed setting. */
   update(queue: string, settings: QueueSettingsInput): Promise<QueueInfo>;
+  putSchedule(queue: string, schedule: ScheduleInput): Promise<Schedule & { readonly isNew: boolean }>;
+  /** Returns false if there is no such schedule. */
+  deleteSchedule(queue: string, name: string): Promise<boolean>;
+  /** Lists the schedules from the name `from` on. */
+  schedules(queue: string, from: string, limit: number): Promise<readonly Schedule[]>;
   /** Cheaper than `describe`, because it does not look at the source. */
   info(queue: string): Promise<QueueInfo>;
   /** The counts include every message that was sent before the call. */

@@ -2,6 +2,7 @@
 import { PicoError } from "../../lib/errors.ts";
 import {
   defaultDeadLetters,
+  NO_LIMITS,
   QUEUE_LABELS_BYTES_MAX,
   QUEUE_SETTINGS,
   type QueueSettings,
@@ -30,12 +31,12 @@ export function changedSettings(queue: string, current: QueueSettings, input: Qu
 /** Throws `conflict` unless the queue has the settings that the input names. */
 export function checkSameSettings(queue: string, current: QueueSettings, input: QueueSettingsInput): void {
   const wanted = withInput(current, input);
-  const [name, setting] = DECLARED.find(([each]) => !Bun.deepEquals(wanted[each], current[each])) ?? [];
+  const [name, setting] = DECLARED.find(([each]) => !Bun.deepEquals(wanted[each], { ...NO_LIMITS, ...current }[each])) ?? [];
   if (name === undefined) return;
   const difference = name === "labels" ? "other labels" : `${name} ${JSON.stringify(current[name])}`;
   const remedy = setting?.isFixed
     ? "choose another name, or delete it first"
-    : "leave that setting out, or change it first (PATCH, updateSettings or pico queue set)";
+    : "leave that setting out, or allow a change (?update=true, ensure or --update)";
   throw new PicoError("conflict", `queue ${JSON.stringify(queue)} already exists with ${difference}; ${remedy}`, { what: name });
 }
 
@@ -50,11 +51,14 @@ function withInput(base: QueueSettings, input: QueueSettingsInput): QueueSetting
     const message = `deadLetters is the queue's source ${quoteInput(source)}, so a dead letter would be delivered again; choose another stream`;
     throw new PicoError("bad_request", message, { what: "deadLetters" });
   }
+  if ((input.ordered ?? base.ordered) && typeof input.keyConcurrencyMax === "number") {
+    throw new PicoError("bad_request", "an ordered queue already delivers one message of a key at a time; leave keyConcurrencyMax out");
+  }
   const sizeBytes = labels.reduce((sum, [name, value]) => sum + Buffer.byteLength(name) + Buffer.byteLength(value), 0);
   if (sizeBytes > QUEUE_LABELS_BYTES_MAX) {
     throw new PicoError("bad_request", `labels would have ${sizeBytes} bytes, the limit is ${QUEUE_LABELS_BYTES_MAX}`, { what: "labels" });
   }
-  return { ...base, ...named, deadLetters, labels: Object.fromEntries(labels) };
+  return { ...NO_LIMITS, ...base, ...named, deadLetters, labels: Object.fromEntries(labels) };
 }
 
 function checkName(setting: string, name: string): void {

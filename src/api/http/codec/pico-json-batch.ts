@@ -109,6 +109,11 @@ function decodeRecord(value: unknown, index: number): NewRecord & { readonly tic
     if (record.body !== null) throw invalidBody(`${at} has both a body and a payload; send only one`);
     return { ...record, ticket: value.payload };
   }
+  return decodeRecordMembers(value, at);
+}
+
+/** `at` names the record in errors. */
+export function decodeRecordMembers(value: Record<string, unknown>, at: string): NewRecord {
   checkRecordMembers(value, at);
   return {
     key: decodeBytes(value.key, value.key_b64, `${at}.key`),

@@ -7,7 +7,7 @@ import { originOf } from "../../../services/queues/message-format.ts";
 import { requireAction } from "../../../services/queues/queue-access.ts";
 import type { Message, QueueDescription, QueueService, SentMessage, Settlement } from "../../../services/queues/queue-service.ts";
 import { formatRef, refPrefixOf } from "../../../wire/jobs.ts";
-import { QUEUE_NAME_BYTES_MAX, QUEUE_RECEIVE_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import { NO_LIMITS, QUEUE_NAME_BYTES_MAX, QUEUE_RECEIVE_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { Document } from "../../../wire/schemas/parts.ts";
 import {
   DeadLetters,
@@ -66,6 +66,7 @@ const QUEUE = {
   trim: true,
   delayMs: 0,
   deduplicationMs: 300_000,
+  ...NO_LIMITS,
   labels: {},
 };
 
@@ -76,7 +77,8 @@ export const FAMILY = {
   isBodyOptional: true,
   locate: ({ rawPath }: Exchange) => (ROOT.test(rawPath) ? { path: rawPath.replace(/\/$/, "") } : null),
   unknownPath: {
-    message: "a queue has only /receive, /settle, /messages, /locate, /dead, /redrive and /purge; write a slash in its name as %2F",
+    message:
+      "a queue has only /receive, /settle, /messages, /locate, /schedules, /dead, /redrive and /purge; write a slash in its name as %2F",
     allow: "GET, HEAD",
   },
   parameters: {
@@ -89,6 +91,12 @@ export const FAMILY = {
         const name = parseNameSegment("queue name", raw, QUEUE_NAME_BYTES_MAX);
         return grant?.resolve(name) ?? name;
       },
+    },
+    schedule: {
+      description: "The schedule's name, with the same rules as a queue's.",
+      schema: t.String({ minLength: 1, maxLength: QUEUE_NAME_BYTES_MAX }),
+      example: "digest",
+      parse: (raw: string) => parseNameSegment("schedule name", raw, QUEUE_NAME_BYTES_MAX),
     },
   },
 } as const;
@@ -104,6 +112,7 @@ export const OF_QUEUE = {
 };
 const TOO_LARGE = failure("The body is larger than 4 MiB", "internal", "request body has 4194305 bytes, the limit is 4194304");
 export const WITH_BODY = { ...OF_QUEUE, 413: TOO_LARGE };
+const TrueOrFalse = Expecting("true or false", t.String({ pattern: "^(true|false)$" }));
 const THE_QUEUE = { description: "The queue", schema: Queue, example: QUEUE };
 
 const route = routeOf(FAMILY);
@@ -127,9 +136,9 @@ function withAbsoluteNames({ exchange: { grant } }: AnyCall, input: QueueSetting
 function queueDocument({ exchange }: AnyCall, queue: string, description: QueueDescription): Document<typeof Queue> {
   const access = new GroupAccess(exchange.grant);
   const { settings, ready, blocked = 0, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId, createdAtMs, updatedAtMs } = description;
-  const names = { source: access.shown(settings.source), deadLetters: access.shown(settings.deadLetters) };
+  const shown = { ...NO_LIMITS, ...settings, source: access.shown(settings.source), deadLetters: access.shown(settings.deadLetters) };
   const counts = { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, held: description.held ?? null, nodeId };
-  return { queue: access.listedName(queue), ...counts, createdAtMs, updatedAtMs, ...settings, ...names, refPrefix: refPrefixOf(queue) };
+  return { queue: access.listedName(queue), ...counts, createdAtMs, updatedAtMs, ...shown, refPrefix: refPrefixOf(queue) };
 }
 
 function settlementOf({ ack, retry, reject, release, extend, interrupt }: Static<typeof Settle>): Settlement | null {
@@ -192,6 +201,7 @@ const create = route({
   permission: requireConsume,
   summary: "Create a queue",
   description: "Also creates the source if it does not exist. A message is sent by appending it to the source.",
+  query: { update: { description: "`true` changes the settings named, if the queue exists with others.", schema: TrueOrFalse } },
   body: { description: "The settings, all of which are optional.", schema: SettingsInput, example: { attemptsMax: 5 } },
   responses: {
     ...WITH_BODY,
@@ -201,7 +211,7 @@ const create = route({
   },
   async handle(call) {
     const { queue } = call.params;
-    const { isNew } = await queuesOf(call).create(queue, withAbsoluteNames(call, await call.body()));
+    const { isNew } = await queuesOf(call).create(queue, withAbsoluteNames(call, await call.body()), call.query().update === "true");
     return call.respond(isNew ? 201 : 200, queueDocument(call, queue, await queuesOf(call).describe(queue)));
   },
 });
@@ -242,7 +252,7 @@ const remove = route({
   summary: "Delete a queue",
   description: "If the queue created and trims its source, and no other queue reads it, this also deletes the source and `{source}/dead`.",
   query: {
-    keepSource: { description: "`true` keeps both streams.", schema: Expecting("true or false", t.String({ pattern: "^(true|false)$" })) },
+    keepSource: { description: "`true` keeps both streams.", schema: TrueOrFalse },
   },
   responses: { ...OF_QUEUE, 204: { description: "Deleted" } },
   handle: (call) => queuesOf(call).delete(call.params.queue, call.query().keepSource === "true"),

@@ -1,4 +1,5 @@
 /** The table of all routes of the two stream listeners, and the search in it. */
+
 import type { ListenerKind } from "../../../services/ownership/router.ts";
 import type { RawParameters } from "../access/permissions.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
@@ -10,6 +11,7 @@ import { JOB_ROUTES } from "./jobs.ts";
 import { PAYLOAD_ROUTES } from "./payloads.ts";
 import { PEER_ROUTES } from "./peer.ts";
 import { QUEUE_ROUTES } from "./queues.ts";
+import { SCHEDULE_ROUTES } from "./schedules.ts";
 import { SIGN_ROUTES } from "./sign.ts";
 import { SQS_KEY_ROUTES } from "./sqs-keys.ts";
 import { CONFIG_ROUTES } from "./stream-config.ts";
@@ -20,7 +22,7 @@ import { LAYOUT_ROUTES } from "./topic-layout.ts";
 /** The first family that has a path serves it. Every path has a segment that begins with `_`. */
 export const ROUTE_FAMILIES: readonly RouteFamily[] = [
   GROUP_ROUTES,
-  { ...QUEUE_ROUTES, routes: [...QUEUE_ROUTES.routes, ...JOB_ROUTES] },
+  { ...QUEUE_ROUTES, routes: [...QUEUE_ROUTES.routes, ...JOB_ROUTES, ...SCHEDULE_ROUTES] },
   SUBSCRIPTION_ROUTES,
   SUBSCRIPTION_ADMIN_ROUTES,
   CONFIG_ROUTES,

@@ -6,6 +6,7 @@
  * - Each delivery of a message has a higher lease id than the one before, so an old receipt never passes for the current one.
  * - The coordinator stays in memory while any message is leased, because only it can notice that the lease has expired.
  */
+
 import { assert } from "../../../lib/assert.ts";
 import { type Clock, settlesWithin, type Timer } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
@@ -47,10 +48,12 @@ import { DeadLetters } from "./dead-letters.ts";
 import { applyDelay, keepDelay } from "./delays.ts";
 import { findBusiestKey, findHeld } from "./diagnosis.ts";
 import { Intake } from "./intake.ts";
+import { Limiter } from "./limiter.ts";
 import { hasCreatedSource, ownedStreams } from "./owned-streams.ts";
 import { Receivers } from "./receivers.ts";
 import { Records } from "./records.ts";
 import { repairAfterRestore } from "./restore-repair.ts";
+import { Scheduler } from "./scheduler.ts";
 import { durableFloors, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
 /** The interval between trims of the source. */
@@ -85,6 +88,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   readonly outputs: Outputs;
   readonly #context: QueueContext;
   readonly #intake: Intake;
+  readonly scheduler: Scheduler;
+  readonly #limiter: Limiter;
   readonly #receivers: Receivers;
   readonly #deadLetters: DeadLetters;
   #timer: Timer | null = null;
@@ -120,6 +125,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       react: () => this.react(),
       inBackground: (work) => void work.catch((error: unknown) => this.#noteFailure(error)),
     };
+    this.scheduler = new Scheduler(this.#context, metadata);
+    this.#limiter = new Limiter(this.#context);
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);
     this.#deadLetters = new DeadLetters(this.#context, deps.queues, (message) => this.outputs.noteDeath(message));
@@ -182,9 +189,11 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     // The messages that have been sent keep the old deduplication, as far as the queue reads ahead.
     if (input.deduplicationMs !== undefined) await this.#lookAhead();
     if (!isFifo && input.delayMs !== undefined && input.delayMs !== state.config.settings.delayMs) await this.#keepDelay();
+    if (input.keyConcurrencyMax && state.config.settings.keyConcurrencyMax === null) await this.#limiter.learnKeys();
     const settings = changedSettings(this.#context.queue, state.config.settings, input);
     if (settings.deadLetters !== state.config.settings.deadLetters) state.setTotals({ dead: 0 });
     state.configure({ ...state.config, settings, updatedAtMs: this.#context.nowMs() });
+    state.entries.limitKeys(settings.keyConcurrencyMax);
     if (isFifo && input.delayMs !== undefined) await applyDelay(this.#context);
     return this.#stored(this.#info());
   }
@@ -213,7 +222,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       if (typeof tail === "number") untaken += state.marks.countLeft(streamId, position, tail);
     }
     const counts = { ...causes, ...state.count(nowMs()), blocked: state.entries.counts.blocked };
-    const stalled = this.#intake.stall ?? this.#deadLetters.failure ?? this.#intake.failure;
+    const stalled = this.#intake.stall ?? this.#deadLetters.failure ?? this.scheduler.failure ?? this.#intake.failure;
     const nodeId = this.deps.metadata.registration?.nodeId ?? 0;
     return this.#stored({ ...this.#info(), ...counts, ready: counts.ready + untaken, dead, lost: state.totals.lost, stalled, nodeId });
   }
@@ -240,7 +249,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       // If others wait, the source is being watched for them, and they come first.
       const mayWait = untilMs - clock.monotonicMs() >= 1;
       if (state.entries.isShort(request.max) && !(mayWait && this.#receivers.size > 0)) {
-        await this.#intake.fill(() => state.entries.availableTo(request) > 0 || isSearchOver());
+        await this.#intake.fill(() => state.entries.availableTo(request) > 0 || this.#limiter.isReached || isSearchOver());
       }
       if (isOver()) break;
       this.react();
@@ -257,7 +266,9 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     }
     // In SQS, a receive is what moves a message to the dead-letter queue, so programs look there directly after an empty one.
     if (leased.size === 0 && request.settle === undefined && !isOver()) await this.#deadLetters.catchUp();
+    const leasedAtMs = this.#context.nowMs();
     await this.#storeLeases([...leased.keys(), ...extendedEntries(state, request.settle)]);
+    if (leased.size > 0) this.#limiter.noteStored(leasedAtMs);
     if (!signal.aborted) return { messages: [...leased.values()], stale };
     // The client has left during the write.
     for (const [entry, { receipt }] of leased) {
@@ -273,7 +284,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const nowMs = this.#context.nowMs();
     const leaseMs = wantedMs ?? state.config.settings.leaseMs;
     const leased = new Map<Entry, Message>();
-    let roomBytes = isOver() ? 0 : RECEIVE_BYTES;
+    let roomBytes = isOver() || state.config.settings.paused ? 0 : RECEIVE_BYTES;
     for (const entry of reserved) {
       const record = found.get(entry);
       // An acknowledgement or a purge has overtaken the read.
@@ -308,6 +319,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
         });
       }
     }
+    this.#limiter.noteLeased(leased.size, nowMs);
     this.#write();
     return leased;
   }
@@ -374,10 +386,12 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const { state } = this.#context;
     const nowMs = this.#context.nowMs();
     advance(state, nowMs);
+    const rateDueAtMs = this.#limiter.nextDueAtMs;
     this.#receivers.distribute();
     this.#deadLetters.move();
-    let dueInMs = state.entries.nextDueAtMs - nowMs;
-    if (this.#receivers.size > 0) {
+    let dueInMs = Math.min(this.scheduler.poll(nowMs), state.entries.nextDueAtMs) - nowMs;
+    if (this.#receivers.size > 0) dueInMs = Math.min(dueInMs, rateDueAtMs - nowMs);
+    if (this.#receivers.size > 0 && !this.#limiter.isReached) {
       const isBlockDue = state.blocks.nextDueAtMs <= nowMs;
       if (this.#intake.hasDueBlocks && !this.#isFilling) this.#fillInBackground();
       this.#intake.watch(() => this.#fillForWaiters());
@@ -397,7 +411,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   async #fillForWaiters(): Promise<void> {
-    if (this.#receivers.size > 0) await this.#intake.fill(() => this.#receivers.size === 0);
+    if (this.#receivers.size > 0) await this.#intake.fill(() => this.#receivers.size === 0 || this.#limiter.isReached);
   }
 
   #fillInBackground(): void {
@@ -422,7 +436,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const { state, records, queue, inBackground } = this.#context;
     const { leased, reserved, dead } = state.entries.counts;
     const isBusy = this.#isTrimming || this.#deadLetters.isBeingTaken || leased + reserved + dead + this.#receivers.size > 0;
-    if (isBusy) this.markUsed();
+    if (isBusy || state.schedules.byName.size > 0) this.markUsed();
     this.#intake.followView();
     this.#write();
     if (monotonicMs >= this.idleAtMs) {
@@ -430,8 +444,9 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       return;
     }
     records.clear();
+    inBackground(this.scheduler.keepUp());
     state.ids.forgetBefore(this.#intake.horizonMs - state.config.settings.deduplicationMs - UPKEEP_MS);
-    const reason = this.#intake.stall ?? this.#deadLetters.failure;
+    const reason = this.#intake.stall ?? this.#deadLetters.failure ?? this.scheduler.failure;
     if (reason !== null && this.#lastStall === null) this.deps.log.warn("a queue is stalled", { queue, reason });
     this.#lastStall = reason;
     if (this.#isTrimming) return;

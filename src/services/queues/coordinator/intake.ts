@@ -7,7 +7,6 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { hashKey } from "../../../lib/key-hash.ts";
 import { MIB } from "../../../lib/limits.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { toRejection } from "../../../wire/error-table.ts";
@@ -19,6 +18,7 @@ import type { ReadPart } from "../../topics/segments/messages.ts";
 import { attemptsMaxOf, dueTimeOf, isDeadLetterOf, messageIdOf } from "../message-format.ts";
 import { type Block, offsetsOf } from "../state/delayed-blocks.ts";
 import { Entry } from "../state/entries.ts";
+import { keyHashOf } from "../state/key-slots.ts";
 import { noteMissing, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
 
@@ -304,6 +304,7 @@ export class Intake {
     const { state, records } = this.context;
     const dueAtMs = typeof due === "number" ? due : 0;
     const entry = new Entry(streamId, record.offset, Math.max(record.timestampMs, dueAtMs), this.#keyHashOf(record));
+    if (state.entries.slots.isTracking) entry.slotKey = keyHashOf(record.key);
     if (dueAtMs > nowMs) entry.dueAtMs = dueAtMs;
     if (typeof due === "string") entry.error = due;
     const attemptsMax = attemptsMaxOf(record);
@@ -313,10 +314,8 @@ export class Intake {
     if (entry.state === "ready") records.remember(entry, record);
   }
 
-  /** Two hashes make 52 bits. Keys that still collide only wait for each other. */
   #keyHashOf({ key }: StoredRecord): number {
-    if (key === null || !this.context.state.config.settings.ordered) return 0;
-    return 1 + hashKey(key) * 2 ** 20 + (Bun.hash.crc32(key) >>> 12);
+    return this.context.state.config.settings.ordered ? keyHashOf(key) : 0;
   }
 
   async #readBlock(block: Block): Promise<void> {

@@ -5,24 +5,29 @@ import { onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
 import type { QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import { defineOwnerMethods, type OwnerCallsDeps } from "../../cluster/owner-calls.ts";
 import { CoordinatorHost } from "../../coordination/coordinator-host.ts";
+import { EagerLoader, type EagerLoaderDeps } from "../../coordination/eager-loader.ts";
 import { changed } from "../../coordination/state-log.ts";
 import type { StreamService } from "../../streams/stream-service.ts";
 import type { TopicService } from "../../topics/topic-service.ts";
 import type { OtherQueues } from "../coordinator/context.ts";
 import { Coordinator, type CoordinatorDeps } from "../coordinator/coordinator.ts";
-import { queuesOf } from "../directory.ts";
+import { hasSchedules, queuesOf } from "../directory.ts";
 import { defineJobCalls } from "../jobs/job-service.ts";
-import type { ReceiveRequest, Settlement } from "../queue-service.ts";
+import { queueStreamName, type ReceiveRequest, type ScheduleInput, type Settlement } from "../queue-service.ts";
 
 export type ClusterQueuesDeps = OwnerCallsDeps &
+  EagerLoaderDeps &
   Omit<CoordinatorDeps, "queues"> & { readonly streams: StreamService; readonly topics: Pick<TopicService, "changeStream"> };
 
 /** Each call takes the queue's id, and resolves with null if the queue is gone. */
 export function hostQueues(deps: ClusterQueuesDeps) {
-  const host = new CoordinatorHost(deps, {
+  const host: CoordinatorHost<Coordinator> = new CoordinatorHost(deps, {
     load: (name) => Coordinator.load({ ...deps, queues }, name),
     limit: { max: QUEUES_IN_MEMORY_MAX, noun: "queues" },
+    onRemoved: ({ log }) => hasSchedules(deps.metadata.view.streamById(log.streamId)) && loader.searchAgain(),
   });
+  const scheduled = { name: "schedules", streamPrefix: queueStreamName(""), listener: "pico", isWanted: hasSchedules } as const;
+  const loader: EagerLoader = new EagerLoader(deps, host, scheduled);
   // Receives that wait must also watch a new partition.
   onOwnershipEvent(deps.metadata, (event) => {
     if (event.type !== "layout_changed") return;
@@ -46,6 +51,10 @@ export function hostQueues(deps: ClusterQueuesDeps) {
     adoptSource: define("adoptSource", (queue, [sourceId]: [number]) => queue.adoptSource(sourceId)),
     ownedStreams: define("ownedStreams", (queue) => queue.ownedStreams()),
     update: define("update", (queue, [input]: [QueueSettingsInput]) => queue.update(input)),
+    loop: loader.loop,
+    putSchedule: define("putSchedule", (queue, [schedule]: [ScheduleInput]) => queue.scheduler.put(schedule)),
+    deleteSchedule: define("deleteSchedule", (queue, [name]: [string]) => queue.scheduler.remove(name)),
+    schedules: define("schedules", (queue, [from, limit]: [string, number]) => queue.scheduler.list(from, limit)),
     describe: define("describe", (queue) => queue.describe()),
     settle: define("settle", (queue, [settlement]: [Settlement]) => queue.settle(settlement)),
     receive: define("receive", (queue, [request]: [ReceiveRequest], signal) => queue.receive(request, signal)),

@@ -1,11 +1,13 @@
 /** Implements `QueueService` for one node. It checks the token, creates and deletes queues, and passes the rest on to their coordinators. */
+
 import type { NewRecord, RecordHeader } from "../../../engine/records/record.ts";
+import type { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { requireFeature } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import { defaultDeadLetters, defaultSource, MESSAGE_HEADERS, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import { defaultDeadLetters, defaultSource, hasLimits, MESSAGE_HEADERS, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { Grant } from "../../auth/grant.ts";
 import type { Sent } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
@@ -25,6 +27,8 @@ import {
   queueStreamName,
   type Received,
   type ReceiveRequest,
+  type Schedule,
+  type ScheduleInput,
   type Settlement,
 } from "../queue-service.ts";
 import { changedSettings, checkSameSettings, newSettings } from "../settings.ts";
@@ -38,16 +42,22 @@ export class Queues implements QueueService {
     private readonly access = new QueueAccess(null),
   ) {}
 
+  /** Loads the queues that have schedules. */
+  get loop(): BackgroundLoop {
+    return this.calls.loop;
+  }
+
   authorizedBy(grant: Grant | null): QueueService {
     return grant === null ? this : new Queues(this.deps, this.calls, new QueueAccess(grant));
   }
 
-  async create(queue: string, input: QueueSettingsInput): Promise<QueueInfo & { readonly isNew: boolean }> {
+  async create(queue: string, input: QueueSettingsInput, updates = false): Promise<QueueInfo & { readonly isNew: boolean }> {
     const { cluster } = this.deps;
     this.access.checkName(queue, "consume");
     await refreshView(this.deps.metadata);
     const isNew = this.#entryOf(queue) === null && (await this.#createStream(queue, input));
-    const info = await this.#call(queue, "consume", this.calls.info, []);
+    let info = await this.#call(queue, "consume", this.calls.info, []);
+    if (updates && !Bun.deepEquals(changedSettings(queue, info.settings, input), info.settings)) info = await this.update(queue, input);
     if (!isNew) checkSameSettings(queue, info.settings, input);
     // The source comes second, so that a create that is repeated after a crash still knows that the source is the queue's own.
     const { source } = info.settings;
@@ -67,6 +77,7 @@ export class Queues implements QueueService {
     // An older node could be given the queue's stream, and would not coordinate it.
     requireFeature(metadata.view, "queues");
     await enableFeature(metadata, "queues", clock);
+    if (hasLimits(input)) await enableFeature(metadata, "queueLimits", clock);
     const starts = streamsOf(metadata.view, source).map(({ streamId, startOffset }) => [streamId, startOffset] as const);
     const positions = settings.start === "now" ? [...(await cluster.requireTails(source))] : starts;
     const nowMs = Math.floor(metadata.databaseNowMs());
@@ -86,9 +97,25 @@ export class Queues implements QueueService {
   async update(queue: string, input: QueueSettingsInput): Promise<QueueInfo> {
     const { queueId, settings } = await this.#call(queue, "configure", this.calls.info, []);
     this.access.checkSettings(settings, changedSettings(queue, settings, input), (name) => this.deps.cluster.exists(name));
+    if (hasLimits(input)) await enableFeature(this.deps.metadata, "queueLimits", this.deps.clock);
     const done = await this.calls.update(queueId, [input]);
     if (done === null) throw noSuchQueue(queue);
     return done.result;
+  }
+
+  async putSchedule(queue: string, schedule: ScheduleInput): Promise<Schedule & { readonly isNew: boolean }> {
+    requireFeature(this.deps.metadata.view, "queueSchedules");
+    return this.#call(queue, "schedule", this.calls.putSchedule, [schedule]);
+  }
+
+  async deleteSchedule(queue: string, name: string): Promise<boolean> {
+    requireFeature(this.deps.metadata.view, "queueSchedules");
+    return this.#call(queue, "configure", this.calls.deleteSchedule, [name]);
+  }
+
+  async schedules(queue: string, from: string, limit: number): Promise<readonly Schedule[]> {
+    requireFeature(this.deps.metadata.view, "queueSchedules");
+    return this.#call(queue, "view", this.calls.schedules, [from, limit]);
   }
 
   info(queue: string): Promise<QueueInfo> {

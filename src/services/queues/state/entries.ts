@@ -8,8 +8,10 @@
  * A *suspect* is an entry whose lease has expired, and which has one attempt left. It may have crashed its worker, or only have run next
  * to a message that did. So it is reserved alone.
  */
+
 import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 import type { ReceiveRequest } from "../queue-service.ts";
+import { KeySlots } from "./key-slots.ts";
 import { OffsetIndex } from "./offset-index.ts";
 
 /** A suspect whose lease has been extended by this much no longer holds up the others, because its handler may hang. */
@@ -53,18 +55,31 @@ export class Entry {
   isChanged = false;
   previous: Entry | null = null;
   next: Entry | null = null;
+  /** 0 if the message has no key, or the queue is not ordered. */
+  readonly keyHash: number;
+  /** The same hash for `KeySlots`. An entry has at most one of the two. */
+  slotKey: number;
 
   constructor(
     readonly streamId: number,
     readonly offset: number,
     /** When the message first became due. */
     public sinceMs: number,
-    /** 0 if the message has no key, or the queue is not ordered. */
-    readonly keyHash: number,
-  ) {}
+    storedKey: number,
+  ) {
+    this.keyHash = Math.max(0, storedKey);
+    this.slotKey = Math.max(0, -storedKey);
+  }
+
+  get storedKey(): number {
+    return this.keyHash - this.slotKey;
+  }
 }
 
 export class EntryTable {
+  /** How many more entries the queue's limits allow to be reserved now. */
+  allowance = (): number => Number.POSITIVE_INFINITY;
+  readonly slots = new KeySlots<Entry>();
   /** In the order in which they died. */
   readonly dead = new Set<Entry>();
   readonly counts: Record<EntryState, number> = { ready: 0, blocked: 0, delayed: 0, reserved: 0, leased: 0, dead: 0, settled: 0 };
@@ -100,12 +115,12 @@ export class EntryTable {
 
   /** Whether a receive of `max` messages should first look for more in the source. */
   isShort(max: number): boolean {
-    return (this.#isFreshTurn ? this.#fresh.size : this.#fresh.size + this.#retries.size) < max;
+    return (this.#isFreshTurn ? this.#fresh.size : this.#fresh.size + this.#retries.size) < Math.min(max, this.allowance());
   }
 
   /** The number of ready entries, without the suspects that must wait for their turn. */
   availableTo(demand: Demand): number {
-    return this.#fresh.size + this.#retries.size + (this.#nextSuspect(demand) === undefined ? 0 : 1);
+    return Math.min(this.allowance(), this.#fresh.size + this.#retries.size + (this.#nextSuspect(demand) === undefined ? 0 : 1));
   }
 
   #nextSuspect({ isolatesSuspects }: Demand): Entry | undefined {
@@ -156,14 +171,15 @@ export class EntryTable {
   /** Returns null unless it is the turn of a suspect. */
   reserveSuspect(demand: Demand): [Entry] | null {
     const suspect = this.#nextSuspect(demand);
-    if (suspect === undefined) return null;
+    if (suspect === undefined || this.allowance() === 0) return null;
     this.#move(suspect, "reserved");
     return [suspect];
   }
 
   /** Reserves one suspect, or up to `max` other ready entries. With `keyRuns`, each is followed by the due entries of its key. */
   reserve(demand: Demand): Entry[] {
-    const { max, keyRuns = false } = demand;
+    const { keyRuns = false } = demand;
+    const max = Math.min(demand.max, this.allowance());
     const suspect = this.reserveSuspect(demand);
     if (suspect !== null) return suspect;
     const reserved: Entry[] = [];
@@ -285,9 +301,41 @@ export class EntryTable {
     }
   }
 
+  /** Sets the number of slots of each key, and gives those that no worker holds to the oldest entries. */
+  limitKeys(max: number | null): void {
+    if (this.slots.max === (max ?? Number.POSITIVE_INFINITY)) return;
+    const due = [...this.all()].filter(({ slotKey, state }) => slotKey !== 0 && (state === "ready" || state === "blocked"));
+    this.slots.isTracking = max !== null;
+    this.slots.max = max ?? Number.POSITIVE_INFINITY;
+    for (const entry of due) if (entry.state === "ready") this.#setState(entry, "blocked", entry.dueAtMs);
+    for (const { slotKey } of due) this.#fillSlot(slotKey);
+  }
+
+  assignSlotKey(entry: Entry, slotKey: number): void {
+    if (slotKey === 0 || entry.slotKey !== 0 || entry.state === "settled") return;
+    const { state, dueAtMs } = entry;
+    entry.slotKey = slotKey;
+    // A ready entry first takes a slot regardless of the limit, as a reserved one does, and then competes for it.
+    this.slots.enter(entry, state === "ready" ? "reserved" : state);
+    if (state === "ready") this.#setState(entry, state, dueAtMs);
+    this.#noteChange(entry);
+  }
+
+  #fillSlot(slotKey: number): void {
+    const next = this.slots.nextOf(slotKey);
+    if (next !== undefined) this.#setState(next, "ready", next.dueAtMs);
+  }
+
   #move(entry: Entry, state: EntryState, dueAtMs: number = entry.dueAtMs): void {
+    this.#setState(entry, state, dueAtMs);
+    if (entry.slotKey !== 0) this.#fillSlot(entry.slotKey);
+  }
+
+  #setState(entry: Entry, wanted: EntryState, dueAtMs: number): void {
+    if (entry.slotKey !== 0) this.slots.leave(entry);
     if (entry.state === "dead") this.dead.delete(entry);
     else (entry.state === "ready" ? this.#readyHeapOf(entry) : this.#timers).remove(entry);
+    const state = entry.slotKey === 0 ? wanted : this.slots.enter(entry, wanted);
     this.#trackIsolation(entry, state, dueAtMs);
     this.counts[entry.state] -= 1;
     this.counts[state] += 1;

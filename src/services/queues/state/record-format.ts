@@ -3,13 +3,17 @@
  * snapshot is a series of such records that lists everything. Other records may come between them, and one that a crash has cut short
  * is harmless too.
  */
-import type { QueueSettings } from "../../../wire/queue-settings.ts";
+
+import { hasLimits, type QueueSettings } from "../../../wire/queue-settings.ts";
+import type { Timing } from "../schedule-timing.ts";
 
 export const QUEUE_RECORD_VERSION = 2;
 
 /** Returns the lowest version that can hold the record. Version 2 needs the feature `secondQueueRecord`. */
-export function versionOfRecord({ config, marks, details }: QueueRecord): number {
+export function versionOfRecord({ config, totals, entries, schedules, marks, details }: QueueRecord): number {
   if (marks !== undefined || details !== undefined) return 2;
+  if (schedules !== undefined || totals?.rate !== undefined || (config !== undefined && hasLimits(config.settings))) return 2;
+  if (entries?.some((row) => row[9] < 0)) return 2;
   return config?.earlierDelays === undefined ? 1 : 2;
 }
 
@@ -35,7 +39,33 @@ export interface Totals {
   readonly lastBatch: number;
   /** All dead letters that the queue has ever appended to the stream, or to the topic with this first segment, that it last used. */
   readonly appended?: readonly [streamId: number, count: number];
+  /** The recent deliveries, if the queue has a rate limit. Since version 2. */
+  readonly rate?: readonly RateBucket[];
 }
+
+export type RateBucket = [firstMs: number, lastMs: number, count: number];
+
+/** The message's bytes are in base64. */
+export interface StoredSchedule {
+  readonly name: string;
+  readonly timing: Timing;
+  readonly nextAtMs: number;
+  readonly lastAtMs: number | null;
+  readonly sizeBytes: number;
+  readonly key: string | null;
+  readonly headers: readonly (readonly [name: string, value: string | null])[];
+  readonly body: string | null;
+}
+
+/** The latest batch. It has no ticks once they are appended. */
+export type TickBatch = { readonly epoch: number; readonly ticks: readonly (readonly [name: string, atMs: number])[] };
+
+/** Since version 2. */
+export type ScheduleChange =
+  | { readonly put: StoredSchedule }
+  | { readonly remove: string }
+  | { readonly advance: Pick<StoredSchedule, "name" | "nextAtMs" | "lastAtMs"> }
+  | { readonly batch: TickBatch };
 
 /** `end` is null for the source. For a stream of dead letters it is the tail at the last redrive or purge. */
 export type StoredCursor = readonly [streamId: number, cursor: number, end: number | null];
@@ -44,7 +74,7 @@ export const STORED_WAITING = 0;
 export const STORED_LEASED = 1;
 export const STORED_DEAD = 2;
 
-/** `count` consecutive messages in the same state. `Entry` explains the fields. */
+/** `count` consecutive messages in the same state. `Entry` explains the fields. Since version 2, a negative `keyHash` is a `slotKey`. */
 export type StoredEntries = [
   streamId: number,
   offset: number,
@@ -79,6 +109,7 @@ export type StoredDetails = readonly [error: string | null, attemptsMax: number 
 export interface QueueRecord {
   readonly config?: QueueConfig;
   readonly totals?: Totals;
+  readonly schedules?: readonly ScheduleChange[];
   readonly cursors?: readonly StoredCursor[];
   /** Streams that no longer exist. */
   readonly dropped?: readonly number[];

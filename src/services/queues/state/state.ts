@@ -4,7 +4,9 @@
  * For each stream there is a cursor, which is the first offset that the queue has not taken. A message below the cursor is either an
  * entry, or a bit in a delayed block, or settled. So a backlog costs nothing, and a message that is stuck costs one entry.
  */
+
 import { assert } from "../../../lib/assert.ts";
+import { NO_LIMITS } from "../../../wire/queue-settings.ts";
 import { countOf, DelayedBlocks, offsetsOf, storedBlock } from "./delayed-blocks.ts";
 import { Details } from "./details.ts";
 import { Entry, EntryTable } from "./entries.ts";
@@ -22,6 +24,7 @@ import {
   type StoredRange,
   type Totals,
 } from "./record-format.ts";
+import { ScheduleTable } from "./schedule-table.ts";
 
 /** The rows in one record of a snapshot. */
 const SNAPSHOT_ROWS = 10_000;
@@ -37,6 +40,7 @@ export interface Cursor {
 export type MessageStatus = "waiting" | "leased" | "settled";
 
 export class QueueState {
+  readonly schedules = new ScheduleTable();
   readonly entries = new EntryTable();
   readonly blocks = new DelayedBlocks();
   readonly ids = new MessageIds();
@@ -149,6 +153,7 @@ export class QueueState {
     for (const entry of changed) if (entry.state === "settled") this.details.delete(entry);
     const moved = [...this.#movedCursors];
     const lists = {
+      schedules: this.schedules.takeChanged(),
       cursors: this.#storedCursors(moved),
       dropped: moved.filter((streamId) => !this.#cursors.has(streamId)),
       entries: Array.from(entryRows(changed.filter(({ state }) => state !== "settled"))),
@@ -174,6 +179,7 @@ export class QueueState {
     for (const marks of chunksOf(this.marks.all())) yield { marks };
     for (const blocks of chunksOf(this.blocks.all().map(storedBlock))) yield { blocks };
     for (const ids of chunksOf(this.ids.all())) yield { ids };
+    for (const schedules of this.schedules.snapshot()) yield { schedules };
   }
 
   #storedCursors(streamIds: readonly number[]): StoredCursor[] {
@@ -185,7 +191,8 @@ export class QueueState {
 
   /** Applies a stored record. Call `finishLoad` after the last one. */
   apply(record: QueueRecord): void {
-    this.#config = record.config ?? this.#config;
+    if (record.config !== undefined) this.#config = { ...record.config, settings: { ...NO_LIMITS, ...record.config.settings } };
+    for (const change of record.schedules ?? []) this.schedules.apply(change);
     this.#totals = record.totals ?? this.#totals;
     for (const [streamId, position, end] of record.cursors ?? []) this.#cursors.set(streamId, { position, end });
     for (const streamId of record.dropped ?? []) this.#cursors.delete(streamId);
@@ -233,9 +240,9 @@ export class QueueState {
 /** Consecutive entries that were sent and received together share a row. */
 function* entryRows(entries: Iterable<Entry>): Generator<StoredEntries> {
   let row: StoredEntries | null = null;
-  for (const { streamId, offset, state, attempts, leaseId, dueAtMs, firstReceivedAtMs, sinceMs, keyHash, error } of entries) {
+  for (const { streamId, offset, state, attempts, leaseId, dueAtMs, firstReceivedAtMs, sinceMs, storedKey, error } of entries) {
     const kind = state === "leased" ? STORED_LEASED : state === "dead" ? STORED_DEAD : STORED_WAITING;
-    const next: StoredEntries = [streamId, offset, 1, kind, attempts, leaseId, dueAtMs, firstReceivedAtMs, sinceMs, keyHash, error];
+    const next: StoredEntries = [streamId, offset, 1, kind, attempts, leaseId, dueAtMs, firstReceivedAtMs, sinceMs, storedKey, error];
     if (row !== null && continues(row, next)) row[2] += 1;
     else {
       if (row !== null) yield row;

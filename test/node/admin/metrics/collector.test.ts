@@ -85,6 +85,7 @@ test("each background loop reports its last success", async () => {
     "payload_sweep",
     "removal",
     "retention",
+    "schedules",
     "scrub",
     "session_sweep",
     "snapshot",

@@ -1,0 +1,119 @@
+/** The routes under `/_sys/queues/{queue}/schedules`. */
+import { Type as t } from "@sinclair/typebox";
+import { PicoError } from "../../../lib/errors.ts";
+import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
+import { stampSubject } from "../../../services/auth/subject.ts";
+import type { Schedule } from "../../../services/queues/queue-service.ts";
+import { tickAfter, toTiming } from "../../../services/queues/schedule-timing.ts";
+import { SCHEDULE_EVERY_MS } from "../../../wire/queue-settings.ts";
+import { type Document, Nullable, Timestamp } from "../../../wire/schemas/parts.ts";
+import { Omissible } from "../../../wire/schemas/read-value.ts";
+import { decodeRecordMembers, encodePicoJsonRecord } from "../codec/pico-json-batch.ts";
+import { failure } from "./framework/operation-spec.ts";
+import { type RouteFamily, routeOf } from "./framework/route.ts";
+import { FAMILY, OF_QUEUE, queuesOf, WITH_BODY } from "./queues.ts";
+
+const PAGE_SCHEDULES = 100;
+const UPCOMING_TICKS = 5;
+
+const timingFields = {
+  cron: Omissible(t.String({ maxLength: 1000, description: "Five fields, or a name such as `@daily`" })),
+  timeZone: Omissible(t.String({ maxLength: 100, description: "The IANA time zone of `cron`; UTC by default" })),
+  everyMs: Omissible(t.Integer({ ...SCHEDULE_EVERY_MS, description: "An interval, instead of `cron`" })),
+};
+const Text = Omissible(t.String());
+const messageFields = { body: Text, body_b64: Text, key: Text, key_b64: Text, headers: Omissible(t.Array(t.Unknown())) };
+const ScheduleDocument = t.Object({
+  name: t.String(),
+  ...timingFields,
+  nextTimesMs: t.Array(Timestamp("One of the next five ticks")),
+  lastAtMs: Nullable(Timestamp("The latest tick"), "before the first"),
+  ...messageFields,
+});
+const Page = t.Object({ schedules: t.Array(ScheduleDocument), next: t.Optional(t.String()) });
+const INPUT = { cron: "0 9 * * MON-FRI", timeZone: "Europe/Berlin", body: "digest" };
+const example = { name: "digest", ...INPUT, nextTimesMs: [1_790_060_400_000], lastAtMs: null };
+const THE_SCHEDULE = { description: "The schedule", schema: ScheduleDocument, example };
+
+const route = routeOf(FAMILY);
+
+function scheduleDocument({ name, timing, nextAtMs, lastAtMs, record }: Schedule): Document<typeof ScheduleDocument> {
+  const nextTimesMs = [nextAtMs];
+  while (nextTimesMs.length < UPCOMING_TICKS) nextTimesMs.push(tickAfter(timing, nextTimesMs.at(-1) ?? nextAtMs));
+  const { seq: _seq, timestamp: _timestamp, ...message } = JSON.parse(encodePicoJsonRecord({ ...record, offset: 0, timestampMs: 0 }));
+  return { name, ...timing, nextTimesMs, lastAtMs, ...message };
+}
+
+function noSuchSchedule(name: string): PicoError {
+  return new PicoError("not_found", `the queue has no schedule ${JSON.stringify(name)}`);
+}
+
+const put = route({
+  method: "PUT",
+  path: "/_sys/queues/{queue}/schedules/{schedule}",
+  permission: requireConsume,
+  summary: "Create or replace a schedule",
+  description: "The queue gets the message once at each tick. A schedule whose timing is unchanged keeps its next time.",
+  body: {
+    description: "The timing, and the members of a record in a JSON batch.",
+    schema: t.Object({ ...timingFields, ...messageFields }, { additionalProperties: false }),
+    example: INPUT,
+  },
+  responses: {
+    ...WITH_BODY,
+    200: THE_SCHEDULE,
+    201: { ...THE_SCHEDULE, description: "Created" },
+    409: failure("The queue has too many schedules", "conflict", "a queue can have 10000 schedules"),
+  },
+  async handle(call) {
+    const { cron, everyMs, timeZone, ...message } = await call.body();
+    const timing = toTiming(cron ?? null, everyMs ?? null, timeZone ?? "UTC");
+    const sent = decodeRecordMembers(message, "schedule");
+    const [record = sent] = stampSubject([sent], call.exchange.grant?.subject ?? null);
+    const schedule = await queuesOf(call).putSchedule(call.params.queue, { name: call.params.schedule, timing, record });
+    return call.respond(schedule.isNew ? 201 : 200, scheduleDocument(schedule));
+  },
+});
+
+const list = route({
+  method: "GET",
+  path: "/_sys/queues/{queue}/schedules",
+  permission: requireViewOfConsumers,
+  summary: "List schedules",
+  description: `Returns up to ${PAGE_SCHEDULES} schedules, in the order of their names.`,
+  query: { cursor: { description: "The `next` of the previous page.", schema: t.String() } },
+  responses: { ...OF_QUEUE, 200: { description: "A page", schema: Page, example: { schedules: [example] } } },
+  async handle(call) {
+    const found = await queuesOf(call).schedules(call.params.queue, call.query().cursor ?? "", PAGE_SCHEDULES + 1);
+    const next = found[PAGE_SCHEDULES]?.name;
+    return { schedules: found.slice(0, PAGE_SCHEDULES).map(scheduleDocument), ...(next !== undefined && { next }) };
+  },
+});
+
+const describe = route({
+  method: "GET",
+  path: "/_sys/queues/{queue}/schedules/{schedule}",
+  permission: requireViewOfConsumers,
+  summary: "Describe a schedule",
+  description: "Returns its timing, its message and its next times.",
+  responses: { ...OF_QUEUE, 200: THE_SCHEDULE },
+  async handle(call) {
+    const [found] = await queuesOf(call).schedules(call.params.queue, call.params.schedule, 1);
+    if (found?.name !== call.params.schedule) throw noSuchSchedule(call.params.schedule);
+    return scheduleDocument(found);
+  },
+});
+
+const remove = route({
+  method: "DELETE",
+  path: "/_sys/queues/{queue}/schedules/{schedule}",
+  permission: requireConsume,
+  summary: "Delete a schedule",
+  description: "The messages that it has sent stay in the queue.",
+  responses: { ...OF_QUEUE, 204: { description: "Deleted" } },
+  async handle(call) {
+    if (!(await queuesOf(call).deleteSchedule(call.params.queue, call.params.schedule))) throw noSuchSchedule(call.params.schedule);
+  },
+});
+
+export const SCHEDULE_ROUTES: RouteFamily["routes"] = [put, list, describe, remove];

@@ -1,0 +1,84 @@
+/**
+ * Applies a queue's limits. One coordinator grants every lease, so they hold across all workers and protocols.
+ *
+ * The rate is a sliding window. It is stored with the leases that it counts, so a new coordinator allows no burst, and need not wait
+ * out a period that may be a day long.
+ */
+import { PicoError } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { keyHashOf } from "../state/key-slots.ts";
+import type { RateBucket } from "../state/record-format.ts";
+import type { QueueContext } from "./context.ts";
+
+const BUCKETS_PER_PERIOD = 25;
+/** A bucket counts for its own width beyond the period, up to this long, because deliveries take varying times to reach their handlers. */
+const MARGIN_MS_MAX = 250;
+const PAGE_ENTRIES = 1000;
+
+export class Limiter {
+  constructor(private readonly context: QueueContext) {
+    context.state.entries.allowance = () => this.#allowance();
+    context.state.entries.limitKeys(context.state.config.settings.keyConcurrencyMax);
+  }
+
+  get isReached(): boolean {
+    return this.#allowance() === 0;
+  }
+
+  /** When the rate next allows more. */
+  get nextDueAtMs(): number {
+    return Math.min(...this.#window().map((bucket) => this.#endOf(bucket)));
+  }
+
+  noteLeased(count: number, nowMs: number): void {
+    const { state } = this.context;
+    const { rateMax, ratePeriodMs } = state.config.settings;
+    if (rateMax === null || count === 0) return;
+    const rate = this.#window();
+    const isOpen = nowMs < (rate.at(-1)?.[0] ?? 0) + ratePeriodMs / BUCKETS_PER_PERIOD;
+    const [firstMs = nowMs, , earlier = 0] = (isOpen && rate.pop()) || [];
+    state.setTotals({ rate: [...rate, [firstMs, nowMs, earlier + count]] });
+  }
+
+  /** Leases count from the end of their write, or else a slow write and a fast one would bring two periods' messages close together. */
+  noteStored(leasedAtMs: number): void {
+    const bucket = this.context.state.totals.rate?.findLast(([firstMs]) => firstMs <= leasedAtMs);
+    if (bucket !== undefined) bucket[1] = this.context.nowMs();
+  }
+
+  /** Reads the keys of the messages that the queue has already taken. Call it before the queue gets a limit for each key. */
+  async learnKeys(): Promise<void> {
+    const { state, records, store } = this.context;
+    state.entries.slots.isTracking = true;
+    const unknown = [...state.entries.all()].filter(({ slotKey }) => slotKey === 0);
+    while (unknown.length > 0) {
+      const page = unknown.splice(-PAGE_ENTRIES);
+      const found = await records.load(page, 4 * MIB);
+      for (const entry of page) {
+        const record = found.get(entry);
+        if (record instanceof PicoError) throw record;
+        if (record === undefined) unknown.push(entry);
+        else if (record !== "missing") state.entries.assignSlotKey(entry, keyHashOf(record.key));
+      }
+      await store();
+    }
+  }
+
+  #allowance(): number {
+    const { config, entries } = this.context.state;
+    const { paused, concurrencyMax, rateMax } = config.settings;
+    const bySlots = (concurrencyMax ?? Number.POSITIVE_INFINITY) - entries.counts.leased;
+    const byRate = rateMax === null ? bySlots : this.#window().reduce((left, [, , count]) => left - count, rateMax);
+    return paused ? 0 : Math.max(0, Math.min(bySlots, byRate) - entries.counts.reserved);
+  }
+
+  #window(): RateBucket[] {
+    const nowMs = this.context.nowMs();
+    return this.context.state.totals.rate?.filter((bucket) => this.#endOf(bucket) > nowMs) ?? [];
+  }
+
+  #endOf([, lastMs]: RateBucket): number {
+    const { ratePeriodMs } = this.context.state.config.settings;
+    return lastMs + ratePeriodMs + Math.min(ratePeriodMs / BUCKETS_PER_PERIOD, MARGIN_MS_MAX);
+  }
+}

@@ -1,0 +1,52 @@
+/** When a schedule's ticks are. Pure. */
+import { invalidBody, messageOf } from "../../lib/errors.ts";
+import { quoteInput } from "../../wire/quote-input.ts";
+
+export type Timing = { readonly cron: string; readonly timeZone: string } | { readonly everyMs: number };
+
+const FIELDS = ["minute (0-59)", "hour (0-23)", "day (1-31)", "month (1-12 or JAN-DEC)", "weekday (0-7 or SUN-SAT)"];
+
+/** Throws `bad_request`. */
+export function toTiming(cron: string | null, everyMs: number | null, timeZone: string): Timing {
+  if (problemOf("@daily", timeZone) !== null) {
+    throw invalidBody(`unknown time zone ${quoteInput(timeZone)}; use an IANA name such as Europe/Berlin, or UTC`);
+  }
+  if (cron === null && everyMs !== null) return { everyMs };
+  if (cron === null || everyMs !== null) throw invalidBody("a schedule needs either cron or everyMs, and not both");
+  const problem = problemOf(cron, timeZone);
+  if (problem === null) return { cron, timeZone };
+  const invalid = (reason: string) => invalidBody(`invalid cron expression ${quoteInput(cron)}: ${reason}`);
+  const fields = cron.trim().split(/\s+/);
+  if (fields.length !== FIELDS.length) {
+    throw invalid(`expected 5 fields (minute hour day month weekday), found ${fields.length}; for seconds, use an interval`);
+  }
+  // The parser does not say which field is wrong, so each is tried by itself.
+  const wrong = fields.findIndex((field, at) => problemOf(`${"* ".repeat(at)}${field}${" *".repeat(4 - at)}`, timeZone) !== null);
+  throw invalid(wrong < 0 ? problem : `${quoteInput(fields[wrong] ?? "")} is not a valid ${FIELDS[wrong]}`);
+}
+
+function problemOf(cron: string, tz: string): string | null {
+  try {
+    return Bun.cron.parse(cron, 0, { tz }) === null ? "that date never occurs" : null;
+  } catch (error) {
+    return messageOf(error);
+  }
+}
+
+export function tickAfter(timing: Timing, afterMs: number): number {
+  if ("everyMs" in timing) return afterMs + timing.everyMs;
+  return Bun.cron.parse(timing.cron, afterMs, { tz: timing.timeZone })?.getTime() ?? Number.MAX_SAFE_INTEGER;
+}
+
+/** Returns the last tick up to `nowMs`. `dueMs` is a tick that is due. A bisection, because a month has 43,200 minutes. */
+export function latestTick(timing: Timing, dueMs: number, nowMs: number): number {
+  if ("everyMs" in timing) return nowMs - ((nowMs - dueMs) % timing.everyMs);
+  let latestMs = dueMs;
+  for (let untilMs = nowMs; tickAfter(timing, latestMs) <= nowMs; ) {
+    const middleMs = Math.max(latestMs, Math.floor((latestMs + untilMs) / 2));
+    const tickMs = tickAfter(timing, middleMs);
+    if (tickMs <= nowMs) latestMs = tickMs;
+    else untilMs = middleMs;
+  }
+  return latestMs;
+}

@@ -1,0 +1,54 @@
+/**
+ * Enforces `keyConcurrencyMax`. An entry holds one of its key's slots while it is ready, reserved or leased, and is blocked while it
+ * waits for one. So every ready entry can be delivered, and a receive never has to search past a busy key. Pure.
+ */
+import { type HeapItem, IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
+import { hashKey } from "../../../lib/key-hash.ts";
+
+/** Two hashes make 52 bits. Keys that still collide only wait for each other. Returns 0 for no key. */
+export function keyHashOf(key: Uint8Array | null): number {
+  return key === null ? 0 : 1 + hashKey(key) * 2 ** 20 + (Bun.hash.crc32(key) >>> 12);
+}
+
+export class KeySlots<Entry extends HeapItem & { readonly slotKey: number; readonly rank: number; readonly state: string }> {
+  max = Number.POSITIVE_INFINITY;
+  /** Whether new entries need a `slotKey`. A queue without the limit does not hash or store its keys. */
+  isTracking = false;
+  readonly #used = new Map<number, number>();
+  readonly #waiting = new Map<number, IndexedHeap<Entry>>();
+
+  /** Call it before the entry leaves its state. */
+  leave(entry: Entry): void {
+    const waiting = entry.state === "blocked" ? this.#waiting.get(entry.slotKey) : undefined;
+    waiting?.remove(entry);
+    if (waiting?.size === 0) this.#waiting.delete(entry.slotKey);
+    this.#count(entry.slotKey, entry.state, -1);
+  }
+
+  /** Returns the state that the entry gets, which is `blocked` instead of `ready` if its key has no free slot. */
+  enter(entry: Entry, wanted: Entry["state"]): Entry["state"] {
+    const state = wanted === "ready" && this.#isFull(entry.slotKey) ? "blocked" : wanted;
+    this.#count(entry.slotKey, state, 1);
+    if (state !== "blocked") return state;
+    const waiting = this.#waiting.get(entry.slotKey) ?? new IndexedHeap<Entry>(({ rank }) => rank);
+    this.#waiting.set(entry.slotKey, waiting);
+    waiting.push(entry);
+    return state;
+  }
+
+  /** Returns the oldest blocked entry of the key, if there is a slot for it. */
+  nextOf(key: number): Entry | undefined {
+    return this.#isFull(key) ? undefined : this.#waiting.get(key)?.peek();
+  }
+
+  #isFull(key: number): boolean {
+    return (this.#used.get(key) ?? 0) >= this.max;
+  }
+
+  #count(key: number, state: string, change: number): void {
+    if (state !== "ready" && state !== "reserved" && state !== "leased") return;
+    const used = (this.#used.get(key) ?? 0) + change;
+    if (used === 0) this.#used.delete(key);
+    else this.#used.set(key, used);
+  }
+}

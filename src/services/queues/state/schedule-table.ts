@@ -1,0 +1,44 @@
+/** The stored part of a queue's schedules. Pure. */
+import type { ScheduleChange, StoredSchedule, TickBatch } from "./record-format.ts";
+
+const SNAPSHOT_ROWS = 50;
+
+export class ScheduleTable {
+  readonly byName = new Map<string, StoredSchedule>();
+  batch: TickBatch = { epoch: 0, ticks: [] };
+  #changes: ScheduleChange[] = [];
+  /** Null after a change. */
+  #nextDueAtMs: number | null = null;
+
+  get nextDueAtMs(): number {
+    this.#nextDueAtMs ??= Math.min(...this.byName.values().map(({ nextAtMs }) => nextAtMs));
+    return this.#nextDueAtMs;
+  }
+
+  change(change: ScheduleChange): void {
+    this.apply(change);
+    this.#changes.push(change);
+  }
+
+  apply(change: ScheduleChange): void {
+    this.#nextDueAtMs = null;
+    if ("put" in change) this.byName.set(change.put.name, change.put);
+    else if ("remove" in change) this.byName.delete(change.remove);
+    else if ("batch" in change) this.batch = change.batch;
+    else {
+      const schedule = this.byName.get(change.advance.name);
+      if (schedule !== undefined) this.byName.set(schedule.name, { ...schedule, ...change.advance });
+    }
+  }
+
+  takeChanged(): readonly ScheduleChange[] {
+    return this.#changes.splice(0);
+  }
+
+  *snapshot(): Generator<ScheduleChange[]> {
+    if (this.batch.epoch > 0) yield [{ batch: this.batch }];
+    const rows: ScheduleChange[] = [];
+    for (const put of this.byName.values()) if (rows.push({ put }) === SNAPSHOT_ROWS) yield rows.splice(0);
+    if (rows.length > 0) yield rows;
+  }
+}
