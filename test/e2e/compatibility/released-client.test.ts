@@ -10,6 +10,7 @@ setDefaultTimeout(300_000);
 
 const CHANGES: Readonly<Record<string, SettingsChanges>> = {
   table: { files: "iceberg", columns: [{ name: "n", type: "long" }] },
+  schema: { files: "iceberg", valueFormat: "registry", columns: [{ name: "n", type: "decimal(9,2)" }] },
   compaction: { compact: true, compactMinLagMs: 3_600_000 },
   type: { contentType: "application/json" },
 };

@@ -1,7 +1,8 @@
 /** The records that the tests of tables append, and what filters on their columns must find. Each is known by its number `n`. */
 import type { Filter } from "./readers.ts";
 
-export const COLUMNS = "n:long,page:string,user.id:long,at:timestamp,price:double,even:boolean,tags:json";
+export const COLUMNS =
+  "n:long,page:string,user.id:long,at:timestamp,price:double,even:boolean,tags:json,exact=price:decimal,cents=price:decimal(9,2),day:date,local:timestamp_ntz";
 export const ADDED_COLUMNS = `${COLUMNS},country:string`;
 const FIRST_SECOND = Date.UTC(2029, 5, 1) / 1000;
 const isMisfit = (n: number): boolean => n % 7 === 3;
@@ -18,6 +19,8 @@ export function bodyOf(n: number): string {
     price,
     even: n % 2 === 0,
     tags: [n],
+    day: "2030-01-31",
+    local: "2030-01-31T12:00:00",
     country: "fr",
   });
 }
@@ -38,6 +41,7 @@ export function expectationsOf(count: number, addedFrom: number, addedAtMs: numb
     [["user_id", "<", -half], (n) => n > half],
     [["price", "<", 2.5], (n) => n < 10 && !isMisfit(n)],
     [["price", "=", null], isMisfit],
+    [["exact", "=", null], isMisfit],
     [["even", "=", true], (n) => n % 2 === 0],
     [["tags", "=", "[4]"], (n) => n === 4],
     [["country", "=", "fr"], (n) => n >= addedFrom],
