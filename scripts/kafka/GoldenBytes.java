@@ -45,7 +45,10 @@ public class GoldenBytes {
 
   static void addMessage(ArrayNode messages, String name, short version, String variant) throws Exception {
     JsonNode definition = JSON.readTree(Errors.class.getResourceAsStream("/common/message/" + name + ".json"));
-    for (JsonNode common : definition.path("commonStructs")) inline(definition.get("fields"), common);
+    for (JsonNode common : definition.path("commonStructs")) {
+      inline(definition.get("fields"), common);
+      inline(definition.get("commonStructs"), common);
+    }
     String dataClass = "org.apache.kafka.common.message." + name + (definition.has("apiKey") ? "Data" : "");
     counter = version;
     ObjectNode value = NODES.objectNode();

@@ -86,7 +86,7 @@ function inlineStructs(sources: readonly SourceField[], message: SourceMessage):
 
 /** Returns the fields that exist in `range`, and adds the struct's interface. */
 function convertStruct(message: string, typeName: string, sources: readonly SourceField[], range: Range): Field[] {
-  if (interfaces.has(typeName)) throw new Error(`two structs are named ${typeName}`);
+  const known = interfaces.get(typeName);
   interfaces.set(typeName, "");
   const isResponse = message.endsWith("Response");
   const api = message.replace(/(Request|Response)$/, "");
@@ -121,6 +121,7 @@ function convertStruct(message: string, typeName: string, sources: readonly Sour
     members.push(`readonly ${name}${isOptional ? "?" : ""}: ${valueType};${describeOptions(options, range)}`);
   }
   interfaces.set(typeName, `export interface ${typeName} {\n${members.join("\n")}\n}`);
+  if (known !== undefined && known !== interfaces.get(typeName)) throw new Error(`two different structs are named ${typeName}`);
   return fields;
 }
 

@@ -64,7 +64,7 @@ function bindPort(listener: KafkaListener, { listen, isPortOptional }: KafkaList
 }
 
 function createContext(
-  { createsTopics, partitionsDefault = 1, rebalanceDelayMs = 0 }: KafkaListenerSettings,
+  { createsTopics, partitionsDefault = 1, rebalanceDelayMs = 0, sessionTimeoutMs = 45_000 }: KafkaListenerSettings,
   deps: KafkaDeps,
 ): Omit<KafkaContext, "responses"> {
   const { settings, core, log, work, stopping, stats } = deps;
@@ -82,6 +82,7 @@ function createContext(
       createsTopics,
       partitionsDefault,
       rebalanceDelayMs,
+      sessionTimeoutMs,
       requestBytesMax: settings.requestBytesMax,
     },
     metadata,

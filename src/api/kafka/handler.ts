@@ -32,6 +32,8 @@ export interface KafkaSettings {
   readonly partitionsDefault: number;
   /** How long a group that was empty waits for another member. */
   readonly rebalanceDelayMs: number;
+  /** For members with `group.protocol=consumer`, which cannot choose their own. */
+  readonly sessionTimeoutMs: number;
   /** The largest batch, and the largest request other than Produce. */
   readonly requestBytesMax: number;
 }

@@ -103,6 +103,7 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
     defineFlag("--no-kafka-auto-create", null, "do not create a topic when a Kafka client first uses it", null),
     defineFlag("--kafka-partitions", "N", "partitions of a topic that a Kafka client creates without a number (num.partitions)", "1"),
     defineFlag("--kafka-rebalance-delay-ms", "MS", "how long a Kafka group that was empty waits for more members", "0"),
+    defineFlag("--kafka-session-timeout-ms", "MS", "the session timeout of consumers with group.protocol=consumer", "45000"),
     defineFlag("--kafka-offsets-retention", "DURATION", "delete a Kafka group and its offsets once it is unused for this long", "none"),
   ]),
 

@@ -1,7 +1,8 @@
 /** Reads the Kafka flags of `pico serve`. Without any of them, the listener must never keep a node from starting. */
+
 import { hostname } from "node:os";
 import { PicoError } from "../../lib/errors.ts";
-import { PARTITIONS_MAX } from "../../lib/limits.ts";
+import { GROUP_SESSION_MS_MIN, KAFKA_SESSION_MS_MAX, PARTITIONS_MAX } from "../../lib/limits.ts";
 import {
   formatListenAddress,
   isWildcardAddress,
@@ -37,6 +38,7 @@ export function readKafkaSettings(
     advertised: advertise === null ? defaultAdvertised(listen, settings, readInterfaces) : readAdvertised(advertise),
     createsTopics: !values.isOn("--no-kafka-auto-create"),
     partitionsDefault: values.number("--kafka-partitions", 1, PARTITIONS_MAX) ?? undefined,
+    sessionTimeoutMs: values.number("--kafka-session-timeout-ms", GROUP_SESSION_MS_MIN, KAFKA_SESSION_MS_MAX) ?? undefined,
     rebalanceDelayMs: values.number("--kafka-rebalance-delay-ms", 0, REBALANCE_DELAY_MS_MAX) ?? undefined,
   };
 }

@@ -39,6 +39,7 @@ const FEATURES = {
   tokenLimits: { version: 9, label: "limits and subjects of tokens" },
   transactions: { version: 9, label: "Kafka transactions" },
   tables: { version: 9, label: "Iceberg tables and typed columns" },
+  consumerProtocol: { version: 10, label: "Kafka's consumer group protocol" },
   negativeOffsets: { version: 10, label: "negative offsets of Kafka groups" },
   exactColumns: { version: 10, label: "the column types decimal, date and timestamp_ntz" },
   backfill: { version: 10, label: "a backfill" },

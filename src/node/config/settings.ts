@@ -42,6 +42,8 @@ export interface KafkaListenerSettings {
   readonly partitionsDefault?: number | undefined;
   /** How long a group that was empty waits for another member. @default 0 */
   readonly rebalanceDelayMs?: number | undefined;
+  /** For members with `group.protocol=consumer`. @default 45000 */
+  readonly sessionTimeoutMs?: number | undefined;
 }
 
 export type MetadataSettings =

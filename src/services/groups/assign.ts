@@ -1,7 +1,12 @@
 /** Shares units among members. Pure. Balance comes first, then reading within a zone, and then moving few units. */
 
+export const ASSIGNORS = ["uniform", "range"] as const;
+
+export type Assignor = (typeof ASSIGNORS)[number];
+
 export interface Subscriber {
   readonly memberId: string;
+  readonly instanceId?: string | null;
   readonly subscription: readonly string[];
   readonly zone?: string | undefined;
 }
@@ -73,6 +78,19 @@ export function assignUnits(
   );
   while (zones.size > 0 && localize(placed, shares));
   return new Map(placed.map(({ streamId, share }) => [streamId, share.memberId]));
+}
+
+/** Kafka's `range`. Of topics with the same subscribers and as many partitions, a member gets the same numbers, so that it can join them. */
+export function assignRanges(members: readonly Subscriber[], units: UnitsByName): Map<number, string> {
+  const sorted = members.toSorted((left, right) => ((left.instanceId ?? left.memberId) < (right.instanceId ?? right.memberId) ? -1 : 1));
+  const pairs = sorted.flatMap(({ memberId, subscription }) => subscription.map((name) => ({ memberId, name })));
+  const target = new Map<number, string>();
+  for (const [name, subscribers] of Map.groupBy(pairs, (pair) => pair.name)) {
+    const rest = [...(units.get(name) ?? [])];
+    for (const [at, { memberId }] of subscribers.entries())
+      for (const streamId of rest.splice(0, Math.ceil(rest.length / (subscribers.length - at)))) target.set(streamId, memberId);
+  }
+  return target;
 }
 
 /**

@@ -7,6 +7,7 @@ import type { View } from "../../metadata/state/view.ts";
 import { unknownMember } from "./classic/admission.ts";
 import type { Reply } from "./classic/membership.ts";
 import type { ClassicClaim, ClassicJoin, ClassicSync, JoinResult, Leaver, SyncResult } from "./classic/protocol.ts";
+import { checkCommit, identify } from "./consumer/epochs.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { summarize } from "./describe.ts";
 import type { ClassicGroupService, CommittedOffset, GroupSummary, OffsetChanges } from "./group-service.ts";
@@ -27,10 +28,13 @@ export class ClassicGroups implements ClassicGroupService {
     const { memberId, profile } = request;
     if (memberId === null) requireFeature(this.deps.metadata.view, "kafkaGroups");
     const coordinator = await (memberId === null ? this.lookup.create(group) : this.lookup.ofMember(group, memberId));
+    if (memberId === null) await coordinator.awaitDeparture("consumer", profile.instanceId, signal);
     this.lookup.checkGuard(coordinator);
     const newId = newMemberId(this.deps.random, profile.instanceId ?? profile.clientId);
     const start = (nowMs: number, reply: Reply<JoinResult>) => {
-      coordinator.checkNoMembers("http");
+      // A former member must learn that it has lost its partitions before it waits.
+      if (memberId !== null && coordinator.protocol === "consumer" && coordinator.memberCount > 0) throw unknownMember(memberId);
+      coordinator.checkProtocol("classic", request.protocolType);
       coordinator.classic.join(request, newId, nowMs, reply);
     };
     return awaitReply(this.lookup, coordinator, signal, start, (reply) => coordinator.classic.abandonJoin(reply));
@@ -51,7 +55,8 @@ export class ClassicGroups implements ClassicGroupService {
     if (coordinator === null) return leavers.map(({ memberId }) => unknownMember(memberId));
     const leave = (leaver: Leaver, nowMs: number) => {
       try {
-        coordinator.classic.leave(leaver, nowMs);
+        if (coordinator.protocol === "consumer") coordinator.membership.leave(identify(coordinator.membership, leaver), nowMs);
+        else coordinator.classic.leave(leaver, nowMs);
         return null;
       } catch (error) {
         if (isPicoError(error)) return error;
@@ -66,7 +71,8 @@ export class ClassicGroups implements ClassicGroupService {
     if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);
     return coordinator.respond((nowMs) => {
       if (claim.generation < 0) coordinator.checkNoMembers("http");
-      coordinator.classic.checkCommit(claim, nowMs);
+      if (coordinator.protocol === "consumer") checkCommit(coordinator.membership, claim, changes.offsets);
+      else coordinator.classic.checkCommit(claim, nowMs);
       coordinator.changeOffsets(changes);
     });
   }

@@ -1,9 +1,9 @@
 /**
  * Runs one group on the owner of its stream: applies requests to the membership and the offsets, and writes what changed.
- * It has a membership for HTTP members and one for Kafka members.
+ * It has one membership for Kafka's classic protocol, and one for both HTTP and Kafka's consumer protocol.
  *
  * Invariants, besides those of `BaseCoordinator`:
- * - At most one of the two memberships has members.
+ * - All members use the same protocol.
  * - A member learns of its units only once they are stored as its own, so a successor never gives one of them a second holder.
  * - The coordinator stays in memory while it has members, because only it can notice that a session has expired.
  */
@@ -22,17 +22,19 @@ import { BaseCoordinator, IDLE_MS } from "../coordination/base-coordinator.ts";
 import { findRewinds, isRestoredSince, type RestoreCheckDeps } from "../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import { ClassicMembership, emptyClassicGroup, withoutMembers } from "./classic/membership.ts";
+import { AWAY_EPOCH } from "./consumer/epochs.ts";
 import type {
   AssignedUnit,
   Assignment,
   GroupKind,
+  GroupProtocol,
   HeldUnits,
   JoinRequest,
   MemberClaim,
   OffsetChanges,
   UnitCommit,
 } from "./group-service.ts";
-import { heldBy, type Member, Membership } from "./membership.ts";
+import { heldBy, type Member, Membership, withChanges } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
 import { PendingOffsets } from "./pending-offsets.ts";
 import {
@@ -47,6 +49,10 @@ import {
 import { TrimmedSegments } from "./trimmed-segments.ts";
 
 const NO_MEMBERS: StoredMembership = { generation: 0, members: [] };
+/** Keeps a client that retries immediately from spinning. */
+const DEPARTURE_WAIT_MS = 1000;
+/** The `what` of the error for a member that has to wait for those of Kafka's other protocol. */
+export const OTHER_PROTOCOL = "group protocol";
 
 export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
   readonly log: Logger;
@@ -82,6 +88,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     let classic = emptyClassicGroup(0);
     const apply = (record: GroupRecord) => {
       if (record.membership !== undefined) [stored, classic] = [record.membership, emptyClassicGroup(0)];
+      if (record.memberChanges !== undefined) stored = withChanges(stored, record.memberChanges);
       if (record.classic !== undefined) [stored, classic] = [NO_MEMBERS, record.classic];
       if (record.classicLeft !== undefined) classic = withoutMembers(classic, record.classicLeft);
       offsets.apply(record.offsets ?? []);
@@ -134,13 +141,17 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
   change<T>(request: (nowMs: number) => T): Promise<T> {
     return this.respond((nowMs) => {
       const result = request(nowMs);
-      this.#reconcile();
+      this.reconcile();
       return result;
     });
   }
 
   get kind(): GroupKind {
-    return this.classic.protocolType === "" ? "http" : "kafka";
+    return this.protocol === "http" ? "http" : "kafka";
+  }
+
+  get protocol(): GroupProtocol {
+    return this.classic.protocolType !== "" ? "classic" : this.membership.isKafka ? "consumer" : "http";
   }
 
   get memberCount(): number {
@@ -154,6 +165,26 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     throw new PicoError("inconsistent_protocol", message);
   }
 
+  /** Throws unless a Kafka member may join. While an application changes its protocol, the error is one that clients retry. */
+  checkProtocol(protocol: GroupProtocol, protocolType = "consumer"): void {
+    this.checkNoMembers("http");
+    if (this.protocol === protocol || this.memberCount === 0) return;
+    const message = `${this.log.name} has members that use the ${this.protocol} protocol; this one can join once they have all left`;
+    const areConsumers = (this.classic.protocolType || protocolType) === "consumer";
+    throw new PicoError(areConsumers ? "unavailable" : "inconsistent_protocol", message, { what: OTHER_PROTOCOL });
+  }
+
+  /** Waits briefly for the members of this protocol to leave. A static one never does, so its successor removes it. */
+  async awaitDeparture(protocol: GroupProtocol, instanceId: string | null, signal: AbortSignal): Promise<void> {
+    const haveLeft = (): boolean => this.protocol !== protocol || this.memberCount === 0;
+    if (haveLeft()) return;
+    const predecessor = this.membership.withInstanceId(instanceId);
+    if (predecessor?.stored.revision === AWAY_EPOCH) await this.change((nowMs) => this.membership.leave(predecessor, nowMs));
+    else if (instanceId !== null && this.classic.current.members.some((member) => member.instanceId === instanceId))
+      await this.change((nowMs) => this.classic.leave({ memberId: "", instanceId }, nowMs));
+    await this.#until(haveLeft, DEPARTURE_WAIT_MS, signal);
+  }
+
   /** The streams and topics that the group subscribes to or has committed for, sorted. */
   streamNames(): string[] {
     const { membership, offsets } = this;
@@ -162,7 +193,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const committed = [...offsets.stored.keys(), ...pendingIds].flatMap((streamId) => liveEntry(view, streamId) ?? []);
     // A consumer that fails before its first commit leaves no offsets, but its group still lags.
     const subscribed =
-      this.kind === "kafka" ? this.classic.subscribedNames() : (membership.stored.lastSubscription ?? membership.subscribedNames());
+      this.protocol === "classic" ? this.classic.subscribedNames() : (membership.stored.lastSubscription ?? membership.subscribedNames());
     return [...new Set([...subscribed, ...committed.map((entry) => sourceName(view, entry))])].sort();
   }
 
@@ -171,11 +202,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const member = await this.respond((nowMs) => {
       // A member with an id learns first that it is no longer in the group.
       if (request.memberId === null) this.checkNoMembers("kafka");
-      this.#checkUnitCount(request.subscription);
-      const joined = membership.join(request, newId, nowMs);
-      if (this.kind === "kafka") this.classic = new ClassicMembership(emptyClassicGroup(0), nowMs);
-      this.refreshUnits();
-      return joined;
+      return this.admit(request, newId, nowMs);
     });
     const isCurrent = () => membership.members.get(member.stored.memberId) === member;
     await this.#until(() => !member.isJoining || !isCurrent(), Number.POSITIVE_INFINITY, signal);
@@ -184,12 +211,21 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
       if (!isCurrent()) throw new PicoError("rebalance_in_progress", "a later join of the same member has replaced this one");
       if (!member.isJoining) return this.assignmentOf(member);
       membership.abandonJoin(member, this.deps.clock.monotonicMs());
-      this.#reconcile();
+      this.reconcile();
       throw unavailable("the join was interrupted");
     });
   }
 
-  #checkUnitCount(subscription: readonly string[]): void {
+  /** Call it within `respond`. */
+  admit(request: JoinRequest, newId: string, nowMs: number): Member {
+    this.checkUnitCount(request.subscription);
+    const member = this.membership.join(request, newId, nowMs);
+    if (this.protocol === "classic") this.classic = new ClassicMembership(emptyClassicGroup(0), nowMs);
+    this.refreshUnits();
+    return member;
+  }
+
+  checkUnitCount(subscription: readonly string[]): void {
     const names = new Set([...this.membership.subscribedNames(), ...subscription]);
     const count = names.values().reduce((sum, name) => sum + (this.deps.view.topics.byName(name)?.active.length ?? 1), 0);
     if (count <= GROUP_UNITS_MAX) return;
@@ -209,7 +245,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const member = await this.respond(() => {
       const renewed = this.renewSession(claim);
       if (!renewed.stored.isIncremental) throw new PicoError("bad_request", "only a member that joined as incremental reports its units");
-      if (membership.release(renewed, held)) this.#reconcile();
+      if (membership.release(renewed, held)) this.reconcile();
       return renewed;
     });
     const hasNews = () => member.stored.revision !== held.revision || membership.members.get(claim.memberId) !== member;
@@ -293,7 +329,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     return { memberId, generation, revision, units, memberIds: [...this.membership.members.keys()].sort() };
   }
 
-  /** Works out the units again from the view and the offsets. */
+  /** Works out the units again from the view and the offsets. Kafka clients cannot read an elastic topic. */
   refreshUnits(): void {
     if (this.ended.aborted) return;
     const { view, watch } = this.deps;
@@ -303,7 +339,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
       this.membership
         .subscribedNames()
         .values()
-        .map((name) => [name, readyIds(name)]),
+        .map((name) => [name, this.membership.isKafka && view.topics.byName(name)?.scaling ? [] : readyIds(name)]),
     );
     if (this.trimmed.isInUse) {
       const heldIds = new Set(this.membership.members.values().flatMap(({ stored }) => heldBy(stored)));
@@ -311,17 +347,18 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     }
     this.membership.setUnits(units);
     watch(this, [...units.keys()]);
-    this.#reconcile();
+    this.reconcile();
   }
 
-  #reconcile(): void {
+  /** Moves the members on, and writes what has changed. */
+  reconcile(): void {
     const { clock } = this.deps;
     const { membership, classic } = this;
     assert(membership.members.size === 0 || classic.size === 0, "a group has members of one protocol");
     const nowMs = clock.monotonicMs();
     membership.reconcile(nowMs);
     classic.reconcile(nowMs);
-    const change = membership.takeChange() ? { membership: membership.stored } : classic.takeChange();
+    const change = membership.takeChange() ? membership.changeRecord() : classic.takeChange();
     if (change !== null) this.write(change);
     this.#change.resolve();
     this.#change = Promise.withResolvers();
@@ -332,11 +369,11 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
 
   #tick(): void {
     if (this.memberCount === 0 && this.deps.clock.monotonicMs() >= this.idleAtMs) this.end();
-    else this.#reconcile();
+    else this.reconcile();
   }
 
   protected writeSnapshot(): void {
-    const members = this.kind === "kafka" ? { classic: this.classic.stored } : { membership: this.membership.stored };
+    const members = this.protocol === "classic" ? { classic: this.classic.stored } : { membership: this.membership.stored };
     const pending = this.pending.size === 0 ? {} : { pending: this.pending.all() };
     this.log.writeSnapshot([{ ...members, offsets: this.offsets.prune(), ...pending, ...withTotals(this.trimmed.prune()) }]);
   }

@@ -14,11 +14,18 @@ export interface DescribeDeps {
   readonly cluster: Pick<ClusterStreams, "knownTails" | "timestampsAt">;
 }
 
-export function summarize({ kind, classic, membership }: Coordinator): GroupSummary {
-  if (kind === "kafka") return { kind, ...classic.current };
-  const members = Array.from(membership.members.values(), ({ stored }) => ({ ...stored, clientHost: "", protocols: [], assignment: "" }));
+export function summarize({ kind, protocol, classic, membership }: Coordinator): GroupSummary {
+  if (protocol === "classic") return { kind, protocol, ...classic.current };
+  const members = Array.from(membership.members.values(), ({ stored }) => ({
+    ...stored,
+    clientHost: stored.kafka?.clientHost ?? "",
+    protocols: [],
+    assignment: "",
+  }));
   const { state, generation } = membership;
-  return { kind, state, generation, protocolType: members.length === 0 ? "" : "consumer", protocolName: null, leaderId: null, members };
+  const protocolType = members.length === 0 && kind === "http" ? "" : "consumer";
+  const protocolName = kind === "http" ? null : membership.assignor;
+  return { kind, protocol, state, generation, protocolType, protocolName, leaderId: null, members };
 }
 
 export async function describeGroup(

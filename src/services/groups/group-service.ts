@@ -5,6 +5,7 @@
  * Every result, and every rejection that depends on the group's state, is durable and has passed the ownership check.
  */
 import type { PicoError } from "../../lib/errors.ts";
+import type { Assignor } from "./assign.ts";
 import type {
   ClassicClaim,
   ClassicGroup,
@@ -15,7 +16,7 @@ import type {
   Leaver,
   SyncResult,
 } from "./classic/protocol.ts";
-import type { PendingCommit, StoredOffset } from "./record-format.ts";
+import type { KafkaProfile, PendingCommit, StoredMember, StoredOffset } from "./record-format.ts";
 
 const STREAM_PREFIX = "group ";
 
@@ -42,6 +43,7 @@ export interface JoinRequest {
   readonly rebalanceTimeoutMs: number;
   /** The member gets changes in its heartbeats, and does not rejoin for a rebalance. */
   readonly isIncremental: boolean;
+  readonly kafka?: KafkaProfile | undefined;
 }
 
 /** Identifies the member that makes a request. A null field is not checked. */
@@ -98,6 +100,9 @@ export type GroupState = ClassicState;
 /** A group's members are all of one kind. An empty group has the kind of its last member, and accepts either. */
 export type GroupKind = "http" | "kafka";
 
+/** Kafka clients choose between the last two with `group.protocol`. */
+export type GroupProtocol = "http" | "classic" | "consumer";
+
 export interface MemberDescription extends Pick<JoinRequest, "instanceId" | "clientId" | "subscription"> {
   readonly memberId: string;
   readonly assignment: readonly string[];
@@ -137,8 +142,9 @@ export interface DescribeOptions {
   readonly withTimes?: boolean;
 }
 
-/** A group in the terms of Kafka's protocol. The members of an HTTP group have no protocols and no opaque assignment. */
+/** A group in the terms of Kafka's classic protocol. The members of any other group have no protocols and no opaque assignment. */
 export interface GroupSummary extends ClassicGroup {
+  readonly protocol: GroupProtocol;
   readonly kind: GroupKind;
 }
 
@@ -148,7 +154,7 @@ export interface OffsetChanges {
   readonly deletedOffsets: readonly number[];
 }
 
-/** The operations of Kafka's classic protocol. Offsets are by stream id. A wait rejects with `unavailable` if `signal` aborts. */
+/** Kafka's classic protocol, and the offsets of any Kafka group, by stream id. A wait rejects with `unavailable` if `signal` aborts. */
 export interface ClassicGroupService {
   /** Creates the group if needed. Resolves when the member is in a generation, or has been given an id to join with. */
   join(group: string, request: ClassicJoin, signal: AbortSignal): Promise<JoinResult>;
@@ -169,6 +175,40 @@ export interface ClassicGroupService {
   summary(group: string): Promise<GroupSummary | null>;
 }
 
+/** A field that is null is unchanged since the member's last heartbeat. */
+export interface ConsumerHeartbeat extends Leaver, Pick<JoinRequest, "clientId" | "sessionTimeoutMs"> {
+  /** 0 joins, which creates the group if needed, and a negative one leaves. */
+  readonly epoch: number;
+  readonly clientHost: string;
+  readonly rebalanceTimeoutMs: number | null;
+  readonly zone: string | null;
+  readonly assignor: Assignor | null;
+  readonly names: readonly string[] | null;
+  readonly pattern: string | null;
+  readonly holding: ReadonlySet<number> | null;
+  /** Returns the streams and topics that match a pattern now, and that the member may read. */
+  readonly match: (pattern: string) => Promise<readonly string[]>;
+}
+
+export interface ConsumerState {
+  readonly epoch: number;
+  readonly assigned: readonly number[];
+  /** False while the member has units to give up or to wait for. */
+  readonly isSettled: boolean;
+}
+
+export interface ConsumerGroup extends Pick<GroupDescription, "state" | "generation"> {
+  readonly assignor: Assignor;
+  readonly members: readonly (StoredMember & { readonly target: readonly number[] })[];
+}
+
+/** The operations of Kafka's consumer protocol (KIP-848). */
+export interface ConsumerGroupService {
+  heartbeat(group: string, request: ConsumerHeartbeat, signal: AbortSignal): Promise<ConsumerState>;
+  /** Throws `not_found` also for a group of another protocol. */
+  describe(group: string): Promise<ConsumerGroup>;
+}
+
 export interface StagedOffsets extends Omit<PendingCommit, "number"> {
   /** Resolves with the transaction's number, if the group is part of it and it is open. */
   readonly enlist: () => Promise<number>;
@@ -184,6 +224,7 @@ export type GroupGuard = (streams: readonly string[]) => void;
 
 export interface GroupService {
   readonly classic: ClassicGroupService;
+  readonly consumer: ConsumerGroupService;
   readonly transactional: TransactionalOffsetService;
   /** Returns the same service, except that each request for an existing group must pass `guard` first, and again after a wait. */
   guardedBy(guard: GroupGuard): GroupService;

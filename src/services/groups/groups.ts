@@ -7,6 +7,7 @@ import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view
 import { findUnit, unitName } from "../cluster/units.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { ClassicGroups } from "./classic-groups.ts";
+import { ConsumerGroups } from "./consumer/consumer-groups.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { describeGroup } from "./describe.ts";
 import {
@@ -37,6 +38,7 @@ export interface GroupsDeps extends GroupHostDeps {
 
 export class Groups implements GroupService {
   readonly classic: ClassicGroupService;
+  readonly consumer: ConsumerGroups;
   readonly transactional: TransactionalOffsets;
 
   constructor(
@@ -44,6 +46,7 @@ export class Groups implements GroupService {
     private readonly lookup = new GroupLookup(deps, hostGroups(deps)),
   ) {
     this.classic = new ClassicGroups(deps, lookup);
+    this.consumer = new ConsumerGroups(deps.metadata, lookup);
     this.transactional = new TransactionalOffsets(lookup);
   }
 

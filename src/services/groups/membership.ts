@@ -4,15 +4,16 @@
  * `assignUnits` says where each unit should be, and `reconcile` moves towards that. There are two kinds of member:
  * - A *rejoining* member changes units only in a rebalance, which completes when all such members have joined again.
  * - An *incremental* member is told of changes in its heartbeats, and reports there which units it has given up.
+ *   With Kafka's consumer protocol, `reconcile` only works out what it may have, and its heartbeat applies that (`consumer/epochs.ts`).
  *
  * Invariant: no two members hold the same unit. A member holds a unit until it gives it up, leaves or times out.
  */
 import { PicoError } from "../../lib/errors.ts";
 import { GROUP_MEMBERS_MAX, GROUP_SUBSCRIPTION_BYTES_MAX } from "../../lib/limits.ts";
-import { assignUnits, type UnitsByName } from "./assign.ts";
+import { type Assignor, assignRanges, assignUnits, type UnitsByName } from "./assign.ts";
 import { unknownMember } from "./classic/admission.ts";
 import type { GroupState, HeldUnits, JoinRequest, MemberClaim } from "./group-service.ts";
-import type { StoredMember, StoredMembership } from "./record-format.ts";
+import type { GroupRecord, StoredMember, StoredMembership } from "./record-format.ts";
 
 /** How often the units' zones are looked up. They come with the nodes' heartbeats, so no event announces them. */
 const ZONE_CHECK_MS = 5000;
@@ -25,17 +26,28 @@ export interface Member {
   isJoining: boolean;
   /** Since when the member has had revoked units. */
   revokedSinceMs: number;
+  /** The assigned units that a Kafka member has not yet reported holding. Unknown after a load. */
+  unconfirmed?: ReadonlySet<number>;
 }
+
+/** What a Kafka member may change without joining again. */
+export type Profile = Pick<StoredMember, "subscription" | "zone" | "rebalanceTimeoutMs" | "kafka">;
 
 export class Membership {
   readonly members = new Map<string, Member>();
   generation: number;
+  /** Whether the members use Kafka's consumer protocol, or the last one did. */
+  isKafka: boolean;
   /** When the current rebalance began, or null if there is none. */
   #rebalanceSinceMs: number | null = null;
   /** Where each unit should be. Null if it has to be worked out again. */
   #target: ReadonlyMap<number, string> | null = null;
   /** The last target, for stickiness. */
   readonly #previous = new Map<number, string>();
+  /** As of the last `reconcile`, by member: its target, and the part of that which no other member holds. Both ascend. */
+  #shares = new Map<string, { readonly target: number[]; readonly grants: number[] }>();
+  /** The members as of the last `changeRecord`. */
+  #saved = new Map<string, StoredMember>();
   #units: UnitsByName = new Map();
   /** The last known zone of each unit. Empty unless a member has a zone. */
   #zones = new Map<number, string>();
@@ -46,12 +58,13 @@ export class Membership {
 
   /** The members' timers start again, because their last heartbeats went to another coordinator. */
   constructor(
-    { generation, members, lastSubscription = [] }: StoredMembership,
+    { generation, members, lastSubscription = [], isKafka = false }: StoredMembership,
     nowMs: number,
     private readonly zoneOfUnit: (streamId: number) => string | null = () => null,
   ) {
     this.#lastSubscription = lastSubscription;
     this.generation = generation;
+    this.isKafka = isKafka;
     for (const stored of members) {
       this.members.set(stored.memberId, { stored, lastSeenMs: nowMs, isJoining: false, revokedSinceMs: nowMs });
       for (const streamId of stored.assigned) this.#previous.set(streamId, stored.memberId);
@@ -59,12 +72,14 @@ export class Membership {
   }
 
   get state(): GroupState {
+    if (this.isKafka && !this.members.values().every((member) => this.isSettled(member))) return "PreparingRebalance";
     return this.members.size === 0 ? "Empty" : this.#rebalanceSinceMs === null ? "Stable" : "PreparingRebalance";
   }
 
   /** A member that has never been given its id need not be remembered. */
   get stored(): StoredMembership {
     return {
+      ...(this.isKafka && { isKafka: true }),
       generation: this.generation,
       members: Array.from(this.members.values(), ({ stored }) => stored).filter(({ generation }) => generation > 0),
       ...(this.members.size === 0 ? { lastSubscription: this.#lastSubscription } : {}),
@@ -78,6 +93,43 @@ export class Membership {
     return hasChange;
   }
 
+  /** Returns the record for a change. Kafka members change one at a time, so storing all of them each time would be quadratic. */
+  changeRecord(): GroupRecord {
+    const { stored } = this;
+    const saved = this.#saved;
+    this.#saved = new Map(stored.members.map((member) => [member.memberId, member]));
+    if (!this.isKafka || saved.size === 0 || this.#saved.size === 0) return { membership: stored };
+    const members = stored.members.filter((member) => saved.get(member.memberId) !== member);
+    return { memberChanges: { generation: stored.generation, members, left: [...saved.keys()].filter((id) => !this.#saved.has(id)) } };
+  }
+
+  /** The one that most members ask for. */
+  get assignor(): Assignor {
+    const votes = (name: Assignor): number => [...this.members.values()].filter(({ stored }) => stored.kafka?.assignor === name).length;
+    return votes("range") > votes("uniform") ? "range" : "uniform";
+  }
+
+  targetOf({ stored }: Member): readonly number[] {
+    return this.#shares.get(stored.memberId)?.target ?? [];
+  }
+
+  grantsOf({ stored }: Member): readonly number[] {
+    return this.#shares.get(stored.memberId)?.grants ?? [];
+  }
+
+  /** Whether the unit is in any member's target. */
+  isWanted(streamId: number): boolean {
+    return this.#previous.has(streamId);
+  }
+
+  isSettled(member: Member): boolean {
+    return member.stored.revoked.length === 0 && member.stored.assigned.join() === this.targetOf(member).join();
+  }
+
+  withInstanceId(instanceId: string | null): Member | undefined {
+    return instanceId === null ? undefined : this.members.values().find(({ stored }) => stored.instanceId === instanceId);
+  }
+
   subscribedNames(): Set<string> {
     return new Set(this.members.values().flatMap(({ stored }) => stored.subscription));
   }
@@ -87,10 +139,10 @@ export class Membership {
     this.#target = null;
   }
 
-  /** Returns the member that made the request. Throws if the claim does not hold. */
+  /** Returns the HTTP member that made the request. Throws if the claim does not hold. */
   check({ memberId, instanceId, generation }: MemberClaim): Member {
     const member = this.members.get(memberId);
-    if (member === undefined) throw unknownMember(memberId);
+    if (member === undefined || this.isKafka) throw unknownMember(memberId);
     const { stored } = member;
     if (instanceId !== null && instanceId !== stored.instanceId) {
       throw new PicoError("fenced", `member ${JSON.stringify(memberId)} does not have the instance id ${JSON.stringify(instanceId)}`);
@@ -110,24 +162,25 @@ export class Membership {
   join(request: JoinRequest, newId: string, nowMs: number): Member {
     const { memberId: knownId, instanceId, clientId, subscription, sessionTimeoutMs, rebalanceTimeoutMs, isIncremental } = request;
     const known = knownId === null ? null : this.check({ memberId: knownId, instanceId, generation: null });
-    const replaced =
-      known ?? (instanceId === null ? undefined : this.members.values().find(({ stored }) => stored.instanceId === instanceId));
+    const replaced = known ?? this.withInstanceId(instanceId) ?? this.members.get(newId);
     this.#checkCapacity(subscription, replaced);
     const memberId = knownId ?? newId;
     if (replaced !== undefined) this.#remove(replaced, memberId);
+    this.isKafka = request.kafka !== undefined;
     const stored: StoredMember = {
       ...{
         memberId,
         instanceId: known?.stored.instanceId ?? instanceId,
         clientId,
         zone: request.zone,
+        kafka: request.kafka,
         subscription,
         sessionTimeoutMs,
         rebalanceTimeoutMs,
         isIncremental,
       },
       generation: isIncremental ? ++this.generation : (known?.stored.generation ?? 0),
-      revision: (known?.stored.revision ?? 0) + 1,
+      revision: this.isKafka ? this.generation : (known?.stored.revision ?? 0) + 1,
       assigned: [],
       revoked: [],
     };
@@ -137,6 +190,13 @@ export class Membership {
     this.#hasUnsavedChange ||= isIncremental;
     if (!isIncremental) this.#rebalanceSinceMs ??= nowMs;
     return member;
+  }
+
+  /** The member keeps its units. */
+  changeProfile(member: Member, profile: Profile): void {
+    this.#checkCapacity(profile.subscription, member);
+    this.update(member, profile);
+    this.#target = null;
   }
 
   #checkCapacity(subscription: readonly string[], replaced: Member | undefined): void {
@@ -167,7 +227,7 @@ export class Membership {
     const held = new Set(holding);
     const revoked = stored.revoked.filter((streamId) => held.has(streamId));
     if (revision !== stored.revision || revoked.length === stored.revoked.length) return false;
-    this.#update(member, { revoked });
+    this.update(member, { revoked });
     return true;
   }
 
@@ -187,7 +247,7 @@ export class Membership {
     this.#hasUnsavedChange = true;
   }
 
-  #update(member: Member, change: Partial<StoredMember>): void {
+  update(member: Member, change: Partial<StoredMember>): void {
     member.stored = { ...member.stored, ...change };
     this.#hasUnsavedChange = true;
   }
@@ -210,17 +270,18 @@ export class Membership {
     const members = [...this.members.values()];
     const rejoining = members.filter(({ stored }) => !stored.isIncremental);
     if (this.#target === null || nowMs >= this.#zonesDueMs) this.#refreshZones(nowMs);
-    const grants = this.#grants();
-    const hasNews = ({ stored }: Member) => stored.assigned.join() !== (grants.get(stored.memberId) ?? []).join();
-    for (const member of members) if (member.stored.isIncremental && hasNews(member)) this.#assign(member, grants, nowMs);
+    this.#refreshShares();
+    if (this.isKafka) return;
+    const hasNews = (member: Member) => member.stored.assigned.join() !== this.grantsOf(member).join();
+    for (const member of members) if (member.stored.isIncremental && hasNews(member)) this.#assign(member, nowMs);
     if (rejoining.length === 0) this.#rebalanceSinceMs = null;
     else if (rejoining.some(hasNews)) this.#rebalanceSinceMs ??= nowMs;
     if (this.#rebalanceSinceMs === null || !rejoining.every(({ isJoining }) => isJoining)) return;
     this.#rebalanceSinceMs = null;
     this.generation += 1;
     for (const member of rejoining) {
-      this.#assign(member, grants, nowMs);
-      this.#update(member, { generation: this.generation });
+      this.#assign(member, nowMs);
+      this.update(member, { generation: this.generation });
       member.isJoining = false;
       member.lastSeenMs = nowMs;
     }
@@ -238,32 +299,39 @@ export class Membership {
     this.#zonesDueMs = hasZones ? nowMs + ZONE_CHECK_MS : Number.POSITIVE_INFINITY;
   }
 
-  /** Returns, by member, the units of its target that no other member holds, ascending. */
-  #grants(): Map<string, number[]> {
+  #refreshShares(): void {
     const members = Array.from(this.members.values(), ({ stored }) => stored);
     if (this.#target === null) {
-      this.#target = assignUnits(members, this.#units, this.#previous, this.#zones);
+      this.#target =
+        this.assignor === "range" ? assignRanges(members, this.#units) : assignUnits(members, this.#units, this.#previous, this.#zones);
       this.#previous.clear();
       for (const [streamId, memberId] of this.#target) this.#previous.set(streamId, memberId);
     }
     const holders = new Map(members.flatMap((member) => heldBy(member).map((streamId) => [streamId, member.memberId] as const)));
-    const grants = new Map(members.map(({ memberId }): [string, number[]] => [memberId, []]));
-    for (const [streamId, memberId] of this.#target)
-      if ((holders.get(streamId) ?? memberId) === memberId) grants.get(memberId)?.push(streamId);
-    for (const streamIds of grants.values()) streamIds.sort((left, right) => left - right);
-    return grants;
+    this.#shares = new Map(members.map(({ memberId }) => [memberId, { target: [], grants: [] }]));
+    for (const [streamId, memberId] of this.#target) this.#shares.get(memberId)?.target.push(streamId);
+    for (const [memberId, { target, grants }] of this.#shares) {
+      target.sort((left, right) => left - right);
+      for (const streamId of target) if ((holders.get(streamId) ?? memberId) === memberId) grants.push(streamId);
+    }
   }
 
-  #assign(member: Member, grants: ReadonlyMap<string, readonly number[]>, nowMs: number): void {
+  #assign(member: Member, nowMs: number): void {
     const { stored } = member;
-    const assigned = grants.get(stored.memberId) ?? [];
+    const assigned = this.grantsOf(member);
     const kept = new Set(assigned);
     if (stored.revoked.length === 0) member.revokedSinceMs = nowMs;
-    this.#update(member, { assigned, revoked: heldBy(stored).filter((streamId) => !kept.has(streamId)), revision: stored.revision + 1 });
+    this.update(member, { assigned, revoked: heldBy(stored).filter((streamId) => !kept.has(streamId)), revision: stored.revision + 1 });
   }
 }
 
-export function heldBy({ assigned, revoked }: StoredMember): number[] {
+export function withChanges(stored: StoredMembership, changes: NonNullable<GroupRecord["memberChanges"]>): StoredMembership {
+  const replaced = new Set([...changes.left, ...changes.members.map(({ memberId }) => memberId)]);
+  const kept = stored.members.filter(({ memberId }) => !replaced.has(memberId));
+  return { isKafka: true, generation: changes.generation, members: [...kept, ...changes.members] };
+}
+
+export function heldBy({ assigned, revoked }: Pick<StoredMember, "assigned" | "revoked">): number[] {
   return [...assigned, ...revoked];
 }
 

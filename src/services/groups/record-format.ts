@@ -21,13 +21,17 @@
  *   replace the pending ones that other producers sent before them.
  *
  * In version 5, a position in `offsets` may be negative, as a Kafka client has committed it. `EARLIEST_POSITION` stands for the stream's
- * first offset, and any other for no position.
+ * first offset, and any other for no position. It also adds these, for Kafka's consumer protocol:
+ *
+ * - `isKafka` in `membership`, whose members then have `kafka`, `previousRevision` and `heldSince`.
+ * - `memberChanges`: `{generation, members, left}`. It adds or replaces some members of such a group, and removes those with the ids in `left`.
  *
  * A record with the members and all offsets, including the pending ones, is a snapshot. The records before it are trimmed.
  */
+import type { Assignor } from "./assign.ts";
 import type { ClassicGroup } from "./classic/protocol.ts";
 
-/** The highest version. Version 3 needs the feature `groupTopicTotals`, version 4 `transactions`, and version 5 `negativeOffsets`. */
+/** The highest version. Version 3 needs the feature `groupTopicTotals`, version 4 `transactions`, and version 5 `negativeOffsets` or `consumerProtocol`. */
 export const GROUP_RECORD_VERSION = 5;
 
 /** kafkajs commits this to reset a group to the earliest records, and -1 for the latest. */
@@ -50,9 +54,22 @@ export interface StoredMember {
   readonly assigned: readonly number[];
   /** Those that it has been told to give up, and has not yet. */
   readonly revoked: readonly number[];
+  readonly kafka?: KafkaProfile | undefined;
+  readonly previousRevision?: number;
+  /** By stream id, the revision in which the member was granted each unit that it holds. */
+  readonly heldSince?: Readonly<Record<number, number>>;
+}
+
+/** The member's `subscription` has both the names and the matches of the pattern, which is empty if there is none. */
+export interface KafkaProfile {
+  readonly clientHost: string;
+  readonly names: readonly string[];
+  readonly pattern: string;
+  readonly assignor: Assignor | null;
 }
 
 export interface StoredMembership {
+  readonly isKafka?: boolean;
   readonly generation: number;
   readonly members: readonly StoredMember[];
   /** In a group without members, the subscription of the last one. */
@@ -74,6 +91,7 @@ export interface PendingCommit {
 
 export interface GroupRecord {
   readonly membership?: StoredMembership;
+  readonly memberChanges?: Pick<StoredMembership, "generation" | "members"> & { readonly left: readonly string[] };
   readonly offsets?: readonly StoredOffset[];
   readonly classic?: ClassicGroup;
   readonly classicLeft?: readonly string[];
@@ -86,7 +104,7 @@ export interface GroupRecord {
 /** The lowest version that has the record's fields, so that older nodes can still coordinate HTTP groups. */
 export function groupRecordVersion(record: GroupRecord): number {
   const { offsets = [], classic, classicLeft, deletedOffsets, topicTotals, pending, endedProducerId } = record;
-  if (offsets.some(([, position]) => position < 0)) return 5;
+  if (offsets.some(([, position]) => position < 0) || record.membership?.isKafka || record.memberChanges) return 5;
   if ((pending ?? endedProducerId) !== undefined) return 4;
   if (topicTotals !== undefined) return 3;
   return (classic ?? classicLeft ?? deletedOffsets) === undefined ? 1 : 2;

@@ -7,6 +7,7 @@
 import { PicoError } from "../../lib/errors.ts";
 import { TRANSACTION_STATE } from "../streams/sessions/transaction-rule.ts";
 import type { ClassicClaim } from "./classic/protocol.ts";
+import { checkCommit } from "./consumer/epochs.ts";
 import { groupOfStream, groupStreamName, type StagedOffsets, type TransactionalOffsetService } from "./group-service.ts";
 import type { GroupLookup } from "./lookup.ts";
 import type { PendingCommit } from "./record-format.ts";
@@ -32,7 +33,8 @@ export class TransactionalOffsets implements TransactionalOffsetService {
       if (number <= watch.endedNumber || number < (coordinator.pending.of(commit.producerId)?.number ?? 0))
         throw new PicoError("conflict", "the offsets arrived after their transaction had ended", { what: TRANSACTION_STATE });
       coordinator.checkNoMembers("http");
-      coordinator.classic.checkTransactionalCommit(claim, nowMs);
+      if (coordinator.protocol !== "consumer") coordinator.classic.checkTransactionalCommit(claim, nowMs);
+      else if (claim.generation >= 0 || claim.memberId !== "") checkCommit(coordinator.membership, claim, commit.offsets);
       coordinator.stageOffsets({ ...commit, number });
     });
   }

@@ -35,6 +35,7 @@ test("the listener and the creation of topics can be turned off", () => {
   expect(read({ PICO_NO_KAFKA: "true" })).toBeNull();
   expect(read({ PICO_NO_KAFKA_AUTO_CREATE: "true" })?.createsTopics).toBe(false);
   expect(read({ PICO_KAFKA_PARTITIONS: "6" })?.partitionsDefault).toBe(6);
+  expect(read({ PICO_KAFKA_SESSION_TIMEOUT_MS: "9000" })?.sessionTimeoutMs).toBe(9000);
   expect(read({ PICO_KAFKA_REBALANCE_DELAY_MS: "3000" })?.rebalanceDelayMs).toBe(3000);
   expect(() => read({ PICO_KAFKA_PARTITIONS: "0" })).toThrow("1024");
 });

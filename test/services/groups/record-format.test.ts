@@ -13,6 +13,14 @@ test.each<[string, GroupRecord]>([
   ],
   ['{"version":4,"offsets":[],"endedProducerId":"8"}', { offsets: [], endedProducerId: "8" }],
   ['{"version":5,"offsets":[[7,-2,null]]}', { offsets: [[7, -2, null]] }],
+  [
+    '{"version":5,"membership":{"isKafka":true,"generation":3,"members":[]}}',
+    { membership: { isKafka: true, generation: 3, members: [] } },
+  ],
+  [
+    '{"version":5,"memberChanges":{"generation":3,"members":[],"left":["a"]}}',
+    { memberChanges: { generation: 3, members: [], left: ["a"] } },
+  ],
 ])("%s is a permanent form", (text, record) => {
   expect(Buffer.from(encodeStateRecord(groupRecordVersion(record), record)).toString()).toBe(text);
   expect(decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toEqual(record);

@@ -5,7 +5,7 @@ import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { ClassicMember } from "../../../services/groups/classic/protocol.ts";
 import { metadataFor } from "../../../services/groups/classic/selection.ts";
-import { type GroupSummary, groupStreamName } from "../../../services/groups/group-service.ts";
+import { type GroupState, type GroupSummary, groupStreamName } from "../../../services/groups/group-service.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
 import type { DescribeGroupsResponseDescribedGroup, ListGroupsResponseListedGroup } from "../wire/messages.ts";
@@ -13,13 +13,12 @@ import { consumerBytesOf, fromOpaque } from "./consumer-bytes.ts";
 import { DELETION_ERRORS, type GroupCall } from "./group-call.ts";
 import { ResponseSize } from "./response-size.ts";
 
-const GROUP_TYPE = "classic";
 /** Shown as the assignor of an HTTP group. */
 const HTTP_PROTOCOL_NAME = "pico-http";
 /** The bits of READ, DELETE and DESCRIBE. A token that may describe a group may do all three. */
-const GROUP_OPERATIONS = (1 << 3) | (1 << 6) | (1 << 8);
+export const GROUP_OPERATIONS = (1 << 3) | (1 << 6) | (1 << 8);
 const LIST_PAGE_GROUPS = 1000;
-const CONCURRENT_GROUPS_MAX = 16;
+export const CONCURRENT_GROUPS_MAX = 16;
 
 export async function describeGroups({ body }: KafkaRequest<"DescribeGroups">, call: GroupCall): Promise<ResponseBody<"DescribeGroups">> {
   const budget = new ResponseSize(call);
@@ -43,11 +42,11 @@ export async function describeGroups({ body }: KafkaRequest<"DescribeGroups">, c
 }
 
 /** As in Kafka, only a stable group shows its metadata and assignments. */
-function describeMember({ kind, state, protocolName }: GroupSummary, member: ClassicMember, { context, client }: GroupCall) {
+function describeMember({ protocol, state, protocolName }: GroupSummary, member: ClassicMember, { context, client }: GroupCall) {
   const { memberId, instanceId, clientId, clientHost } = member;
   const identity = { memberId, groupInstanceId: instanceId, clientId, clientHost: clientHost && `/${clientHost}` };
   if (state !== "Stable") return { ...identity, memberMetadata: EMPTY_BYTES, memberAssignment: EMPTY_BYTES };
-  if (kind === "http") return { ...identity, ...consumerBytesOf(context.metadata.view, member, client.grant) };
+  if (protocol !== "classic") return { ...identity, ...consumerBytesOf(context.metadata.view, member, client.grant) };
   return { ...identity, memberMetadata: fromOpaque(metadataFor(member, protocolName)), memberAssignment: fromOpaque(member.assignment) };
 }
 
@@ -55,11 +54,12 @@ function describeMember({ kind, state, protocolName }: GroupSummary, member: Cla
 export async function listGroups({ body }: KafkaRequest<"ListGroups">, call: GroupCall): Promise<ResponseBody<"ListGroups">> {
   try {
     call.authorize("view");
-    if (!passes(body.typesFilter, GROUP_TYPE)) return { groups: [] };
+    const types = ["classic", "consumer"].filter((type) => passes(body.typesFilter, type));
+    if (types.length === 0) return { groups: [] };
     const listed = await mapConcurrently(await coordinatedGroups(call), CONCURRENT_GROUPS_MAX, (group) => listEntry(group, call));
     const states = new Set(listed.flat().map(({ groupState = "" }) => groupState));
     const wanted = new Set([...states].filter((state) => passes(body.statesFilter, state)));
-    return { groups: listed.flat().filter(({ groupState = "" }) => wanted.has(groupState)) };
+    return { groups: listed.flat().filter(({ groupState = "", groupType = "" }) => wanted.has(groupState) && types.includes(groupType)) };
   } catch (error) {
     const errorCode = call.errorCodeOf(error);
     // A token without access to groups sees none, as in Kafka.
@@ -93,7 +93,13 @@ async function listEntry(group: string, call: GroupCall): Promise<ListGroupsResp
     throw error;
   });
   if (summary === null) return [];
-  return [{ groupId: call.groupIdOf(group), protocolType: summary.protocolType, groupState: summary.state, groupType: GROUP_TYPE }];
+  const [groupType, groupState] =
+    summary.protocol === "consumer" ? ["consumer", consumerStateOf(summary.state)] : ["classic", summary.state];
+  return [{ groupId: call.groupIdOf(group), protocolType: summary.protocolType, groupState, groupType }];
+}
+
+export function consumerStateOf(state: GroupState): string {
+  return state === "PreparingRebalance" ? "Reconciling" : state;
 }
 
 export async function deleteGroups({ body }: KafkaRequest<"DeleteGroups">, call: GroupCall): Promise<ResponseBody<"DeleteGroups">> {

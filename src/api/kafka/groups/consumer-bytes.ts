@@ -47,7 +47,7 @@ export function assignedStreamIds({ context, client: { grant } }: GroupCall, ass
 }
 
 /** The coordinator passes on bytes that it cannot read, and names that are not topics, as Kafka's does. */
-function orNothing<Item>(read: () => readonly Item[]): readonly Item[] {
+export function orNothing<Item>(read: () => readonly Item[]): readonly Item[] {
   try {
     return read();
   } catch (error) {
@@ -58,6 +58,8 @@ function orNothing<Item>(read: () => readonly Item[]): readonly Item[] {
 
 export interface TopicPartitions {
   readonly topic: string;
+  /** The stream id of partition 0. */
+  readonly id: number;
   /** Ascending. */
   readonly partitions: readonly { readonly partition: number; readonly streamId: number }[];
 }
@@ -69,11 +71,12 @@ export function partitionsOf(view: View, streamIds: Iterable<number>, grant: Gra
     const topic = topicNameOf(name, grant);
     if (topic === null || view.topics.byName(name)?.scaling) return [];
     const partitions = segments.map(({ streamId, segment }) => ({ partition: segment?.segmentId ?? 0, streamId }));
-    return [{ topic, partitions: partitions.sort((left, right) => left.partition - right.partition) }];
+    const id = view.topics.byName(name)?.topicId ?? segments[0]?.streamId ?? 0;
+    return [{ topic, id, partitions: partitions.sort((left, right) => left.partition - right.partition) }];
   });
 }
 
-/** What an HTTP member would have sent and received as a Kafka consumer, so that Kafka's tools can show it. */
+/** What a member would have sent and received with the classic protocol, so that Kafka's tools can show it. */
 export function consumerBytesOf(view: View, { subscription, assigned }: ClassicMember, grant: Grant | null) {
   const topics = subscription.flatMap((name) => topicNameOf(name, grant) ?? []);
   const assignedPartitions = partitionsOf(view, assigned, grant).map(({ topic, partitions }) => ({

@@ -5,6 +5,7 @@ import { GROUP_NAME_BYTES_MAX } from "../../../lib/limits.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
+import { OTHER_PROTOCOL } from "../../../services/groups/coordinator.ts";
 import { GroupAccess, isGroupName } from "../../../services/groups/group-access.ts";
 import { type GroupService, groupStreamName } from "../../../services/groups/group-service.ts";
 import { kafkaRootOf } from "../../../wire/kafka-name.ts";
@@ -104,8 +105,14 @@ export class GroupCall {
   }
 
   errorCodeOf(error: unknown, overrides?: ErrorOverrides): number {
-    // The responses of a group have no field for a message.
+    return this.errorOf(error, overrides).errorCode;
+  }
+
+  errorOf(error: unknown, overrides?: ErrorOverrides): KafkaError {
+    // Most responses of a group have no field for a message.
+    if (isPicoError(error, "unavailable") && error.details.what === OTHER_PROTOCOL)
+      this.context.notices.warn("a Kafka consumer is waiting to join", { reason: error.message });
     if (isPicoError(error, "capacity_exceeded")) this.context.notices.warn("a Kafka group has reached a limit", { reason: error.message });
-    return toKafkaError(this.context, error, { ...GROUP_ERRORS, ...overrides }).errorCode;
+    return toKafkaError(this.context, error, { ...GROUP_ERRORS, ...overrides });
   }
 }

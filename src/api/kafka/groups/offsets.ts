@@ -1,10 +1,12 @@
 /** OffsetCommit, OffsetFetch and OffsetDelete. A partition that cannot be used gets its own error, and the others go ahead. */
 
 import type { Permission } from "../../../lib/auth/scope.ts";
+import { isPicoError } from "../../../lib/errors.ts";
 import { OFFSET_METADATA_BYTES_MAX } from "../../../lib/limits.ts";
 import { supports } from "../../../metadata/commands/features.ts";
 import { tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
+import { STALE_EPOCH } from "../../../services/groups/consumer/epochs.ts";
 import type { CommittedOffset, OffsetChanges } from "../../../services/groups/group-service.ts";
 import { EARLIEST_POSITION, type StoredOffset } from "../../../services/groups/record-format.ts";
 import { authorizeTopic } from "../partitions.ts";
@@ -52,7 +54,10 @@ export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call:
     if (latest.size > 0) await call.groups.classic.commit(group, changes, claim);
     return { topics };
   } catch (error) {
-    const errorCode = call.errorCodeOf(error, { capacity_exceeded: "INVALID_COMMIT_OFFSET_SIZE" });
+    const isStale = isPicoError(error) && error.details.what === STALE_EPOCH;
+    const errorCode = isStale
+      ? ERROR_CODES.STALE_MEMBER_EPOCH
+      : call.errorCodeOf(error, { capacity_exceeded: "INVALID_COMMIT_OFFSET_SIZE" });
     return { topics: mapPartitions(body.topics, ({ partitionIndex }) => ({ partitionIndex, errorCode })) };
   }
 }
@@ -92,8 +97,9 @@ export async function offsetFetch({ body, version }: KafkaRequest<"OffsetFetch">
   };
 }
 
+/** The member's epoch is not checked: anyone may read the offsets, and some clients skip records after STALE_MEMBER_EPOCH. */
 async function fetchGroup(
-  wanted: OffsetFetchRequestGroup,
+  wanted: Pick<OffsetFetchRequestGroup, "groupId" | "topics">,
   isStable: boolean,
   call: GroupCall,
   budget: ResponseSize,

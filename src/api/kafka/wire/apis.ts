@@ -15,8 +15,8 @@ export const APIS = {
   Fetch: { key: 1, minVersion: 4, maxVersion: 12 },
   ListOffsets: { key: 2, minVersion: 1, maxVersion: 7 },
   Metadata: { key: 3, minVersion: 0, maxVersion: 12 },
-  OffsetCommit: { key: 8, minVersion: 2, maxVersion: 8 },
-  OffsetFetch: { key: 9, minVersion: 1, maxVersion: 8 },
+  OffsetCommit: { key: 8, minVersion: 2, maxVersion: 9 },
+  OffsetFetch: { key: 9, minVersion: 1, maxVersion: 9 },
   FindCoordinator: { key: 10, minVersion: 0, maxVersion: 4 },
   JoinGroup: { key: 11, minVersion: 0, maxVersion: 9 },
   Heartbeat: { key: 12, minVersion: 0, maxVersion: 4 },
@@ -53,8 +53,8 @@ export const APIS = {
   DescribeProducers: { key: 61, minVersion: 0, maxVersion: 0 },
   DescribeTransactions: { key: 65, minVersion: 0, maxVersion: 0 },
   ListTransactions: { key: 66, minVersion: 0, maxVersion: 1 },
-  // Always refused. Unless it is announced, librdkafka waits silently for a broker that has it.
   ConsumerGroupHeartbeat: { key: 68, minVersion: 0, maxVersion: 1 },
+  ConsumerGroupDescribe: { key: 69, minVersion: 0, maxVersion: 1 },
   DescribeTopicPartitions: { key: 75, minVersion: 0, maxVersion: 0 },
 } as const satisfies Record<string, Api>;
 

@@ -101,6 +101,8 @@ export interface Messages {
   ListTransactionsResponse: ListTransactionsResponse;
   ConsumerGroupHeartbeatRequest: ConsumerGroupHeartbeatRequest;
   ConsumerGroupHeartbeatResponse: ConsumerGroupHeartbeatResponse;
+  ConsumerGroupDescribeRequest: ConsumerGroupDescribeRequest;
+  ConsumerGroupDescribeResponse: ConsumerGroupDescribeResponse;
   DescribeTopicPartitionsRequest: DescribeTopicPartitionsRequest;
   DescribeTopicPartitionsResponse: DescribeTopicPartitionsResponse;
   RequestHeader: RequestHeader;
@@ -376,6 +378,8 @@ export interface OffsetFetchRequestTopic {
 
 export interface OffsetFetchRequestGroup {
   readonly groupId: string;
+  readonly memberId: string | null; // v9+, default null
+  readonly memberEpoch: number; // v9+, default -1
   readonly topics: readonly OffsetFetchRequestTopics[] | null;
 }
 
@@ -1352,6 +1356,52 @@ export interface ConsumerGroupHeartbeatResponseAssignment {
 
 export interface ConsumerGroupHeartbeatResponseTopicPartitions {
   readonly topicId: Uuid;
+  readonly partitions: readonly number[];
+}
+
+export interface ConsumerGroupDescribeRequest {
+  readonly groupIds: readonly string[];
+  readonly includeAuthorizedOperations: boolean;
+}
+
+export interface ConsumerGroupDescribeResponse {
+  readonly throttleTimeMs?: number;
+  readonly groups: readonly ConsumerGroupDescribeResponseDescribedGroup[];
+}
+
+export interface ConsumerGroupDescribeResponseDescribedGroup {
+  readonly errorCode?: number;
+  readonly errorMessage?: string | null; // default null
+  readonly groupId: string;
+  readonly groupState: string;
+  readonly groupEpoch: number;
+  readonly assignmentEpoch: number;
+  readonly assignorName: string;
+  readonly members: readonly ConsumerGroupDescribeResponseMember[];
+  readonly authorizedOperations?: number; // default -2147483648
+}
+
+export interface ConsumerGroupDescribeResponseMember {
+  readonly memberId: string;
+  readonly instanceId?: string | null; // default null
+  readonly rackId?: string | null; // default null
+  readonly memberEpoch: number;
+  readonly clientId: string;
+  readonly clientHost: string;
+  readonly subscribedTopicNames: readonly string[];
+  readonly subscribedTopicRegex?: string | null; // default null
+  readonly assignment: ConsumerGroupDescribeResponseAssignment;
+  readonly targetAssignment: ConsumerGroupDescribeResponseAssignment;
+  readonly memberType?: number; // v1+, default -1
+}
+
+export interface ConsumerGroupDescribeResponseAssignment {
+  readonly topicPartitions: readonly ConsumerGroupDescribeResponseTopicPartitions[];
+}
+
+export interface ConsumerGroupDescribeResponseTopicPartitions {
+  readonly topicId: Uuid;
+  readonly topicName: string;
   readonly partitions: readonly number[];
 }
 

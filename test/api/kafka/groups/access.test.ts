@@ -4,6 +4,7 @@ import type { ScopeInput } from "../../../../src/lib/auth/scope.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { AUTH, issue, ok, ROOT } from "../../../services/auth/secure-cluster.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
+import { ConsumerClient } from "./consumer-client.ts";
 import { GroupClient } from "./group-client.ts";
 
 setDefaultTimeout(120_000);
@@ -86,4 +87,18 @@ test("a viewer sees a group and its offsets, and changes nothing", async () => {
     "Empty",
   ]);
   expect([await viewer.offsets(), await viewer.offsets([0])]).toEqual(Array(2).fill("acme.orders/0=1:"));
+});
+
+test("with the consumer protocol, a pattern matches only what the token covers", async () => {
+  const consumerWith = async (prefix: string, group: string) =>
+    new ConsumerClient((await clientWith(under(prefix), group, "")).connection, group, "other.orders");
+  const [wide, narrow, intruder] = [
+    await consumerWith("/", "all"),
+    await consumerWith("/acme/", "own"),
+    await consumerWith("/acme/", "all"),
+  ];
+  expect(await narrow.enter()).toBe("TOPIC_AUTHORIZATION_FAILED");
+  const pattern = { subscribedTopicNames: [], subscribedTopicRegex: "(acme|other)\\.orders" };
+  expect([await wide.enter(pattern), await narrow.enter(pattern), await intruder.enter(pattern)]).toEqual(["NONE", "NONE", DENIED]);
+  expect([wide.assignment.length, narrow.assignment.length, (await intruder.describeConsumers())?.members]).toEqual([2, 1, []]);
 });

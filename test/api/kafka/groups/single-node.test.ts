@@ -62,13 +62,6 @@ test("a commit of -1 is listed for Kafka clients until it is deleted, and is no 
   expect([await tool.deleteOffset(0), await tool.offsets()]).toEqual(["NONE", `${TOPIC}/1=0:`]);
 });
 
-test("the consumer group protocol is announced and refused, so that librdkafka reports an error", async () => {
-  const connection = await node.connect();
-  expect((await connection.request("ApiVersions", 3, {})).apiKeys).toContainEqual({ apiKey: 68, minVersion: 0, maxVersion: 1 });
-  const { errorCode, errorMessage } = await connection.request("ConsumerGroupHeartbeat", 1, { groupId: "next", memberId: "m" });
-  expect([errorName(errorCode), errorMessage]).toEqual(["UNSUPPORTED_VERSION", expect.stringContaining("group.protocol=classic")]);
-});
-
 test("a group that is being deleted does not fail the list", async () => {
   const [owner, lister] = [await clientOf("brief"), await node.connect()];
   const errors = new Set<string>();

@@ -1,0 +1,164 @@
+/** ConsumerGroupHeartbeat and ConsumerGroupDescribe, the requests of `group.protocol=consumer` (KIP-848). */
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { GROUP_NAME_BYTES_MAX, GROUP_UNITS_MAX } from "../../../lib/limits.ts";
+import { hasFeature } from "../../../metadata/commands/features.ts";
+import { enableFeature } from "../../../metadata/log/enable-feature.ts";
+import { ASSIGNORS } from "../../../services/groups/assign.ts";
+import { AWAY_EPOCH, JOIN_EPOCH } from "../../../services/groups/consumer/epochs.ts";
+import { isIdentifier } from "../../../services/groups/group-access.ts";
+import type { ConsumerHeartbeat } from "../../../services/groups/group-service.ts";
+import { newMemberId } from "../../../services/groups/lookup.ts";
+import { quoteInput } from "../../../wire/quote-input.ts";
+import { TopicIds } from "../cluster/topic-ids.ts";
+import type { ErrorOverrides } from "../error-mapping.ts";
+import type { KafkaContext } from "../handler.ts";
+import { authorizeTopic } from "../partitions.ts";
+import { streamNameOf, topicNameOf } from "../topic-names.ts";
+import { KafkaError } from "../wire/errors.ts";
+import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
+import type { ConsumerGroupDescribeResponseAssignment, ConsumerGroupDescribeResponseDescribedGroup } from "../wire/messages.ts";
+import { CONCURRENT_GROUPS_MAX, consumerStateOf, GROUP_OPERATIONS } from "./administration.ts";
+import { orNothing, partitionsOf } from "./consumer-bytes.ts";
+import type { GroupCall } from "./group-call.ts";
+import { ResponseSize } from "./response-size.ts";
+import { TopicPatterns } from "./topic-patterns.ts";
+
+const HEARTBEAT_MS = 3000;
+/** Nobody reads a partition between its release and the next heartbeat of the member that waits for it. */
+const UNSETTLED_HEARTBEAT_MS = 500;
+const CONSUMER_MEMBER_TYPE = 1;
+
+const HEARTBEAT_ERRORS: ErrorOverrides = {
+  illegal_generation: "FENCED_MEMBER_EPOCH",
+  conflict: "UNRELEASED_INSTANCE_ID",
+  inconsistent_protocol: "GROUP_ID_NOT_FOUND",
+};
+
+export class ConsumerGroupRequests {
+  readonly #ids: TopicIds;
+  readonly #patterns: TopicPatterns;
+
+  constructor(private readonly context: KafkaContext) {
+    this.#ids = new TopicIds(context.settings.clusterId);
+    this.#patterns = new TopicPatterns(context);
+  }
+
+  async heartbeat(request: KafkaRequest<"ConsumerGroupHeartbeat">, call: GroupCall): Promise<ResponseBody<"ConsumerGroupHeartbeat">> {
+    const { metadata, clock, settings } = this.context;
+    const { body } = request;
+    try {
+      const problem = problemOf(request);
+      if (problem !== null) throw new KafkaError("INVALID_REQUEST", problem);
+      const group = await call.open(body.groupId);
+      const heartbeat = this.#read(request, call);
+      // Older nodes respond with this error too, and franz-go then falls back to the classic protocol.
+      if (!hasFeature(metadata.view, "consumerProtocol"))
+        throw new KafkaError("UNSUPPORTED_VERSION", "a node runs an older version; upgrade it, or set group.protocol=classic");
+      await enableFeature(metadata, "consumerProtocol", clock);
+      const { epoch, assigned, isSettled } = await call.groups.consumer.heartbeat(group, heartbeat, call.client.signal);
+      const intervalMs = Math.min(isSettled ? HEARTBEAT_MS : UNSETTLED_HEARTBEAT_MS, Math.floor(settings.sessionTimeoutMs / 3));
+      // After an error, a client sends all fields, and expects all in return.
+      const isFull = epoch > 0 && body.rebalanceTimeoutMs >= 0 && body.topicPartitions !== null;
+      const assignment = isFull || epoch !== body.memberEpoch ? this.#assignmentOf(assigned, call) : null;
+      return { memberId: heartbeat.memberId, memberEpoch: epoch, heartbeatIntervalMs: epoch < 0 ? 0 : intervalMs, assignment };
+    } catch (error) {
+      const { errorCode, message } = call.errorOf(error, HEARTBEAT_ERRORS);
+      return { errorCode, errorMessage: message, memberEpoch: 0, heartbeatIntervalMs: 0 };
+    }
+  }
+
+  #read({ body, clientId }: KafkaRequest<"ConsumerGroupHeartbeat">, { client: { grant, clientHost } }: GroupCall): ConsumerHeartbeat {
+    const assignor = ASSIGNORS.find((name) => name === body.serverAssignor) ?? null;
+    if (assignor === null && body.serverAssignor !== null)
+      throw new KafkaError("UNSUPPORTED_ASSIGNOR", `unknown assignor ${quoteInput(body.serverAssignor)}; use ${ASSIGNORS.join(" or ")}`);
+    const validTopics = body.subscribedTopicNames?.filter((topic) => orNothing(() => [streamNameOf(topic, grant)]).length > 0);
+    return {
+      memberId: body.memberId || newMemberId(this.context.random, "consumer"),
+      instanceId: body.instanceId,
+      epoch: body.memberEpoch,
+      clientId: (clientId ?? "").slice(0, GROUP_NAME_BYTES_MAX).toWellFormed(),
+      clientHost,
+      sessionTimeoutMs: this.context.settings.sessionTimeoutMs,
+      rebalanceTimeoutMs: body.rebalanceTimeoutMs > 0 ? body.rebalanceTimeoutMs : null,
+      zone: body.rackId || null,
+      assignor,
+      names: validTopics === undefined ? null : Array.from(new Set(validTopics), (topic) => authorizeTopic(topic, grant, "read")).sort(),
+      pattern: body.subscribedTopicRegex,
+      holding: body.topicPartitions && this.#streamIdsOf(body.topicPartitions),
+      match: (pattern) => this.#patterns.match(pattern, grant),
+    };
+  }
+
+  #streamIdsOf(topics: NonNullable<RequestBody<"ConsumerGroupHeartbeat">["topicPartitions"]>): Set<number> {
+    const held = topics.flatMap(({ topicId, partitions }) => {
+      const id = this.#ids.streamIdOf(topicId);
+      const streamIds = id === null ? [] : (this.context.metadata.view.topics.byId(id)?.active ?? [id]);
+      return partitions.flatMap((partition) => streamIds[partition] ?? []);
+    });
+    return new Set(held);
+  }
+
+  #assignmentOf(streamIds: readonly number[], { client }: GroupCall): ConsumerGroupDescribeResponseAssignment {
+    const topicPartitions = partitionsOf(this.context.metadata.view, streamIds, client.grant).map(({ id, topic, partitions }) => ({
+      topicId: this.#ids.uuidOf(id),
+      topicName: topic,
+      partitions: partitions.map(({ partition }) => partition),
+    }));
+    return { topicPartitions };
+  }
+
+  /** Any other kind of group is not found, and a client then asks with DescribeGroups. */
+  async describe({ body }: KafkaRequest<"ConsumerGroupDescribe">, call: GroupCall): Promise<ResponseBody<"ConsumerGroupDescribe">> {
+    const budget = new ResponseSize(call);
+    const groups = await mapConcurrently(body.groupIds, CONCURRENT_GROUPS_MAX, async (groupId) => {
+      const group = await this.#describeGroup(groupId, call);
+      budget.add(JSON.stringify(group).length);
+      return body.includeAuthorizedOperations && !group.errorCode ? { ...group, authorizedOperations: GROUP_OPERATIONS } : group;
+    });
+    return { groups };
+  }
+
+  async #describeGroup(groupId: string, call: GroupCall): Promise<ConsumerGroupDescribeResponseDescribedGroup> {
+    try {
+      const { state, generation, assignor, ...group } = await call.groups.consumer.describe(await call.open(groupId, "view"));
+      const members = group.members.map(({ kafka, ...member }) => ({
+        memberId: member.memberId,
+        instanceId: member.instanceId,
+        rackId: member.zone ?? null,
+        memberEpoch: member.revision,
+        memberType: CONSUMER_MEMBER_TYPE,
+        clientId: member.clientId,
+        clientHost: `/${kafka?.clientHost}`,
+        subscribedTopicNames: kafka?.names.flatMap((name) => topicNameOf(name, call.client.grant) ?? []) ?? [],
+        subscribedTopicRegex: kafka?.pattern ?? null,
+        assignment: this.#assignmentOf(member.assigned, call),
+        targetAssignment: this.#assignmentOf(member.target, call),
+      }));
+      return {
+        groupId,
+        groupState: consumerStateOf(state),
+        groupEpoch: generation,
+        assignmentEpoch: generation,
+        assignorName: assignor,
+        members,
+      };
+    } catch (error) {
+      const { errorCode, message: errorMessage } = call.errorOf(error, { not_found: "GROUP_ID_NOT_FOUND" });
+      return { groupId, errorCode, errorMessage, groupState: "", groupEpoch: 0, assignmentEpoch: 0, assignorName: "", members: [] };
+    }
+  }
+}
+
+function problemOf({ body, version }: KafkaRequest<"ConsumerGroupHeartbeat">): string | null {
+  const { memberId, memberEpoch, instanceId, rackId, subscribedTopicNames } = body;
+  const isJoin = memberEpoch === JOIN_EPOCH;
+  // In version 0, the server chooses a new member's id.
+  const ids = [version === 0 && isJoin ? memberId || null : memberId, instanceId, rackId || null];
+  if (ids.some((id) => id !== null && !isIdentifier(id))) return `a member id, instance id or rack has 1 to ${GROUP_NAME_BYTES_MAX} bytes`;
+  if (memberEpoch < AWAY_EPOCH) return `invalid member epoch ${memberEpoch}`;
+  if ((subscribedTopicNames?.length ?? 0) > GROUP_UNITS_MAX) return `a member may subscribe to at most ${GROUP_UNITS_MAX} topics`;
+  const isFull = body.rebalanceTimeoutMs >= 0 && (subscribedTopicNames ?? body.subscribedTopicRegex) !== null;
+  if (isJoin && !(isFull && body.topicPartitions?.length === 0))
+    return "a join needs a rebalance timeout, a subscription and no partitions";
+  return null;
+}

@@ -1,0 +1,94 @@
+/** Implements `ConsumerGroupService` with the incremental members of a group's `Membership`. */
+import { PicoError } from "../../../lib/errors.ts";
+import { liveEntry } from "../../../metadata/live-entry.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import type { Coordinator } from "../coordinator.ts";
+import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerState } from "../group-service.ts";
+import type { GroupLookup } from "../lookup.ts";
+import type { Member, Profile } from "../membership.ts";
+import type { StoredMember } from "../record-format.ts";
+import { AWAY_EPOCH, advance, checkEpoch, identify, JOIN_EPOCH } from "./epochs.ts";
+
+export class ConsumerGroups implements ConsumerGroupService {
+  constructor(
+    private readonly metadata: { readonly view: View },
+    private readonly lookup: GroupLookup,
+  ) {}
+
+  async heartbeat(group: string, request: ConsumerHeartbeat, signal: AbortSignal): Promise<ConsumerState> {
+    const { memberId, epoch, holding } = request;
+    const isJoin = epoch === JOIN_EPOCH;
+    const known = isJoin ? null : await this.lookup.ofMember(group, memberId);
+    const pattern = request.pattern ?? known?.membership.members.get(memberId)?.stored.kafka?.pattern ?? "";
+    const matches = pattern === "" || epoch < 0 ? [] : await request.match(pattern);
+    const coordinator = known ?? (await this.lookup.create(group));
+    if (isJoin) await coordinator.awaitDeparture("classic", request.instanceId, signal);
+    this.lookup.checkGuard(coordinator);
+    return coordinator.respond((nowMs) => {
+      if (epoch < 0) return leave(coordinator, request, nowMs);
+      const { membership } = coordinator;
+      const before = membership.members.get(memberId)?.stored;
+      // A repeated join may be a late copy of the first, so it must not free the units that the member is reading.
+      const isNew = isJoin && (before?.kafka === undefined || before.revision === AWAY_EPOCH || before.revoked.length > 0);
+      const member = (isNew ? join : renew)(coordinator, { ...request, pattern }, matches, nowMs);
+      const exists = (streamId: number): boolean => liveEntry(this.metadata.view, streamId) !== null;
+      if ((isNew || epoch === member.stored.revision) && advance(membership, member, holding, exists, nowMs)) coordinator.reconcile();
+      return { epoch: member.stored.revision, assigned: member.stored.assigned, isSettled: membership.isSettled(member) };
+    });
+  }
+
+  async describe(group: string): Promise<ConsumerGroup> {
+    const coordinator = await this.lookup.require(group);
+    return coordinator.respond(() => {
+      const { protocol, membership } = coordinator;
+      if (protocol !== "consumer") throw new PicoError("not_found", `group ${JSON.stringify(group)} does not use the consumer protocol`);
+      const members = Array.from(membership.members.values(), (member) => ({ ...member.stored, target: membership.targetOf(member) }));
+      return { state: membership.state, generation: membership.generation, assignor: membership.assignor, members };
+    });
+  }
+}
+
+function join(coordinator: Coordinator, request: ConsumerHeartbeat, matches: readonly string[], nowMs: number): Member {
+  const { memberId, instanceId, clientId, sessionTimeoutMs } = request;
+  coordinator.checkProtocol("consumer");
+  const holder = coordinator.membership.withInstanceId(instanceId)?.stored;
+  if (holder !== undefined && holder.memberId !== memberId && holder.revision !== AWAY_EPOCH) {
+    throw new PicoError("conflict", `the instance id ${JSON.stringify(instanceId)} is in use until its member leaves or times out`);
+  }
+  const identity = { memberId: null, instanceId, clientId, sessionTimeoutMs, isIncremental: true };
+  return coordinator.admit({ ...identity, ...profileOf(request, matches) }, memberId, nowMs);
+}
+
+function renew(coordinator: Coordinator, request: ConsumerHeartbeat, matches: readonly string[], nowMs: number): Member {
+  const member = identify(coordinator.membership, request);
+  if (request.epoch !== JOIN_EPOCH) checkEpoch(member, request.epoch);
+  member.lastSeenMs = nowMs;
+  const profile = profileOf(request, matches, member.stored);
+  if (!Bun.deepEquals(member.stored, { ...member.stored, ...profile })) {
+    coordinator.checkUnitCount(profile.subscription);
+    coordinator.membership.changeProfile(member, profile);
+    coordinator.refreshUnits();
+  }
+  return member;
+}
+
+function leave(coordinator: Coordinator, request: ConsumerHeartbeat, nowMs: number): ConsumerState {
+  const { membership } = coordinator;
+  const member = identify(membership, request);
+  member.lastSeenMs = nowMs;
+  if (request.epoch === AWAY_EPOCH && member.stored.instanceId !== null) membership.update(member, { revision: AWAY_EPOCH, revoked: [] });
+  else membership.leave(member, nowMs);
+  coordinator.refreshUnits();
+  return { epoch: request.epoch, assigned: [], isSettled: true };
+}
+
+function profileOf(request: ConsumerHeartbeat, matches: readonly string[], before?: StoredMember): Profile {
+  const names = request.names ?? (request.epoch === JOIN_EPOCH ? null : before?.kafka?.names) ?? [];
+  const assignor = request.assignor ?? before?.kafka?.assignor ?? null;
+  return {
+    subscription: [...new Set([...names, ...matches])].sort(),
+    zone: request.zone ?? before?.zone,
+    rebalanceTimeoutMs: request.rebalanceTimeoutMs ?? before?.rebalanceTimeoutMs ?? request.sessionTimeoutMs,
+    kafka: { clientHost: request.clientHost, names, pattern: request.pattern ?? "", assignor },
+  };
+}

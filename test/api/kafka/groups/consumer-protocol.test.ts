@@ -1,0 +1,178 @@
+/** Groups with `group.protocol=consumer`, on one node. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { ok, send } from "../../../services/auth/secure-cluster.ts";
+import { KAFKA_ON_ANY_PORT, type KafkaNode, startKafkaNode } from "../support/nodes.ts";
+import { ConsumerClient, type HeartbeatFields, settle } from "./consumer-client.ts";
+import { GroupClient } from "./group-client.ts";
+
+setDefaultTimeout(120_000);
+
+let node: KafkaNode;
+
+beforeAll(async () => {
+  node = await startKafkaNode({ kafka: { ...KAFKA_ON_ANY_PORT, sessionTimeoutMs: 300_000 } });
+  await Promise.all([create("/t", 2), create("/left", 3), create("/right", 3)]);
+});
+afterAll(() => node[Symbol.asyncDispose]());
+
+const create = (name: string, count: number) =>
+  ok(null, node.http.pico + name, { method: "PUT", headers: { "pico-partitions": `${count}` } });
+const clientOf = async (group: string) => new ConsumerClient(await node.connect(), group, "t");
+
+async function memberOf(group: string, fields: HeartbeatFields = {}): Promise<ConsumerClient> {
+  const member = await clientOf(group);
+  member.groupInstanceId = fields.instanceId ?? null;
+  expect([await member.enter(fields), await member.report()]).toEqual(["NONE", "NONE"]);
+  return member;
+}
+
+test("a partition moves only after its holder has given it up, and the others stay", async () => {
+  const [first, second] = [await memberOf("move"), await memberOf("move")];
+  await first.beat();
+  await first.beat();
+  await second.beat();
+  expect([first.partitions, second.partitions]).toEqual([[0], []]);
+  expect(await first.listed()).toMatchObject({ groupType: "consumer", groupState: "Reconciling" });
+  await first.report();
+  await second.beat();
+  expect([first.partitions, second.partitions, (await first.listed())?.groupState]).toEqual([[0], [1], "Stable"]);
+  expect(await first.listed({ typesFilter: ["classic"] })).toBeUndefined();
+});
+
+test("a partition is not revoked while the member is still starting to read it", async () => {
+  const first = await clientOf("starting");
+  await first.enter();
+  const second = await memberOf("starting");
+  for (const member of [first, first, second]) await member.beat({ topicPartitions: [] });
+  expect([first.partitions, second.partitions]).toEqual([[0, 1], []]);
+  await settle(first, second);
+  expect([first.partitions, second.partitions]).toEqual([[0], [1]]);
+});
+
+test("a lost response is sent again, and an older epoch is fenced", async () => {
+  const first = await memberOf("lost");
+  const { generationId: memberEpoch, assignment } = first;
+  await memberOf("lost");
+  await first.beat();
+  first.assignment = assignment;
+  expect([await first.beat({ memberEpoch }), first.partitions]).toEqual(["NONE", [0]]);
+  await first.report();
+  expect(await first.beat({ memberEpoch })).toBe("FENCED_MEMBER_EPOCH");
+});
+
+test("a repeated join frees no partition", async () => {
+  const [first, second] = [await memberOf("repeated"), await memberOf("repeated")];
+  await first.enter();
+  await second.beat();
+  expect([first.partitions, second.partitions]).toEqual([[0, 1], []]);
+});
+
+test("a commit with an earlier epoch is accepted only for partitions that were held ever since", async () => {
+  const first = await memberOf("commits");
+  const earlier = { generationIdOrMemberEpoch: first.generationId };
+  const second = await memberOf("commits");
+  await first.beat();
+  expect(await first.commit({ 1: 1 }, null, earlier)).toBe("NONE");
+  await settle(first, second);
+  await second.beat({ memberEpoch: -1 });
+  await settle(first);
+  expect([await first.commit({ 0: 2 }, null, earlier), await first.commit({ 1: 2 }, null, earlier)]).toEqual([
+    "NONE",
+    "STALE_MEMBER_EPOCH",
+  ]);
+  expect([first.partitions, await second.commit({ 1: 3 }), await first.offsets()]).toEqual([[0, 1], "UNKNOWN_MEMBER_ID", "t/0=2:,t/1=1:"]);
+});
+
+test("a member that does not give up a partition in time is removed", async () => {
+  const [first, second] = [await memberOf("slow", { rebalanceTimeoutMs: 1 }), await memberOf("slow")];
+  await eventually("the member is removed", async () => (await first.beat()) === "UNKNOWN_MEMBER_ID");
+  await second.beat();
+  expect(second.partitions).toEqual([0, 1]);
+});
+
+test("a static member's partitions wait for its successor, unless an operator removes it", async () => {
+  const [first, other] = [await memberOf("static", { instanceId: "a" }), await memberOf("static")];
+  await settle(first, other);
+  expect(await (await clientOf("static")).enter({ instanceId: "a" })).toBe("UNRELEASED_INSTANCE_ID");
+  await first.beat({ memberEpoch: -2 });
+  await settle(other);
+  const successor = await memberOf("static", { instanceId: "a" });
+  expect([successor.partitions, other.partitions, await first.beat({ memberEpoch: 1 })]).toEqual([[0], [1], "FENCED_INSTANCE_ID"]);
+  await other.connection.request("LeaveGroup", 5, { groupId: "static", members: [{ memberId: "", groupInstanceId: "a" }] });
+  await settle(other);
+  expect(other.partitions).toEqual([0, 1]);
+});
+
+test("the range assignor keeps equal partition numbers together", async () => {
+  const fields = { serverAssignor: "range", subscribedTopicNames: ["left", "right"] };
+  const [first, second] = [
+    await memberOf("range", { ...fields, instanceId: "a" }),
+    await memberOf("range", { ...fields, instanceId: "b" }),
+  ];
+  await settle(first, second);
+  expect([first.partitions.join(), second.partitions.join()]).toEqual(["0,1,0,1", "2,2"]);
+  expect(await first.beat({ serverAssignor: "sticky" })).toBe("UNSUPPORTED_ASSIGNOR");
+});
+
+test("a pattern matches whole names, and follows new and deleted topics", async () => {
+  const member = await memberOf("pattern", { subscribedTopicNames: [], subscribedTopicRegex: "t|logs\\..*" });
+  expect(member.partitions).toEqual([0, 1]);
+  await ok(null, `${node.http.pico}/logs/eu`, { method: "PUT" });
+  await eventually("the stream is assigned", async () => (await member.beat()) === "NONE" && member.assignment.length === 2);
+  await ok(null, `${node.http.pico}/logs/eu`, { method: "DELETE" });
+  await member.beat();
+  expect([member.partitions, (await member.listed())?.groupState]).toEqual([[0, 1], "Stable"]);
+  await member.beat({ subscribedTopicRegex: "", subscribedTopicNames: ["left"] });
+  expect(member.partitions).toEqual([0, 1, 2]);
+});
+
+test("a pattern does not backtrack, and one that is invalid or costly creates no group", async () => {
+  await create(`/${"a".repeat(200)}`, 1);
+  expect((await memberOf("linear", { subscribedTopicRegex: "(a+)+b|a*" })).assignment).toHaveLength(2);
+  const client = await clientOf("refused");
+  for (const subscribedTopicRegex of ["(", "(?=a)", "a".repeat(3000), `(${"a?".repeat(900)}){1000}`, "(a?b?){1000}", "(?i)[A-\\x{1e000}]"])
+    expect(await client.enter({ subscribedTopicRegex })).toBe("INVALID_REGULAR_EXPRESSION");
+  expect(await client.listed()).toBeUndefined();
+});
+
+test("a member of the other protocol waits until the group is empty, and finds its offsets", async () => {
+  const classic = await new GroupClient(await node.connect(), "rolling", "t").start();
+  const consumer = await clientOf("rolling");
+  expect([await consumer.enter(), await classic.commit({ 0: 5 }), await classic.leave()]).toEqual([
+    "COORDINATOR_NOT_AVAILABLE",
+    "NONE",
+    "NONE",
+  ]);
+  expect([await consumer.enter(), await consumer.offsets(), await consumer.commit({ 0: 6 })]).toEqual(["NONE", "t/0=5:", "NONE"]);
+  expect((await classic.join()).error).toBe("UNKNOWN_MEMBER_ID");
+  classic.memberId = "";
+  expect([(await classic.join()).error, await consumer.beat({ memberEpoch: -1 })]).toEqual(["COORDINATOR_NOT_AVAILABLE", "NONE"]);
+  await classic.start();
+  expect([await classic.offsets(), (await classic.listed())?.groupType]).toEqual(["t/0=6:", "classic"]);
+});
+
+test("a static member changes its protocol without waiting for its session to end", async () => {
+  const startClassic = async () => Object.assign(new GroupClient(await node.connect(), "switch", "t"), { groupInstanceId: "a" }).start();
+  await startClassic();
+  const consumer = await memberOf("switch", { instanceId: "a" });
+  await consumer.beat({ memberEpoch: -2 });
+  expect(await (await startClassic()).heartbeat()).toBe("NONE");
+});
+
+test("HTTP and both of Kafka's requests describe the group, which can be reset and deleted once it is empty", async () => {
+  const member = await memberOf("shown", { rackId: "eu-1" });
+  const { memberId } = member;
+  const url = `${node.http.pico}/_groups/shown`;
+  expect(await ok(null, url)).toMatchObject({ kind: "kafka", state: "Stable", units: [{ memberId }, { memberId }] });
+  expect(await member.describe()).toMatchObject({ protocolData: "uniform", members: [{ memberAssignment: member.assignmentOf([0, 1]) }] });
+  const assignment = { topicPartitions: [{ topicName: "t", partitions: [0, 1] }] };
+  expect((await member.describeConsumers())?.members).toMatchObject([
+    { memberId, rackId: "eu-1", assignment, targetAssignment: assignment },
+  ]);
+  const tool = new GroupClient(member.connection, "shown", "t");
+  expect([await tool.commit({ 0: 0 }), await tool.deleteOffset(0)]).toEqual(["UNKNOWN_MEMBER_ID", "GROUP_SUBSCRIBED_TO_TOPIC"]);
+  expect((await send(null, url, { method: "DELETE" })).status).toBe(409);
+  await member.beat({ memberEpoch: -1 });
+  expect([await tool.commit({ 0: 0 }), (await tool.listed())?.groupType, await tool.delete()]).toEqual(["NONE", "consumer", "NONE"]);
+});
