@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import { sleep } from "../../src/lib/clock.ts";
+import { MIB } from "../../src/lib/limits.ts";
 import { codeOf } from "../support/code-of.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { TestNode } from "../support/test-node.ts";
@@ -42,5 +43,19 @@ test("a slow upload frees the backlog in parts", async () => {
   for (let part = 0; part < 3; part++) {
     await clock.advance(11_000);
     expect(await flood("/a")).toBeGreaterThan(0);
+  }
+});
+
+test("a bucket that moves half a MiB a second per request does not stall the WAL", async () => {
+  const clock = new ManualClock();
+  const store = new MemoryObjectStore(clock);
+  const node = await settled(new TestNode({ clock, store }).start(1));
+  await settled(node.create("/a"));
+  const create = store.create.bind(store);
+  store.create = (key, bytes) => sleep(clock, (2000 * bytes.length) / MIB).then(() => create(key, bytes));
+  for (const count of [1, 8]) {
+    const codes = Promise.all(Array.from({ length: count }, () => codeOf(() => node.append("/a", "x".repeat(MIB)))));
+    for (let second = 0; second < 20; second++) await clock.advance(1000);
+    expect(await codes).toEqual(Array(count).fill(null));
   }
 });

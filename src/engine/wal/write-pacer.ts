@@ -6,7 +6,7 @@
  * - With a budget of writes per second, a segment also waits until the budget allows it. Up to a second's worth can be saved up,
  *   so a node that stays under its budget never waits.
  */
-import { KIB } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/limits.ts";
 
 /** A bucket is slow if its writes typically take this long. With a faster one, waiting would cost more time than it is worth. */
 export const SLOW_WRITE_MS = 10;
@@ -16,8 +16,14 @@ export const LARGE_SEGMENT_BYTES = 80 * KIB;
 const OVERDUE_FACTOR = 2;
 /** The typical duration is the median of this many recent writes. */
 const SAMPLE_COUNT = 9;
+/** A write that takes much longer than this would count as a stall, so a bucket with a low rate per request gets smaller segments. */
+const WRITE_MS_TARGET = 2000;
+/** The time of a smaller write says little about that rate. */
+const TIMED_BYTES_MIN = MIB;
 
 export class WritePacer {
+  /** The size at which a segment should be sealed, by the rate of the last large write. */
+  segmentBytesMax = Number.POSITIVE_INFINITY;
   readonly #durationsMs: number[] = Array(SAMPLE_COUNT).fill(0);
   #typicalMs = 0;
   #lastSentMs = 0;
@@ -58,8 +64,9 @@ export class WritePacer {
     this.#affordableMs = Math.min(Math.max(this.#affordableMs + intervalMs, nowMs - 1000 + 2 * intervalMs), nowMs + intervalMs);
   }
 
-  noteConfirmed(durationMs: number): void {
+  noteConfirmed(durationMs: number, bytes = 0): void {
     if (!this.isBucket) return;
+    if (bytes >= TIMED_BYTES_MIN) this.segmentBytesMax = Math.max(TIMED_BYTES_MIN, (bytes * WRITE_MS_TARGET) / durationMs);
     this.#durationsMs.shift();
     this.#durationsMs.push(durationMs);
     this.#typicalMs = this.#durationsMs.toSorted((left, right) => left - right)[SAMPLE_COUNT >> 1] ?? 0;

@@ -200,7 +200,7 @@ export class WalWriter {
     this.#open.begin(this.#sealedNumber + 1);
     const position = this.#open.add(encode);
     if (position.end > SEGMENT_BYTES_MAX) return this.#moveToNext(position);
-    if (position.end >= this.#segmentBytes) this.#sealOpen();
+    if (position.end >= Math.min(this.#segmentBytes, this.#pacer.segmentBytesMax)) this.#sealOpen();
     else this.#sealSoon();
     return position;
   }
@@ -393,7 +393,7 @@ export class WalWriter {
     this.#settledCount += 1;
     this.#settledBytes += flight.segment.length;
     this.#flushes.record(flushMs);
-    this.#pacer.noteConfirmed(flushMs);
+    this.#pacer.noteConfirmed(flushMs, flight.segment.length);
     if (this.#failure !== null) return;
     this.#send();
     if (this.#sealIsDue || !this.#canSendNow()) return;
