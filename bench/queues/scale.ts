@@ -108,9 +108,9 @@ async function manyQueues(node: BucketNode, count: number): Promise<void> {
   // Unlike `fetch`, this has no limit of concurrent requests.
   const agent = new Agent({ keepAlive: true, maxFreeSockets: count });
   const receive = (name: string) =>
-    new Promise<unknown>((resolve, reject) => {
+    new Promise<unknown>((resolve) => {
       request(`${node.picoUrl}/_sys/queues/${name}/receive`, { method: "POST", agent }, (response) => resolve(json(response)))
-        .on("error", reject)
+        .on("error", resolve)
         .end(JSON.stringify({ waitMs: PHASE_MS }));
     }) as Promise<{ messages?: { receipt: string }[]; message?: string }>;
   const spread = (work: (name: string) => Promise<unknown>) =>

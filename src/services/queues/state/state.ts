@@ -156,17 +156,19 @@ export class QueueState {
       schedules: this.schedules.takeChanged(),
       cursors: this.#storedCursors(moved),
       dropped: moved.filter((streamId) => !this.#cursors.has(streamId)),
-      entries: Array.from(entryRows(changed.filter(({ state }) => state !== "settled"))),
-      settled: rangesOf(changed.filter(({ state }) => state === "settled")),
+      entries: changed.length === 0 ? [] : Array.from(entryRows(changed.filter(({ state }) => state !== "settled"))),
+      settled: changed.length === 0 ? [] : rangesOf(changed.filter(({ state }) => state === "settled")),
       blocks: this.blocks.takeChanged(),
       ids: this.ids.takeAdded(),
       marks: this.marks.takeChanged(),
       details: this.details.takeChanged(),
     };
+    // Each request calls this several times, and mostly nothing has changed.
+    if (Object.keys(this.#pending).length === 0 && Object.values(lists).every(({ length }) => length === 0)) return null;
     const record = { ...this.#pending, ...Object.fromEntries(Object.entries(lists).filter(([, list]) => list.length > 0)) };
     this.#movedCursors.clear();
     this.#pending = {};
-    return Object.keys(record).length === 0 ? null : record;
+    return record;
   }
 
   /** Take each record directly after `takeChange`. The state may change between two of them. */
