@@ -6,11 +6,10 @@
  */
 
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
-import type { JobEnd, JobEvent, ListedState } from "../../wire/jobs.ts";
+import type { JobEnd, JobEvent, JobOrigin, JobState, ListedState } from "../../wire/jobs.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
-import type { Sent } from "../cluster/cluster-streams.ts";
-import type { JobService } from "./jobs/job-service.ts";
+import type { Sent, SentStamp } from "../cluster/cluster-streams.ts";
 import type { Timing } from "./schedule-timing.ts";
 
 const STREAM_PREFIX = "queue ";
@@ -180,6 +179,19 @@ export interface OutputPage {
   readonly events: readonly JobEvent[];
   readonly next: number;
   readonly end: JobEnd | null;
+}
+
+export interface JobService {
+  list(state: Exclude<ListedState, "dead">, cursor: string | null, limit: number): Promise<JobPage>;
+  /** Returns null if the job is done. */
+  find(ref: string): Promise<Job | null>;
+  /** Returns the job's state before the call. A retry changes only a delayed or dead job. */
+  change(ref: string, action: "cancel" | "retry"): Promise<JobState>;
+  /** Returns the name of the stream. */
+  openOutput(ref: string): Promise<string>;
+  report(ref: string, report: Report): Promise<ReportStatus>;
+  readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<OutputPage>;
+  locate(stamp: SentStamp, digests: readonly number[]): Promise<{ origins: JobOrigin[]; partitions: number }>;
 }
 
 export interface QueueService {

@@ -24,8 +24,6 @@ import { BaseCoordinator } from "../../coordination/base-coordinator.ts";
 import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { Jobs } from "../jobs/jobs.ts";
-import { Outputs } from "../jobs/outputs.ts";
 import {
   type DeadLetterPage,
   type Message,
@@ -48,7 +46,9 @@ import { DeadLetters } from "./dead-letters.ts";
 import { applyDelay, keepDelay } from "./delays.ts";
 import { findBusiestKey, findHeld } from "./diagnosis.ts";
 import { Intake } from "./intake.ts";
+import { Jobs } from "./jobs.ts";
 import { Limiter } from "./limiter.ts";
+import { Outputs } from "./outputs.ts";
 import { hasCreatedSource, ownedStreams } from "./owned-streams.ts";
 import { Receivers } from "./receivers.ts";
 import { Records } from "./records.ts";

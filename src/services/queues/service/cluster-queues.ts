@@ -12,8 +12,8 @@ import type { TopicService } from "../../topics/topic-service.ts";
 import type { OtherQueues } from "../coordinator/context.ts";
 import { Coordinator, type CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { hasSchedules, queuesOf } from "../directory.ts";
-import { defineJobCalls } from "../jobs/job-service.ts";
 import { queueStreamName, type ReceiveRequest, type ScheduleInput, type Settlement } from "../queue-service.ts";
+import { defineJobCalls } from "./job-service.ts";
 
 export type ClusterQueuesDeps = OwnerCallsDeps &
   EagerLoaderDeps &

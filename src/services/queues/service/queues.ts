@@ -15,7 +15,6 @@ import { streamsOf } from "../../cluster/units.ts";
 import { encodeStateRecord } from "../../coordination/state-log.ts";
 import { STATE_STREAM } from "../../streams/stream-service.ts";
 import { queueStreamType, queuesOf, sourceOfQueue } from "../directory.ts";
-import { JobService } from "../jobs/job-service.ts";
 import { textHeader } from "../message-format.ts";
 import { QueueAccess, type QueueAction } from "../queue-access.ts";
 import {
@@ -34,6 +33,7 @@ import {
 import { changedSettings, checkSameSettings, newSettings } from "../settings.ts";
 import { type QueueRecord, versionOfRecord } from "../state/record-format.ts";
 import { type ClusterQueuesDeps, hostQueues } from "./cluster-queues.ts";
+import { QueueJobs } from "./job-service.ts";
 
 export class Queues implements QueueService {
   constructor(
@@ -156,8 +156,8 @@ export class Queues implements QueueService {
     return this.#call(queue, "consume", this.calls.settle, [settlement]);
   }
 
-  jobs(queue: string): JobService {
-    return new JobService(this.deps, this.calls.jobs, this.access, queue, (action) => this.#find(queue, action));
+  jobs(queue: string): QueueJobs {
+    return new QueueJobs(this.deps, this.calls.jobs, this.access, queue, (action) => this.#find(queue, action));
   }
 
   deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage> {

@@ -15,11 +15,11 @@ import type { SentStamp } from "../../cluster/cluster-streams.ts";
 import type { DefineOwnerMethod, OwnerCall } from "../../cluster/owner-calls.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { Coordinator, CoordinatorDeps } from "../coordinator/coordinator.ts";
+import { listJobs } from "../coordinator/job-list.ts";
+import { outputName } from "../coordinator/outputs.ts";
 import { sourceOfQueue } from "../directory.ts";
 import type { QueueAccess, QueueAction } from "../queue-access.ts";
-import type { Job, JobPage, OutputPage, Report, ReportStatus } from "../queue-service.ts";
-import { listJobs } from "./job-list.ts";
-import { outputName } from "./outputs.ts";
+import type { Job, JobPage, JobService, OutputPage, Report, ReportStatus } from "../queue-service.ts";
 
 export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
   return {
@@ -45,7 +45,7 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
   };
 }
 
-export class JobService {
+export class QueueJobs implements JobService {
   constructor(
     private readonly deps: Pick<CoordinatorDeps, "metadata" | "cluster">,
     private readonly calls: ReturnType<typeof defineJobCalls>,
@@ -58,17 +58,14 @@ export class JobService {
     return this.#call("view", this.calls.list, [state, cursor, limit]);
   }
 
-  /** Returns null if the job is done. */
   find(ref: string): Promise<Job | null> {
     return this.#call("view", this.calls.find, [this.#parse(ref)]);
   }
 
-  /** Returns the job's state before the call. A retry changes only a delayed or dead job. */
   change(ref: string, action: "cancel" | "retry"): Promise<JobState> {
     return this.#call(action === "cancel" ? "purge" : "redrive", this.calls.change, [this.#parse(ref), action]);
   }
 
-  /** Returns the name of the stream. */
   async openOutput(ref: string): Promise<string> {
     const name = await this.#checkOutput(ref, "inspect", ["create"]);
     await this.#call("inspect", this.calls.open, [this.#parse(ref)]);

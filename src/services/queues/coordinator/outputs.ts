@@ -9,10 +9,10 @@ import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { formatRef, type JobEnd, type JobEvent, type JobOrigin } from "../../../wire/jobs.ts";
-import type { QueueContext } from "../coordinator/context.ts";
 import { originOf, wantsOutput } from "../message-format.ts";
 import type { Job, OutputPage, Report, ReportStatus, SentMessage } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
+import type { QueueContext } from "./context.ts";
 import type { Jobs } from "./jobs.ts";
 
 const TTL_SECONDS = 86_400n;

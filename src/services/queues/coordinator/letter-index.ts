@@ -4,8 +4,8 @@
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
-import type { QueueContext } from "../coordinator/context.ts";
 import { fromDeadLetter, isDeadLetterOf, originOf } from "../message-format.ts";
+import type { QueueContext } from "./context.ts";
 
 const PAGE_RECORDS = 1000;
 

@@ -6,17 +6,17 @@
  */
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import { type JobOrigin, type JobState, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
 import { streamsOf } from "../../cluster/units.ts";
-import type { QueueContext } from "../coordinator/context.ts";
-import type { CoordinatorDeps } from "../coordinator/coordinator.ts";
-import { findDeadLetterQueue } from "../coordinator/dead-letter-queue.ts";
-import type { DeadLetters } from "../coordinator/dead-letters.ts";
-import type { Intake } from "../coordinator/intake.ts";
 import { messageIdOf, toRedriven } from "../message-format.ts";
 import type { Job } from "../queue-service.ts";
 import type { Mark } from "../state/record-format.ts";
+import type { OtherQueues, QueueContext } from "./context.ts";
+import { findDeadLetterQueue } from "./dead-letter-queue.ts";
+import type { DeadLetters } from "./dead-letters.ts";
+import type { Intake } from "./intake.ts";
 import { jobAt, readRecords } from "./job-list.ts";
 import { LetterIndex, type Located } from "./letter-index.ts";
 
@@ -34,7 +34,7 @@ export class Jobs {
 
   constructor(
     private readonly context: QueueContext,
-    private readonly deps: Pick<CoordinatorDeps, "metadata" | "queues">,
+    private readonly deps: { readonly metadata: Metadata; readonly queues: OtherQueues },
     private readonly intake: Intake,
     private readonly deadLetters: DeadLetters,
   ) {

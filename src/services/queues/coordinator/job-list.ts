@@ -4,14 +4,14 @@ import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { ListedState } from "../../../wire/jobs.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { messageOfEntry, parsePageCursor, type QueueContext } from "../coordinator/context.ts";
-import { delaysOf } from "../coordinator/delays.ts";
 import { dueTimeOf, fromDeadLetter, isDeadLetterOf } from "../message-format.ts";
 import type { Job, JobPage } from "../queue-service.ts";
 import { formatReceipt } from "../receipt.ts";
 import { SHOWN_STATES } from "../state/entries.ts";
 import { RUN_OFFSETS } from "../state/offset-index.ts";
 import type { QueueState } from "../state/state.ts";
+import { messageOfEntry, parsePageCursor, type QueueContext } from "./context.ts";
+import { delaysOf } from "./delays.ts";
 import type { Located } from "./letter-index.ts";
 
 const PAGE_BYTES = 4 * MIB;
