@@ -36,6 +36,32 @@ describe("the last attempt after an expired lease", () => {
     expect(bodiesOf(await queue.receive({ extend: [{ receipt, leaseMs: 700_000 }] }))).toEqual(["poison"]);
   });
 
+  test("takes turns with new messages if there is only one worker", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await afterCrash(cluster);
+    const alone = await queue.receive();
+    await queue.sendAll(["c", "d", "e"]);
+    const others = await queue.receive({ ack: receiptsOf(alone), max: 2 });
+    expect(bodiesOf(others)).toEqual(["c", "d"]);
+    expect(bodiesOf(await queue.receive({ ack: receiptsOf(others) }))).toEqual(["poison"]);
+  });
+
+  test.each([
+    { attemptsMax: 2, sent: 300, together: 268 },
+    { attemptsMax: 3, sent: 300, together: 0 },
+    { attemptsMax: 3, sent: 1100, together: 100 },
+  ])("is shared by $together of $sent messages with $attemptsMax attempts", async ({ attemptsMax, sent, together }) => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster, { attemptsMax, leaseMs: 1000 });
+    await queue.sendAll(Array.from({ length: sent }, (_, at) => String(at)));
+    for (let attempt = 1; attempt < attemptsMax; attempt++) {
+      for (let received = 0; received < sent; ) received += (await queue.receive({ max: 1000 })).length;
+      await cluster.clock.advance(1100);
+    }
+    expect(await queue.receive({ max: 1000 })).toMatchObject([{ alone: true }]);
+    expect(await queue.receive({ max: 1000 })).toHaveLength(together);
+  });
+
   test("has an SQS receive to itself, but does not wait for the others", async () => {
     await using cluster = new PayloadCluster();
     const { queues } = (await afterCrash(cluster)).node.core;
@@ -69,6 +95,16 @@ test("a lease does not run while its receive or its extension waits for a slow w
   expect(await queue.describe()).toMatchObject({ leased: 1, dead: 0 });
   await cluster.clock.advance(200);
   expect(await queue.describe()).toMatchObject({ leased: 0, dead: 1 });
+});
+
+test("a queue that SQS stored without a backoff has the default one for native workers", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, { backoffMs: 0, labels: { "sqs:MessageRetentionPeriod": "345600" } });
+  await queue.send("a");
+  const { receipt } = await queue.receiveOne();
+  expect(await queue.receive({ retry: [{ receipt }] })).toEqual([]);
+  await cluster.clock.advance(1300);
+  expect(bodiesOf(await queue.receive())).toEqual(["a"]);
 });
 
 test("a message behind a delayed one of its key counts as ready and as blocked", async () => {

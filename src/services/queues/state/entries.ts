@@ -16,6 +16,11 @@ import { OffsetIndex } from "./offset-index.ts";
 
 /** A suspect whose lease has been extended by this much no longer holds up the others, because its handler may hang. */
 const ISOLATION_MS_MAX = 600_000;
+/**
+ * Suspects run one at a time, so only this many may wait. A single expiry is weak evidence, because any kill of a worker causes it. The
+ * higher limit is for programs that report every failure by letting the lease expire.
+ */
+const SUSPECTS_MAX = { afterOneAttempt: 32, afterSeveral: 1000 };
 
 type Demand = Pick<ReceiveRequest, "max" | "keyRuns" | "isolatesSuspects">;
 
@@ -92,6 +97,8 @@ export class EntryTable {
   /** The suspect that was last reserved, until its lease ends or is extended beyond `#isolatedUntilMs`. */
   #isolated: Entry | null = null;
   #isolatedUntilMs = 0;
+  /** The last suspect had the queue's only worker, so the other messages come before the next one. */
+  #isOthersTurn = false;
   /** Retries normally come first. After they have filled a whole receive they come last in the next, so that they cannot starve the others. */
   #isFreshTurn = false;
   /** The delayed and the leased entries. */
@@ -168,10 +175,14 @@ export class EntryTable {
     }
   }
 
+  hasRoomForSuspect({ attempts }: Entry): boolean {
+    return this.#suspects.size < (attempts === 1 ? SUSPECTS_MAX.afterOneAttempt : SUSPECTS_MAX.afterSeveral);
+  }
+
   /** Returns null unless it is the turn of a suspect. */
   reserveSuspect(demand: Demand): [Entry] | null {
     const suspect = this.#nextSuspect(demand);
-    if (suspect === undefined || this.allowance() === 0) return null;
+    if (suspect === undefined || this.#isOthersTurn || this.allowance() === 0) return null;
     this.#move(suspect, "reserved");
     return [suspect];
   }
@@ -180,8 +191,10 @@ export class EntryTable {
   reserve(demand: Demand): Entry[] {
     const { keyRuns = false } = demand;
     const max = Math.min(demand.max, this.allowance());
+    if (this.#fresh.size + this.#retries.size === 0) this.#isOthersTurn = false;
     const suspect = this.reserveSuspect(demand);
     if (suspect !== null) return suspect;
+    if (max > 0) this.#isOthersTurn = false;
     const reserved: Entry[] = [];
     const [first, second] = this.#isFreshTurn ? [this.#fresh, this.#retries] : [this.#retries, this.#fresh];
     const nextHead = () => first.peek() ?? second.peek();
@@ -264,6 +277,7 @@ export class EntryTable {
     const { previous, next, keyHash } = entry;
     const isChained = keyHash !== 0 && entry.state !== "dead";
     const wasOut = isOut(entry);
+    if (entry === this.#isolated) this.#isOthersTurn = this.counts.leased === 1;
     this.#move(entry, state, 0);
     this.#noteChange(entry);
     if (!isChained) return;

@@ -9,6 +9,9 @@ import type { QueueState } from "./state.ts";
 
 /** A backoff is longer than its nominal length by up to this share, so that messages that failed together do not return together. */
 const JITTER = 0.25;
+/** Every queue that was created through SQS has this label. Its `backoffMs` may be 0 without anyone having chosen that. */
+const SQS_LABEL = "sqs:MessageRetentionPeriod";
+const SQS_BACKOFF_MS = 1000;
 const LEASE_EXPIRED = "the lease expired";
 
 export interface SettledQueue {
@@ -111,13 +114,14 @@ export function releaseLease({ entries }: QueueState, entry: Entry, nowMs: numbe
 function fail({ entries, config, details }: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number): void {
   const attemptsMax = details.of(entry)?.attemptsMax ?? config.settings.attemptsMax;
   // This makes the entry a suspect.
-  entry.error = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax ? error : null;
+  entry.error = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax && entries.hasRoomForSuspect(entry) ? error : null;
   if (attemptsMax !== null && entry.attempts >= attemptsMax) entries.kill(entry, cut(error));
   else entries.putBack(entry, nowMs, delayMs);
   if (entry.state !== "dead") details.noteError(entry, cut(error));
 }
 
-function backoffMs({ backoffMs: firstMs, backoffMaxMs }: QueueSettings, attempts: number, fraction: number): number {
+function backoffMs({ backoffMs: storedMs, backoffMaxMs, labels }: QueueSettings, attempts: number, fraction: number): number {
+  const firstMs = storedMs === 0 && SQS_LABEL in labels ? SQS_BACKOFF_MS : storedMs;
   const nominalMs = firstMs * 2 ** Math.min(attempts - 1, 40);
   return Math.floor(Math.min(nominalMs * (1 + JITTER * fraction), Math.max(firstMs, backoffMaxMs)));
 }
