@@ -6,6 +6,7 @@
 // biome-ignore-start lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.
 
 export type { TokenLimits } from "../lib/auth/token-limits.ts";
+export type { JobEvent, JobState } from "../wire/jobs.ts";
 export type { QueueSettings, QueueSettingsInput } from "../wire/queue-settings.ts";
 export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit, Upload, UploadInit } from "./core/environment.ts";
 export type { ColumnType, FileFormat, FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus, TypedColumn } from "./core/files.ts";
@@ -88,6 +89,7 @@ export {
 export { type TopicPage, TopicRecord } from "./pico/topic-page.ts";
 export { PicoClient, type PicoListOptions } from "./pico-client.ts";
 export { Producer, type ProducerLink, type ProducerOptions, type TakenBatch } from "./producer/producer.ts";
+export { JobError, type JobStatus, PicoJob } from "./queue/job.ts";
 export { DeadLetter, PermanentError, QueueMessage, QueueRecord, RetryLaterError } from "./queue/message.ts";
 export { PicoQueue, type QueueCreateResult, type ReceiveOptions } from "./queue/queue.ts";
 export type { QueueSettlement, QueueStatus } from "./queue/routes.ts";

@@ -3,6 +3,7 @@ import { sendForJson } from "../requests.js";
 import { encodeQuery } from "../routes.js";
 
 const QUEUES_PATH = "/pico/_sys/queues";
+const CHANGES_MAX = 10_000;
 
 /** Returns one page of names as `{ items, next? }`. */
 export async function listQueues({ prefix, cursor, limit, signal }) {
@@ -16,8 +17,45 @@ export async function describeQueue(name, signal) {
 }
 
 /** Returns `{ messages, next? }`, oldest first. */
-export async function listDeadLetters(name, { cursor, limit, signal }) {
-  return (await sendForJson(`${queuePath(name)}/dead${encodeQuery({ cursor, limit })}`, { signal })).value;
+export async function listJobs(name, { state, cursor, limit, signal }) {
+  return (await sendForJson(`${queuePath(name)}/messages${encodeQuery({ state, cursor, limit })}`, { signal })).value;
+}
+
+export async function findJob(name, ref, signal) {
+  return (await sendForJson(jobPath(name, ref), { signal })).value;
+}
+
+/** Returns the latest events as `{ events }`. */
+export async function readJobOutput(name, ref, signal) {
+  return (await sendForJson(`${jobPath(name, ref)}/output`, { signal })).value;
+}
+
+/** `action` is "cancel" or "retry". Returns `{ changed, previousState }`. */
+export async function changeJob(name, ref, action) {
+  return action === "retry" ? post(`${jobPath(name, ref)}/retry`, {}) : (await sendForJson(jobPath(name, ref), { method: "DELETE" })).value;
+}
+
+/** Lists the jobs first, so that those which arrive during the changes are left alone. Returns how many it has changed. */
+export async function changeAllJobs(name, state, action) {
+  const refs = [];
+  for (let cursor = ""; cursor !== undefined; ) {
+    const { messages, next } = await listJobs(name, { state, cursor, limit: 1000 });
+    if (refs.push(...messages.map(({ ref }) => ref)) > CHANGES_MAX) {
+      throw new Error(`more than ${CHANGES_MAX} jobs are ${state}, so none was changed; purge the queue, or use the client`);
+    }
+    cursor = next;
+  }
+  let count = 0;
+  const work = async () => {
+    while (refs.length > 0) if ((await changeJob(name, refs.shift(), action)).changed) count += 1;
+  };
+  await Promise.all([work(), work(), work()]);
+  return count;
+}
+
+function jobPath(name, ref) {
+  if (!/^[\w-]+$/.test(ref)) throw new Error("a reference has only letters, digits and hyphens");
+  return `${queuePath(name)}/messages/${ref}`;
 }
 
 /** Returns the number of dead letters that are messages again. */

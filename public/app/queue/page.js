@@ -1,4 +1,4 @@
-/** The page for one work queue: its counts, depth and age over time, and dead letters, refreshed on each poll of the node feed. */
+/** The page for one work queue: its counts, depth and age over time, and jobs, refreshed on each poll of the node feed. */
 import { makeChart } from "../charts.js";
 import { confirmByName, showToast } from "../dialogs.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
@@ -8,7 +8,7 @@ import { statTile } from "../pages/page-parts.js";
 import { errorMessage } from "../requests.js";
 import { queuesHref, streamHref } from "../routes.js";
 import { describeQueue, purgeQueue } from "./api.js";
-import { makeDeadLetters } from "./dead-letters.js";
+import { makeJobs } from "./jobs.js";
 import { formatOldest } from "./list-page.js";
 
 export function showQueue(root, { name }, { feed, signal }) {
@@ -17,13 +17,13 @@ export function showQueue(root, { name }, { feed, signal }) {
   const warnings = element("div", { class: "panel-column", hidden: true });
   const tiles = element("div", { class: "tiles small-tiles" }, statTiles(null));
   const charts = makeCharts(signal);
-  const deadLetters = makeDeadLetters(name, () => refresh(), signal);
+  const jobs = makeJobs(name, () => refresh(), signal);
   const chartRow = element(
     "div",
     { class: "panels" },
     charts.map(({ node }) => node),
   );
-  const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, deadLetters.node);
+  const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, jobs.node);
   const missing = missingPanel();
   const purge = element("button", { type: "button", class: "danger", onclick: () => openPurge(name, refresh) }, "Purge");
   root.append(queueHead(name, tags, purge), problem, present, missing);
@@ -48,7 +48,7 @@ export function showQueue(root, { name }, { feed, signal }) {
     warnings.hidden = texts.length === 0;
     renderWhenChanged(warnings, texts, () => texts.map((text) => element("p", { class: "alert", role: "alert" }, text)));
     tiles.replaceChildren(...statTiles(queue));
-    deadLetters.show(queue);
+    jobs.show(queue);
   };
 
   let isLoading = false;

@@ -62,5 +62,6 @@ function toJson(letter: DeadLetter): string {
     attempts,
     error,
     deadAt,
+    ref: letter.ref,
   });
 }

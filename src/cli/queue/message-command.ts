@@ -4,6 +4,7 @@
  * Each run has its own process group. So a Ctrl-C at the terminal does not reach it, and ending it also ends what it has started.
  */
 import { type ChildProcessByStdio, spawn } from "node:child_process";
+import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
 import type { PicoClient } from "../../client/pico-client.ts";
 import { errorWithoutStack } from "../../client/queue/error-text.ts";
@@ -25,7 +26,7 @@ const STDERR_GRACE_MS = 200;
 /** A longer key could exceed the system's limit for the environment. */
 const KEY_BYTES_MAX = 32 * KIB;
 
-type Child = ChildProcessByStdio<Writable, null, Readable>;
+type Child = ChildProcessByStdio<Writable, Readable | null, Readable>;
 
 export class MessageCommand {
   /** Each promise resolves with the exit code or signal. */
@@ -44,9 +45,14 @@ export class MessageCommand {
     return this.#running.size;
   }
 
-  /** Rejects unless the command exits with 0, and with a `PicoError` if it cannot be started. */
-  async run(message: QueueMessage, client: PicoClient): Promise<void> {
+  /** Returns the job's result. Rejects unless the command exits with 0, and with a `PicoError` if it cannot be started. */
+  async run(message: QueueMessage, client: PicoClient): Promise<string | null> {
     const child = await this.#start(message);
+    let lastLine: string | null = null;
+    (child.stdout && createInterface(child.stdout))?.on("line", (line) => {
+      lastLine = line;
+      void message.report(line);
+    });
     let errorTail = "";
     child.stderr.setEncoding("utf8").on("data", (text: string) => {
       this.self.errors.write(text);
@@ -62,7 +68,7 @@ export class MessageCommand {
       this.#signal(child, "SIGKILL");
     });
     const exit = await exited;
-    if (exit === 0) return;
+    if (exit === 0) return lastLine;
     const text = `${typeof exit === "number" ? `exit code ${exit}` : `ended by ${exit}`}${errorTail.trim() === "" ? "" : `: ${errorTail.trim()}`}`;
     throw exit === EXIT_CODE_REJECT ? new PermanentError(text) : (inputFailure ?? errorWithoutStack(text));
   }
@@ -76,17 +82,19 @@ export class MessageCommand {
     await Promise.all(this.#running.values());
   }
 
-  async #start({ label, attempt, key }: QueueMessage): Promise<Child> {
+  async #start({ label, attempt, key, ref, hasOutput }: QueueMessage): Promise<Child> {
     const keyText = key === null || key.length > KEY_BYTES_MAX || key.includes(0) ? null : decodeUtf8(key);
     const env = {
       ...this.self.environment,
       PICO_QUEUE: this.queue,
+      PICO_MESSAGE_REF: ref,
       PICO_MESSAGE_POSITION: label,
       PICO_MESSAGE_ATTEMPT: String(attempt),
       PICO_MESSAGE_KEY: keyText ?? undefined,
     };
     try {
-      const child = spawn(this.program, this.programArguments, { env, detached: true, stdio: ["pipe", "inherit", "pipe"] });
+      const stdout = hasOutput ? "pipe" : "inherit";
+      const child = spawn(this.program, this.programArguments, { env, detached: true, stdio: ["pipe", stdout, "pipe"] }) as Child;
       await new Promise((resolve, reject) => child.once("spawn", resolve).on("error", reject));
       return child;
     } catch (error) {

@@ -4,6 +4,7 @@ import { QUEUE_CREATE_COMMAND, QUEUE_SET_COMMAND } from "./create.ts";
 import { QUEUE_DEAD_COMMAND, QUEUE_REDRIVE_COMMAND } from "./dead.ts";
 import { QUEUE_DELETE_COMMAND, QUEUE_PURGE_COMMAND } from "./delete.ts";
 import { QUEUE_DESCRIBE_COMMAND, QUEUE_LS_COMMAND } from "./describe.ts";
+import { QUEUE_JOB_COMMANDS } from "./jobs.ts";
 import { QUEUE_SEND_COMMAND } from "./send.ts";
 import { QUEUE_WORK_COMMAND } from "./work.ts";
 
@@ -22,6 +23,7 @@ export const QUEUE_COMMANDS: CommandGroup = {
     QUEUE_DESCRIBE_COMMAND,
     QUEUE_SEND_COMMAND,
     QUEUE_WORK_COMMAND,
+    ...QUEUE_JOB_COMMANDS,
     QUEUE_DEAD_COMMAND,
     QUEUE_REDRIVE_COMMAND,
     QUEUE_PURGE_COMMAND,

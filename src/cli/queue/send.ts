@@ -2,12 +2,12 @@
 import { PRODUCER_QUEUE_BYTES } from "../../client/core/limits.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
-import { steeringHeaders } from "../../client/queue/send-options.ts";
+import { type SendOptions, steeringHeaders } from "../../client/queue/send-options.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { BATCH_RECORDS_MAX, OFFSET_MAX } from "../../lib/limits.ts";
 import { randomBelow } from "../../lib/random.ts";
-import { QUEUE_DELAY_MS_MAX } from "../../wire/queue-settings.ts";
+import { QUEUE_DELAY_MS_MAX, QUEUE_SETTINGS } from "../../wire/queue-settings.ts";
 import { CLI_PRODUCER_IDS, runUntilInterrupted } from "../append/append.ts";
 import { AppendHints } from "../append/hints.ts";
 import { INPUT_ENCODINGS } from "../append/input-encoding.ts";
@@ -20,6 +20,7 @@ import { openWriteOnlyLines } from "../connection/write-only-lines.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
+import { printLines } from "../output/stream-lines.ts";
 import { type OpenQueue, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 import { readDuration } from "./setting-flags.ts";
 
@@ -43,6 +44,9 @@ export const QUEUE_SEND_COMMAND: CommandDefinition = {
   flags: [
     defineCallFlag("--delay", "DURATION", "deliver this long after sending, up to 30d", null),
     defineCallFlag("--id", "ID", "drop MESSAGE if one with this id was sent recently", null),
+    defineCallFlag("--attempts-max", "NUMBER", "attempts before a message becomes a dead letter", "the queue's"),
+    defineCallFlag("--output", null, "keep the progress and result, for pico queue result", null),
+    defineCallFlag("--ref", null, "print the reference of MESSAGE, as --output also does", null),
     ...RECORD_FLAGS,
     defineCallFlag("--format", FORMATS.join("|"), "whether stdin holds lines of text or JSON values", "auto"),
     defineCallFlag("--encoding", INPUT_ENCODINGS.join("|"), `encoding of stdin: ${INPUT_ENCODINGS.join(", ")}`, "utf-8"),
@@ -72,31 +76,33 @@ export const QUEUE_SEND_COMMAND: CommandDefinition = {
 function checkFlags(values: FlagValues, message: string | undefined): void {
   // An unset shell variable must not become a job.
   if (message === "") throw invalidFlagValue({ text: message, origin: "MESSAGE" }, "is empty; provide a value, or omit it to read stdin");
-  const flag = (message === undefined ? ["--id"] : INPUT_FLAGS).find((name) => values.isGiven(name));
+  const flag = (message === undefined ? ["--id", "--ref"] : INPUT_FLAGS).find((name) => values.isGiven(name));
   if (flag === undefined) return;
   const problem =
     message === undefined
-      ? "needs MESSAGE, because all lines of stdin but the first would be dropped"
+      ? `needs MESSAGE${flag === "--id" ? ", because all lines of stdin but the first would be dropped" : "; or use pico queue jobs"}`
       : "applies only to stdin; omit MESSAGE";
   throw new PicoError("settings", `${flag} ${problem}`, { flag });
 }
 
-function readDelay(values: FlagValues): { readonly delayMs?: number } {
+function readSteering(values: FlagValues): SendOptions {
   const delayMs = readDuration(values, "--delay", 0, QUEUE_DELAY_MS_MAX);
-  return delayMs === undefined ? {} : { delayMs };
+  const attemptsMax = values.number("--attempts-max", 1, QUEUE_SETTINGS.attemptsMax.type.max);
+  return { ...(delayMs !== undefined && { delayMs }), ...(attemptsMax !== null && { attemptsMax }), output: values.isOn("--output") };
 }
 
 async function sendOne({ values, self }: CommandCall, { queue }: OpenQueue, message: string): Promise<void> {
   const { key, headers } = readRecordFlags(values, "pico");
   const id = values.text("--id")?.text;
-  const options = { key: "fixed" in key ? key.fixed : null, headers, ...readDelay(values), ...(id === undefined ? {} : { id }) };
-  await queue.send(utf8Encoder.encode(message), options);
+  const options = { key: "fixed" in key ? key.fixed : null, headers, ...readSteering(values), ...(id === undefined ? {} : { id }) };
+  const ref = await queue.send(utf8Encoder.encode(message), options);
+  if (values.isOn("--ref") || values.isOn("--output")) await printLines(self, [ref]);
   self.errors.write("sent=1\n");
 }
 
 async function sendInput({ values, self }: CommandCall, { settings, queue }: OpenQueue, notice: OutageNotice): Promise<number> {
   const { key, headers } = readRecordFlags(values, "pico");
-  const delay = readDelay(values);
+  const steering = readSteering(values);
   const format = values.choice("--format", FORMATS) ?? "auto";
   const encoding = values.choice("--encoding", INPUT_ENCODINGS);
   const fromLine = values.number("--from-line", 1, OFFSET_MAX) ?? 1;
@@ -108,7 +114,7 @@ async function sendInput({ values, self }: CommandCall, { settings, queue }: Ope
     contentType: null,
     // A delay counts from when its line is read.
     get headers() {
-      return [...headers, ...steeringHeaders(delay, self.clock.nowMs())];
+      return [...headers, ...steeringHeaders(steering, self.clock.nowMs())];
     },
     producerId,
     topicProducerId: producerId,

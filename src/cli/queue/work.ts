@@ -20,9 +20,10 @@ export const QUEUE_WORK_COMMAND: CommandDefinition = {
   summary: "run a command for each message",
   description: [
     "Runs COMMAND without a shell, with the message's body or payload on stdin. The environment has PICO_QUEUE, PICO_MESSAGE_POSITION, " +
-      "PICO_MESSAGE_ATTEMPT, and PICO_MESSAGE_KEY if the key is text.",
+      "PICO_MESSAGE_REF, PICO_MESSAGE_ATTEMPT, and PICO_MESSAGE_KEY if the key is text.",
     `Exit code 0 acknowledges the message, and ${EXIT_CODE_REJECT} makes it a dead letter at once. After any other, it is retried. The ` +
       "end of the command's stderr becomes the error of a dead letter.",
+    "If a job was sent with --output, each line of stdout is a report of progress, and the last one is also its result.",
     "The first Ctrl-C or SIGTERM lets the running commands finish. A second one ends them, and their messages are retried.",
   ],
   operands: [QUEUE_OPERAND, { name: "COMMAND", help: "the program and its arguments, after --", isVariadic: true }],

@@ -1,8 +1,14 @@
 /** A queue's messages as programs receive them, and the errors with which a handler decides what happens to one. */
+
+import { utf8Decoder } from "../../lib/bytes.ts";
+import { JOB_HEADERS } from "../../wire/jobs.ts";
 import { PicoRecord } from "../pico/records.ts";
 
 /** A record of a queue's source. `Value` is what the program says that it sent; nothing checks it. */
 export class QueueRecord<Value = unknown> extends PicoRecord {
+  /** Identifies the job in `PicoQueue.job`, through retries and a redrive. Empty if the server is too old. */
+  readonly ref: string = "";
+
   constructor(
     { seq, timestampMs, key, headers, body, payload, eventTimeMs }: PicoRecord,
     /** The segment or partition that holds the record, or null if the source is a stream. */
@@ -50,6 +56,14 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
     if (this.#abortReason !== null) this.#lease.abort(this.#abortReason);
     return this.#lease.signal;
   }
+
+  /** Whether the job was sent with `output`. */
+  get hasOutput(): boolean {
+    return this.headers.some(({ name, value }) => name === JOB_HEADERS.output && utf8Decoder.decode(value ?? undefined) === "true");
+  }
+
+  /** In `work`, appends a JSON value to the job's output if it has one. Resolves once that is durable or has gone to `onError`. */
+  async report(_value: unknown): Promise<void> {}
 
   /** Used by `work`. */
   static abort(message: QueueMessage, reason: Error): void {

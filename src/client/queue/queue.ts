@@ -1,11 +1,16 @@
 /** A work queue over the Pico protocol: it hands out single messages of a stream or topic to any number of workers. */
+
+import { LISTED_STATES, type ListedState } from "../../wire/jobs.ts";
 import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
 import type { QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
 import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError } from "../core/stream-error.ts";
+import { queryOf } from "../core/stream-path.ts";
+import { readObjects } from "../core/values.ts";
 import type { Transport } from "../http/transport.ts";
+import { type JobStatus, PicoJob, readJob } from "./job.ts";
 import type { DeadLetter, QueueMessage } from "./message.ts";
 import { QueueRoutes, type QueueSettlement, type QueueStatus } from "./routes.ts";
 import { type SendOptions, toMessageRecord } from "./send-options.ts";
@@ -89,13 +94,30 @@ export class PicoQueue<Value = unknown> {
 
   /**
    * Sends one message, and resolves once it is durable. Bytes are sent as they are, and any other value as JSON. Concurrent calls share
-   * requests and keep their order. A request whose response is lost is retried without creating a duplicate.
+   * requests and keep their order. A request whose response is lost is retried without creating a duplicate. Returns the job's reference.
    *
    * Errors: `bad_request` for a value that JSON cannot represent, or an invalid option; `payload_too_large`.
    */
-  async send(value: Value | Uint8Array, options: SendOptions = {}): Promise<void> {
+  async send(value: Value | Uint8Array, options: SendOptions = {}): Promise<string> {
     const record = toMessageRecord(value, options, this.#transport.seams.clock.nowMs());
-    return this.#sender().send(encodePicoNewRecord(record));
+    return this.#sender().send(encodePicoNewRecord(record), record.key);
+  }
+
+  /** Returns the handle of one job without sending a request. Throws `bad_request` if the reference is malformed. */
+  job(ref: string): PicoJob<Value> {
+    return new PicoJob(this.#routes, ref);
+  }
+
+  /** Yields the jobs in one state, or in each state in turn, without leasing them. Pages are fetched on demand. */
+  async *jobs(options: CallOptions & { readonly state?: ListedState; readonly pageSize?: number } = {}): AsyncGenerator<JobStatus<Value>> {
+    checkOptionNames("jobs", options, ["state", "pageSize", "signal"]);
+    for (const state of options.state === undefined ? LISTED_STATES : [options.state]) {
+      for (let cursor: unknown = ""; typeof cursor === "string"; ) {
+        const page = await this.#routes.repeat("GET", `/messages${queryOf({ state, limit: options.pageSize, cursor })}`, options.signal);
+        yield* readObjects(page, "messages").map(readJob<Value>);
+        cursor = page.next;
+      }
+    }
   }
 
   /**
@@ -172,7 +194,7 @@ export class PicoQueue<Value = unknown> {
     let sender = this.#senders.get(this.name);
     if (sender !== undefined) return sender;
     if (this.#senders.size >= SENDERS_MAX) for (const [name, { isIdle }] of this.#senders) if (isIdle) this.#senders.delete(name);
-    sender = new QueueSender(this.#transport, async () => (await this.describe()).source);
+    sender = new QueueSender(this.#transport, this.#routes);
     this.#senders.set(this.name, sender);
     return sender;
   }

@@ -1,4 +1,4 @@
-/** The requests under `/_sys/queues`, and their documents. Each method of `QueueRoutes` makes one attempt. */
+/** The requests under `/_sys/queues`, and their documents. Each method of `QueueRoutes` but `repeat` makes one attempt. */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
 import { REQUEST_BYTES_MAX } from "../../lib/limits.ts";
@@ -16,6 +16,8 @@ export const QUEUES_PATH = "/_sys/queues";
 const EXCHANGE_MS_MAX = 10_000;
 /** The largest message and the rest of its page, if JSON needs six bytes for each of theirs. */
 const RESPONSE_BYTES_MAX = 7 * REQUEST_BYTES_MAX;
+/** Short pauses, so that requests resume soon after a failover. The limit on time ends the retries. */
+export const FAILOVER_RETRY = { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMax: 1000 };
 
 type Signal = AbortSignal | undefined;
 
@@ -42,6 +44,8 @@ export interface QueueStatus extends QueueSettings {
   readonly held?: { readonly bytes: number; readonly seq: number; readonly segment: number | null } | null;
   /** The node that coordinates the queue. */
   readonly nodeId: number;
+  /** What the references of its jobs begin with. */
+  readonly refPrefix?: string;
 }
 
 export interface QueueSettlement {
@@ -106,7 +110,7 @@ export class QueueRoutes {
   async receive(request: ReceiveRequest, signal?: Signal): Promise<Received> {
     const timeoutMs = Math.min(request.waitMs, QUEUE_WAIT_MS_MAX) + this.#exchangeMs;
     const document = await this.#call({ ...this.#request("POST", "/receive", signal, request), timeoutMs, isUrgent: true });
-    return { messages: readObjects(document, "messages").map(readMessage), stale: readStale(document) };
+    return { messages: readObjects(document, "messages").map(withRef(readMessage)), stale: readStale(document) };
   }
 
   /** Returns the stale receipts. */
@@ -122,7 +126,7 @@ export class QueueRoutes {
     signal: Signal,
   ): Promise<{ letters: DeadLetter[]; next?: string }> {
     const document = await this.#call(this.#request("GET", `/dead${queryOf({ limit, cursor })}`, signal));
-    const letters = readObjects(document, "messages").map(readDeadLetter);
+    const letters = readObjects(document, "messages").map(withRef(readDeadLetter));
     return typeof document.next === "string" ? { letters, next: document.next } : { letters };
   }
 
@@ -137,6 +141,17 @@ export class QueueRoutes {
 
   async delete(keepSource: boolean, signal: Signal): Promise<void> {
     await this.#transport.attempt(this.#request("DELETE", keepSource ? "?keepSource=true" : "", signal));
+  }
+
+  /** Retries through a failover. A request with `waitMs` does not compete with the program's own calls of `fetch`. */
+  async repeat(method: HttpRequest["method"], route: string, signal: Signal, document?: object, waitMs?: number): Promise<JsonObject> {
+    const timing = { timeoutMs: (waitMs ?? 0) + this.#transport.timeoutMs, isUrgent: waitMs !== undefined };
+    for (const budget = this.#transport.budget({ ...FAILOVER_RETRY, ...this.#transport.retry }); ; ) {
+      const response = await this.#call({ ...this.#request(method, route, signal, document), ...timing }).catch((error) =>
+        budget.again(error, signal),
+      );
+      if (response) return response;
+    }
   }
 
   get #exchangeMs(): number {
@@ -169,6 +184,10 @@ function readStatus(document: JsonObject): QueueStatus {
   for (const name of ["ready", "leased", "delayed", "dead"]) readInteger(document, name);
   readText(document, "source");
   return { ...document, blocked: document.blocked ?? 0 } as unknown as QueueStatus;
+}
+
+function withRef<Read extends object>(read: (item: JsonObject) => Read): (item: JsonObject) => Read {
+  return (item) => Object.assign(read(item), { ref: item.ref ?? "" });
 }
 
 function readMessage(item: JsonObject): QueueMessage {

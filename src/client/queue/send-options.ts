@@ -1,10 +1,12 @@
 /** Turns the arguments of `send` into a record. */
 import type { NewRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX } from "../../wire/queue-settings.ts";
+import { JOB_HEADERS } from "../../wire/jobs.ts";
+import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../wire/queue-settings.ts";
 import { binaryOf, invalidInput } from "../core/input.ts";
 import { encodeJson } from "../core/json-input.ts";
 import { checkOptionNames } from "../core/option-names.ts";
+import { checkInteger } from "../group/options.ts";
 import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../pico/record-input.ts";
 
 export interface SendOptions extends PicoRecordFields {
@@ -14,9 +16,13 @@ export interface SendOptions extends PicoRecordFields {
   readonly deliverAt?: Date | number;
   /** The message is dropped if one with this id was sent within the queue's `deduplicationMs`. */
   readonly id?: string;
+  /** Replaces the queue's `attemptsMax` for this job. */
+  readonly attemptsMax?: number;
+  /** Stores what the handler reports and returns, for `PicoJob.result`. @default false */
+  readonly output?: boolean;
 }
 
-const OPTION_NAMES: readonly string[] = ["key", "headers", "delayMs", "deliverAt", "id"] satisfies (keyof SendOptions)[];
+const OPTION_NAMES = ["key", "headers", "delayMs", "deliverAt", "id", "attemptsMax", "output"] satisfies (keyof SendOptions)[];
 
 /** Throws `bad_request`. */
 export function toMessageRecord(value: unknown, options: SendOptions, nowMs: number): NewRecord {
@@ -28,7 +34,7 @@ export function toMessageRecord(value: unknown, options: SendOptions, nowMs: num
 }
 
 /** Throws `bad_request`. */
-export function steeringHeaders({ delayMs, deliverAt, id }: SendOptions, nowMs: number): PicoHeaderInput[] {
+export function steeringHeaders({ delayMs, deliverAt, id, attemptsMax, output }: SendOptions, nowMs: number): PicoHeaderInput[] {
   const headers: PicoHeaderInput[] = [];
   if (delayMs !== undefined && deliverAt !== undefined) throw invalidInput("delayMs cannot be combined with deliverAt; use one of them");
   if (delayMs !== undefined) {
@@ -51,5 +57,10 @@ export function steeringHeaders({ delayMs, deliverAt, id }: SendOptions, nowMs: 
     }
     headers.push({ name: MESSAGE_HEADERS.messageId, value: id });
   }
+  if (attemptsMax !== undefined) {
+    checkInteger("attemptsMax", attemptsMax, 1, QUEUE_SETTINGS.attemptsMax.type.max);
+    headers.push({ name: JOB_HEADERS.attemptsMax, value: String(attemptsMax) });
+  }
+  if (output) headers.push({ name: JOB_HEADERS.output, value: "true" });
   return headers;
 }

@@ -7,6 +7,9 @@
  *   to a loss.
  * - Unlike a `Producer`, it survives a failure. Messages are independent, so one that is rejected fails only its own call.
  */
+
+import { hashKey, hashKeyless } from "../../lib/key-hash.ts";
+import { formatRef, UNKNOWN_ORIGIN } from "../../wire/jobs.ts";
 import { joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 import {
   CLIENT_ATTEMPTS_MAX,
@@ -21,35 +24,36 @@ import { pathOf } from "../core/stream-path.ts";
 import type { Transport } from "../http/transport.ts";
 import { epochAbove, generateEpoch } from "../producer/epochs.ts";
 import { ProducerQueue } from "../producer/queue.ts";
-import { appendHeaders, readTopicAppend } from "../topic/append.ts";
+import { acksOf, appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
 import { afterMicrotasks } from "./after-microtasks.ts";
+import { FAILOVER_RETRY, type QueueRoutes, type QueueStatus } from "./routes.ts";
 
 /** All senders share this many producer ids, because a stream remembers each id for days and holds at most 10,000. */
 const PRODUCER_IDS = 2048;
 /** Messages queued or in flight, and calls waiting for space. A burst of sends is rarely awaited one by one. */
 const MESSAGES_MAX = 10 * PRODUCER_CALLS_WAITING_MAX;
-/** Short pauses, so that sending resumes soon after a failover. The limit on time ends the retries. */
-const RETRY = { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMax: 1000 };
 /** The rejections that one message of a batch can cause. */
 const MESSAGE_ERRORS: readonly StreamErrorCode[] = ["payload_too_large", "schema_violation", "bad_request"];
 
 interface Outgoing {
   readonly bytes: Uint8Array;
-  readonly waiter: { resolve(): void; reject(reason: unknown): void };
+  readonly keyHash: number | null;
+  readonly waiter: { resolve(ref: string): void; reject(reason: unknown): void };
 }
 
 export class QueueSender {
   readonly #transport: Transport;
-  readonly #findSource: () => Promise<string>;
+  readonly #routes: QueueRoutes;
   readonly #queue = new ProducerQueue<Outgoing>({ bytesMax: PRODUCER_QUEUE_BYTES, recordsMax: MESSAGES_MAX, waitingMax: MESSAGES_MAX });
   /** Both are forgotten after a failure, because the queue may have been recreated. */
-  #source: string | null = null;
+  #source: Pick<QueueStatus, "source" | "refPrefix"> | null = null;
   #stamp: ProducerStamp | null = null;
   #isRunning = false;
+  #layout: { readonly version: number | null; readonly partitions: number } | null = null;
 
-  constructor(transport: Transport, findSource: () => Promise<string>) {
+  constructor(transport: Transport, routes: QueueRoutes) {
     this.#transport = transport;
-    this.#findSource = findSource;
+    this.#routes = routes;
   }
 
   get isIdle(): boolean {
@@ -61,10 +65,10 @@ export class QueueSender {
     this.#source = null;
   }
 
-  /** Takes an encoded record, and resolves once it is durable. */
-  send(bytes: Uint8Array): Promise<void> {
+  /** Takes an encoded record, and resolves with its reference once it is durable. */
+  send(bytes: Uint8Array, key: Uint8Array | null): Promise<string> {
     return new Promise((resolve, reject) => {
-      void this.#queue.add({ bytes, waiter: { resolve, reject } });
+      void this.#queue.add({ bytes, keyHash: key && hashKey(key), waiter: { resolve, reject } });
       if (!this.#isRunning) void this.#run();
     });
   }
@@ -84,9 +88,12 @@ export class QueueSender {
   /** Settles the call of every message. Halves a rejected batch until the cause is alone. */
   async #store(batch: readonly Outgoing[]): Promise<void> {
     try {
-      this.#source ??= await this.#findSource();
-      await this.#append(this.#source, joinPicoBinaryAppend(batch.map(({ bytes }) => bytes)));
-      for (const { waiter } of batch) waiter.resolve();
+      this.#source ??= await this.#transport.repeat(() => this.#routes.describe(undefined), undefined);
+      const { source, refPrefix = "0" } = this.#source;
+      const [stamp, result] = await this.#append(source, joinPicoBinaryAppend(batch.map(({ bytes }) => bytes)));
+      // The messages are stored, so a failure to find them must not make their callers send them again.
+      const refs = await this.#refsOf(batch, refPrefix, stamp, result).catch(() => []);
+      for (const [at, { waiter }] of batch.entries()) waiter.resolve(refs[at] ?? formatRef(refPrefix, UNKNOWN_ORIGIN));
     } catch (error) {
       if (this.#source !== null && isStreamError(error) && !error.isOutcomeUnknown && MESSAGE_ERRORS.includes(error.code)) {
         if (batch.length === 1) return batch[0]?.waiter.reject(error);
@@ -99,17 +106,34 @@ export class QueueSender {
     }
   }
 
-  async #append(source: string, body: Uint8Array<ArrayBuffer>): Promise<void> {
-    const budget = this.#transport.budget({ ...RETRY, ...this.#transport.retry });
+  /** The response to a retry has no offsets, and one from several partitions does not say how many there are. The server then finds them. */
+  async #refsOf(batch: readonly Outgoing[], prefix: string, stamp: ProducerStamp, result: TopicAppendResult): Promise<string[]> {
+    const { parts, version } = result;
+    // A topic that was created again has the same versions, but makes the sender start a new epoch.
+    if (stamp.seq === 0) this.#layout = null;
+    const keyless = hashKeyless(stamp.id, stamp.epoch, stamp.seq);
+    const hashes = batch.map(({ keyHash }) => keyHash ?? keyless);
+    const acks = parts.length === 1 || this.#layout?.version === version ? acksOf(parts, hashes, this.#layout?.partitions ?? null) : [];
+    const refs = acks.flatMap(({ segment: segmentId, seq: offset, timestampMs }) =>
+      offset === null || timestampMs === null ? [] : formatRef(prefix, { segmentId, offset, timestampMs }),
+    );
+    if (refs.length === batch.length) return refs;
+    const found = await this.#routes.repeat("POST", "/locate", undefined, { ...stamp, digests: batch.map(({ bytes }) => hashKey(bytes)) });
+    this.#layout = { version, partitions: Number(found.partitions) };
+    return found.refs as string[];
+  }
+
+  async #append(source: string, body: Uint8Array<ArrayBuffer>): Promise<[ProducerStamp, TopicAppendResult]> {
+    const budget = this.#transport.budget({ ...FAILOVER_RETRY, ...this.#transport.retry });
     for (let restamps = 0; ; ) {
       const stamp = this.#stamp ?? this.#newStamp();
       this.#stamp = stamp;
       try {
         const headers = appendHeaders(stamp, null);
         const response = await this.#transport.attempt({ method: "POST", path: pathOf(source), headers, body, isRepeatable: true });
-        readOutcome(() => readTopicAppend(response));
+        const result = readOutcome(() => readTopicAppend(response));
         this.#stamp = { ...stamp, seq: stamp.seq + 1 };
-        return;
+        return [stamp, result];
       } catch (error) {
         if (isStreamError(error) && isStampRejected(error) && restamps++ < CLIENT_ATTEMPTS_MAX) this.#stamp = this.#replace(stamp, error);
         else await budget.again(error);

@@ -16,6 +16,7 @@ import type { Transport } from "../http/transport.ts";
 import { afterMicrotasks } from "./after-microtasks.ts";
 import { errorReport, errorWithoutStack } from "./error-text.ts";
 import { Isolation } from "./isolation.ts";
+import { runWithOutput } from "./job-output.ts";
 import { Leases } from "./leases.ts";
 import { PermanentError, QueueMessage, RetryLaterError } from "./message.ts";
 import { Outcomes } from "./outcomes.ts";
@@ -260,7 +261,8 @@ export class QueueWorker {
     const { timeoutMs } = this.#settings;
     let running: unknown;
     const run = (): unknown => {
-      running = Promise.resolve(this.#handler(message));
+      const onError = (error: Error): void => this.#report(error, message);
+      running = Promise.resolve(message.hasOutput ? runWithOutput(this.#routes, message, this.#handler, onError) : this.#handler(message));
       return running;
     };
     this.#freeSlots -= 1;

@@ -115,11 +115,12 @@ async function targetsOf(ports: { readonly admin: number; readonly durableStream
   const durableStreams = ["/{name}", "/_streams/{name}", "/_sys/topics/{name}", "/_sys/sign", "/_sys/sqs-keys"];
   // A join waits for the group's earlier members to join again, which the fuzzer never does.
   const joinPath = "/pico/_groups/{group}/members";
-  // A receive waits for as long as the fuzzer asks it to.
+  // A receive, like a read of output, waits for as long as the fuzzer asks it to.
   const receivePath = "/pico/_sys/queues/{queue}/receive";
+  const outputPath = "/pico/_sys/queues/{queue}/messages/{ref}/output";
   // The fuzzer would invent webhook URLs, which the server would resolve and call.
   const subscriptions = Object.keys(document.paths).filter((path) => path.startsWith("/__ds/") || path.includes("/_sys/subscriptions"));
-  const excluded = [...durableStreams, joinPath, receivePath, ...subscriptions];
+  const excluded = [...durableStreams, joinPath, receivePath, outputPath, ...subscriptions];
   return [
     {
       name: "admin listener",

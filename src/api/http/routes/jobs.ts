@@ -175,7 +175,7 @@ const report = route({
   permission: requireConsume,
   traffic: "append",
   summary: "Report progress or a result",
-  description: "A result also acknowledges the job. With neither, the request reports that an attempt has started.",
+  description: "Acknowledge the job after its result. With neither, the request reports that an attempt has started.",
   body: {
     description: "Any JSON values. With `seq`, which must increase within a delivery, a repeated request appends nothing.",
     schema: t.Object(

@@ -43,29 +43,22 @@ export class Outputs {
     await this.#read(origin, null);
   }
 
-  /** A result also acknowledges the job. So does any report that finds a result, which a crash has left without its acknowledgement. */
   async write(origin: JobOrigin, { receipt, seq, progress, result }: Report): Promise<ReportStatus> {
-    const { state, cluster, store } = this.context;
+    const { cluster, store } = this.context;
     const name = this.#nameOf(origin);
-    const lease = parseReceipt(receipt);
-    const entry = lease?.leaseId ? state.entries.find(lease.streamId, lease.offset) : undefined;
+    const leaseId = parseReceipt(receipt)?.leaseId;
     const job = await this.#find(origin);
-    if (entry === undefined || job?.receipt !== receipt || job.state === "dead") {
-      return job === null && (await this.#events(name, null)).last?.type === "result" ? "finished" : "stale";
-    }
+    if (!leaseId || job?.receipt !== receipt || job.state === "dead") return "stale";
     const events: JobEvent[] = progress.map((value) => ({ type: "progress", value }));
     if (result !== undefined) events.push({ type: "result", value: result });
     if (events.length === 0) events.push({ type: "started", attempt: job.attempts });
     await Promise.all([store(), cluster.ensure(name, "application/json", TTL_SECONDS)]);
-    const order = seq === null ? null : [lease?.leaseId, seq].map((each) => String(each).padStart(16, "0")).join("-");
-    const isOpen = await this.#append(name, events, order);
-    if (isOpen && result === undefined) return "running";
-    if ((await this.#events(name, null)).last?.type !== "result") {
-      if (isOpen || entry.state === "settled") return "stale";
-      throw new PicoError("conflict", `the job's output ${name} has been closed without a result`);
-    }
-    if (entry.state !== "dead" && entry.leaseId === lease?.leaseId) state.entries.remove(entry);
-    return "finished";
+    const order = seq === null ? null : [leaseId, seq].map((each) => String(each).padStart(16, "0")).join("-");
+    if ((await this.#append(name, events, order)) && result === undefined) return "running";
+    const { last } = await this.#events(name, null);
+    if (last?.type === "result") return "finished";
+    if (last?.type === "removed") return "stale";
+    throw new PicoError("conflict", `nothing was appended to ${name}, because it has been closed or seq did not increase`);
   }
 
   /** Waits for an event at `from`, or for the job's end. Without `from`, it waits only for the end. */

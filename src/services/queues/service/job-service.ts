@@ -4,7 +4,7 @@ import type { Permission } from "../../../lib/auth/scope.ts";
 import { SUBJECT_HEADER } from "../../../lib/auth/subject-header.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { hashKey } from "../../../lib/key-hash.ts";
-import { requireFeature } from "../../../metadata/commands/features.ts";
+import { hasFeature, requireFeature } from "../../../metadata/commands/features.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { JobState, ListedState } from "../../../wire/jobs.ts";
@@ -86,12 +86,12 @@ export class QueueJobs implements JobService {
   async locate(stamp: SentStamp, digests: readonly number[]): Promise<{ origins: JobOrigin[]; partitions: number }> {
     const { metadata, cluster } = this.deps;
     const source = sourceOfQueue(await this.findQueue("send"));
-    requireFeature(metadata.view, "singleJobs");
     await refreshView(metadata);
     const streams = streamsOf(metadata.view, source);
     const found = new Map(digests.map((digest): [number, JobOrigin[]] => [digest, []]));
     let missing = UNKNOWN_ORIGIN;
-    for (const { streamId, segment } of streams) {
+    // An older owner cannot say, and a send must not wait for its upgrade.
+    for (const { streamId, segment } of hasFeature(metadata.view, "singleJobs") ? streams : []) {
       const sinceMs = await cluster.timeOfAppend(streamId, stamp);
       if (sinceMs === null) continue;
       const bounds = await Promise.all([sinceMs, sinceMs + 1].map((atMs) => cluster.knownTails([streamId], { sinceMs: atMs })));

@@ -1,0 +1,122 @@
+/** The panel of a queue's jobs: a tab for each state, a page at a time, a search by reference, and buttons for all jobs of a tab. */
+import { confirmByName, openDialog, showToast } from "../dialogs.js";
+import { element, renderWhenChanged, setText } from "../dom.js";
+import { formatCount, formatNumberOf } from "../format.js";
+import { errorMessage } from "../requests.js";
+import { changeAllJobs, findJob, listJobs, purgeQueue, redriveQueue } from "./api.js";
+import { makeJobRow } from "./job-row.js";
+
+const PAGE_JOBS = 25;
+const TABS = {
+  ready: ["Ready", "No job waits for a worker."],
+  leased: ["Leased", "No job is running."],
+  delayed: ["Delayed", "No job waits for a delay or a retry."],
+  dead: ["Dead", "None. A job appears here after its last attempt fails."],
+};
+
+/** `refresh` reloads the queue after an action. Returns `{ node, show(queue) }`. */
+export function makeJobs(name, refresh, signal) {
+  let state = null;
+  /** The cursors of the pages up to the one that is shown. */
+  let cursors = [""];
+  let next;
+  /** Rows outlive a reload, so that an open one stays open. */
+  let rows = new Map();
+  let loading = null;
+
+  const turn = (wanted, pages) => {
+    [state, cursors, search.value] = [wanted, pages, ""];
+    void load();
+  };
+  const tabs = Object.keys(TABS).map((each) => [each, button(TABS[each][0], null, () => turn(each, [""]))]);
+  const older = button("Older", null, () => turn(state, cursors.slice(0, -1)));
+  const newer = button("Newer", null, () => turn(state, [...cursors, next]));
+  const search = element("input", {
+    type: "search",
+    placeholder: "Find by reference",
+    "aria-label": "Find by reference",
+    oninput: () => load(),
+  });
+  const actions = element("div", { class: "acts" });
+  const problem = element("p", { class: "form-problem", role: "alert" });
+  const list = element("div", { class: "jobs" });
+  const empty = element("p", { class: "empty-line" }, "Waiting for the node");
+  const node = element(
+    "section",
+    { class: "panel job-panel", "aria-label": "Jobs" },
+    element("nav", { class: "tabs", "aria-label": "States" }, ...tabs.map(([, tab]) => tab)),
+    element("div", { class: "job-tools" }, search, actions),
+    problem,
+    list,
+    empty,
+    element("div", { class: "acts" }, older, newer),
+  );
+
+  const render = (page, isSearch) => {
+    next = page.next;
+    rows = new Map(page.messages.map(({ ref }) => [ref, rows.get(ref) ?? makeJobRow(name, refresh, signal)]));
+    for (const job of page.messages) rows.get(job.ref).show(job, isSearch);
+    renderWhenChanged(list, [...rows.keys()], () => Array.from(rows.values(), (row) => row.node));
+    renderWhenChanged(actions, state, () => buttonsForAll(name, state, refresh));
+    for (const [each, tab] of tabs) tab.setAttribute("aria-pressed", String(each === state && !isSearch));
+    setText(empty, next === undefined ? TABS[state][1] : "None in this part of the queue.");
+    empty.hidden = isSearch || rows.size > 0;
+    actions.hidden = isSearch || rows.size === 0;
+    older.hidden = isSearch || cursors.length === 1;
+    newer.hidden = next === undefined;
+  };
+  const load = async () => {
+    const ref = search.value.trim();
+    const request =
+      ref === ""
+        ? listJobs(name, { state, cursor: cursors.at(-1), limit: PAGE_JOBS, signal })
+        : findJob(name, ref, signal).then((job) => ({ messages: [job] }));
+    loading = request;
+    const [{ value: page, reason }] = await Promise.allSettled([request]);
+    if (loading !== request || signal.aborted) return;
+    loading = null;
+    setText(problem, page === undefined ? errorMessage(reason) : "");
+    if (page?.messages.length === 0 && page.next === undefined && cursors.length > 1) turn(state, [""]);
+    else if (page !== undefined || ref !== "") render(page ?? { messages: [] }, ref !== "");
+  };
+  const show = (queue) => {
+    state ??= ["dead", "leased", "ready", "delayed"].find((each) => queue[each] > 0) ?? "ready";
+    for (const [each, tab] of tabs) setText(tab, `${TABS[each][0]} (${formatCount(queue[each])})`);
+    if (loading === null) void load();
+  };
+  return { node, show };
+}
+
+function button(label, kind, onclick) {
+  return element("button", { type: "button", class: kind, onclick }, label);
+}
+
+function buttonsForAll(name, state, refresh) {
+  const noun = state === "dead" ? "dead letter" : `${state} job`;
+  const submitting = (done, act) => async () => {
+    showToast(`${done} ${formatNumberOf(await act(), noun)}`);
+    await refresh();
+  };
+  const repeat = (verb, text, submit) =>
+    button(`${verb} all`, "primary", () =>
+      openDialog({ title: `${verb} all ${noun}s`, content: element("p", {}, text), submitLabel: verb, submit }),
+    );
+  const remove = (verb, consequence, submit) =>
+    button(`${verb} all`, "danger", () =>
+      confirmByName({ title: `${verb} all ${noun}s`, name, noun: "queue", consequence, submitLabel: `${verb} permanently`, submit }),
+    );
+  if (state === "dead") {
+    const redrive = submitting("Redrove", () => redriveQueue(name));
+    const discard = submitting("Discarded", () => purgeQueue(name, true));
+    return [
+      repeat("Redrive", "Each is delivered again, with fresh attempts. Fix the cause of the errors first.", redrive),
+      remove("Discard", "They can then no longer be redriven.", discard),
+    ];
+  }
+  const run = submitting("Ended the wait of", () => changeAllJobs(name, state, "retry"));
+  const cancel = submitting("Cancelled", () => changeAllJobs(name, state, "cancel"));
+  return [
+    ...(state === "delayed" ? [repeat("Run", "They become ready one by one, so keep this page open.", run)] : []),
+    remove("Cancel", "They are cancelled one by one, so keep this page open. Purge empties a large queue faster.", cancel),
+  ];
+}

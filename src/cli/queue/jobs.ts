@@ -1,0 +1,83 @@
+/** The `pico queue` commands for single jobs. */
+import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
+import { JobError, type JobStatus, type PicoJob } from "../../client/queue/job.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { OFFSET_MAX } from "../../lib/limits.ts";
+import { LISTED_STATES } from "../../wire/jobs.ts";
+import { RETRY_FLAG, readRetryMs } from "../connection/client-flags.ts";
+import { OutageNotice } from "../connection/outage-notice.ts";
+import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
+import { escapeField } from "../output/escaped-bytes.ts";
+import { printLines } from "../output/stream-lines.ts";
+import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
+
+const JSON_FLAG = defineCallFlag("--json", null, "print one JSON object per job, with the key and headers", null);
+const COLUMNS = "Tabs separate the columns: reference, state, attempts, end of the delay or lease, last error and body.";
+
+export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
+  {
+    name: "jobs",
+    summary: "list jobs without leasing them",
+    description: [COLUMNS],
+    operands: [QUEUE_OPERAND],
+    flags: [
+      defineCallFlag("--state", "STATE", `one of ${LISTED_STATES.join(", ")}`, "all"),
+      defineCallFlag("--limit", "NUMBER", "print at most this many", "all"),
+      JSON_FLAG,
+    ],
+    isClient: true,
+    examples: [{ line: "pico queue jobs emails --state delayed", description: "show what waits for a retry, and why" }],
+    run(call) {
+      let left = call.values.number("--limit", 1, OFFSET_MAX) ?? OFFSET_MAX;
+      const state = call.values.choice("--state", LISTED_STATES);
+      return withQueue(call, async ({ queue }) => {
+        for await (const job of queue.jobs(state === null ? {} : { state })) {
+          await printJob(call, job);
+          if (--left === 0) break;
+        }
+      });
+    },
+  },
+  {
+    ...forOneJob("job", "print one job", COLUMNS, async (job, call) => printJob(call, await job.describe())),
+    flags: [JSON_FLAG, RETRY_FLAG],
+  },
+  forOneJob("cancel", "cancel a job, or discard a dead letter", "A running job loses its lease.", async (job, { self }) => {
+    self.errors.write(`cancelled=${await job.cancel()}\n`);
+  }),
+  forOneJob("retry", "run a delayed job now, or redrive a dead letter", "Any other job stays as it is.", async (job, { self }) => {
+    self.errors.write(`retried=${await job.retry()}\n`);
+  }),
+  forOneJob("result", "wait for a job's result", "Prints it as JSON, and the progress on stderr.", async (job, { self }) => {
+    const result = await job.result({ onProgress: (value) => self.errors.write(`${JSON.stringify(value)}\n`) }).catch((error: unknown) => {
+      throw error instanceof JobError ? new PicoError("gone", `the job is ${error.reason}: ${escapeField(error.message)}`) : error;
+    });
+    await printLines(self, [JSON.stringify(result)]);
+  }),
+];
+
+function forOneJob(name: string, summary: string, text: string, use: (job: PicoJob, call: CommandCall) => unknown): CommandDefinition {
+  return {
+    name,
+    summary,
+    description: [text],
+    operands: [QUEUE_OPERAND, { name: "REF", help: "the job's reference, from pico queue jobs or pico queue send --ref" }],
+    flags: [RETRY_FLAG],
+    isClient: true,
+    examples: [{ line: `pico queue ${name} emails "$ref"`, description: summary }],
+    run(call) {
+      const notice = new OutageNotice(call.self, readRetryMs(call.values));
+      return withQueue(call, async ({ queue }) => use(queue.job(call.operands[1] ?? ""), call), notice);
+    },
+  };
+}
+
+function printJob({ self, values }: CommandCall, { ref, state, attempts, dueAtMs: dueAt, error, message }: JobStatus): Promise<unknown> {
+  if (values.isOn("--json")) {
+    const record: object | null = message && JSON.parse(encodePicoJsonRecord({ ...message, offset: message.seq }));
+    return printLines(self, [JSON.stringify({ ref, state, attempts, dueAt, error, ...record, payload: message?.payload ?? undefined })]);
+  }
+  const due = dueAt === null ? "-" : new Date(dueAt).toISOString();
+  return printLines(self, [[ref, state, attempts, due, escapeField(error ?? "-"), escapeField(message?.body ?? "-")].join("\t")]);
+}
