@@ -32,8 +32,8 @@ export interface ServingNode {
 }
 
 /** Starts a node and waits until it is serving. Throws with its stderr if it exits first. */
-export async function serveNode(dataDirectory: string, flags: readonly string[] = []): Promise<ServingNode> {
-  const args = ["serve", "--data-dir", dataDirectory, "--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0", "--no-admin", ...flags];
+export async function serveNode(dataDirectory: string, flags: readonly string[] = [], listen = "127.0.0.1:0"): Promise<ServingNode> {
+  const args = ["serve", "--data-dir", dataDirectory, "--listen", listen, "--ds-listen", "127.0.0.1:0", "--no-admin", ...flags];
   const child = Bun.spawn([...program, ...args], { cwd: "/", env: cleanEnvironment(), stdio: ["ignore", "pipe", "pipe"] });
   const errors = child.stderr.text();
   let stdout = "";

@@ -152,3 +152,16 @@ test("the first interrupt lets commands finish, and the second ends them", async
   expect(await working).toMatchObject({ exitCode: 130, errors: expect.stringContaining("ended by SIGTERM") });
   expect(await client.queue("stopped").describe()).toMatchObject({ ready: 1, leased: 0, delayed: 1 });
 });
+
+test("single jobs are listed, run now and cancelled, and a command's stdout is their progress and result", async () => {
+  await start("create single");
+  const ref = (await start("send single abc --output --delay 1h --attempts-max 1")).output.trim();
+  const other = (await start("send single other --output")).output.trim();
+  expect((await start("jobs single --state delayed")).output).toMatch(new RegExp(`^${ref}\tdelayed\t0\t.+Z\t-\tabc\n$`));
+  expect((await start(`retry single ${ref}`)).errors).toBe("retried=true\n");
+  expect((await start(`cancel single ${other}`)).errors).toBe("cancelled=true\n");
+  expect(JSON.parse((await start(`job single ${ref} --json`)).output)).toMatchObject({ state: "ready", body: "abc" });
+  await start("work single --until-empty", shell("echo half; tr a-z A-Z"));
+  expect(await start(`result single ${ref}`)).toEqual({ exitCode: 0, output: '"ABC"\n', errors: '"half"\n"ABC"\n' });
+  expect(await start(`result single ${other}`)).toMatchObject({ exitCode: 1, errors: expect.stringContaining("was cancelled") });
+});

@@ -19,7 +19,7 @@ describeInBrowser("work queues", () => {
   }, TEST_MS_MAX);
 
   test(
-    "lists queues, shows the counts and dead letters of one, and redrives and purges them",
+    "lists queues, shows the counts and jobs of one, and acts on one job and on all",
     async () => {
       const page = await dashboard.open("#/queues");
       await page.getByText("No queues yet").waitFor();
@@ -40,15 +40,28 @@ describeInBrowser("work queues", () => {
       await page.getByText("at job0").waitFor();
       await page.getByRole("button", { name: "Newer" }).click();
       await page.getByText(`error 26: ${HOSTILE}`).waitFor();
-      expect([await page.locator(".dead-letters tbody tr").count(), await dashboard.hasRun(page)]).toEqual([2, false]);
+      expect([await page.locator(".job").count(), await dashboard.hasRun(page)]).toEqual([2, false]);
 
-      await page.getByRole("button", { name: "Redrive all" }).click();
-      await page.getByRole("button", { name: "Redrive", exact: true }).click();
-      await Promise.all([tile("Ready", 30), tile("Dead", 0), page.getByText("None. A message appears here").waitFor()]);
+      const click = (name: string) => page.getByRole("button", { name, exact: true }).first().click();
+      await click("Redrive");
+      await Promise.all([tile("Ready", 4), page.getByText("error 25:").waitFor({ state: "detached" })]);
+      await click("Discard");
+      await click("Remove the job");
+      await tile("Dead", 25);
+      await click("Delayed (1)");
+      await click("Run all");
+      await click("Run");
+      await tile("Ready", 5);
+      await page.getByLabel("Find by reference").fill(failed[26]?.ref ?? "");
+      await page.getByText("The queue no longer holds this job").waitFor();
+      await click("Dead (25)");
+      await click("Redrive all");
+      await page.getByRole("dialog").getByRole("button", { name: "Redrive", exact: true }).click();
+      await Promise.all([tile("Ready", 30), tile("Dead", 0), page.getByText("None. A job appears here").waitFor()]);
       await page.getByRole("button", { name: "Purge" }).click();
       await page.getByLabel("Type the name of the queue to confirm").fill(QUEUE);
       await page.getByRole("button", { name: "Purge permanently" }).click();
-      await page.getByText("Discarded 31 messages").waitFor();
+      await page.getByText("Discarded 30 messages").waitFor();
       await queue.delete();
       await page.getByText("Queue not found").waitFor();
     },

@@ -3,7 +3,8 @@
  * - An acknowledged message is never delivered again, and a duplicate or a second dead letter of it is never delivered at all.
  * - A message has one lease at a time, and so has a key if the queue is ordered.
  * - The messages of a key are delivered in order, a delayed message is not delivered early, and attempts are counted.
- * - In the end, every message that was sent has been acknowledged.
+ * - A cancelled message is not delivered to a later receive, and only one that was acknowledged or cancelled is reported as done.
+ * - In the end, every message that was sent has been acknowledged or cancelled.
  *
  * Responses overtake each other, so deliveries are ordered by their lease ids, which are positions in the queue's log.
  */
@@ -11,6 +12,7 @@ import { utf8Decoder } from "../../../src/lib/bytes.ts";
 import { dueTimeOf } from "../../../src/services/queues/message-format.ts";
 import type { Message } from "../../../src/services/queues/queue-service.ts";
 import { parseReceipt } from "../../../src/services/queues/receipt.ts";
+import type { JobState } from "../../../src/wire/jobs.ts";
 import type { QueueOptions } from "../scenario/queue-options.ts";
 import type { World } from "../world/world.ts";
 
@@ -20,6 +22,11 @@ export interface SentMessage {
   /** Increases with each message of a key. */
   readonly number: number;
   isStored: boolean;
+  sendCount: number;
+  /** These may have taken effect, with or without a response. */
+  readonly requested: Set<"cancel" | "retry">;
+  /** When a cancel was confirmed. */
+  cancelledMs: number | null;
   readonly deliveries: Delivery[];
 }
 
@@ -54,9 +61,31 @@ export class QueueChecker {
 
   plan(key: string | null): SentMessage {
     const number = this.#byLabel.size;
-    const sent: SentMessage = { label: `m${number}`, key, number, isStored: false, deliveries: [] };
+    const sent: SentMessage = {
+      label: `m${number}`,
+      key,
+      number,
+      isStored: false,
+      sendCount: 0,
+      requested: new Set(),
+      cancelledMs: null,
+      deliveries: [],
+    };
     this.#byLabel.set(sent.label, sent);
     return sent;
+  }
+
+  find({ record }: Pick<Message, "record">): SentMessage | undefined {
+    return this.#byLabel.get(utf8Decoder.decode(record.body ?? undefined));
+  }
+
+  sawChange(sent: SentMessage, action: "cancel" | "retry", previous: JobState, mayHaveBeenCancelled: boolean): void {
+    const { world } = this.deps;
+    const mayBeDone = mayHaveBeenCancelled || sent.deliveries.some(({ ack }) => ack !== "none");
+    world.trace.count(`queue ${action} of a ${previous} job`);
+    if (previous === "done") world.check(mayBeDone, () => `${sent.label} is reported as done, but was neither acknowledged nor cancelled`);
+    else world.check(sent.cancelledMs === null, () => `${sent.label} is ${previous} after its cancel`);
+    if (action === "cancel") sent.cancelledMs ??= world.nowMs;
   }
 
   /** `requestedMs` is when the receive was sent. */
@@ -80,7 +109,8 @@ export class QueueChecker {
       delivery.isRedriven ? "queue delivers a dead letter" : message.attempt > 1 ? "queue delivers again" : "queue delivers",
     );
     world.check(message.attempt <= (settings.attemptsMax ?? message.attempt), () => `${sent.label} has attempt ${message.attempt}`);
-    this.#checkDelay(delivery);
+    world.check(requestedMs <= (sent.cancelledMs ?? requestedMs), () => `${sent.label} is delivered after its cancel`);
+    if (!sent.requested.has("retry")) this.#checkDelay(delivery);
     for (const other of sent.deliveries) this.#checkSameMessage(...inOrder(other, delivery));
     sent.deliveries.push(delivery);
     if (!settings.ordered || sent.key === null || delivery.isRedriven) return delivery;
@@ -105,10 +135,13 @@ export class QueueChecker {
 
   /** Call it once the queue reports that it is empty. */
   checkAllAcknowledged(): void {
-    for (const { label, isStored, deliveries } of this.#byLabel.values()) {
+    for (const { label, isStored, deliveries, requested } of this.#byLabel.values()) {
       const last = deliveries.toSorted((left, right) => left.leaseId - right.leaseId).at(-1);
       const isSettled = last === undefined ? !isStored : last.ack !== "none";
-      this.deps.world.check(isSettled, () => `${label} is lost: the queue is empty, but it was not acknowledged`);
+      this.deps.world.check(
+        isSettled || requested.has("cancel"),
+        () => `${label} is lost: the queue is empty, but it was not acknowledged`,
+      );
     }
   }
 
@@ -137,7 +170,7 @@ export class QueueChecker {
       earlier.sent.number < later.sent.number && earlier.leaseId < later.leaseId,
       () => `${what}, which is out of order`,
     );
-    this.#checkLeaseOver(earlier, later, what);
+    if (!earlier.sent.requested.has("cancel")) this.#checkLeaseOver(earlier, later, what);
   }
 
   #checkLeaseOver(earlier: Delivery, later: Delivery, what: string): void {

@@ -24,6 +24,9 @@ export class QueueRequests {
   ) {}
 
   async send(sent: SentMessage, delayMs: number | null, hasId: boolean): Promise<void> {
+    // A cancel frees the id, so a repeat would be a new job.
+    if (sent.requested.has("cancel")) return;
+    sent.sendCount += 1;
     const body = utf8Encoder.encode(sent.label);
     const key = sent.key === null ? null : utf8Encoder.encode(sent.key);
     const response = await this.ask("send", ` ${sent.label}`, (queues) =>

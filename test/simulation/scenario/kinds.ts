@@ -96,6 +96,8 @@ const COMMON_KINDS: readonly string[] = [
   "group gets a child segment",
   "queue delivers again",
   "queue delivers a dead letter",
+  "queue cancel of a leased job",
+  "queue retry of a delayed job",
   "queue delivers a delayed message",
   "queue gets a duplicate",
   "queue ack stale",

@@ -3,6 +3,7 @@ import { Coordinator } from "../../../src/services/queues/coordinator/coordinato
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import { defaultDeadLetters } from "../../../src/wire/queue-settings.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
+import { JobOperator } from "../actors/queues/job-operator.ts";
 import { QueueKeeper } from "../actors/queues/queue-keeper.ts";
 import { Sender } from "../actors/queues/sender.ts";
 import { QueueWorker } from "../actors/queues/worker.ts";
@@ -54,6 +55,7 @@ export class QueueScenario {
     const { stage, cluster, checker } = this.deps;
     const { options } = this;
     const actors: Actor[] = [
+      new JobOperator(stage, options.thinkMs * 2, this.#requests),
       new QueueKeeper(this.deps, options, this.#requests),
       ...Array.from({ length: options.senders }, (_, at) => new Sender(stage, `sender ${at}`, options, this.#requests)),
       ...Array.from({ length: options.workers }, (_, at) => new QueueWorker(stage, `queue worker ${at}`, options, this.#requests)),

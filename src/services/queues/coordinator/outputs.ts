@@ -6,7 +6,7 @@
  * pass that on to readers of the stream, so a read adds one that a crash or a purge has left out.
  */
 import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
-import { sleep } from "../../../lib/clock.ts";
+import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { formatRef, type JobEnd, type JobEvent, type JobOrigin } from "../../../wire/jobs.ts";
 import { originOf, wantsOutput } from "../message-format.ts";
@@ -21,7 +21,7 @@ const PAGE_EVENTS = 1000;
 const LATEST_EVENTS = 20;
 /** A wait notices this late that a job has left the queue without an event, as it does if an SQS worker deletes it. */
 const CHECK_MS = 2000;
-const GONE = "the job left the queue without a result: it was purged, dropped as a duplicate or acknowledged, or its output has expired";
+const GONE = "the job is done without a result: it was cancelled, purged, dropped as a duplicate or acknowledged, or its output expired";
 
 export function outputName(source: string, queueId: number, origin: JobOrigin): string {
   return `${source}/output/${formatRef(queueId.toString(36), origin)}`;
@@ -90,8 +90,13 @@ export class Outputs {
   async noteCancel(job: Job): Promise<void> {
     if (!wantsOutput(job.record)) return;
     const name = this.#nameOf(originOf(job));
-    await this.context.cluster.ensure(name, "application/json", TTL_SECONDS);
-    await this.#append(name, [{ type: "removed", error: "the job was cancelled" }]);
+    const { clock, cluster, store, inBackground } = this.context;
+    const noted = Promise.all([store(), cluster.ensure(name, "application/json", TTL_SECONDS)]).then(() =>
+      this.#append(name, [{ type: "removed", error: "the job was cancelled" }]),
+    );
+    // The cancel must succeed even if its event cannot be written.
+    inBackground(noted);
+    await settlesWithin(clock, noted, CHECK_MS);
   }
 
   async #read(origin: JobOrigin, from: number | null): Promise<OutputPage> {

@@ -28,9 +28,9 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
     ),
     find: define("findJob", (queue, [origin]: [JobOrigin]) => queue.withJobs(() => queue.jobs.find(origin))),
     change: define("changeJob", (queue, [origin, action]: [JobOrigin, "cancel" | "retry"]) =>
-      queue.withJobs(async ({ store, inBackground }): Promise<JobState> => {
+      queue.withJobs(async (): Promise<JobState> => {
         const job = await queue.jobs.change(origin, action);
-        if (job !== null && action === "cancel") inBackground(store().then(() => queue.outputs.noteCancel(job)));
+        if (job !== null && action === "cancel") await queue.outputs.noteCancel(job);
         return job?.state ?? "done";
       }),
     ),
