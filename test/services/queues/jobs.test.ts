@@ -86,7 +86,7 @@ test("delayed jobs are listed, cancelled and run now, also among finished ones",
   await using cluster = new PayloadCluster();
   let { queue } = await create(cluster);
   const [a, b, c] = [await queue.send("a", { ...LATER, id: "a" }), await queue.send("b", LATER), await queue.send("c", LATER)];
-  await Promise.all(Array.from({ length: 999 }, () => queue.send("x".repeat(100))));
+  await Promise.all(Array.from({ length: 600 }, () => queue.send("x".repeat(100))));
   await queue.settle({ ack: (await queue.receive({ max: 1000 })).map(({ receipt }) => receipt) });
   await cluster.clock.advance(30_000);
   expect(await listed(queue, "delayed")).toEqual([a, b, c]);

@@ -28,7 +28,6 @@ const JobDocument = t.Object(
 );
 const Event = t.Object({ type: t.String({ description: "started, progress, result, dead or removed" }) }, { additionalProperties: true });
 const JOB = { ref: REF, state: "ready", attempts: 0, seq: 0, body: "hello" } as const;
-const OF_OUTPUT = { ...OF_QUEUE, 409: failure("The job was sent without `output`", "conflict", "the job has no output") };
 const OF_CHANGE = {
   ...OF_QUEUE,
   200: {
@@ -163,7 +162,7 @@ const openOutput = route({
   summary: "Create a job's output stream",
   description: "Returns the name of the stream, which can then be signed and followed even if the job has not started.",
   responses: {
-    ...OF_OUTPUT,
+    ...OF_QUEUE,
     200: { description: "It exists", schema: t.Object({ stream: t.String() }), example: { stream: "/emails/output/c-0-0-2" } },
   },
   handle: async (call) => ({ stream: new GroupAccess(call.exchange.grant).shown(await jobsOf(call).openOutput(call.params.ref)) }),
@@ -191,7 +190,7 @@ const report = route({
   },
   responses: {
     ...WITH_BODY,
-    ...OF_OUTPUT,
+    409: failure("Someone else has closed the stream", "conflict", "nothing was appended to /emails/output/c-0-0-2"),
     200: {
       description: "The events are durable, unless the receipt is stale",
       schema: t.Object({ status: OneOf(["running", "finished", "stale"], "`finished` if the job has a result, and must not run again") }),
@@ -216,7 +215,7 @@ const readOutput = route({
     waitMs: { description: "How long to wait for the end or, with `from`, for an event; 30 s at most.", schema: Count("A duration") },
   },
   responses: {
-    ...OF_OUTPUT,
+    ...OF_QUEUE,
     200: {
       description: "A page",
       schema: t.Object({ events: t.Array(Event), next: Count("A position"), end: t.Optional(Event) }),

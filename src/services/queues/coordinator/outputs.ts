@@ -141,7 +141,7 @@ export class Outputs {
   async #find(origin: JobOrigin): Promise<Job | null> {
     const job = await this.jobs.find(origin);
     if (job === null || wantsOutput(job.record)) return job;
-    throw new PicoError("conflict", "the job has no output; send it with output: true, or pico queue send --output");
+    throw new PicoError("bad_request", "the job has no output; send it with output: true, or pico queue send --output");
   }
 
   #nameOf(origin: JobOrigin): string {
