@@ -113,9 +113,14 @@ async function manyQueues(node: BucketNode, count: number): Promise<void> {
         .on("error", resolve)
         .end(JSON.stringify({ waitMs: PHASE_MS }));
     }) as Promise<{ messages?: { receipt: string }[]; message?: string }>;
-  const spread = (work: (name: string) => Promise<unknown>) =>
-    Promise.all(names.map((name, index) => Bun.sleep((PHASE_MS * index) / count).then(() => work(name))));
-  const finished = spread(async (name) => {
+  const spread = (concurrency: number, work: (name: string) => Promise<unknown>) => {
+    const startedMs = performance.now();
+    return mapConcurrently([...names.entries()], concurrency, async ([index, name]) => {
+      await Bun.sleep(Math.max(0, startedMs + (PHASE_MS * index) / count - performance.now()));
+      await work(name);
+    });
+  };
+  const finished = spread(count, async (name) => {
     let ack: string[] = [];
     while (ack.length === 0) {
       const { messages, message } = await receive(name);
@@ -127,7 +132,7 @@ async function manyQueues(node: BucketNode, count: number): Promise<void> {
   await Bun.sleep(PHASE_MS);
   await measure(node, () => Bun.sleep(PHASE_MS).then(() => "idle"));
   await measure(node, async () => {
-    await Promise.all([spread((name) => client.stream(`/${name}`).append("job")), finished]);
+    await Promise.all([spread(128, (name) => client.stream(`/${name}`).append("job")), finished]);
     await Bun.sleep(PHASE_MS / 2);
     return "one job each, and its trim";
   });
