@@ -213,8 +213,8 @@ export type WaitOutcome = "data" | "closed" | "deleted" | "moved" | "timeout";
 export interface Waiter {
   /** The waiter is woken when `StreamInfo.nextOffset` passes this offset. Must not change while it is parked. */
   readonly offset: number;
-  /** It waits for the durable tail instead. @default false */
-  readonly isUncommitted?: boolean;
+  /** If given, it is also woken when the durable tail or the trim point passes these. */
+  readonly watermarks?: { readonly high: number; readonly low: number };
   /** Called once each time the waiter is parked and its wait ends. Must be quick and must not throw. */
   wake(outcome: WaitOutcome): void;
 }

@@ -229,7 +229,7 @@ class Fetch {
     const read = this.#reads.get(partition);
     if (read?.info?.isClosed !== false || read.errorCode !== null || read.isFull) return;
     const { watches, due } = this.session;
-    const watch = read.offset < read.end ? "changed" : watches.add(partition, read.info.streamId, read.end, this.#consumer.isUncommitted);
+    const watch = read.offset < read.end ? "changed" : watches.add(partition, read.info);
     if (watch === "changed") this.#noteChange(partition);
     else if (watch === "refused") this.context.fetchStats.limitCounts.live_reads += 1;
     else {

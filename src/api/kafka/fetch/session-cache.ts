@@ -15,8 +15,6 @@ import { TailWatches } from "./tail-watches.ts";
 
 /** A watch keeps its stream open and renews its TTL, so it ends this long after the consumer's last fetch. */
 export const WATCH_LINGER_MS = 5000;
-/** A trim or an open transaction changes a watermark without ending a watch. An idle consumer learns of that within this time. */
-export const REFRESH_MS = 60_000;
 /** Opening fewer partitions costs so little that every request does it. */
 export const REMEMBERED_PARTITIONS_MIN = 16;
 const TOPIC_NAME_LENGTH_MAX = 249;
@@ -29,7 +27,6 @@ interface Entry {
   readonly session: FetchSession;
   /** The partitions that count against the limit. */
   chargedCount: number;
-  refreshedMs: number;
   /** Null while a request is in progress. */
   linger: Timer | null;
 }
@@ -59,7 +56,8 @@ export class SessionCache {
     if (sessionEpoch > 0 && (sessionId === 0 || sessionId !== session.id)) return notFound;
     if (sessionEpoch > 0 && sessionEpoch !== session.nextEpoch)
       return { errorCode: ERROR_CODES.INVALID_FETCH_SESSION_EPOCH, responses: [] };
-    this.#resume(entry);
+    entry.linger?.cancel();
+    entry.linger = null;
     const named = session.update(request);
     const isKept = this.#entries.has(call.connectionNumber) && this.#admit(entry, request);
     try {
@@ -89,8 +87,7 @@ export class SessionCache {
   }
 
   #open({ connectionNumber, signal }: Call): Entry {
-    const refreshedMs = this.context.clock.monotonicMs();
-    const entry: Entry = { session: new FetchSession(this.#watches), chargedCount: 0, refreshedMs, linger: null };
+    const entry: Entry = { session: new FetchSession(this.#watches), chargedCount: 0, linger: null };
     if (signal.aborted) return entry;
     this.#entries.set(connectionNumber, entry);
     signal.addEventListener("abort", () => {
@@ -98,15 +95,6 @@ export class SessionCache {
       if (entry.linger !== null) this.#clear(entry);
     });
     return entry;
-  }
-
-  #resume(entry: Entry): void {
-    entry.linger?.cancel();
-    entry.linger = null;
-    const nowMs = this.context.clock.monotonicMs();
-    if (nowMs - entry.refreshedMs < REFRESH_MS) return;
-    entry.refreshedMs = nowMs;
-    entry.session.invalidate();
   }
 
   #pause(entry: Entry): void {

@@ -1,45 +1,44 @@
-/** Waits at the tails of partitions for all consumers together, so that a partition takes one live read for each isolation level. */
+/** Waits at the tails of partitions for all consumers together, so that a partition takes one live read. */
 import { isPicoError } from "../../../lib/errors.ts";
-import type { Waiter } from "../../../services/streams/stream-service.ts";
+import type { StreamInfo, Waiter } from "../../../services/streams/stream-service.ts";
 import type { KafkaContext } from "../handler.ts";
 
 export interface Watcher {
-  /** The partition has new records, or has moved, closed or been deleted. The watch has ended. */
+  /** A watermark of the partition has changed, or it has moved, closed or been deleted. The watch has ended. */
   onChanged(): void;
 }
 
-export interface TailWatch extends Waiter {
+export interface TailWatch extends Required<Waiter> {
   readonly streamId: number;
   readonly watchers: Set<Watcher>;
 }
 
 export class TailWatches {
   /** By stream id. */
-  readonly #committed = new Map<number, TailWatch>();
-  readonly #uncommitted = new Map<number, TailWatch>();
+  readonly #watches = new Map<number, TailWatch>();
 
   constructor(private readonly streams: Pick<KafkaContext["streams"], "park" | "unpark">) {}
 
-  /** `end` is where the partition ended when it was last read. Returns "refused" if the node has no live read to spare. */
-  add(watcher: Watcher, streamId: number, end: number, isUncommitted: boolean): TailWatch | "changed" | "refused" {
-    const watches = isUncommitted ? this.#uncommitted : this.#committed;
-    let watch = watches.get(streamId);
+  /** `info` is from the watcher's last read. Returns "refused" if the node has no live read to spare. */
+  add(watcher: Watcher, info: StreamInfo): TailWatch | "changed" | "refused" {
+    const { streamId, nextOffset: offset, highWatermark: high = offset, startOffset: low } = info;
+    let watch = this.#watches.get(streamId);
     if (watch === undefined) {
       const watchers = new Set<Watcher>();
       const wake = (): void => {
-        watches.delete(streamId);
+        this.#watches.delete(streamId);
         for (const each of watchers) each.onChanged();
       };
-      watch = { streamId, offset: end, isUncommitted, watchers, wake };
+      watch = { streamId, offset, watermarks: { high, low }, watchers, wake };
       try {
         if (!this.streams.park(streamId, watch)) return "changed";
       } catch (error) {
         if (isPicoError(error, "unavailable")) return "refused";
         throw error;
       }
-      watches.set(streamId, watch);
+      this.#watches.set(streamId, watch);
     }
-    if (watch.offset > end) return "changed";
+    if (watch.offset > offset || watch.watermarks.high > high || watch.watermarks.low > low) return "changed";
     watch.watchers.add(watcher);
     return watch;
   }
@@ -48,7 +47,7 @@ export class TailWatches {
   remove(watcher: Watcher, watch: TailWatch): void {
     watch.watchers.delete(watcher);
     if (watch.watchers.size > 0) return;
-    (watch.isUncommitted === true ? this.#uncommitted : this.#committed).delete(watch.streamId);
+    this.#watches.delete(watch.streamId);
     this.streams.unpark(watch.streamId, watch);
   }
 }

@@ -36,7 +36,7 @@ export class LiveWaits {
     if (session === null) return metadata.view.streamById(streamId)?.isDeleted === false ? "moved" : "deleted";
     // The node may have been abandoned while the session was opening, and nothing would wake a waiter that is added now.
     if (access.isAbandoned) return "moved";
-    const outcome = session.outcomeAt(offset);
+    const outcome = session.outcomeAt({ offset });
     if (outcome !== null) return outcome;
     this.#countWaiter();
     return session.waiters.wait(offset, timeoutMs, signal, clock);
@@ -44,7 +44,7 @@ export class LiveWaits {
 
   park(streamId: number, waiter: Waiter): boolean {
     const session = this.deps.access.isAbandoned ? undefined : this.deps.table.byId(streamId);
-    if (session === undefined || session.outcomeAt(waiter.offset, waiter.isUncommitted) !== null) return false;
+    if (session === undefined || session.outcomeAt(waiter) !== null) return false;
     this.#countWaiter();
     session.waiters.add(waiter);
     return true;

@@ -26,14 +26,14 @@ import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { isHiddenStream, type StreamEntry } from "../../../metadata/state/entries.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import { isSincePosition } from "../read-position.ts";
-import type { AppendRequest, AppendResult, ReadPage, ReadRequest, StreamInfo, WaitOutcome } from "../stream-service.ts";
+import type { AppendRequest, AppendResult, ReadPage, ReadRequest, StreamInfo, Waiter, WaitOutcome } from "../stream-service.ts";
 import { decideAppend } from "./append-decision.ts";
 import { deadlineAfter } from "./expiry.ts";
 import { checkPayloads } from "./payload-rule.ts";
 import type { AppendState } from "./producer-rule.ts";
 import { resolvePosition } from "./read-position.ts";
 import { checkSequenceUnused, decideTransaction } from "./transaction-rule.ts";
-import { WaiterList } from "./waiter-list.ts";
+import { isBelow, WaiterList } from "./waiter-list.ts";
 
 /** A request that waits until the change with this number is durable. */
 interface DurabilityWait {
@@ -107,8 +107,7 @@ export class StreamSession implements AppendState {
     }
     if (entry.base?.streamId !== this.entry.base?.streamId) this.releasePage();
     this.entry = entry;
-    if (!this.isSealed) return;
-    this.#isDurablyClosed = true;
+    this.#isDurablyClosed ||= this.isSealed;
     this.#wakeReaders();
   }
 
@@ -177,9 +176,9 @@ export class StreamSession implements AppendState {
     return this.#waiters?.size ?? 0;
   }
 
-  /** Returns the immediate outcome of a wait at `offset`. If that is null, the caller must park in the same event loop turn. */
-  outcomeAt(offset: number, isUncommitted = false): "data" | "closed" | null {
-    if (offset < (isUncommitted ? this.log.durableOffset : this.stableOffset)) return "data";
+  /** Returns the immediate outcome of a wait. If that is null, the caller must park in the same event loop turn. */
+  outcomeAt(position: Omit<Waiter, "wake">): "data" | "closed" | null {
+    if (isBelow(position, this.stableOffset, this.log.durableOffset, this.entry.startOffset)) return "data";
     return this.isDurablyClosed ? "closed" : null;
   }
 
@@ -197,7 +196,7 @@ export class StreamSession implements AppendState {
   #wakeReaders(): void {
     const waiters = this.#waiters;
     if (waiters === null || waiters.size === 0) return;
-    waiters.wakeBelow(this.stableOffset, this.log.durableOffset);
+    waiters.wakeBelow(this.stableOffset, this.log.durableOffset, this.entry.startOffset);
     if (this.isDurablyClosed) waiters.wakeAll("closed");
   }
 

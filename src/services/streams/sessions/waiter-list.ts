@@ -5,6 +5,11 @@
 import type { Clock } from "../../../lib/clock.ts";
 import type { Waiter, WaitOutcome } from "../stream-service.ts";
 
+/** Whether a stream with these offsets has moved past what the waiter knows. */
+export function isBelow({ offset, watermarks }: Omit<Waiter, "wake">, stable: number, durable: number, start: number): boolean {
+  return offset < stable || (watermarks !== undefined && (watermarks.high < durable || watermarks.low < start));
+}
+
 export class WaiterList {
   readonly #waiters = new Set<Waiter>();
 
@@ -28,10 +33,9 @@ export class WaiterList {
     return true;
   }
 
-  /** Wakes the waiters whose offset is below the end that they may read to. */
-  wakeBelow(stableOffset: number, durableOffset: number = stableOffset): void {
+  wakeBelow(stableOffset: number, durableOffset: number = stableOffset, startOffset = 0): void {
     for (const waiter of this.#waiters) {
-      if (waiter.offset < (waiter.isUncommitted === true ? durableOffset : stableOffset) && this.remove(waiter)) waiter.wake("data");
+      if (isBelow(waiter, stableOffset, durableOffset, startOffset) && this.remove(waiter)) waiter.wake("data");
     }
   }
 

@@ -1,10 +1,11 @@
 import { describe, expect, spyOn, test } from "bun:test";
-import { REFRESH_MS, REMEMBERED_PARTITIONS_MIN, WATCH_LINGER_MS } from "../../../../src/api/kafka/fetch/session-cache.ts";
+import { REMEMBERED_PARTITIONS_MIN, WATCH_LINGER_MS } from "../../../../src/api/kafka/fetch/session-cache.ts";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { KAFKA_REQUEST_PARTITIONS_MAX, WAITERS_MAX } from "../../../../src/lib/limits.ts";
-import { append, entryOf, NodeGroup, ownerOf, startTransfer } from "../../../services/ownership/node-group.ts";
+import { append, entryOf, NodeGroup, ownerOf, propose, startTransfer } from "../../../services/ownership/node-group.ts";
 import { quiet, settled } from "../../../support/manual-clock.ts";
 import { noted } from "../../../support/noted-log.ts";
+import { TransactionWriter } from "../../../support/transaction-writer.ts";
 import { frameOf } from "../server/fake-listener.ts";
 import { readFetchedRecords } from "../support/batches.ts";
 import { createTopics, serveFetches } from "./fetch-node.ts";
@@ -62,6 +63,29 @@ describe.each([true, false])("a consumer of many partitions, with a session: %p"
     expect(await valuesOf(consumer.poll())).toEqual(["t2=b"]);
   });
 
+  test("learns of a trim of an idle partition with its next fetch", async () => {
+    using group = new NodeGroup();
+    const { node, consumer } = await start(group, usesSession);
+    await append(node, "/t1", "a");
+    expect([await valuesOf(consumer.poll()), await valuesOf(consumer.poll())]).toEqual([["t1=a"], []]);
+    await settled(node.streams.trim("/t1", 1n));
+    expect(await consumer.poll()).toContainEqual(expect.objectContaining({ topic: "t1", logStartOffset: 1 }));
+  });
+
+  test.each([0, 1])("follows the watermarks of a transaction at isolation level %d", async (isolationLevel) => {
+    using group = new NodeGroup();
+    const { node, consumer } = await start(group, usesSession);
+    await propose(node, { type: "enable_compression" });
+    const poll = async () => (await consumer.poll({ isolationLevel })).find(({ topic }) => topic === "t1");
+    const writer = new TransactionWriter(node.streams, "/t1", 1n);
+    await poll();
+    await settled(writer.send("a"));
+    expect(await poll()).toMatchObject({ highWatermark: 1, lastStableOffset: 0 });
+    await poll();
+    await settled(writer.abort());
+    expect(await poll()).toMatchObject({ highWatermark: 1, lastStableOffset: 1 });
+  });
+
   test("learns that an idle partition was deleted or has moved", async () => {
     using group = new NodeGroup();
     const { node, consumer } = await start(group, usesSession);
@@ -75,19 +99,6 @@ describe.each([true, false])("a consumer of many partitions, with a session: %p"
 });
 
 describe("a session", () => {
-  test("reports a trim of an idle partition within a minute", async () => {
-    using group = new NodeGroup();
-    const { node, consumer } = await start(group);
-    await append(node, "/t1", "a");
-    await consumer.poll();
-    const waiting = consumer.poll(LONG_WAIT);
-    await quiet();
-    await settled(node.streams.trim("/t1", 1n));
-    await group.clock.advance(REFRESH_MS);
-    await waiting;
-    expect(await consumer.poll()).toMatchObject([{ topic: "t1", logStartOffset: 1 }]);
-  });
-
   test("forgets partitions, and ends with its connection", async () => {
     using group = new NodeGroup();
     const { node, consumer, client, stats } = await start(group);

@@ -134,7 +134,7 @@ describe("a reader", () => {
     const woken: string[] = [];
     const { streamId } = page.info;
     node.streams.park(streamId, { offset: 2, wake: () => woken.push("committed") });
-    node.streams.park(streamId, { offset: 3, isUncommitted: true, wake: () => woken.push("uncommitted") });
+    node.streams.park(streamId, { offset: 2, watermarks: { high: 3, low: 0 }, wake: () => woken.push("uncommitted") });
     await append(node, "/s", "d");
     expect(woken).toEqual(["uncommitted"]);
     await run(() => first.abort());
