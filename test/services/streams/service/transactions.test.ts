@@ -310,13 +310,13 @@ describe("a marker", () => {
   });
 });
 
-test("a retry of a batch is a duplicate even after its transaction, and opens none", async () => {
+test("a batch that is repeated after its transaction is rejected, and opens none", async () => {
   await steps(
     () => first.send("a"),
     () => first.commit(),
   );
   first.sequence = 0;
-  expect(await run(() => first.send("a"))).toMatchObject({ kind: "duplicate", startOffset: 0 });
+  expect(await codeOf(() => run(() => first.send("a")))).toBe("conflict");
   expect([first.enlistCount, node.streams.transactions.listOpen()]).toEqual([1, []]);
 });
 
