@@ -9,6 +9,7 @@ export interface Consumer {
   readonly skipsControlRecords: boolean;
   /** Whether it gets the records of open and aborted transactions. */
   readonly isUncommitted: boolean;
+  readonly waitMs: number;
 }
 
 const ZSTD_FETCH_VERSION_MIN = 10;
@@ -20,15 +21,19 @@ const CODECS_BEFORE_ZSTD: readonly Compression[] = [...BASIC_CODECS, "snappy", "
 const ALL_CODECS: readonly Compression[] = [...CODECS_BEFORE_ZSTD, "zstd"];
 
 const KAFKA_GO_FETCH_VERSION = 10;
+/** kafka-go rounds its wait down. Below the high watermark, it logs an error and reconnects if an empty response is at all early. */
+const KAFKA_GO_EXTRA_WAIT_MS = 3;
 const OLD_KAFKA_PYTHON_FETCH_VERSION = 4;
 
 export function consumerOf(request: KafkaRequest<"Fetch">, clientSoftware: string): Consumer {
   const isUncommitted = isUncommittedLevel(request.body.isolationLevel);
   const mayBeOldKafkaPython = request.version === OLD_KAFKA_PYTHON_FETCH_VERSION && isUncommitted;
+  const { maxWaitMs } = request.body;
   return {
     codecs: readableCodecs(request.version, clientSoftware),
     skipsControlRecords: clientSoftware !== "" || !(mayBeOldKafkaPython || mayBeKafkaGo(request)),
     isUncommitted,
+    waitMs: maxWaitMs + (mayBeKafkaGo(request) ? Math.min(KAFKA_GO_EXTRA_WAIT_MS, maxWaitMs / 10) : 0),
   };
 }
 

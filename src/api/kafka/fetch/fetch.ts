@@ -116,8 +116,8 @@ class Fetch {
 
   async #gather(first: readonly SessionPartition[]): Promise<void> {
     const { clock } = this.context;
-    const { maxWaitMs, minBytes } = this.#request;
-    const deadlineMs = clock.monotonicMs() + Math.min(maxWaitMs, FETCH_WAIT_MS_MAX);
+    const { minBytes } = this.#request;
+    const deadlineMs = clock.monotonicMs() + Math.min(this.#consumer.waitMs, FETCH_WAIT_MS_MAX);
     let due = first;
     do {
       if (due.length > 0 && !(await this.#endsInTime(this.#readAll(due)))) return;

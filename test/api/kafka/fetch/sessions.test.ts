@@ -98,6 +98,19 @@ describe.each([true, false])("a consumer of many partitions, with a session: %p"
   });
 });
 
+test("kafka-go gets no empty response before its own deadline, which it has rounded down", async () => {
+  using group = new NodeGroup();
+  const client = (await start(group)).connect();
+  const topics = [{ topic: "t0", partitions: [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 1000 }] }];
+  const waiting = client.request("Fetch", 10, { topics, maxWaitMs: 999, minBytes: 1, maxBytes: 1000 });
+  await quiet();
+  await group.clock.advance(1000);
+  await quiet();
+  expect(client.socket.frames).toEqual([]);
+  await group.clock.advance(5);
+  expect((await waiting).errorCode).toBe(0);
+});
+
 describe("a session", () => {
   test("forgets partitions, and ends with its connection", async () => {
     using group = new NodeGroup();
