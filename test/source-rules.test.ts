@@ -66,6 +66,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/payloads",
   "services/schemas",
   "services/cluster",
+  "services/search",
   "services/export/formats",
   "services/export/iceberg",
   "services/export",

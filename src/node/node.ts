@@ -9,6 +9,7 @@
  * then close the admin listener. If this exceeds the stop timeout, the node stops as in a crash. A cluster node responds with `503`
  * until its peers know that it has ended, and only then stops accepting connections.
  */
+
 import { RequestAuthenticator } from "../api/http/access/request-authenticator.ts";
 import { createDurableStreamsListener } from "../api/http/durable-streams/listener.ts";
 import { createPicoListener } from "../api/http/pico/listener.ts";
@@ -35,6 +36,7 @@ import type { Logger } from "../lib/telemetry/log.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
 import { Authenticator } from "../services/auth/authenticator.ts";
 import { BuilderThread } from "../services/export/formats/builder-thread.ts";
+import { Search } from "../services/search/search.ts";
 import { PicoMount } from "./admin/http/pico-mount.ts";
 import { createAdminListener } from "./admin/listener.ts";
 import { MetricsCollector } from "./admin/metrics/collector.ts";
@@ -328,6 +330,7 @@ class Node implements RunningNode {
       payloads: core.payloads,
       files: core.files,
       schemas: core.schemas,
+      search: new Search({ ...core, clock: systemClock, work: this.#work, stopping: this.#stopping.signal }),
       groups: core.groups,
       queues: core.queues,
       subscriptions: core.subscriptions,

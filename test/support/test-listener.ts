@@ -52,6 +52,7 @@ export function testContext(
   return {
     service,
     topics: fakeService("topics", { find: () => null, lookUp: () => null }),
+    search: fakeService("search", {}),
     schemas: fakeService("schemas", { lookUpFor: () => async () => new Map() }),
     files: fakeService("files", { status: async () => null, columnsOf: () => [] }),
     subscriptions: fakeService("subscriptions", { isNameTaken: () => false }),

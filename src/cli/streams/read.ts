@@ -6,6 +6,7 @@ import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
 import { KEEP_NAMES_FLAG, SAVE_FLAG } from "../payload/save.ts";
 import { PART_FLAGS } from "./part-flags.ts";
 import { printGroupRecords } from "./print-group-records.ts";
+import { FILTER_FLAGS, printMatches } from "./print-matches.ts";
 import { printRecords } from "./print-records.ts";
 import { FOLLOW_FLAG, FORMAT_FLAGS, LAST_FLAG, POSITION_FLAG, SINCE_FLAG } from "./read-flags.ts";
 
@@ -32,6 +33,7 @@ export const READ_COMMAND: CommandDefinition = {
     SINCE_FLAG,
     POSITION_FLAG,
     ...PART_FLAGS,
+    ...FILTER_FLAGS,
     defineCallFlag("--group", "GROUP", "read as a member of this consumer group, from where the group stopped", null),
     defineFlag("--zone", "NAME", "with --group, prefer the partitions on nodes in this zone", null),
     FOLLOW_FLAG,
@@ -48,10 +50,13 @@ export const READ_COMMAND: CommandDefinition = {
     { line: "pico read /orders --last 10 --long", description: "print the last ten records with their times, keys and headers" },
     { line: "pico read /orders --raw | jq .total", description: "pass only the bodies to another program" },
     { line: "pico read /orders --partition 3 --from 100", description: "read one partition of a topic" },
+    { line: "pico read /orders --where '.total > 100' --since 1h", description: "let the server search the last hour" },
     { line: "pico read /videos --save out", description: "download the payloads of the records too" },
     { line: "pico read /orders --group billing -f", description: "share the topic with the other members of a group" },
   ],
   run(call) {
+    const filters = FILTER_FLAGS.map(({ flag }) => flag).filter((flag) => call.values.isGiven(flag));
+    if (filters.length > 0) return printMatches(call, filters);
     const group = call.values.text("--group");
     return group === null ? printRecords(call, "start") : printGroupRecords(call, group);
   },

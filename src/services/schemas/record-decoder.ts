@@ -42,6 +42,7 @@ export function framedPartsOf(settings: Partial<StoredSections>): readonly Recor
 
 export class RecordDecoder {
   readonly #schemas = new Map<SchemaId, { readonly select: CompiledSchema; readonly spareBytes: number }>();
+  readonly #requested = new Set<SchemaId | null>([null]);
   readonly #output = new JsonOutput();
 
   constructor(
@@ -49,17 +50,22 @@ export class RecordDecoder {
     private readonly lookUp: LookUpSchemas,
   ) {}
 
+  /** Whether the record has a schema that no `load` has asked for. */
+  isNew(record: EncodedRecord): boolean {
+    return this.parts.some((part) => !this.#requested.has(idOf(record, part)));
+  }
+
   /** Rejects like `lookUp`. */
   async load(records: Iterable<EncodedRecord>): Promise<void> {
     const ids = new Set<SchemaId>();
     for (const record of records) {
       for (const part of this.parts) {
-        const bytes = record[part];
-        const id = bytes === null ? null : readId(headerFrameOf(record, part) ?? new BinaryInput(bytes));
+        const id = idOf(record, part);
         if (id !== null && !this.#schemas.has(id)) ids.add(id);
       }
     }
     if (ids.size === 0) return;
+    for (const id of ids) this.#requested.add(id);
     for (const [id, source] of await this.lookUp([...ids])) {
       const compiled = compiledSchemas.get(source) ?? compile(source).catch(rejectRecords);
       compiledSchemas.set(source, compiled);
@@ -89,6 +95,11 @@ export class RecordDecoder {
       return { problem: boundedText(`the ${part} cannot be decoded with the schema ${id}: ${messageOf(error)}`, PROBLEM_CHARACTERS_MAX) };
     }
   }
+}
+
+function idOf(record: EncodedRecord, part: RecordPart): SchemaId | null {
+  const bytes = record[part];
+  return bytes === null ? null : readId(headerFrameOf(record, part) ?? new BinaryInput(bytes));
 }
 
 function headerFrameOf({ headers }: EncodedRecord, part: RecordPart): BinaryInput | null {

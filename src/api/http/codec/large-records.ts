@@ -1,7 +1,10 @@
 /** Records that may be large, in the read formats of the Pico protocol. The bytes are those that the encoders of whole records give. */
+
 import { isUtf8 } from "node:buffer";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { ByteWriter, EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
+import { fieldsOf, type RecordDecoder } from "../../../services/schemas/record-decoder.ts";
+import type { Shape } from "../../../services/schemas/schema.ts";
 import { encodePicoBinaryRecord } from "../../../wire/pico-binary-batch.ts";
 import { base64Chunks, CHUNK_BYTES, type Chunks } from "./chunks.ts";
 import { jsonStringChunks } from "./json-string.ts";
@@ -54,4 +57,32 @@ function* memberChunks(name: string, bytes: Uint8Array | null): Chunks {
 
 function sizeOf({ key, headers, body }: StoredRecord): number {
   return headers.reduce((sum, { value }) => sum + (value?.length ?? 0), (key?.length ?? 0) + (body?.length ?? 0));
+}
+
+export type PageRecord = { readonly segmentId?: number; readonly record: StoredRecord };
+
+/** A JSON array of records that `decoder` has loaded. `mode` is the `decode` parameter of a read. */
+export function* decodedChunks(records: readonly PageRecord[], decoder: RecordDecoder, mode: "true" | "text" | "fields"): Chunks {
+  const described = new Set<Shape>();
+  function* member(name: string, json: Uint8Array): Chunks {
+    yield utf8Encoder.encode(`,"${name}":`);
+    yield* mode === "true" ? [json] : jsonStringChunks([json]);
+  }
+  function* members(record: StoredRecord): Chunks {
+    const [key, body] = [decoder.decode(record, "key"), decoder.decode(record, "body")];
+    const problem = body?.problem ?? key?.problem;
+    if (problem !== undefined) yield utf8Encoder.encode(`,"decode_error":${JSON.stringify(problem)}`);
+    if (key?.json !== undefined) yield* member("decoded_key", key.json);
+    if (body?.json === undefined) return;
+    yield* member("decoded", body.json);
+    if (mode !== "fields" || described.has(body.shape)) return;
+    described.add(body.shape);
+    yield utf8Encoder.encode(`,"decoded_fields":${JSON.stringify(fieldsOf(body.shape))}`);
+  }
+  yield utf8Encoder.encode("[");
+  for (const [index, { segmentId, record }] of records.entries()) {
+    yield* picoJsonRecordChunks(record, `${index === 0 ? "" : "},"}{${segmentId === undefined ? "" : `"segment":${segmentId},`}`, "");
+    yield* members(record);
+  }
+  yield utf8Encoder.encode(records.length === 0 ? "]" : "}]");
 }

@@ -2,17 +2,13 @@
  * Reads with `?decode`, whose JSON records also have what their schemas make of them. Decoded records can be far larger than stored
  * ones, so a page is produced in chunks while it is sent.
  */
-import type { StoredRecord } from "../../../engine/records/record.ts";
-import { utf8Encoder } from "../../../lib/bytes.ts";
-import { fieldsOf, framedPartsOf, RecordDecoder } from "../../../services/schemas/record-decoder.ts";
-import type { Shape } from "../../../services/schemas/schema.ts";
+import { framedPartsOf, RecordDecoder } from "../../../services/schemas/record-decoder.ts";
 import type { ReadPage } from "../../../services/streams/stream-service.ts";
 import type { TopicPage } from "../../../services/topics/topic-service.ts";
 import type { QueryParameters } from "../../../wire/query.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import type { Chunks } from "../codec/chunks.ts";
-import { jsonStringChunks } from "../codec/json-string.ts";
-import { picoJsonRecordChunks } from "../codec/large-records.ts";
+import { decodedChunks, type PageRecord } from "../codec/large-records.ts";
 import { visitRecords } from "../codec/page-encoding.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { respondInPieces } from "../server/large-body.ts";
@@ -28,7 +24,6 @@ export type DecodeMode = (typeof DECODE_MODES)[number];
 const DECODED_RECORDS_MAX = 5000;
 
 type Page = ReadPage | TopicPage;
-type PageRecord = { readonly segmentId?: number; readonly record: StoredRecord };
 
 /** Returns null unless the read asks for decoding. Throws `bad_request`. */
 export function readDecodeMode(query: QueryParameters): DecodeMode | null {
@@ -56,7 +51,7 @@ export async function decodePage({ schemas, work }: PicoContext, page: Page, mod
   const [scopeId, { settings }] = "topic" in page ? [page.topic.topicId, page.topic] : [page.info.streamId, page.info];
   const decoder = new RecordDecoder(framedPartsOf(settings), schemas.lookUpFor(scopeId));
   await decoder.load(records.map(({ record }) => record));
-  return pageChunks(records, decoder, mode);
+  return decodedChunks(records, decoder, mode);
 }
 
 /** It is never cached, because it depends on the stream's settings and on the registry. */
@@ -70,29 +65,4 @@ export async function decodedResponse(
   return respondInPieces(context.work, exchange, page.sizeBytes, await decodePage(context, page, mode), (body) =>
     picoResponse(exchange, 200, body, { ...head, "content-type": "application/json", "cache-control": NO_STORE }),
   );
-}
-
-function* pageChunks(records: readonly PageRecord[], decoder: RecordDecoder, mode: DecodeMode): Chunks {
-  const described = new Set<Shape>();
-  function* member(name: string, json: Uint8Array): Chunks {
-    yield utf8Encoder.encode(`,"${name}":`);
-    yield* mode === "true" ? [json] : jsonStringChunks([json]);
-  }
-  function* members(record: StoredRecord): Chunks {
-    const [key, body] = [decoder.decode(record, "key"), decoder.decode(record, "body")];
-    const problem = body?.problem ?? key?.problem;
-    if (problem !== undefined) yield utf8Encoder.encode(`,"decode_error":${JSON.stringify(problem)}`);
-    if (key?.json !== undefined) yield* member("decoded_key", key.json);
-    if (body?.json === undefined) return;
-    yield* member("decoded", body.json);
-    if (mode !== "fields" || described.has(body.shape)) return;
-    described.add(body.shape);
-    yield utf8Encoder.encode(`,"decoded_fields":${JSON.stringify(fieldsOf(body.shape))}`);
-  }
-  yield utf8Encoder.encode("[");
-  for (const [index, { segmentId, record }] of records.entries()) {
-    yield* picoJsonRecordChunks(record, `${index === 0 ? "" : "},"}{${segmentId === undefined ? "" : `"segment":${segmentId},`}`, "");
-    yield* members(record);
-  }
-  yield utf8Encoder.encode(records.length === 0 ? "]" : "}]");
 }

@@ -12,6 +12,7 @@ import type { Router } from "../../../services/ownership/router.ts";
 import type { PayloadService } from "../../../services/payloads/payload-service.ts";
 import type { QueueService } from "../../../services/queues/queue-service.ts";
 import type { Schemas } from "../../../services/schemas/schemas.ts";
+import type { Search } from "../../../services/search/search.ts";
 import type { OwnershipGate } from "../../../services/streams/ownership-gate.ts";
 import type { CommittedService, StreamService } from "../../../services/streams/stream-service.ts";
 import type { SubscriptionService } from "../../../services/subscriptions/subscription-service.ts";
@@ -52,6 +53,7 @@ export interface ProtocolContext {
   readonly queues: QueueService;
   readonly files: FileService;
   readonly schemas: Pick<Schemas, "lookUpFor">;
+  readonly search: Pick<Search, "find">;
   readonly subscriptions: SubscriptionService;
   readonly peers: Pick<PeerChannel, "serve">;
   /** Reads any stream from data objects, whichever node owns it. */

@@ -28,7 +28,7 @@ export function parseRelativePosition(query: QueryParameters, rivals: readonly s
     const message = `parameters ${first} and ${second} both say where the read starts; send only one of them`;
     throw new PicoError("bad_request", message, { what: second });
   }
-  return since === undefined ? { lastCount: parseLast(last ?? "") } : { sinceMs: parseSince(since) };
+  return since === undefined ? { lastCount: parseLast(last ?? "") } : { sinceMs: parseTimeParameter("since", since) };
 }
 
 function parseLast(text: string): number {
@@ -37,16 +37,16 @@ function parseLast(text: string): number {
   throw invalidField("parameter", "last", "a number of records in plain digits (to start at a time, use since)", text);
 }
 
-function parseSince(text: string): number {
+export function parseTimeParameter(name: string, text: string): number {
   const [, seconds, fraction = ""] = UNIX_SECONDS.exec(text) ?? [];
   if (seconds !== undefined) {
     const unixMs = seconds + fraction.padEnd(3, "0").slice(0, 3);
-    throw invalidField("parameter", "since", `in Unix milliseconds, not seconds (send ${unixMs})`, text);
+    throw invalidField("parameter", name, `in Unix milliseconds, not seconds (send ${unixMs})`, text);
   }
   const sinceMs = parsePicoTimestamp(text) ?? parseTimestamp(normalizeTime(text));
   if (sinceMs !== null) return sinceMs;
   const hint = DURATION.test(text) ? ", not a duration (subtract it from the current time)" : "";
-  throw invalidField("parameter", "since", TIME_FORMATS + hint, text);
+  throw invalidField("parameter", name, TIME_FORMATS + hint, text);
 }
 
 /** RFC 3339 allows lower case, and a space for the `T`. A space before the zone is a `+` that the client did not escape. */

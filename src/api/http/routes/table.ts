@@ -12,6 +12,7 @@ import { PAYLOAD_ROUTES } from "./payloads.ts";
 import { PEER_ROUTES } from "./peer.ts";
 import { QUEUE_ROUTES } from "./queues.ts";
 import { SCHEDULE_ROUTES } from "./schedules.ts";
+import { SEARCH_ROUTES } from "./search.ts";
 import { SIGN_ROUTES } from "./sign.ts";
 import { SQS_KEY_ROUTES } from "./sqs-keys.ts";
 import { CONFIG_ROUTES } from "./stream-config.ts";
@@ -27,6 +28,7 @@ export const ROUTE_FAMILIES: readonly RouteFamily[] = [
   SUBSCRIPTION_ADMIN_ROUTES,
   CONFIG_ROUTES,
   LAYOUT_ROUTES,
+  SEARCH_ROUTES,
   ICEBERG_ROUTES,
   SIGN_ROUTES,
   SQS_KEY_ROUTES,

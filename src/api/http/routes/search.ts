@@ -1,0 +1,71 @@
+/** `GET /_sys/search/{name}`: finds records by key, text, header or field. */
+import { Type as t } from "@sinclair/typebox";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { onStream } from "../access/permissions.ts";
+import type { Chunks } from "../codec/chunks.ts";
+import { decodedChunks } from "../codec/large-records.ts";
+import { parseTimeParameter } from "../pipeline/relative-position.ts";
+import { respondInPieces } from "../server/large-body.ts";
+import { NO_STORE } from "../server/response.ts";
+import { invalid, NOT_FOUND } from "./framework/operation-spec.ts";
+import { STREAM_NAME } from "./framework/parameters.ts";
+import { type RouteFamily, routeOf } from "./framework/route.ts";
+
+const FAMILY = { listeners: ["pico"], parameters: { name: STREAM_NAME } } as const;
+
+const SearchPage = t.Object({
+  searched: t.Integer({ description: "The offsets that the search has passed since it began." }),
+  total: t.Integer({ description: "An estimate of `searched` at the end." }),
+  skipped: t.Integer({ description: "The records so far that could not be decoded, or were too large for `where`." }),
+  next: t.Union([t.String(), t.Null()], { description: "The `cursor` that continues the search, or null at its end." }),
+  records: t.Array(t.Object({}, { additionalProperties: true }), { description: "The matches, as in a read with `decode=text`." }),
+});
+
+const search = routeOf(FAMILY)({
+  method: "GET",
+  path: "/_sys/search/{name}",
+  permission: onStream("view"),
+  traffic: "read",
+  summary: "Search a stream or topic",
+  description: "Searches for a moment, and returns the records that match all filters. Repeat it with `cursor`. Any node can respond.",
+  query: {
+    key: { description: "The whole key.", schema: t.String() },
+    text: { description: "Text in the key, a header or the body, in any case.", schema: t.String() },
+    header: { description: "`name` or `name=value`.", schema: t.Array(t.String()) },
+    where: { description: "A condition on the JSON or decoded body, such as `.total > 100`.", schema: t.Array(t.String()) },
+    since: { description: "Only records from this time on, in RFC 3339 or Unix milliseconds.", schema: t.String() },
+    until: { description: "Only records before this time.", schema: t.String() },
+    partition: { description: "Only this partition.", schema: t.Integer({ minimum: 0 }) },
+    segment: { description: "Only this segment.", schema: t.Integer({ minimum: 0 }) },
+    count: { description: "The most matches in this response, 1,000 by default.", schema: t.Integer({ minimum: 1, maximum: 5000 }) },
+    cursor: { description: "The `next` of the previous response.", schema: t.String() },
+  },
+  responses: {
+    200: {
+      description: "Progress and matches",
+      schema: SearchPage,
+      example: { searched: 9, total: 9, skipped: 0, next: null, records: [] },
+    },
+    400: invalid("parameter cursor must be the next field of a response; it is x"),
+    404: NOT_FOUND,
+  },
+  async handle({ protocol, context, exchange, params, query }) {
+    const { key, text, header = [], where = [], since, until, partition, segment = partition, count = 1000, cursor } = query();
+    const sinceMs = since === undefined ? null : parseTimeParameter("since", since);
+    const untilMs = until === undefined ? null : parseTimeParameter("until", until);
+    const request = { terms: { key, text, header, where }, segmentId: segment, sinceMs, untilMs, matchesMax: count, cursor };
+    const found = await context.search.find(params.name, request, exchange.grant?.account, exchange.request.signal);
+    await found.decoder.load(found.matches.map(({ record }) => record));
+    function* chunks(): Chunks {
+      yield utf8Encoder.encode(`${JSON.stringify(found.progress).slice(0, -1)},"records":`);
+      yield* decodedChunks(found.matches, found.decoder, "text");
+      yield utf8Encoder.encode("}");
+    }
+    const head = { "content-type": "application/json", "cache-control": NO_STORE };
+    // A streamed body would wait until the token has paid for what was searched.
+    if (found.matches.length === 0) return { ...found.progress, records: [] };
+    return respondInPieces(context.work, exchange, found.matchBytes, chunks(), (body) => protocol.respond(exchange, 200, body, head));
+  },
+});
+
+export const SEARCH_ROUTES: RouteFamily = { ...FAMILY, routes: [search] };

@@ -1,0 +1,56 @@
+/** `pico read` with filters, which the server applies. */
+import { pathOf, withQuery } from "../../client/core/stream-path.ts";
+import { Transport } from "../../client/http/transport.ts";
+import { picoError } from "../../client/pico/errors.ts";
+import { readJsonRecord } from "../../client/pico/records.ts";
+import { TopicRecord } from "../../client/pico/topic-page.ts";
+import { utf8Decoder } from "../../lib/bytes.ts";
+import { readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
+import { parseStreamOperand } from "../connection/open-stream.ts";
+import { OutageNotice } from "../connection/outage-notice.ts";
+import type { CommandCall } from "../framework/command-definition.ts";
+import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
+import { unsupported } from "../framework/format-error.ts";
+import { printPage } from "../output/record-lines.ts";
+import { openPayloadSaver } from "../payload/save.ts";
+import { readPart } from "./part-flags.ts";
+import { parseTime, readRecordFormat } from "./read-flags.ts";
+
+export const FILTER_FLAGS: readonly FlagDefinition[] = [
+  defineCallFlag("--key", "KEY", "only records with this key", null),
+  defineCallFlag("--text", "TEXT", "only records with this text in the key, a header or the body, in any case", null),
+  { ...defineCallFlag("--header", "NAME[=VALUE]", "only records with this header", null), isRepeatable: true },
+  { ...defineCallFlag("--where", "CONDITION", "only records whose JSON has such a field, as in '.total > 100'", null), isRepeatable: true },
+  defineCallFlag("--until", "TIME", "only records before this time, given as for --since", null),
+];
+
+/** `filters` are those of `FILTER_FLAGS` that are given. Resolves with the exit code. */
+export async function printMatches(call: CommandCall, filters: readonly string[]): Promise<number> {
+  const { operands, values, self } = call;
+  values.assertAtMostOne([...filters.slice(0, 1), "--from", "--last", "--position", "--group", "--follow", "--no-decode"]);
+  const settings = await readClientSettings(values, self);
+  if (settings.protocol === "ds") throw unsupported(`${filters[0]}: Durable Streams cannot search; use --protocol pico`);
+  const format = readRecordFormat(values, settings.protocol);
+  const notice = new OutageNotice(self, readRetryMs(values));
+  const saver = openPayloadSaver(call, settings, notice);
+  const transport = new Transport(toClientOptions(settings, notice), picoError);
+  const part = readPart(values);
+  let path = withQuery(`/_sys/search${pathOf(parseStreamOperand(operands[0] ?? ""))}`, { ...part });
+  for (const flag of values.isGiven("--since") ? [...filters, "--since"] : filters) {
+    const isTime = flag === "--since" || flag === "--until";
+    for (const given of values.list(flag))
+      path = withQuery(path, { [flag.slice(2)]: isTime ? parseTime(given, self.clock.nowMs()) : given.text });
+  }
+  let page = { next: "" as string | null, skipped: 0, records: [] as { readonly segment?: number }[] };
+  while (page.next !== null) {
+    const { body } = await transport.request({ method: "GET", path: withQuery(path, { cursor: page.next }), isRepeatable: true });
+    page = JSON.parse(utf8Decoder.decode(body));
+    const records = page.records.map((item) =>
+      item.segment === undefined || part !== null ? readJsonRecord(item) : new TopicRecord(item.segment, readJsonRecord(item)),
+    );
+    await saver?.save({ records });
+    await printPage(self, { records }, format);
+  }
+  if (page.skipped > 0) self.errors.write(`pico: skipped ${page.skipped} of the records, as undecodable or too large for --where\n`);
+  return 0;
+}

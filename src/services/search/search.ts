@@ -1,0 +1,164 @@
+/**
+ * Searches a stream, or a topic's segments one after another. Each owner filters its own records, so only matches travel. A request
+ * does a short part of the search, and all state is in its cursor: any node can continue it, and it stops when the client stops asking.
+ */
+import type { StoredRecord } from "../../engine/records/record.ts";
+import { type Job, type WorkQueue, waitFor } from "../../lib/async/work-queue.ts";
+import { utf8Encoder } from "../../lib/bytes.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { hashKey, partitionOf } from "../../lib/key-hash.ts";
+import { MIB } from "../../lib/limits.ts";
+import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { invalidField } from "../../wire/schema-check.ts";
+import type { Account } from "../auth/account.ts";
+import type { ClusterStreams, ClusterStreamsDeps } from "../cluster/cluster-streams.ts";
+import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../cluster/owner-calls.ts";
+import { streamsOf } from "../cluster/units.ts";
+import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
+import type { Schemas } from "../schemas/schemas.ts";
+import { notFound, type StreamService } from "../streams/stream-service.ts";
+import { compileFilter, type FilterTerms, STEP_BYTES } from "./record-filter.ts";
+
+const REQUEST_MS = 250;
+const PAGE_BYTES = MIB;
+/** What a record costs in a step besides its bytes. */
+const RECORD_COST_BYTES = 128;
+/** Above every segment id. It is added to the ranks of the segments to which the key does not hash. */
+const OTHER_KEYS_RANK = 2 ** 32;
+
+export interface SearchDeps extends OwnerCallsDeps {
+  readonly metadata: ClusterStreamsDeps["metadata"];
+  readonly streams: Pick<StreamService, "read">;
+  readonly cluster: Pick<ClusterStreams, "exists" | "knownTails">;
+  readonly schemas: Pick<Schemas, "lookUpFor">;
+  readonly work: WorkQueue;
+}
+
+interface SearchRequest {
+  readonly terms: FilterTerms;
+  readonly segmentId: number | undefined;
+  readonly sinceMs: number | null;
+  readonly untilMs: number | null;
+  readonly matchesMax: number;
+  readonly cursor: string | undefined;
+}
+
+type Match = { readonly segmentId?: number; readonly record: StoredRecord };
+/** `end` is the stream's tail when the search reached it, so that appends cannot prolong the search. It is 0 before that. */
+type ScanRequest = SearchRequest & { readonly offset: number; readonly end: number; readonly bytesMax: number };
+type Scan = { matches: Match[] } & Record<"from" | "next" | "end" | "skipped" | "readBytes" | "matchBytes", number>;
+
+export class Search {
+  readonly #scanAtOwner: OwnerCall<ScanRequest, Scan>;
+
+  constructor(private readonly deps: SearchDeps) {
+    this.#scanAtOwner = defineOwnerCall(deps, "search", (entry, request: ScanRequest, signal) =>
+      deps.work.run("search", this.#scan(entry, request), signal),
+    );
+  }
+
+  /** Charges `account` for the records that do not match. The others are charged with the response. */
+  async find(name: string, request: SearchRequest, account: Account | undefined, signal: AbortSignal) {
+    const { clock, cluster, metadata } = this.deps;
+    const { terms, segmentId, matchesMax, cursor } = request;
+    compileFilter(terms);
+    if (cursor && !/^\d{1,15}(-\d{1,15}){7}$/.test(cursor))
+      throw invalidField("parameter", "cursor", "the next field of a response", cursor);
+    if (!cluster.exists(name)) await requireCurrentView(metadata);
+    const entries = streamsOf(metadata.view, name).filter(
+      ({ segment }) => segmentId === undefined || segmentId === (segment?.segmentId ?? 0),
+    );
+    const [first] = entries;
+    if (first === undefined) throw notFound(segmentId === undefined ? name : `${name}?segment=${segmentId}`);
+    const resumed = cursor ? cursor.split("-").map(Number) : [await this.#count(entries, request), entries.length];
+    let [total = 0, partitionCount = 1, searched = 0, skipped = 0, startRank = 0, streamId = 0, offset = 0, end = 0] = resumed;
+    const matches: Match[] = [];
+    let matchBytes = 0;
+    const result = (next: string | null) => {
+      const progress = { searched, total: next === null ? searched : Math.max(total, searched), skipped, next };
+      return { matches, matchBytes, decoder: this.#decoderOf(first), progress };
+    };
+    const bytesMax = Math.min(PAGE_BYTES, account?.lowest("readBytesPerSec") ?? PAGE_BYTES);
+    const deadlineMs = clock.monotonicMs() + REQUEST_MS;
+    let mustPause = false;
+    for (const { entry, rank } of this.#rank(name, entries, terms.key, partitionCount).filter(({ rank }) => rank >= startRank)) {
+      if (rank > startRank) [offset, end] = [0, 0];
+      else if (cursor && streamId !== entry.streamId)
+        throw new PicoError("conflict", `${name} was replaced during the search; start again`);
+      do {
+        if (mustPause) return result([total, partitionCount, searched, skipped, rank, entry.streamId, offset, end].join("-"));
+        const part = { ...request, offset, end, bytesMax, matchesMax: matchesMax - matches.length };
+        const scan = (await this.#scanAtOwner(entry.streamId, part, signal))?.result;
+        if (scan === undefined) break;
+        [offset, end] = [scan.next, scan.end];
+        matches.push(...scan.matches);
+        searched += scan.next - scan.from;
+        skipped += scan.skipped;
+        matchBytes += scan.matchBytes;
+        const waitMs = account?.charge("read", scan.readBytes - scan.matchBytes) ?? 0;
+        mustPause = waitMs > 0 || matches.length >= matchesMax || matchBytes >= bytesMax || clock.monotonicMs() >= deadlineMs;
+      } while (offset < end);
+    }
+    return result(null);
+  }
+
+  /** The key's segments come first. The others may have it too, because a producer can choose the partition. */
+  #rank(name: string, entries: readonly StreamEntry[], key: string | undefined, partitionCount: number) {
+    const isElastic = Boolean(this.deps.metadata.view.topics.byName(name)?.scaling);
+    const hash = hashKey(utf8Encoder.encode(key));
+    const ranked = entries.map((entry) => {
+      const { segmentId = 0, lo = 0, hi = 0 } = entry.segment ?? {};
+      const isLikely = key === undefined || (isElastic ? lo <= hash && hash < hi : segmentId === partitionOf(hash, partitionCount));
+      return { entry, rank: segmentId + (isLikely ? 0 : OTHER_KEYS_RANK) };
+    });
+    return ranked.sort((left, right) => left.rank - right.rank);
+  }
+
+  async #count(entries: readonly StreamEntry[], { sinceMs, untilMs }: SearchRequest): Promise<number> {
+    const ids = entries.map(({ streamId }) => streamId);
+    const starts = sinceMs === null ? null : await this.deps.cluster.knownTails(ids, { sinceMs });
+    const ends = await this.deps.cluster.knownTails(ids, { sinceMs: untilMs });
+    return entries.reduce(
+      (sum, { streamId: id, startOffset }) => sum + Math.max(0, (ends.get(id) ?? 0) - (starts?.get(id) ?? startOffset)),
+      0,
+    );
+  }
+
+  #decoderOf({ settings, segment, streamId }: StreamEntry): RecordDecoder {
+    return new RecordDecoder(framedPartsOf(settings), this.deps.schemas.lookUpFor(segment?.topicId ?? streamId));
+  }
+
+  /** Filters one page. */
+  *#scan(entry: StreamEntry, { terms, sinceMs, untilMs, offset, end, bytesMax, matchesMax }: ScanRequest): Job<Scan> {
+    const isStart = end === 0 || offset < entry.startOffset;
+    const from = !isStart ? offset : sinceMs === null ? "start" : { sinceMs };
+    const page = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax }));
+    const range = { from: page.from, next: page.next, end: page.isUpToDate ? page.next : end || page.info.nextOffset };
+    const scan: Scan = { ...range, matches: [], skipped: 0, readBytes: 0, matchBytes: 0 };
+    const filter = compileFilter(terms);
+    const decoder = framedPartsOf(entry.settings).length === 0 ? null : this.#decoderOf(entry);
+    let stepBytes = 0;
+    for (const slice of page.slices) {
+      const cursor = slice.batch.cursorAt(slice.from);
+      do {
+        if (untilMs !== null && cursor.timestampMs >= untilMs) return { ...scan, next: cursor.offset, end: cursor.offset };
+        if (scan.matches.length === matchesMax) return { ...scan, next: cursor.offset };
+        const record = cursor.record();
+        if (decoder?.isNew(record)) yield* waitFor(decoder.load([record]));
+        const [key, body] = [decoder?.decode(record, "key"), decoder?.decode(record, "body")];
+        const isMatch = yield* filter({ key: key?.json ?? record.key, headers: record.headers, body: body?.json ?? record.body });
+        scan.readBytes += cursor.sizeBytes;
+        if (isMatch) {
+          scan.matches.push({ ...(entry.segment && { segmentId: entry.segment.segmentId }), record });
+          scan.matchBytes += cursor.sizeBytes;
+        } else if (isMatch === null || (body?.problem ?? key?.problem) !== undefined) scan.skipped += 1;
+        stepBytes += RECORD_COST_BYTES + cursor.sizeBytes + (body?.json?.length ?? 0);
+        if (stepBytes < STEP_BYTES) continue;
+        stepBytes = 0;
+        yield;
+      } while (cursor.offset + 1 < slice.to && cursor.next());
+    }
+    return scan;
+  }
+}

@@ -1,0 +1,51 @@
+import { expect, test } from "bun:test";
+import { runInline } from "../../../src/lib/async/work-queue.ts";
+import { compileFilter, type FilterTerms, STEP_BYTES } from "../../../src/services/search/record-filter.ts";
+
+function matches(terms: Partial<FilterTerms>, body: string | null = null): boolean | null {
+  const record = { key: Buffer.from("Key-1"), headers: [{ name: "trace", value: Buffer.from("a=b") }] };
+  return runInline(compileFilter({ header: [], where: [], ...terms })({ ...record, body: body === null ? null : Buffer.from(body) }));
+}
+
+const BODY =
+  '{"id":9007199254740993,"total":12.5,"paid":true,"note":null,"a b":"x","user":{"city":"Lyon"},"items":[{"n":1},{"n":7}],"tags":["a"]}';
+
+test.each([
+  [".user.city = Lyon", true],
+  ['.user.city=="Lyon"', true],
+  [".user.city = lyon", false],
+  [".user.city ~ YO", true],
+  [".user.city != Oslo", true],
+  [".missing != Oslo", false],
+  [".total > 9", true],
+  [".total = 12.50", true],
+  [".total < abc", false],
+  [".id = 9007199254740993", true],
+  [".id = 9007199254740992", false],
+  [".paid = true", true],
+  [".note = null", true],
+  ['."a b" = x', true],
+  [".items.n = 7", true],
+  [".items[0].n = 7", false],
+  [".items.n != 7", false],
+  [".tags = a", true],
+  [".constructor.name = Object", false],
+])("%s is %p", (expression, expected) => {
+  expect(matches({ where: [expression] }, BODY)).toBe(expected);
+});
+
+test("other text is no condition, and a body that is not JSON matches none", () => {
+  for (const term of [".com", "a = b", "", '.a = "b']) expect(() => matches({ where: [term] })).toThrow("invalid condition");
+  const bodies = ["{", null, "[".repeat(50_000) + "]".repeat(50_000), " ".repeat(2 ** 21)];
+  expect(bodies.map((body) => matches({ where: [".a != 1"] }, body))).toEqual([false, false, false, null]);
+});
+
+test("a key and a header must be equal", () => {
+  expect(["Key-1", "key-1", "Key", ""].map((key) => matches({ key }))).toEqual([true, false, false, false]);
+  expect(["trace", "trace=a=b", "trace=", "span"].map((term) => matches({ header: [term] }))).toEqual([true, true, false, false]);
+});
+
+test("text is literal, and is found in any part, case and step", () => {
+  expect(["KEY-", "A=B", "trac", ".*"].map((text) => matches({ text }))).toEqual([true, true, true, false]);
+  for (const body of ['"Z\\u00fcrich"', `${"x".repeat(STEP_BYTES - 2)}ZÜRICH`]) expect(matches({ text: "zürich" }, body)).toBe(true);
+});

@@ -1,0 +1,99 @@
+/** Searches through HTTP and the command line of a real node. */
+import { afterAll, expect, setDefaultTimeout, test } from "bun:test";
+import { startKafkaNode } from "../../api/kafka/support/nodes.ts";
+import { useFileCommands } from "../../cli/file-commands.ts";
+import { AUTH, issue, ok, ROOT } from "../auth/secure-cluster.ts";
+import { avroRecord, FakeRegistry, framed } from "../schemas/fake-registry.ts";
+
+setDefaultTimeout(120_000);
+const registry = new FakeRegistry();
+const server = registry.listen();
+afterAll(() => server.stop(true));
+const { client, pico, succeed, url } = useFileCommands(["--schema-registry", server.url.href]);
+
+interface Page {
+  readonly records: readonly { readonly seq: number; readonly timestamp: number; readonly body: string }[];
+  readonly searched: number;
+  readonly total: number;
+  readonly next: string | null;
+}
+
+const request = (path: string) => fetch(`${url()}/_sys/search${path}`);
+const search = async (path: string) => (await (await request(path)).json()) as Page;
+const orders = (count: number, from = 0) => Array.from({ length: count }, (_, at) => ({ key: `k${at % 10}`, body: `{"n":${from + at}}` }));
+
+async function numbersFrom(path: string, cursor: string | null = ""): Promise<number[]> {
+  if (cursor === null) return [];
+  const { records, next } = await search(`${path}&cursor=${cursor}`);
+  return [...records.map(({ body }) => JSON.parse(body).n), ...(await numbersFrom(path, next))];
+}
+
+test.each([{}, { partitions: 8 }])("finds each match once in %j, and begins with the key's partition", async (shape) => {
+  const name = `/all-${Object.keys(shape).length}`;
+  await succeed(`create ${name}${"partitions" in shape ? " --partitions 8" : ""}`);
+  await client().topic(name).append(orders(100));
+  expect((await numbersFrom(`${name}?where=.n>=80&count=3`)).sort()).toEqual(Array.from({ length: 20 }, (_, at) => 80 + at));
+  for (let key = 0; key < 10; key++) {
+    const { records, searched, total } = await search(`${name}?key=k${key}&count=1`);
+    expect([searched - 1, total]).toEqual([records[0]?.seq ?? -1, 100]);
+  }
+  expect((await succeed(`read ${name} --key k3 --where .n>20 --where .n<40 --since 1h --raw`)).output).toBe('{"n":23}\n{"n":33}\n');
+  expect((await succeed(`read ${name} --until 1h`)).output).toBe("");
+});
+
+test("a key stays in order across a split, and a search survives added partitions", async () => {
+  await succeed("create /elastic --segments 1..4");
+  await client().topic("/elastic").append(orders(20));
+  expect((await fetch(`${url()}/_sys/topics/elastic`, { method: "POST", body: '{"split":0}' })).status).toBe(200);
+  await client().topic("/elastic").append(orders(20, 20));
+  expect(await numbersFrom("/elastic?key=k1&count=1")).toEqual([1, 11, 21, 31]);
+  await succeed("create /grown");
+  await client().topic("/grown").append(orders(30));
+  const { next } = await search("/grown?key=k1&count=1");
+  expect((await fetch(`${url()}/_streams/grown`, { method: "PATCH", body: '{"partitions":7}' })).status).toBe(200);
+  expect(await numbersFrom("/grown?key=k1", next)).toEqual([11, 21]);
+});
+
+test("keeps to a range of time, passes a trim, and refuses a replaced stream", async () => {
+  await succeed("create /timed");
+  for (const record of orders(4)) await Bun.sleep(3).then(() => client().topic("/timed").append([record]));
+  const times = (await search("/timed")).records.map(({ timestamp }) => timestamp);
+  expect(await numbersFrom(`/timed?since=${times[1]}&until=${times[3]}&count=1`)).toEqual([1, 2]);
+  const { next } = await search("/timed?count=1");
+  await fetch(`${url()}/timed`, { method: "POST", headers: { "pico-trim-seq": "2" } });
+  for (const cursor of ["", next]) expect(await numbersFrom("/timed?", cursor)).toEqual([2, 3]);
+  for (const method of ["DELETE", "PUT"]) await fetch(`${url()}/timed`, { method });
+  expect((await request(`/timed?cursor=${next}`)).status).toBe(409);
+});
+
+test("searches decoded records, and passes none by in silence", async () => {
+  const [keyId, id] = [registry.add({ type: "string" }), registry.add(avroRecord("Order", { item: "string" }))];
+  await succeed("create /avro --partitions 2 --value-format registry --key-format registry");
+  await client()
+    .topic("/avro")
+    .append([framed(id, "tea"), framed(id, "jam"), framed(id)].map((body) => ({ key: framed(keyId, "k"), body })));
+  const { output, errors } = await succeed("read /avro --key k --where .item=jam --raw");
+  expect([output, errors]).toEqual(['{"item":"jam"}\n', expect.stringContaining("skipped 1 ")]);
+});
+
+test("refuses what it cannot do", async () => {
+  await succeed("create /empty");
+  for (const query of ["where=n", "cursor=1", "until=soon", "count=0"]) expect((await request(`/empty?${query}`)).status).toBe(400);
+  for (const path of ["/missing", "/empty?partition=1"]) expect((await request(path)).status).toBe(404);
+  expect((await pico("read /empty --key a --group g")).errors).toContain("--group");
+});
+
+test("a token needs view, and pays for what is searched", async () => {
+  await using node = await startKafkaNode({ auth: AUTH });
+  await ok(ROOT, `${node.http.pico}/mine`, { method: "PUT", body: "x".repeat(500_000) });
+  const signing = { streams: ["/mine"], ops: ["view"], limits: { readBytesPerSec: 1024 } };
+  const headers = { authorization: `Bearer ${ROOT}` };
+  const signed = await fetch(`${node.http.pico}/_sys/sign`, { method: "POST", headers, body: JSON.stringify(signing) });
+  const { token } = (await signed.json()) as { token: string };
+  const writer = await issue(node.http, { ops: ["append"], audiences: ["pico"], streams: [{ prefix: "/" }] }, "writer");
+  const send = (secret: string, name: string) =>
+    fetch(`${node.http.pico}/_sys/search/${name}?text=y`, { headers: { authorization: `Bearer ${secret}` } });
+  expect([(await send(writer, "mine")).status, (await send(token, "other")).status]).toEqual([403, 403]);
+  expect(await (await send(token, "mine")).json()).toMatchObject({ searched: 1 });
+  expect((await send(token, "mine")).status).toBe(429);
+});
