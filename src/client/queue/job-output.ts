@@ -49,5 +49,7 @@ export async function runWithOutput(
   if (status === "finished") return;
   if (status === "stale") throw message.signal.reason;
   const result = await (async () => handler(message))().finally(() => written);
-  if (!QueueMessage.isInterrupted(message)) await write({ result: result ?? null }).catch(fail);
+  // The handler may have returned early, and an acknowledgement would leave the job without a result.
+  if (QueueMessage.isInterrupted(message)) throw message.signal.reason;
+  await write({ result: result ?? null }).catch(fail);
 }

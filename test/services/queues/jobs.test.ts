@@ -168,6 +168,16 @@ test("a reference of another or an earlier queue changes nothing, and an invalid
   expect([await received(queue), (await http.dead())[0]?.error]).toEqual([[ref], expect.stringContaining("from 1 to")]);
 });
 
+test("a cancel of a running job frees its place under the queue's limits", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue } = await create(cluster, { concurrencyMax: 1, keyConcurrencyMax: 1 });
+  const send = () => queue.send("a", { key: "k" });
+  const [a, b, c] = [await send(), await send(), await send()];
+  expect([await received(queue), await listed(queue, "ready")]).toEqual([[a], [b, c]]);
+  for (const ref of [a, b]) await queue.job(ref).cancel();
+  expect(await received(queue)).toEqual([c]);
+});
+
 test("equal errors are stored once, and distinct ones are bounded", () => {
   const details = Object.assign(new Details(), { isStorable: true });
   const entries = Array.from({ length: 20_000 }, (_, offset) => new Entry(1, offset, 0, 0));
@@ -192,6 +202,21 @@ describe("output", () => {
     expect([await result, seen, errors]).toEqual([{ record: { headers: [] } }, reports, []]);
     await start(cluster);
     expect(await (await start(cluster, 2)).queue.job(ref).result<object>()).toEqual({ record: { headers: [] } });
+  });
+
+  test("goes on through a failover", async () => {
+    await using cluster = new PayloadCluster();
+    const first = await create(cluster, { leaseMs: HOUR_MS });
+    const ref = await first.queue.send("a", { output: true });
+    const report = { receipt: (await first.http.receiveOne()).receipt, seq: 0, progress: [1] };
+    await first.http.call("POST", `/messages/${ref}/output`, report);
+    const { queue, http } = await start(cluster, 2);
+    first.http.node.core.abandon();
+    cluster.unreachable.add(1);
+    await cluster.clock.advance(30_000);
+    for (const body of [report, { ...report, seq: 1, progress: [2], result: 3 }]) await http.call("POST", `/messages/${ref}/output`, body);
+    const seen: unknown[] = [];
+    expect([await queue.job(ref).result({ onProgress: (value) => seen.push(value) }), seen]).toEqual([3, [1, 2]]);
   });
 
   test("ends a wait with the reason, and goes on after a redrive", async () => {
@@ -230,6 +255,17 @@ describe("output", () => {
     await expect(queue.job(plain).result()).rejects.toThrow("has no output");
     await workOnce(queue, (message) => run.push(message.ref));
     expect([run, await queue.job(ref).result(), (await queue.job(ref).describe()).state]).toEqual([[plain], 7, "done"]);
+  });
+
+  test("takes a result, but no progress, from a worker whose job has been delivered again", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, http } = await create(cluster, { leaseMs: 1000 });
+    const ref = await queue.send("a", { output: true });
+    const report = async (body: object) => (await http.call("POST", `/messages/${ref}/output`, { seq: 0, ...body })).status;
+    const { receipt } = await http.receiveOne();
+    await cluster.clock.advance(1100);
+    await report({ receipt: (await http.receiveOne()).receipt });
+    expect([await report({ receipt, progress: [1] }), await report({ receipt, result: 7 })]).toEqual(["stale", "finished"]);
   });
 
   test("never fails a job if the worker may only read, and such a token changes no job", async () => {

@@ -113,3 +113,16 @@ test("the stored form of version 1 is read, and written again the same", () => {
   expect(state.count(2000)).toEqual({ ready: 0, leased: 2, delayed: 3, oldestAgeMs: 1100 });
   expect<unknown>([...state.snapshot()]).toEqual(snapshot);
 });
+
+test("after a restore, the cancel of a lost job does not skip the job that reuses its offset", async () => {
+  using nodes = new NodeGroup();
+  let node = await start(nodes);
+  await settled(node.queues.create("jobs", {}));
+  const { streamId } = entryOf(node, "/jobs");
+  await append(node, "queue jobs", JSON.stringify({ version: 2, cursors: [[streamId, 0, null]], marks: [[streamId, 1, "skip"]] }));
+  for (const each of nodes.nodes) each.abandon();
+  await nodes.clock.advance(10_000);
+  node = await start(nodes);
+  for (const body of ["a", "b", "c"]) await append(node, "/jobs", body);
+  expect(await settled(receive(node))).toEqual([0, 1, 2]);
+});

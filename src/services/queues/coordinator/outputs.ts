@@ -1,6 +1,6 @@
 /**
  * The output of jobs. Each job that asks for it has an ordinary stream of `JobEvent`s with a TTL. The coordinator writes them, so only the
- * holder of the lease can report, and waiting readers need not poll.
+ * holder of the lease can report progress, and waiting readers need not poll.
  *
  * The stream is the truth about a result, and the queue's state is the truth about any other end. The events `dead` and `removed` only
  * pass that on to readers of the stream, so a read adds one that a crash or a purge has left out.
@@ -48,12 +48,14 @@ export class Outputs {
     const name = this.#nameOf(origin);
     const leaseId = parseReceipt(receipt)?.leaseId;
     const job = await this.#find(origin);
-    if (!leaseId || job?.receipt !== receipt || job.state === "dead") return "stale";
+    // A handler that blocks beyond its lease would be late in every attempt, so the result of an earlier delivery counts too.
+    const isLate = result !== undefined && job?.receipt?.startsWith(receipt.replace(/\d+$/, "")) === true && job.receipt !== receipt;
+    if (!leaseId || job === null || job.state === "dead" || (job.receipt !== receipt && !isLate)) return "stale";
     const events: JobEvent[] = progress.map((value) => ({ type: "progress", value }));
     if (result !== undefined) events.push({ type: "result", value: result });
     if (events.length === 0) events.push({ type: "started", attempt: job.attempts });
     await Promise.all([store(), cluster.ensure(name, "application/json", TTL_SECONDS)]);
-    const order = seq === null ? null : [leaseId, seq].map((each) => String(each).padStart(16, "0")).join("-");
+    const order = seq === null || isLate ? null : [leaseId, seq].map((each) => String(each).padStart(16, "0")).join("-");
     if ((await this.#append(name, events, order)) && result === undefined) return "running";
     const { last } = await this.#events(name, null);
     if (last?.type === "result") return "finished";
