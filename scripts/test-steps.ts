@@ -122,7 +122,7 @@ const processes: Stage = [
   bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 29, 8),
   bunTests("LogCompactionTester and Debezium", kafkaPrograms("compaction-tester", "debezium"), 2, 8),
   // Five clients, moto, and the script and six seeds of the differential test.
-  program("SQS clients, moto and ElasticMQ", "test/e2e/sqs/run.ts", [], 13, 8),
+  program("SQS clients, moto and ElasticMQ", "test/e2e/sqs/run.ts", [], 14, 8),
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
   // One per fault, and one for the check after a kill.
   program("store faults, 10 s each", "test/e2e/store-faults/run.ts", ["--seconds", "10"], 8, 8),
@@ -263,6 +263,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     ],
     [program("chaos: topics, 10 minutes", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "600"], 7, 25)],
     [program("chaos: groups, 10 minutes", "test/e2e/cluster/groups/chaos.ts", ["--seconds", "300"], 2, 25)],
+    [program("a schedule through ten kills", "test/e2e/cluster/queues/schedule-kills.ts", [], 1, 10)],
     [program("chaos: queues, 5 minutes", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "300"], 3, 15)],
     [program("chaos: Kafka clients, 10 minutes", "test/e2e/cluster/kafka/chaos.ts", ["--seconds", "600"], 8, 25)],
     [program("loss of an owner of 20,000 streams", "test/e2e/cluster/owner-loss.ts", ["--streams", "20000"], 2, 15)],

@@ -1,12 +1,13 @@
 /**
  * Compares PicoMQ's queues with BullMQ on Redis and pg-boss on Postgres, for jobs that do nothing and one worker with 100 slots.
  *
- *   bun bench/queues/compare.ts [--seconds 3] [--rounds 3] [--only pico,bullmq,bullmq-default,pg-boss] [--source]
+ *   bun bench/queues/compare.ts [--seconds 10] [--rounds 5] [--only pico,pico-postgres,bullmq,bullmq-default,pg-boss] [--source]
  *
  * - Single sends: 100 callers send one job after another while the worker runs. Bulk sends: one caller sends 1,000 jobs at a time.
  *   Sending stops after `--seconds`, and the time counts from the first send until the last job is acknowledged.
  * - Latency: from the call that sends a job until the handler of an idle worker starts, next to the time that the call takes.
  *
+ * The table has the medians, and each round goes to stderr.
  * It needs `redis-server`, and installs the peers' npm packages into `.cache/peers`.
  */
 import { parseArgs } from "node:util";
@@ -25,8 +26,8 @@ type Measurement = Readonly<Record<"single" | "bulk" | "sendMs" | "startMs" | "s
 
 const { values } = parseArgs({
   options: {
-    seconds: { type: "string", default: "3" },
-    rounds: { type: "string", default: "3" },
+    seconds: { type: "string", default: "10" },
+    rounds: { type: "string", default: "5" },
     only: { type: "string" },
     source: { type: "boolean", default: false },
   },
@@ -40,6 +41,7 @@ for (let round = 0; round < Number(values.rounds); round++) {
     const single = await measureThroughput(system, 1, Number(values.seconds) * 1000);
     const bulk = await measureThroughput(system, BULK_JOBS, Number(values.seconds) * 1000);
     rounds.push({ single, bulk, ...(await measureLatency(system)) });
+    console.error(`round ${round + 1}, ${definition.id}: ${JSON.stringify(rounds.at(-1))}`);
   }
 }
 console.log(

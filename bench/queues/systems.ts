@@ -37,6 +37,7 @@ export interface SystemDefinition {
 
 export const SYSTEMS: readonly SystemDefinition[] = [
   { id: "pico", label: "PicoMQ", isDurable: true, start: startPico },
+  { id: "pico-postgres", label: "PicoMQ, WAL in Postgres", isDurable: true, start: (fromSource) => startPico(fromSource, true) },
   {
     id: "bullmq",
     label: "BullMQ, appendfsync always",
@@ -51,10 +52,14 @@ export function jobOf(id: number): Job {
   return { id, to: `user-${id}@example.com`, subject: "Your order has shipped and should arrive on Thursday" };
 }
 
-async function startPico(fromSource: boolean): Promise<JobSystem> {
-  const cluster = await LocalCluster.start({ nodeCount: 1, fromSource });
+async function startPico(fromSource: boolean, isWalInPostgres = false): Promise<JobSystem> {
+  await using starting = new AsyncDisposableStack();
+  const database = isWalInPostgres ? starting.adopt(await startPostgres(), (server) => server.stop()) : null;
+  const flags = database === null ? [] : ["--meta-url", database.url(), "--wal", "meta"];
+  const cluster = starting.use(await LocalCluster.start({ nodeCount: 1, fromSource, flags }));
   const queue = new PicoClient({ url: cluster.first.pico }).queue<Job>("jobs");
   await queue.create();
+  const started = starting.move();
   return {
     send: (job) => queue.send(job),
     sendMany: (jobs) => Promise.all(jobs.map((job) => queue.send(job))),
@@ -66,7 +71,7 @@ async function startPico(fromSource: boolean): Promise<JobSystem> {
         return stopped;
       };
     },
-    [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose](),
+    [Symbol.asyncDispose]: () => started.disposeAsync(),
   };
 }
 

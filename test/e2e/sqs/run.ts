@@ -24,7 +24,9 @@ async function main(args: readonly string[]): Promise<number> {
   await Promise.all([installMotoTests(), installJavaScript(), installElasticMq()]);
   const isLong = args.includes("--long");
   const given = args.filter((arg) => arg !== "--long");
-  const suites = ["clients", "moto", "differential", ...(isLong ? ["failover"] : [])].map((name) => `test/e2e/sqs/${name}.test.ts`);
+  const suites = ["clients", "limits", "moto", "differential", ...(isLong ? ["failover"] : [])].map(
+    (name) => `test/e2e/sqs/${name}.test.ts`,
+  );
   const files = given.some((arg) => arg.endsWith(".ts")) ? [] : suites;
   await using folder = await makeTemporaryFolder();
   const reportPath = join(folder.path, "report.xml");

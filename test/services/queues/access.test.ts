@@ -84,3 +84,18 @@ test("a token with an automatic prefix has queues of its own", async () => {
   expect(await ok(ROOT, `${queues}/%2Facme%2Fown`)).toMatchObject({ source: "/acme/own", ready: 1 });
   expect(await ok(token, queues)).toEqual({ items: ["own"] });
 });
+
+test("a schedule needs the rights to configure and to send, and cannot claim a subject", async () => {
+  const url = `${queues}/own/schedules/yearly`;
+  const put = { method: "PUT", body: { cron: "@yearly", headers: [{ name: "pico-subject", value: "root" }] } };
+  for (const missing of ["read", "create", "append"]) {
+    const token = await tokenWith((["read", "create", "append"] as const).filter((each) => each !== missing));
+    expect([missing, await statusOf(token, url, put)]).toEqual([missing, 403]);
+  }
+  const [owner, worker] = [await tokenWith(["read", "create", "append"]), await tokenWith(["read"])];
+  expect((await ok(owner, url, put)).headers).toEqual([{ name: "pico-claimed-subject", value: "root" }]);
+  expect(await statusOf(owner, `${queues}/other/schedules/yearly`, put)).toBe(403);
+  expect([await statusOf(worker, url), await statusOf(await tokenWith(["append"]), url)]).toEqual([200, 403]);
+  expect(await statusOf(worker, `${queues}/own?update=true`, { method: "PUT", body: { paused: true } })).toBe(403);
+  expect([await statusOf(worker, url, { method: "DELETE" }), await statusOf(owner, url, { method: "DELETE" })]).toEqual([403, 204]);
+});

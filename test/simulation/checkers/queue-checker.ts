@@ -2,17 +2,21 @@
  * Checks what the senders and workers of a queue see:
  * - An acknowledged message is never delivered again, and a duplicate or a second dead letter of it is never delivered at all.
  * - A message has one lease at a time, and so has a key if the queue is ordered.
+ * - The workers never hold more leases than the limits allow, in all and for each key.
  * - The messages of a key are delivered in order, a delayed message is not delivered early, and attempts are counted.
+ * - Each tick of the schedule is one message, which is not sent early. Any tick that the schedule has reported is sent.
  * - A cancelled message is not delivered to a later receive, and only one that was acknowledged or cancelled is reported as done.
  * - In the end, every message that was sent has been acknowledged or cancelled.
  *
  * Responses overtake each other, so deliveries are ordered by their lease ids, which are positions in the queue's log.
  */
+import type { StoredRecord } from "../../../src/engine/records/record.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
 import { dueTimeOf } from "../../../src/services/queues/message-format.ts";
 import type { Message } from "../../../src/services/queues/queue-service.ts";
 import { parseReceipt } from "../../../src/services/queues/receipt.ts";
 import type { JobState } from "../../../src/wire/jobs.ts";
+import { TICK_HEADERS } from "../../../src/wire/queue-settings.ts";
 import type { QueueOptions } from "../scenario/queue-options.ts";
 import type { World } from "../world/world.ts";
 
@@ -76,7 +80,7 @@ export class QueueChecker {
   }
 
   find({ record }: Pick<Message, "record">): SentMessage | undefined {
-    return this.#byLabel.get(utf8Decoder.decode(record.body ?? undefined));
+    return this.#tickOf(record) ?? this.#byLabel.get(utf8Decoder.decode(record.body ?? undefined));
   }
 
   sawChange(sent: SentMessage, action: "cancel" | "retry", previous: JobState, mayHaveBeenCancelled: boolean): void {
@@ -88,10 +92,32 @@ export class QueueChecker {
     if (action === "cancel") sent.cancelledMs ??= world.nowMs;
   }
 
+  /** A tick is a message like any other from here on, so the other checks find one that is lost or delivered twice. */
+  sawTick(atMs: number): SentMessage {
+    const label = `tick ${atMs}`;
+    const sent: SentMessage = this.#byLabel.get(label) ?? { label, key: null, number: atMs, isStored: true, deliveries: [], requested: new Set(), cancelledMs: null };
+    this.#byLabel.set(label, sent);
+    return sent;
+  }
+
+  get hasUndeliveredTick(): boolean {
+    return this.#byLabel.values().some(({ label, deliveries, requested }) => label.startsWith("tick") && !requested.has("cancel") && deliveries.length === 0);
+  }
+
+  #tickOf({ headers, timestampMs }: StoredRecord): SentMessage | undefined {
+    const { world, clockErrorMs } = this.deps;
+    const time = headers.find(({ name }) => name === TICK_HEADERS.time)?.value;
+    if (!time) return undefined;
+    const atMs = Number(utf8Decoder.decode(time));
+    world.trace.count("queue delivers a tick");
+    world.check(atMs - timestampMs <= clockErrorMs(), () => `tick ${atMs} is sent early, at ${timestampMs}`);
+    return this.sawTick(atMs);
+  }
+
   /** `requestedMs` is when the receive was sent. */
   sawDelivered(message: Message, requestedMs: number): Delivery {
     const { world, settings, isDeadLetterStream } = this.deps;
-    const sent = this.#byLabel.get(utf8Decoder.decode(message.record.body ?? undefined));
+    const sent = this.find(message);
     const receipt = parseReceipt(message.receipt);
     if (sent === undefined || receipt === null) throw world.failed(`the message of receipt ${message.receipt} was never sent`);
     const delivery: Delivery = {
@@ -113,6 +139,7 @@ export class QueueChecker {
     if (!sent.requested.has("retry")) this.#checkDelay(delivery);
     for (const other of sent.deliveries) this.#checkSameMessage(...inOrder(other, delivery));
     sent.deliveries.push(delivery);
+    this.#checkLimits(sent);
     if (!settings.ordered || sent.key === null || delivery.isRedriven) return delivery;
     const ofKey = this.#byKey.get(sent.key) ?? [];
     for (const other of ofKey) if (other.sent !== sent) this.#checkSameKey(...inOrder(other, delivery));
@@ -143,6 +170,15 @@ export class QueueChecker {
         () => `${label} is lost: the queue is empty, but it was not acknowledged`,
       );
     }
+  }
+
+  #checkLimits({ key }: SentMessage): void {
+    const { world, settings, clockErrorMs } = this.deps;
+    const untilMs = world.nowMs + clockErrorMs();
+    const held = [...this.#byLabel.values()].filter(({ deliveries, requested }) => !requested.has("cancel") && deliveries.some(({ heldUntilMs }) => heldUntilMs > untilMs));
+    const ofKey = held.filter((other) => key !== null && other.key === key).length;
+    world.check(held.length <= (settings.concurrencyMax ?? held.length), () => `the workers hold ${held.length} leases`);
+    world.check(ofKey <= (settings.keyConcurrencyMax ?? ofKey), () => `the workers hold ${ofKey} leases of key ${key}`);
   }
 
   #checkDelay({ message, sent }: Delivery): void {

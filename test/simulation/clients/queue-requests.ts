@@ -35,6 +35,14 @@ export class QueueRequests {
     sent.isStored ||= response.kind === "value";
   }
 
+  /** Returns whether the schedule is known to be stored. */
+  async schedule(everyMs: number): Promise<boolean> {
+    const schedule = { name: "tick", timing: { everyMs }, record: { key: null, headers: [], body: utf8Encoder.encode("tick") } };
+    const response = await this.ask("schedule", ` ${everyMs}`, (queues) => queues.putSchedule(QUEUE, schedule));
+    if (response.kind === "value" && response.value.lastAtMs !== null) this.checker.sawTick(response.value.lastAtMs);
+    return response.kind === "value";
+  }
+
   /** Settles the verdicts in the same request. */
   async receive(max: number, waitMs: number, verdicts: readonly Verdict[] = []): Promise<Delivery[]> {
     const requestedMs = this.world.nowMs;

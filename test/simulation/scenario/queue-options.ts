@@ -11,7 +11,10 @@ export const QUEUE_SOURCE = "/queue-source";
 export interface QueueOptions {
   /** Null if the queue creates a plain stream. */
   readonly shape: TopicShape | null;
-  readonly settings: Required<Pick<QueueSettingsInput, "leaseMs" | "attemptsMax" | "backoffMs" | "backoffMaxMs" | "ordered">>;
+  readonly settings: QueueSettingsInput &
+    Required<Pick<QueueSettingsInput, "leaseMs" | "attemptsMax" | "backoffMs" | "backoffMaxMs" | "ordered">>;
+  /** The interval of the queue's schedule, or null if it has none. */
+  readonly tickEveryMs: number | null;
   readonly senders: number;
   readonly workers: number;
   /** Mean pause between the actions of a sender or worker. */
@@ -35,7 +38,7 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
   const prng = new Prng(`queue options ${options.seed}`);
   const sometimes = (): number => (prng.chance(0.7) ? prng.magnitude(0.01, 0.2) : 0);
   const elastic = { minSegments: 1, maxSegments: 4 };
-  const queues: QueueOptions = {
+  const drawn: QueueOptions = {
     shape: prng.pick([null, { partitions: 3 }, elastic, elastic]),
     settings: {
       leaseMs: Math.round(prng.magnitude(1000, 20_000)),
@@ -53,7 +56,9 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
     delayChance: sometimes() * 2,
     snapshotAfterBytes: Math.round(prng.magnitude(500, 50_000)),
     moveEveryMs: prng.chance(0.8) ? Math.round(prng.magnitude(500, 10_000)) : null,
-    ...fixed,
+    tickEveryMs: prng.pick([null, 1000, 5000]),
   };
+  const limits = { concurrencyMax: prng.pick([null, null, 6]), keyConcurrencyMax: drawn.settings.ordered ? null : prng.pick([null, 1, 2]) };
+  const queues = { ...drawn, settings: { ...drawn.settings, ...limits }, ...fixed };
   return { ...options, operations: options.operations + QUEUE_OPERATIONS, queues };
 }

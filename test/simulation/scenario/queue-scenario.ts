@@ -1,7 +1,8 @@
 /** The part of a run that concerns a queue: its actors, and the checks after the faults have ended. */
+
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
-import { defaultDeadLetters } from "../../../src/wire/queue-settings.ts";
+import { defaultDeadLetters, SCHEDULE_EVERY_MS } from "../../../src/wire/queue-settings.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
 import { JobOperator } from "../actors/queues/job-operator.ts";
 import { QueueKeeper } from "../actors/queues/queue-keeper.ts";
@@ -73,7 +74,10 @@ export class QueueScenario {
   async drain(): Promise<void> {
     if (!this.#requests.isCreated) return;
     const { world } = this.deps.stage;
+    let isTicking = this.options.tickEveryMs !== null;
     for (let sinceMs = world.nowMs; ; await world.scheduler.sleep(100, "the queue drains")) {
+      // A delete would also cancel a tick that is being sent.
+      isTicking &&= !(await this.#requests.schedule(SCHEDULE_EVERY_MS.maximum));
       const deliveries = await this.#requests.receive(100, 2000);
       if (deliveries.length > 0) {
         await this.#requests.settle(deliveries.map((delivery) => [delivery, "ack"]));
@@ -87,7 +91,8 @@ export class QueueScenario {
       if (response.kind === "value") {
         const { ready, leased, delayed, dead, lost, stalled } = response.value;
         world.check(lost === 0, () => `the queue has lost ${lost} messages`);
-        if (ready + leased + delayed + dead === 0 && stalled === null) break;
+        const isTickDue = isTicking || this.#requests.checker.hasUndeliveredTick;
+        if (ready + leased + delayed + dead === 0 && !isTickDue && stalled === null) break;
       }
       const isPatient = world.nowMs - sinceMs < STUCK_MS + this.#clockErrorMs();
       world.check(isPatient, () => `the queue is stuck, though all faults have ended: ${JSON.stringify(response)}`);

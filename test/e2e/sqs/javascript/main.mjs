@@ -69,5 +69,17 @@ async function load(QueueName) {
   return { sent };
 }
 
+/** Posts each message to a service, until stdin ends. */
+async function forward(QueueName, serviceUrl) {
+  const { QueueUrl } = await sqs.getQueueUrl({ QueueName });
+  const handleMessage = (message) => fetch(serviceUrl, { method: "POST", body: message.Body }).then(() => message);
+  const consumer = Consumer.create({ queueUrl: QueueUrl, sqs, batchSize: 10, handleMessage });
+  consumer.start();
+  console.log("done starting");
+  await new Promise((resolve) => process.stdin.resume().on("end", resolve));
+  consumer.on("error", () => {}).stop({ abort: true });
+  return {};
+}
+
 const [command, ...operands] = process.argv.slice(2);
-console.log(JSON.stringify(await { tour, load }[command](...operands)));
+console.log(JSON.stringify(await { tour, load, forward }[command](...operands)));

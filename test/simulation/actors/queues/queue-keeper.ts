@@ -1,4 +1,4 @@
-/** Creates the queue, redrives its dead letters, and splits, merges and moves the streams of its source. */
+/** Creates the queue and its schedule, redrives its dead letters, and splits, merges and moves the streams of its source. */
 import { streamsOf } from "../../../../src/services/cluster/units.ts";
 import { Operator } from "../../clients/operator.ts";
 import type { QueueRequests } from "../../clients/queue-requests.ts";
@@ -20,6 +20,7 @@ export class QueueKeeper extends ClientActor {
   protected async act(): Promise<void> {
     const { prng, requests } = this;
     if (!requests.isCreated) return this.#create();
+    if (this.options.tickEveryMs !== null && prng.chance(0.5)) await requests.schedule(this.options.tickEveryMs);
     const choice = prng.below(4);
     if (choice === 0) await requests.ask("redrive", "", (queues) => queues.redrive(QUEUE));
     else if (choice === 1) await requests.ask("describe", "", (queues) => queues.describe(QUEUE));
