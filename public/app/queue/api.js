@@ -1,5 +1,5 @@
 /** The dashboard's calls that concern work queues. Any node serves them for any queue. */
-import { sendForJson } from "../requests.js";
+import { sendForJson, sendForText } from "../requests.js";
 import { encodeQuery } from "../routes.js";
 
 const QUEUES_PATH = "/pico/_sys/queues";
@@ -60,16 +60,38 @@ function jobPath(name, ref) {
 
 /** Returns the number of dead letters that are messages again. */
 export async function redriveQueue(name) {
-  return (await post(`${queuePath(name)}/redrive`, {})).redriven;
+  return (await sendJson("POST", `${queuePath(name)}/redrive`, {})).redriven;
 }
 
 /** Returns the number of messages, or of dead letters, that were discarded. */
 export async function purgeQueue(name, dead) {
-  return (await post(`${queuePath(name)}/purge`, { dead })).purged;
+  return (await sendJson("POST", `${queuePath(name)}/purge`, { dead })).purged;
 }
 
-async function post(path, body) {
-  return (await sendForJson(path, { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) })).value;
+async function sendJson(method, path, body) {
+  return (await sendForJson(path, { method, headers: { "content-type": "application/json" }, body: JSON.stringify(body) })).value;
+}
+
+export function updateQueue(name, settings) {
+  return sendJson("PATCH", queuePath(name), settings);
+}
+
+/** Returns `{ schedules, next? }`. */
+export async function listSchedules(name, cursor, signal) {
+  return (await sendForJson(`${queuePath(name)}/schedules${encodeQuery({ cursor })}`, { signal })).value;
+}
+
+export function putSchedule(queue, name, schedule) {
+  return sendJson("PUT", schedulePath(queue, name), schedule);
+}
+
+export function deleteSchedule(queue, name) {
+  return sendForText(schedulePath(queue, name), { method: "DELETE", accepted: [404] });
+}
+
+function schedulePath(queue, name) {
+  if (name === "." || name === "..") throw new Error(`a browser cannot request a schedule named ${name}`);
+  return `${queuePath(queue)}/schedules/${encodeURIComponent(name)}`;
 }
 
 function queuePath(name) {

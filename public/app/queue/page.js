@@ -9,6 +9,7 @@ import { errorMessage } from "../requests.js";
 import { queuesHref, streamHref } from "../routes.js";
 import { describeQueue, purgeQueue } from "./api.js";
 import { makeJobs } from "./jobs.js";
+import { makeLimits, makeSchedules } from "./controls.js";
 import { formatOldest } from "./list-page.js";
 
 export function showQueue(root, { name }, { feed, signal }) {
@@ -18,12 +19,13 @@ export function showQueue(root, { name }, { feed, signal }) {
   const tiles = element("div", { class: "tiles small-tiles" }, statTiles(null));
   const charts = makeCharts(signal);
   const jobs = makeJobs(name, () => refresh(), signal);
+  const [limits, schedules] = [makeLimits(name, () => refresh()), makeSchedules(name, signal)];
   const chartRow = element(
     "div",
     { class: "panels" },
     charts.map(({ node }) => node),
   );
-  const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, jobs.node);
+  const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, jobs.node, limits.node, schedules.node);
   const missing = missingPanel();
   const purge = element("button", { type: "button", class: "danger", onclick: () => openPurge(name, refresh) }, "Purge");
   root.append(queueHead(name, tags, purge), problem, present, missing);
@@ -44,6 +46,8 @@ export function showQueue(root, { name }, { feed, signal }) {
     renderWhenChanged(tags, queue?.updatedAtMs ?? null, () => (queue === null ? [] : settingTags(queue)));
     plot(queue);
     if (queue === null) return;
+    limits.show(queue);
+    void schedules.show();
     const texts = warningsOf(queue);
     warnings.hidden = texts.length === 0;
     renderWhenChanged(warnings, texts, () => texts.map((text) => element("p", { class: "alert", role: "alert" }, text)));
@@ -102,8 +106,9 @@ function settingTags({ source, ordered, leaseMs, attemptsMax, backoffMs, backoff
   ];
 }
 
-function warningsOf({ stalled, lost, held }) {
+function warningsOf({ paused, stalled, lost, held }) {
   return [
+    paused && "The queue is paused, so its workers get no jobs.",
     stalled !== null && `The queue is stalled: ${stalled}.`,
     held &&
       `${formatBytes(held.bytes)} of finished messages stay stored until the one at seq ${held.seq}${held.segment === null ? "" : ` of partition ${held.segment}`} is finished.`,
@@ -114,7 +119,7 @@ function warningsOf({ stalled, lost, held }) {
 function statTiles(queue) {
   return [
     statTile("Ready", formatCount(queue?.ready)),
-    ...(queue?.ordered ? [statTile("Blocked by key", formatCount(queue.blocked))] : []),
+    ...(queue?.ordered || queue?.keyConcurrencyMax ? [statTile("Blocked by key", formatCount(queue.blocked))] : []),
     statTile("Leased", formatCount(queue?.leased)),
     statTile("Delayed", formatCount(queue?.delayed)),
     statTile("Dead", formatCount(queue?.dead)),

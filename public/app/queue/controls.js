@@ -1,0 +1,141 @@
+/** The panels that control when a queue's jobs run: its limits with the pause, and its schedules. */
+import { openDialog, showToast } from "../dialogs.js";
+import { element, field, renderWhenChanged, setText } from "../dom.js";
+import { formatCount, formatDuration, formatInstant, NO_VALUE } from "../format.js";
+import { tablePanel } from "../pages/table-panel.js";
+import { errorMessage } from "../requests.js";
+import { deleteSchedule, listSchedules, putSchedule, updateQueue } from "./api.js";
+
+const PREVIEW_CHARACTERS = 200;
+
+const button = (label, onclick) => element("button", { type: "button", onclick }, label);
+const numberInput = (value, attributes) => element("input", { type: "number", min: "1", value: String(value ?? ""), ...attributes });
+const numberOf = ({ value }, scale = 1) => (value === "" ? null : Math.round(Number(value) * scale));
+
+/** `refresh` reloads the queue after an action. Returns `{ node, show(queue) }`, as does `makeSchedules`. */
+export function makeLimits(name, refresh) {
+  let shown = null;
+  const summary = element("p");
+  const change = (settings) => updateQueue(name, settings).then(refresh);
+  const pause = button("Pause", () => change({ paused: !shown.paused }).catch((error) => showToast(errorMessage(error))));
+  const edit = button("Change limits", () => openLimits(shown, change));
+  const buttons = element("div", { class: "acts panel-buttons", hidden: true }, pause, edit);
+  const show = (queue) => {
+    const { paused, concurrencyMax, keyConcurrencyMax, rateMax, ratePeriodMs } = queue;
+    const limits = [
+      concurrencyMax && `${formatCount(concurrencyMax)} at a time`,
+      keyConcurrencyMax && `${formatCount(keyConcurrencyMax)} at a time for each key`,
+      rateMax && `${formatCount(rateMax)} in ${formatDuration(ratePeriodMs)}`,
+    ].filter(Boolean);
+    shown = queue;
+    buttons.hidden = false;
+    setText(summary, limits.length === 0 ? "Workers get jobs as fast as they ask." : `Across all workers: ${limits.join(", ")}.`);
+    setText(pause, paused ? "Resume" : "Pause");
+  };
+  return { node: element("section", { class: "panel" }, element("h2", {}, "Limits"), buttons, summary), show };
+}
+
+function openLimits(queue, change) {
+  const [all, ofKey, rate] = [queue.concurrencyMax, queue.keyConcurrencyMax, queue.rateMax].map((value) =>
+    numberInput(value, { placeholder: "no limit" }),
+  );
+  const period = numberInput(queue.ratePeriodMs / 1000, { min: "0.01", step: "any", required: true });
+  const keyFields = queue.ordered ? [] : [field("Jobs of one key", ofKey)];
+  openDialog({
+    title: "Limits across all workers",
+    content: [field("Jobs at a time", all), ...keyFields, field("Jobs in each period", rate), field("Period in seconds", period)],
+    submitLabel: "Save",
+    submit: () =>
+      change({
+        concurrencyMax: numberOf(all),
+        keyConcurrencyMax: numberOf(ofKey),
+        rateMax: numberOf(rate),
+        ratePeriodMs: numberOf(period, 1000),
+      }),
+  });
+}
+
+export function makeSchedules(name, signal) {
+  const body = element("tbody");
+  const panel = tablePanel("Schedules", ["Name", "Timing", "Next", "Last", "Body", "Actions"], body, "schedules");
+  let [cursor, next, loadNumber] = ["", undefined, 0];
+  const show = async () => {
+    const number = ++loadNumber;
+    const [{ value: page, reason }] = await Promise.allSettled([listSchedules(name, cursor, signal)]);
+    if (signal.aborted || number !== loadNumber) return;
+    if (page === undefined) return panel.showEmpty(errorMessage(reason));
+    // The times change in place, so that a tick does not take the focus from a button.
+    const definitions = page.schedules.map(({ nextTimesMs: _next, lastAtMs: _last, ...definition }) => definition);
+    renderWhenChanged(body, definitions, () => definitions.map((schedule) => scheduleRow(name, schedule, show)));
+    for (const [at, { nextTimesMs, lastAtMs }] of page.schedules.entries()) {
+      const [, , nextCell, lastCell] = body.rows[at].cells;
+      nextCell.title = nextTimesMs.map((ms) => formatInstant(ms)).join("\n");
+      setText(nextCell, formatInstant(nextTimesMs[0]));
+      setText(lastCell, lastAtMs === null ? NO_VALUE : formatInstant(lastAtMs));
+    }
+    panel.showEmpty(definitions.length === 0 ? "A schedule sends a job at regular times. This queue has none." : null);
+    next = page.next;
+    turn.hidden = cursor === "" && next === undefined;
+    setText(turn, next === undefined ? "First schedules" : "More schedules");
+  };
+  const turn = button("", () => {
+    cursor = next ?? "";
+    void show();
+  });
+  turn.hidden = true;
+  const add = button("Add schedule", () => openSchedule(name, null, show));
+  panel.node.firstElementChild.after(element("div", { class: "acts panel-buttons" }, add, turn));
+  return { node: panel.node, show };
+}
+
+function scheduleRow(queue, schedule, reload) {
+  const { name, cron, timeZone, everyMs, body = "binary" } = schedule;
+  const edit = button("Edit", () => openSchedule(queue, schedule, reload));
+  const remove = button("Delete", () =>
+    openDialog({
+      title: "Delete this schedule",
+      content: element("p", {}, `${name} sends no more jobs. Those that it has sent stay in the queue.`),
+      submitLabel: "Delete schedule",
+      isDanger: true,
+      submit: () => deleteSchedule(queue, name).then(reload),
+    }),
+  );
+  return element(
+    "tr",
+    {},
+    element("th", { scope: "row", class: "mono wrap" }, name),
+    element("td", { class: "mono" }, cron === undefined ? `every ${formatDuration(everyMs)}` : `${cron} ${timeZone}`),
+    element("td"),
+    element("td"),
+    element("td", { class: "mono wrap" }, (body ?? "").slice(0, PREVIEW_CHARACTERS)),
+    element("td", {}, element("div", { class: "acts" }, edit, remove)),
+  );
+}
+
+/** `schedule` is null for a new one. An edit keeps the key and the headers, and the body unless it is changed. */
+function openSchedule(queue, schedule, reload) {
+  const { name: oldName, ...old } = schedule ?? {};
+  const textInput = (value) => element("input", { type: "text", class: "mono", spellcheck: "false", value: value ?? "" });
+  const [name, cron, zone] = [oldName, old.cron, old.timeZone ?? Intl.DateTimeFormat().resolvedOptions().timeZone].map(textInput);
+  const every = numberInput(old.everyMs && old.everyMs / 1000, { min: "0.1", step: "any" });
+  const body = element("textarea", { class: "mono", rows: "3" }, old.body ?? "");
+  const shownBody = body.value;
+  name.readOnly = schedule !== null;
+  openDialog({
+    title: schedule === null ? "Add a schedule" : "Edit this schedule",
+    content: [
+      field("Name", name, "It replaces any schedule of the same name."),
+      field("Cron expression", cron, "Minute, hour, day, month and weekday, such as 0 9 * * MON-FRI."),
+      field("Time zone", zone),
+      field("Or an interval in seconds", every),
+      field("Body", body),
+    ],
+    submitLabel: "Save",
+    isReady: () => name.value !== "",
+    submit: async () => {
+      const timing = { cron: cron.value || null, timeZone: zone.value || null, everyMs: numberOf(every, 1000) };
+      await putSchedule(queue, name.value, { ...old, ...timing, ...(body.value !== shownBody && { body: body.value, body_b64: null }) });
+      await reload();
+    },
+  });
+}

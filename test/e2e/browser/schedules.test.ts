@@ -1,0 +1,45 @@
+/** The panels of a queue's limits and schedules. */
+import { expect, test } from "bun:test";
+import { PicoClient } from "../../../src/client/index.ts";
+import { Dashboard, HOSTILE } from "./dashboard.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
+
+describeInBrowser("schedules and limits", () => {
+  test(
+    "pauses and limits a queue, and adds, edits and deletes a schedule",
+    async () => {
+      await using dashboard = await Dashboard.start();
+      const queue = new PicoClient({ url: dashboard.picoUrl }).queue("reports");
+      await queue.create();
+      const page = await dashboard.open("#/queues");
+      const click = (name: string) => page.getByRole("button", { name, exact: true }).click();
+      await page.getByRole("link", { name: "reports", exact: true }).click();
+      await click("Pause");
+      await page.getByText("The queue is paused").waitFor();
+      await click("Change limits");
+      await page.getByLabel("Jobs at a time").fill("4");
+      await click("Save");
+      await page.getByText("Across all workers: 4 at a time.").waitFor();
+      expect(await queue.describe()).toMatchObject({ paused: true, concurrencyMax: 4, rateMax: null });
+
+      await click("Add schedule");
+      await page.getByLabel("Name", { exact: true }).fill(`a/b?${HOSTILE}`);
+      await page.getByLabel("Body").fill(HOSTILE);
+      await page.getByLabel("Cron expression").fill("0 25 * * *");
+      await click("Save");
+      await page.getByText('"25" is not a valid hour').waitFor();
+      await page.getByLabel("Cron expression").fill("0 9 * * *");
+      await click("Save");
+      await click("Edit");
+      await page.getByLabel("Time zone").fill("Asia/Tokyo");
+      await click("Save");
+      await page.getByText("0 9 * * * Asia/Tokyo").waitFor();
+      await page.getByRole("cell", { name: HOSTILE, exact: true }).waitFor();
+      await click("Delete");
+      await click("Delete schedule");
+      await page.getByText("This queue has none.").waitFor();
+      expect(await dashboard.hasRun(page)).toBe(false);
+    },
+    TEST_MS_MAX,
+  );
+});
