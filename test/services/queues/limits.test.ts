@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { Message } from "../../../src/services/queues/queue-service.ts";
-import type { QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
+import { NO_LIMITS, type QueueSettingsInput } from "../../../src/wire/queue-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
-import { NodeGroup } from "../ownership/node-group.ts";
+import { append, NodeGroup } from "../ownership/node-group.ts";
 
 const NEVER = new AbortController().signal;
 
@@ -86,4 +86,20 @@ test("keyConcurrencyMax counts the messages that were leased before it was set, 
   expect(await offsetsOf(receive(node))).toEqual([4]);
   await settled(node.queues.update("jobs", { keyConcurrencyMax: null }));
   expect(await offsetsOf(receive(node))).toEqual([5, 6]);
+});
+
+test("a queue whose stored settings lack the limits has none, and can be given one", async () => {
+  using nodes = new NodeGroup();
+  let node = await start(nodes, {}, "aaab");
+  const config = await settled(node.queues.info("jobs"));
+  await append(
+    node,
+    "queue jobs",
+    JSON.stringify({ version: 1, config }, (name, value) => (name in NO_LIMITS ? undefined : value)),
+  );
+  node.abandon();
+  node = await nodes.start(1);
+  expect(await offsetsOf(receive(node, 2))).toEqual([0, 1]);
+  await settled(node.queues.create("jobs", { keyConcurrencyMax: 1 }, true));
+  expect(await offsetsOf(receive(node))).toEqual([3]);
 });

@@ -189,7 +189,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     // The messages that have been sent keep the old deduplication, as far as the queue reads ahead.
     if (input.deduplicationMs !== undefined) await this.#lookAhead();
     if (!isFifo && input.delayMs !== undefined && input.delayMs !== state.config.settings.delayMs) await this.#keepDelay();
-    if (input.keyConcurrencyMax && state.config.settings.keyConcurrencyMax === null) await this.#limiter.learnKeys();
+    if (input.keyConcurrencyMax && !state.config.settings.keyConcurrencyMax) await this.#limiter.learnKeys();
     const settings = changedSettings(this.#context.queue, state.config.settings, input);
     if (settings.deadLetters !== state.config.settings.deadLetters) state.setTotals({ dead: 0 });
     state.configure({ ...state.config, settings, updatedAtMs: this.#context.nowMs() });

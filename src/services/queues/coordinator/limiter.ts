@@ -1,5 +1,5 @@
 /**
- * Applies a queue's limits. One coordinator grants every lease, so they hold across all workers and protocols.
+ * Applies a queue's limits. One coordinator grants every lease, so they hold across all workers and protocols. Stored settings may lack them.
  *
  * The rate is a sliding window. It is stored with the leases that it counts, so a new coordinator allows no burst, and need not wait
  * out a period that may be a day long.
@@ -32,7 +32,7 @@ export class Limiter {
 
   noteLeased(count: number, nowMs: number): void {
     const { state } = this.context;
-    const { rateMax, ratePeriodMs } = state.config.settings;
+    const { rateMax = null, ratePeriodMs } = state.config.settings;
     if (rateMax === null || count === 0) return;
     const rate = this.#window();
     const isOpen = nowMs < (rate.at(-1)?.[0] ?? 0) + ratePeriodMs / BUCKETS_PER_PERIOD;
@@ -66,7 +66,7 @@ export class Limiter {
 
   #allowance(): number {
     const { config, entries } = this.context.state;
-    const { paused, concurrencyMax, rateMax } = config.settings;
+    const { paused, concurrencyMax, rateMax = null } = config.settings;
     const bySlots = (concurrencyMax ?? Number.POSITIVE_INFINITY) - entries.counts.leased;
     const byRate = rateMax === null ? bySlots : this.#window().reduce((left, [, , count]) => left - count, rateMax);
     return paused ? 0 : Math.max(0, Math.min(bySlots, byRate) - entries.counts.reserved);

@@ -6,7 +6,6 @@
  */
 
 import { assert } from "../../../lib/assert.ts";
-import { NO_LIMITS } from "../../../wire/queue-settings.ts";
 import { countOf, DelayedBlocks, offsetsOf, storedBlock } from "./delayed-blocks.ts";
 import { Details } from "./details.ts";
 import { Entry, EntryTable } from "./entries.ts";
@@ -193,7 +192,7 @@ export class QueueState {
 
   /** Applies a stored record. Call `finishLoad` after the last one. */
   apply(record: QueueRecord): void {
-    if (record.config !== undefined) this.#config = { ...record.config, settings: { ...NO_LIMITS, ...record.config.settings } };
+    this.#config = record.config ?? this.#config;
     for (const change of record.schedules ?? []) this.schedules.apply(change);
     this.#totals = record.totals ?? this.#totals;
     for (const [streamId, position, end] of record.cursors ?? []) this.#cursors.set(streamId, { position, end });
