@@ -93,6 +93,7 @@ export { JobError, type JobStatus, PicoJob } from "./queue/job.ts";
 export { DeadLetter, PermanentError, QueueMessage, QueueRecord, RetryLaterError } from "./queue/message.ts";
 export { PicoQueue, type QueueCreateResult, type ReceiveOptions } from "./queue/queue.ts";
 export type { QueueSettlement, QueueStatus } from "./queue/routes.ts";
+export type { QueueSchedule, ScheduleOptions } from "./queue/schedules.ts";
 export type { SendOptions } from "./queue/send-options.ts";
 export type { QueueHandler, WorkOptions } from "./queue/work-options.ts";
 export type { TopicAck, TopicAppendPart, TopicAppendResult } from "./topic/append.ts";

@@ -1,5 +1,6 @@
 /** The Pico protocol client: opens streams, topics, consumer groups and queues by name, and lists them. */
 
+import { invalidInput } from "./core/input.ts";
 import type { CallOptions, ClientOptions } from "./core/options.ts";
 import type { From } from "./core/stream-handle.ts";
 import { normalizeName, queryOf } from "./core/stream-path.ts";
@@ -24,8 +25,12 @@ import { PicoGroup } from "./pico/group.ts";
 import { type PicoListItem, type PicoListPage, readListPage } from "./pico/list.ts";
 import { PicoStream } from "./pico/stream.ts";
 import { PicoTopic } from "./pico/topic.ts";
+import type { QueueMessage } from "./queue/message.ts";
+import { PriorityRoutes } from "./queue/priority-routes.ts";
 import { PicoQueue, type QueueSenders } from "./queue/queue.ts";
-import { QUEUES_PATH } from "./queue/routes.ts";
+import { QUEUES_PATH, QueueRoutes } from "./queue/routes.ts";
+import { toWorkSettings, type WorkOptions } from "./queue/work-options.ts";
+import { QueueWorker } from "./queue/worker.ts";
 
 export interface PicoListOptions extends CallOptions {
   /** Lists only names that start with this literal prefix, including the leading slash. @default "/" */
@@ -115,6 +120,20 @@ export class PicoClient {
    */
   queue<Value = unknown>(name: string): PicoQueue<Value> {
     return new PicoQueue(this.#transport, name, this.#queueSenders);
+  }
+
+  /** Like `PicoQueue.work`, for several queues in order of priority: a free slot goes to the first that has a message ready. */
+  async work<Value = unknown>(
+    queues: readonly string[],
+    handler: (message: QueueMessage<Value>, queue: string) => unknown,
+    options: WorkOptions<Value> = {},
+  ): Promise<void> {
+    const [first, ...others] = Array.isArray(queues) ? queues.map((name) => new QueueRoutes(this.#transport, name)) : [];
+    if (first === undefined || typeof handler !== "function") throw invalidInput('call work(["urgent", "bulk"], handler, options)');
+    const routes = new PriorityRoutes([first, ...others]);
+    const handle = (message: QueueMessage) => handler(message as QueueMessage<Value>, routes.routesOf(message).queue);
+    const settings = toWorkSettings(queues.join(", "), options as WorkOptions, this.#transport.retry);
+    await new QueueWorker(this.#transport, others.length === 0 ? first : routes, handle, settings).run();
   }
 
   /** Like `listGroups`, for work queues. */

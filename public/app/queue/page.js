@@ -8,8 +8,8 @@ import { statTile } from "../pages/page-parts.js";
 import { errorMessage } from "../requests.js";
 import { queuesHref, streamHref } from "../routes.js";
 import { describeQueue, purgeQueue } from "./api.js";
-import { makeJobs } from "./jobs.js";
 import { makeLimits, makeSchedules } from "./controls.js";
+import { makeJobs } from "./jobs.js";
 import { formatOldest } from "./list-page.js";
 
 export function showQueue(root, { name }, { feed, signal }) {

@@ -66,7 +66,7 @@ export function readSettingFlags(settings: readonly Setting[], values: FlagValue
   });
 }
 
-function negationOf(flag: string): string {
+export function negationOf(flag: string): string {
   return `--no-${flag.slice("--".length)}`;
 }
 

@@ -1,6 +1,8 @@
-/** `pico queue create` and `pico queue set`. */
+/** `pico queue create`, `set`, `pause` and `resume`. */
+
 import { PicoError } from "../../lib/errors.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 import { describeQueueSettings, queueSettingFlags, readQueueSettings } from "./setting-flags.ts";
@@ -10,10 +12,10 @@ export const QUEUE_CREATE_COMMAND: CommandDefinition = {
   summary: "create a queue, and its source if needed",
   description: [
     'Prints "created=true" on stderr, or "created=false" if the queue exists with the settings given; both count as success. It fails ' +
-      "if one of them differs; pico queue set changes them.",
+      "if one of them differs, unless --update is given.",
   ],
   operands: [QUEUE_OPERAND],
-  flags: queueSettingFlags("create"),
+  flags: [...queueSettingFlags("create"), defineCallFlag("--update", null, "change the settings given, if the queue exists", null)],
   isClient: true,
   examples: [
     { line: "pico queue create emails", description: "create a queue with its own stream, /emails" },
@@ -23,8 +25,9 @@ export const QUEUE_CREATE_COMMAND: CommandDefinition = {
     },
   ],
   run(call) {
+    const method = call.values.isGiven("--update") ? "ensure" : "create";
     const settings = readQueueSettings(call.values);
-    return withQueue(call, async ({ queue }) => call.self.errors.write(`created=${(await queue.create(settings)).isNew}\n`));
+    return withQueue(call, async ({ queue }) => call.self.errors.write(`created=${(await queue[method](settings)).isNew}\n`));
   },
 };
 
@@ -42,3 +45,18 @@ export const QUEUE_SET_COMMAND: CommandDefinition = {
     return withQueue(call, async ({ queue }) => printLines(call.self, [describeQueueSettings(await queue.updateSettings(changes))]));
   },
 };
+
+export const QUEUE_PAUSE_COMMANDS: readonly CommandDefinition[] = [
+  { name: "pause", summary: "stop delivering messages", paused: true },
+  { name: "resume", summary: "deliver messages again after a pause", paused: false },
+].map(({ name, summary, paused }) => ({
+  name,
+  summary,
+  description: ["While a queue is paused, no worker gets a message. Running jobs finish, and new ones can be sent."],
+  operands: [QUEUE_OPERAND],
+  flags: [],
+  isClient: true,
+  examples: [{ line: `pico queue ${name} emails`, description: summary }],
+  run: (call) =>
+    withQueue(call, async ({ queue }) => call.self.errors.write(`paused=${(await queue.updateSettings({ paused })).paused}\n`)),
+}));

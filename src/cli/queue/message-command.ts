@@ -36,7 +36,6 @@ export class MessageCommand {
 
   constructor(
     private readonly self: ProgramProcess,
-    private readonly queue: string,
     private readonly program: string,
     private readonly programArguments: readonly string[],
   ) {}
@@ -46,8 +45,8 @@ export class MessageCommand {
   }
 
   /** Returns the job's result. Rejects unless the command exits with 0, and with a `PicoError` if it cannot be started. */
-  async run(message: QueueMessage, client: PicoClient): Promise<string | null> {
-    const child = await this.#start(message);
+  async run(message: QueueMessage, queue: string, client: PicoClient): Promise<string | null> {
+    const child = await this.#start(message, queue);
     let lastLine: string | null = null;
     (child.stdout && createInterface(child.stdout))?.on("line", (line) => {
       lastLine = line;
@@ -82,11 +81,11 @@ export class MessageCommand {
     await Promise.all(this.#running.values());
   }
 
-  async #start({ label, attempt, key, ref, hasOutput }: QueueMessage): Promise<Child> {
+  async #start({ label, attempt, key, ref, hasOutput }: QueueMessage, queue: string): Promise<Child> {
     const keyText = key === null || key.length > KEY_BYTES_MAX || key.includes(0) ? null : decodeUtf8(key);
     const env = {
       ...this.self.environment,
-      PICO_QUEUE: this.queue,
+      PICO_QUEUE: queue,
       PICO_MESSAGE_REF: ref,
       PICO_MESSAGE_POSITION: label,
       PICO_MESSAGE_ATTEMPT: String(attempt),

@@ -34,6 +34,8 @@ export async function withQueue(
   const client = openQueueClient(settings, notice);
   await use({ settings, client, queue: toQueue(client, name) }).catch((error: unknown) => {
     if (!isStreamError(error, "not_found") || !error.message.startsWith("there is no queue")) throw error;
+    // The missing queue may be another than the operand.
+    if (!error.message.includes(JSON.stringify(name).slice(1))) throw error;
     const remedy = `create it with pico queue create ${shellQuote(name)}, or see pico queue ls`;
     throw new PicoError("not_found", `there is no queue ${JSON.stringify(name)}; ${remedy}`, {}, error);
   });

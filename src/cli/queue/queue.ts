@@ -1,10 +1,12 @@
 /** `pico queue`: creates work queues, sends to them and works them off. */
+
 import type { CommandGroup } from "../framework/command-group.ts";
-import { QUEUE_CREATE_COMMAND, QUEUE_SET_COMMAND } from "./create.ts";
+import { QUEUE_CREATE_COMMAND, QUEUE_PAUSE_COMMANDS, QUEUE_SET_COMMAND } from "./create.ts";
 import { QUEUE_DEAD_COMMAND, QUEUE_REDRIVE_COMMAND } from "./dead.ts";
 import { QUEUE_DELETE_COMMAND, QUEUE_PURGE_COMMAND } from "./delete.ts";
 import { QUEUE_DESCRIBE_COMMAND, QUEUE_LS_COMMAND } from "./describe.ts";
 import { QUEUE_JOB_COMMANDS } from "./jobs.ts";
+import { QUEUE_SCHEDULE_COMMAND, QUEUE_SCHEDULES_COMMAND, QUEUE_UNSCHEDULE_COMMAND } from "./schedule.ts";
 import { QUEUE_SEND_COMMAND } from "./send.ts";
 import { QUEUE_WORK_COMMAND } from "./work.ts";
 
@@ -19,11 +21,15 @@ export const QUEUE_COMMANDS: CommandGroup = {
   commands: [
     QUEUE_CREATE_COMMAND,
     QUEUE_SET_COMMAND,
+    ...QUEUE_PAUSE_COMMANDS,
     QUEUE_LS_COMMAND,
     QUEUE_DESCRIBE_COMMAND,
     QUEUE_SEND_COMMAND,
     QUEUE_WORK_COMMAND,
     ...QUEUE_JOB_COMMANDS,
+    QUEUE_SCHEDULE_COMMAND,
+    QUEUE_SCHEDULES_COMMAND,
+    QUEUE_UNSCHEDULE_COMMAND,
     QUEUE_DEAD_COMMAND,
     QUEUE_REDRIVE_COMMAND,
     QUEUE_PURGE_COMMAND,

@@ -5,7 +5,7 @@ import { parseStreamOperand } from "../connection/open-stream.ts";
 import type { FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { formatDuration, parseDuration } from "../framework/quantities.ts";
-import { describeSettings, readSettingFlags, settingFlags } from "../framework/setting-flags.ts";
+import { describeSettings, negationOf, readSettingFlags, settingFlags } from "../framework/setting-flags.ts";
 
 const SETTINGS = listSettings(QUEUE_SETTINGS);
 const CHANGEABLE = SETTINGS.filter(({ isFixed }) => isFixed !== true);
@@ -17,7 +17,7 @@ export function queueSettingFlags(command: "create" | "set"): readonly FlagDefin
 /** A flag that is not given is absent from the result. Throws `settings`. */
 export function readQueueSettings(values: FlagValues): QueueSettingsInput {
   // Only the command line counts, so that a variable such as PICO_SOURCE does not change a queue.
-  const named = settingsWith("flag", SETTINGS).filter(({ flag }) => values.isGiven(flag.name));
+  const named = settingsWith("flag", SETTINGS).filter(({ flag }) => values.isGiven(flag.name) || values.isGiven(negationOf(flag.name)));
   const given = readSettingFlags(named, values);
   return byName(SETTINGS, ({ name, type, ifNull, default: fallback }) => {
     const value = given[name];

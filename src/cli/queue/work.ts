@@ -29,6 +29,7 @@ export const QUEUE_WORK_COMMAND: CommandDefinition = {
   operands: [QUEUE_OPERAND, { name: "COMMAND", help: "the program and its arguments, after --", isVariadic: true }],
   flags: [
     { ...defineCallFlag("--concurrency", "NUMBER", "commands that run at a time", 1), short: "-c" },
+    { ...defineCallFlag("--then", "QUEUE", "a queue of lower priority to work off too; may be repeated", null), isRepeatable: true },
     defineCallFlag("--timeout", "DURATION", "end a command after this long, and retry its message", "no limit"),
     defineCallFlag("--lease", "DURATION", "how long messages wait if this worker dies", "the queue's lease"),
     defineCallFlag("--until-empty", null, "exit once the queue has no ready, leased or delayed message", null),
@@ -49,7 +50,8 @@ async function work(call: CommandCall): Promise<number> {
   const timeoutMs = readDuration(values, "--timeout", 1, QUEUE_DELAY_MS_MAX);
   const leaseMs = readDuration(values, "--lease", QUEUE_LEASE_MS_MIN, QUEUE_LEASE_MS_MAX);
   const notice = new OutageNotice(self, values.text(RETRY_FLAG.flag) === null ? OFFSET_MAX : readRetryMs(values));
-  const command = new MessageCommand(self, queueName, findProgram(call, program), programArguments);
+  const queues = [queueName, ...values.list("--then").map(({ text }) => text)];
+  const command = new MessageCommand(self, findProgram(call, program), programArguments);
   const stopping = new AbortController();
   let exitCode = 0;
   self.onStopSignal(() => {
@@ -73,7 +75,7 @@ async function work(call: CommandCall): Promise<number> {
     ...(leaseMs === undefined ? {} : { leaseMs }),
   };
   try {
-    await withQueue(call, ({ client, queue }) => queue.work((message) => command.run(message, client), options), notice);
+    await withQueue(call, ({ client }) => client.work(queues, (message, queue) => command.run(message, queue, client), options), notice);
   } finally {
     await command.whenIdle();
   }

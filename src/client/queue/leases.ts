@@ -134,6 +134,6 @@ export class Leases {
 }
 
 /** The time tells a message from one at the same position of a source that was created again. */
-function identityOf({ label, timestampMs }: QueueMessage): string {
-  return `${label} ${timestampMs}`;
+function identityOf({ ref, label, timestampMs }: QueueMessage): string {
+  return ref || `${label} ${timestampMs}`;
 }

@@ -13,6 +13,7 @@ import type { Transport } from "../http/transport.ts";
 import { type JobStatus, PicoJob, readJob } from "./job.ts";
 import type { DeadLetter, QueueMessage } from "./message.ts";
 import { QueueRoutes, type QueueSettlement, type QueueStatus } from "./routes.ts";
+import { type QueueSchedule, readSchedule, type ScheduleOptions, schedulePath, toScheduleDocument } from "./schedules.ts";
 import { type SendOptions, toMessageRecord } from "./send-options.ts";
 import { QueueSender } from "./sender.ts";
 import { type QueueHandler, toWorkSettings, type WorkOptions } from "./work-options.ts";
@@ -78,6 +79,12 @@ export class PicoQueue<Value = unknown> {
     return this.#transport.repeat(() => this.#routes.create(settings, signal), signal);
   }
 
+  /** Like `create`, but changes the settings named if the queue exists with others. */
+  ensure({ signal, ...settings }: QueueSettingsInput & CallOptions = {}): Promise<QueueCreateResult> {
+    this.#senders.get(this.name)?.forgetSource();
+    return this.#transport.repeat(() => this.#routes.create(settings, signal, "?update=true"), signal);
+  }
+
   /**
    * Changes the given settings, and keeps the others.
    *
@@ -132,6 +139,27 @@ export class PicoQueue<Value = unknown> {
     await new QueueWorker(this.#transport, this.#routes, handler as QueueHandler, settings).run();
   }
 
+  /** Creates or replaces a schedule, by which the server sends `value` once at each tick. An unchanged timing keeps its next time. */
+  async schedule(name: string, value: Value | Uint8Array, options: ScheduleOptions = {}): Promise<QueueSchedule> {
+    return readSchedule(await this.#routes.repeat("PUT", schedulePath(name), options.signal, toScheduleDocument(value, options)));
+  }
+
+  /** Yields the schedules, in the order of their names. */
+  async *schedules({ signal }: CallOptions = {}): AsyncGenerator<QueueSchedule, void, undefined> {
+    for (let cursor: unknown = ""; typeof cursor === "string"; ) {
+      const page = await this.#routes.repeat("GET", `/schedules${queryOf({ cursor })}`, signal);
+      yield* readObjects(page, "schedules").map(readSchedule);
+      cursor = page.next;
+    }
+  }
+
+  /** Deletes a schedule. Returns false if it or the queue did not exist. */
+  async unschedule(name: string, { signal }: CallOptions = {}): Promise<boolean> {
+    const path = schedulePath(name);
+    const deleted = this.#transport.repeat(() => this.#routes.delete(path, signal), signal).then(() => true);
+    return deleted.catch((error: unknown) => (isStreamError(error, "not_found") ? error.isOutcomeUnknown : Promise.reject(error)));
+  }
+
   /** Leases messages, for programs that cannot use `work`. Each is delivered again unless it is settled within its lease. */
   async receive({ max, waitMs = 0, leaseMs, signal }: ReceiveOptions = {}): Promise<readonly QueueMessage<Value>[]> {
     const { messages } = await this.#transport.repeat(() => this.#routes.receive({ max, waitMs, leaseMs }, signal), signal);
@@ -180,7 +208,7 @@ export class PicoQueue<Value = unknown> {
     checkOptionNames("delete", options, ["keepSource", "signal"]);
     const { keepSource = false, signal } = options;
     try {
-      await this.#transport.repeat(() => this.#routes.delete(keepSource, signal), signal);
+      await this.#transport.repeat(() => this.#routes.delete(keepSource ? "?keepSource=true" : "", signal), signal);
       return true;
     } catch (error) {
       if (isStreamError(error, "not_found")) return error.isOutcomeUnknown;

@@ -83,7 +83,10 @@ export class QueueRoutes {
   readonly #path: string;
 
   /** Throws `bad_request` if the name is invalid. */
-  constructor(transport: Transport, queue: string) {
+  constructor(
+    transport: Transport,
+    readonly queue: string,
+  ) {
     // A URL cannot have "." or ".." as a path segment.
     if (typeof queue !== "string" || /^\.{0,2}$|[\p{Cc}\p{Cs}]/u.test(queue) || utf8Encoder.encode(queue).length > QUEUE_NAME_BYTES_MAX) {
       const expected = `1 to ${QUEUE_NAME_BYTES_MAX} bytes without control characters, and not "." or ".."`;
@@ -93,8 +96,8 @@ export class QueueRoutes {
     this.#path = `${QUEUES_PATH}/${encodeURIComponent(queue)}`;
   }
 
-  async create(settings: QueueSettingsInput, signal: Signal): Promise<QueueStatus & { readonly isNew: boolean }> {
-    const { status, body } = await this.#transport.attempt(this.#request("PUT", "", signal, withSlashes(settings)));
+  async create(settings: QueueSettingsInput, signal: Signal, query = ""): Promise<QueueStatus & { readonly isNew: boolean }> {
+    const { status, body } = await this.#transport.attempt(this.#request("PUT", query, signal, withSlashes(settings)));
     return { ...readStatus(readDocument(body)), isNew: status === 201 };
   }
 
@@ -139,8 +142,8 @@ export class QueueRoutes {
     return readInteger(await this.#call({ ...this.#request("POST", "/purge", signal, { dead }), isRepeatable: false }), "purged");
   }
 
-  async delete(keepSource: boolean, signal: Signal): Promise<void> {
-    await this.#transport.attempt(this.#request("DELETE", keepSource ? "?keepSource=true" : "", signal));
+  async delete(route: string, signal: Signal): Promise<void> {
+    await this.#transport.attempt(this.#request("DELETE", route, signal));
   }
 
   /** Retries through a failover. A request with `waitMs` does not compete with the program's own calls of `fetch`. */

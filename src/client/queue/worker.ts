@@ -20,6 +20,7 @@ import { runWithOutput } from "./job-output.ts";
 import { Leases } from "./leases.ts";
 import { PermanentError, QueueMessage, RetryLaterError } from "./message.ts";
 import { Outcomes } from "./outcomes.ts";
+import type { PriorityRoutes } from "./priority-routes.ts";
 import type { QueueRoutes, Received, SettleRequest } from "./routes.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
 
@@ -49,7 +50,7 @@ interface Poll {
 export class QueueWorker {
   readonly #transport: Transport;
   readonly #clock: ClientClock;
-  readonly #routes: QueueRoutes;
+  readonly #routes: QueueRoutes | PriorityRoutes;
   readonly #handler: QueueHandler;
   readonly #settings: WorkSettings;
   readonly #leases: Leases;
@@ -69,7 +70,7 @@ export class QueueWorker {
   #failure: { readonly reason: unknown } | null = null;
   #finish: () => void = () => {};
 
-  constructor(transport: Transport, routes: QueueRoutes, handler: QueueHandler, settings: WorkSettings) {
+  constructor(transport: Transport, routes: QueueRoutes | PriorityRoutes, handler: QueueHandler, settings: WorkSettings) {
     const { clock } = transport.seams;
     this.#transport = transport;
     this.#clock = clock;
@@ -259,10 +260,11 @@ export class QueueWorker {
   async #handle(message: QueueMessage): Promise<void> {
     const { receipt, leaseMs, isOrdered } = message;
     const { timeoutMs } = this.#settings;
+    const routes = "routesOf" in this.#routes ? this.#routes.routesOf(message) : this.#routes;
     let running: unknown;
     const run = (): unknown => {
       const onError = (error: Error): void => this.#report(error, message);
-      running = Promise.resolve(message.hasOutput ? runWithOutput(this.#routes, message, this.#handler, onError) : this.#handler(message));
+      running = Promise.resolve(message.hasOutput ? runWithOutput(routes, message, this.#handler, onError) : this.#handler(message));
       return running;
     };
     this.#freeSlots -= 1;

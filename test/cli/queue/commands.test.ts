@@ -165,3 +165,29 @@ test("single jobs are listed, run now and cancelled, and a command's stdout is t
   expect(await start(`result single ${ref}`)).toEqual({ exitCode: 0, output: '"ABC"\n', errors: '"half"\n"ABC"\n' });
   expect(await start(`result single ${other}`)).toMatchObject({ exitCode: 1, errors: expect.stringContaining("was cancelled") });
 });
+
+test("a schedule is set, listed, sent and deleted", async () => {
+  await start("create timed");
+  expect((await start("schedule timed tick hello --every 100ms --key k")).output).toMatch(/^(\S+Z\n){5}$/);
+  expect((await start("schedules timed")).output).toMatch(/^tick\tevery 100ms\t\S+Z\thello\n$/);
+  expect(await bodiesOf("timed")).toContain("hello");
+  expect((await start("schedule timed tick --cron @daily --time-zone Mars")).errors).toContain('unknown time zone "Mars"');
+  expect((await start("unschedule timed ..")).errors).toContain("invalid schedule name");
+  expect((await start("unschedule timed tick")).errors).toBe("deleted=true\n");
+  expect((await start("unschedule timed tick")).errors).toBe("deleted=false\n");
+});
+
+test("create --update changes only the settings given", async () => {
+  expect((await start("create deployed --update --rate-max 5 --paused")).errors).toBe("created=true\n");
+  expect((await start("create deployed --update --rate-max 9")).errors).toBe("created=false\n");
+  expect((await start("describe deployed")).output).toContain("rate-max=9 rate-period=1s paused=on");
+  expect((await start("set deployed --no-paused --rate-max none")).output).not.toContain("paused");
+  expect([(await start("pause deployed")).errors, (await start("resume deployed")).errors]).toEqual(["paused=true\n", "paused=false\n"]);
+});
+
+test("work --then empties the queues in order of priority, and names one that is missing", async () => {
+  for (const name of ["low", "high"]) await start(`create ${name}`).then(() => start(`send ${name}`, { input: "1\n2\n" }));
+  await start("work high --then low --until-empty", shell('echo "$PICO_QUEUE$(cat)" >> "$OUT/priorities"'));
+  expect(readFileSync(pathOf("priorities"), "utf8")).toBe("high1\nhigh2\nlow1\nlow2\n");
+  expect((await start("work high --then lwo", shell("true"))).errors).toContain('there is no queue "lwo"');
+});

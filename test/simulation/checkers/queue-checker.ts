@@ -95,13 +95,23 @@ export class QueueChecker {
   /** A tick is a message like any other from here on, so the other checks find one that is lost or delivered twice. */
   sawTick(atMs: number): SentMessage {
     const label = `tick ${atMs}`;
-    const sent: SentMessage = this.#byLabel.get(label) ?? { label, key: null, number: atMs, isStored: true, deliveries: [], requested: new Set(), cancelledMs: null };
+    const sent: SentMessage = this.#byLabel.get(label) ?? {
+      label,
+      key: null,
+      number: atMs,
+      isStored: true,
+      deliveries: [],
+      requested: new Set(),
+      cancelledMs: null,
+    };
     this.#byLabel.set(label, sent);
     return sent;
   }
 
   get hasUndeliveredTick(): boolean {
-    return this.#byLabel.values().some(({ label, deliveries, requested }) => label.startsWith("tick") && !requested.has("cancel") && deliveries.length === 0);
+    return this.#byLabel
+      .values()
+      .some(({ label, deliveries, requested }) => label.startsWith("tick") && !requested.has("cancel") && deliveries.length === 0);
   }
 
   #tickOf({ headers, timestampMs }: StoredRecord): SentMessage | undefined {
@@ -175,7 +185,9 @@ export class QueueChecker {
   #checkLimits({ key }: SentMessage): void {
     const { world, settings, clockErrorMs } = this.deps;
     const untilMs = world.nowMs + clockErrorMs();
-    const held = [...this.#byLabel.values()].filter(({ deliveries, requested }) => !requested.has("cancel") && deliveries.some(({ heldUntilMs }) => heldUntilMs > untilMs));
+    const held = [...this.#byLabel.values()].filter(
+      ({ deliveries, requested }) => !requested.has("cancel") && deliveries.some(({ heldUntilMs }) => heldUntilMs > untilMs),
+    );
     const ofKey = held.filter((other) => key !== null && other.key === key).length;
     world.check(held.length <= (settings.concurrencyMax ?? held.length), () => `the workers hold ${held.length} leases`);
     world.check(ofKey <= (settings.keyConcurrencyMax ?? ofKey), () => `the workers hold ${ofKey} leases of key ${key}`);

@@ -1,0 +1,45 @@
+/** A queue's schedules as programs state and read them. */
+import type { JsonObject } from "../../lib/json-value.ts";
+import { invalidInput } from "../core/input.ts";
+import { checkOptionNames } from "../core/option-names.ts";
+import type { CallOptions } from "../core/options.ts";
+import { type SendOptions, toMessageRecord } from "./send-options.ts";
+
+interface Timing {
+  /** Five fields, such as `0 9 * * MON-FRI`, or a name such as `@daily`. */
+  readonly cron?: string;
+  /** The IANA time zone of `cron`. @default "UTC" */
+  readonly timeZone?: string;
+  /** An interval, instead of `cron`. The first tick is one interval from now. */
+  readonly everyMs?: number;
+}
+
+export interface ScheduleOptions extends Timing, CallOptions, Omit<SendOptions, "delayMs" | "deliverAt" | "id"> {}
+
+/** It also has the message's key and headers, as in a JSON read. */
+export interface QueueSchedule extends Timing {
+  readonly name: string;
+  /** The next five ticks, in milliseconds since 1970. */
+  readonly nextTimesMs: readonly number[];
+  /** The latest tick, or null before the first. */
+  readonly lastAtMs: number | null;
+  /** The message, if it is text. */
+  readonly body?: string | null;
+}
+
+export function schedulePath(name: string): string {
+  // A URL would resolve ".." to the queue itself.
+  if (typeof name === "string" && !/^\.{0,2}$|\p{Cs}/u.test(name)) return `/schedules/${encodeURIComponent(name)}`;
+  throw invalidInput(`invalid schedule name ${JSON.stringify(name)}: expected a text that is not empty, "." or ".."`);
+}
+
+export function toScheduleDocument(value: unknown, options: ScheduleOptions): object {
+  checkOptionNames("schedule", options, ["cron", "timeZone", "everyMs", "key", "headers", "attemptsMax", "output", "signal"]);
+  const { cron, timeZone, everyMs, signal: _signal, ...sending } = options;
+  const record = toMessageRecord(value, sending, 0);
+  const base64 = (bytes: Uint8Array | null) => bytes && btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+  const headers = record.headers.map((header) => ({ name: header.name, value_b64: base64(header.value) }));
+  return { cron, timeZone, everyMs, key_b64: base64(record.key), headers, body_b64: base64(record.body) };
+}
+
+export const readSchedule = (document: JsonObject): QueueSchedule => document as unknown as QueueSchedule;
