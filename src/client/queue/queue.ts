@@ -161,7 +161,9 @@ export class PicoQueue<Value = unknown> {
   }
 
   /** Leases messages, for programs that cannot use `work`. Each is delivered again unless it is settled within its lease. */
-  async receive({ max, waitMs = 0, leaseMs, signal }: ReceiveOptions = {}): Promise<readonly QueueMessage<Value>[]> {
+  async receive(options: ReceiveOptions = {}): Promise<readonly QueueMessage<Value>[]> {
+    checkOptionNames("receive", options, ["max", "waitMs", "leaseMs", "signal"]);
+    const { max, waitMs = 0, leaseMs, signal } = options;
     const { messages } = await this.#transport.repeat(() => this.#routes.receive({ max, waitMs, leaseMs }, signal), signal);
     return messages as readonly QueueMessage<Value>[];
   }

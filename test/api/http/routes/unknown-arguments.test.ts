@@ -49,6 +49,7 @@ test("the client refuses options that it would have dropped", async () => {
     () => queue().purge("dead"),
     () => queue().purge([]),
     () => queue().redrive({ limit: 1 }),
+    () => queue().receive({ peek: true }),
     () => queue().delete("a"),
     () => client.stream("/jobs").delete({ before: 1 }),
     () => client.stream("/jobs").trim(2, { dryRun: true }),
