@@ -78,3 +78,14 @@ test("the key with the most messages is named once the limit of entries is reach
   expect(await findBusiestKey(context, 6)).toBeNull();
   expect(await findBusiestKey(context, 5)).toEqual({ key: "busy", count: 3 });
 });
+
+test("a waiting receive notices a new stream of its source without a timer", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster);
+  await queue.node.delete("/jobs");
+  const received = queue.node.core.queues.receive("jobs", { max: 1, waitMs: 20_000, leaseMs: null }, new AbortController().signal);
+  await cluster.clock.advance(10);
+  await queue.node.create("/jobs");
+  await queue.send("job");
+  expect((await received).messages).toHaveLength(1);
+});
