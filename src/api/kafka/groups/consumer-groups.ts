@@ -23,9 +23,14 @@ import type { GroupCall } from "./group-call.ts";
 import { ResponseSize } from "./response-size.ts";
 import { TopicPatterns } from "./topic-patterns.ts";
 
-const HEARTBEAT_MS = 3000;
+const HEARTBEAT_MS = 5000;
 /** Nobody reads a partition between its release and the next heartbeat of the member that waits for it. */
 const UNSETTLED_HEARTBEAT_MS = 500;
+/**
+ * Only these get the short interval. librdkafka, which has many names, also uses the interval as the heartbeat's timeout. Behind a slow
+ * commit it would reconnect again and again, until its session ended.
+ */
+const PATIENT_CLIENTS = ["apache-kafka-java", "kgo"];
 const CONSUMER_MEMBER_TYPE = 1;
 
 const HEARTBEAT_ERRORS: ErrorOverrides = {
@@ -56,7 +61,8 @@ export class ConsumerGroupRequests {
         throw new KafkaError("UNSUPPORTED_VERSION", "a node runs an older version; upgrade it, or set group.protocol=classic");
       await enableFeature(metadata, "consumerProtocol", clock);
       const { epoch, assigned, isSettled } = await call.groups.consumer.heartbeat(group, heartbeat, call.client.signal);
-      const intervalMs = Math.min(isSettled ? HEARTBEAT_MS : UNSETTLED_HEARTBEAT_MS, Math.floor(settings.sessionTimeoutMs / 3));
+      const isUrgent = !isSettled && PATIENT_CLIENTS.includes(call.client.clientSoftware);
+      const intervalMs = Math.min(isUrgent ? UNSETTLED_HEARTBEAT_MS : HEARTBEAT_MS, Math.floor(settings.sessionTimeoutMs / 3));
       // After an error, a client sends all fields, and expects all in return.
       const isFull = epoch > 0 && body.rebalanceTimeoutMs >= 0 && body.topicPartitions !== null;
       const assignment = isFull || epoch !== body.memberEpoch ? this.#assignmentOf(assigned, call) : null;

@@ -12,8 +12,10 @@ import { KafkaError } from "../wire/errors.ts";
 
 /** In characters, and in instructions once it is compiled. */
 const PATTERN_SIZE_MAX = 2000;
-const ESTIMATED_SIZE_MAX = 50_000;
+const ESTIMATED_SIZE_MAX = 20_000;
 const TURN_TOPICS = 32;
+/** A scan that has started may hold 8 MiB of the engine's states. */
+const INTERLEAVED_SCANS_MAX = 8;
 const CACHED_PATTERNS_MAX = 1000;
 /** While streams come and go, a pattern is matched again at most this often. */
 const REFRESH_MS = 2000;
@@ -23,6 +25,7 @@ export class TopicPatterns {
   readonly #matches = new Map<string, Promise<readonly string[]>>();
   #clearedAtMs = Number.NEGATIVE_INFINITY;
   #isOutdated = false;
+  #scanCount = 0;
 
   constructor(private readonly context: KafkaContext) {
     onOwnershipEvent(context.metadata, (event) => {
@@ -51,11 +54,13 @@ export class TopicPatterns {
     if (!isComplete)
       this.context.notices.warn("a Kafka consumer's pattern saw only the first topics; narrow its token's scope", { pattern });
     const names: string[] = [];
+    this.#scanCount += 1;
     for (const [at, topic] of topics.entries()) {
       if (compiled.testExact(topic)) names.push(streamNameOf(topic, grant));
       // A promise sends the job to the back of its lane, so that a slow pattern does not hold up the others.
-      yield at % TURN_TOPICS === 0 ? Promise.resolve() : undefined;
+      yield at % TURN_TOPICS === 0 && this.#scanCount < INTERLEAVED_SCANS_MAX ? Promise.resolve() : undefined;
     }
+    this.#scanCount -= 1;
     return names;
   }
 }

@@ -4,14 +4,15 @@ import { PicoClient } from "../../../../src/client/index.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok, settingsIn } from "../../../services/auth/secure-cluster.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
+import { ConsumerClient, settle } from "../groups/consumer-client.ts";
 import { buildBatch, textRecord } from "../support/batches.ts";
 import { awaitBrokers, startKafkaNode } from "../support/nodes.ts";
 
-test("zones are Kafka's racks, and the members of an HTTP group get the partitions in theirs", async () => {
+test("zones are Kafka's racks, and the members of HTTP and Kafka groups get the partitions in theirs", async () => {
   await using folder = await makeTemporaryFolder();
   const auth = { isRequired: false, bootstrapToken: null };
   await using first = await startKafkaNode({ ...settingsIn(folder.path, 1), auth, zone: "east" });
-  await using _second = await startKafkaNode({ ...settingsIn(folder.path, 2), auth, zone: "west" });
+  await using second = await startKafkaNode({ ...settingsIn(folder.path, 2), auth, zone: "west" });
   await awaitBrokers(first, 2);
   using client = await first.connect();
   await client.request("CreateTopics", 7, { topics: [{ name: "orders", numPartitions: 6, replicationFactor: 1 }], timeoutMs: 60_000 });
@@ -38,6 +39,17 @@ test("zones are Kafka's racks, and the members of an HTTP group get the partitio
     stopping.abort();
     await Promise.allSettled(members);
   }
+
+  const { port } = await new ConsumerClient(client, "racks", "orders").find();
+  using connection = await (port === first.port ? first : second).connect();
+  const [east, west] = [new ConsumerClient(connection, "racks", "orders"), new ConsumerClient(connection, "racks", "orders")];
+  await west.enter({ rackId: "west" });
+  await east.enter({ rackId: "east" });
+  await eventually("each consumer has the partitions in its rack", async () => {
+    await settle(east, west);
+    const held = [east, west].map(({ partitions }) => partitions.map((partition) => `/orders?partition=${partition}`));
+    return Bun.deepEquals(held, [ledBy(1), ledBy(2)]);
+  });
 }, 120_000);
 
 test("fetched bytes are counted by the consumer's rack", async () => {

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok, send } from "../../../services/auth/secure-cluster.ts";
 import { KAFKA_ON_ANY_PORT, type KafkaNode, startKafkaNode } from "../support/nodes.ts";
+import { GROUP, RawProducer, settledOffset } from "../transactions/producer.ts";
 import { ConsumerClient, type HeartbeatFields, settle } from "./consumer-client.ts";
 import { GroupClient } from "./group-client.ts";
 
@@ -59,6 +60,17 @@ test("a lost response is sent again, and an older epoch is fenced", async () => 
   expect([await first.beat({ memberEpoch }), first.partitions]).toEqual(["NONE", [0]]);
   await first.report();
   expect(await first.beat({ memberEpoch })).toBe("FENCED_MEMBER_EPOCH");
+});
+
+test.each([
+  ["apache-kafka-java", 500],
+  ["confluent-kafka-python", 5000],
+])("%s waits for a partition with a heartbeat every %i ms", async (clientSoftwareName, intervalMs) => {
+  await memberOf(clientSoftwareName);
+  const waiting = await clientOf(clientSoftwareName);
+  await waiting.connection.request("ApiVersions", 3, { clientSoftwareName, clientSoftwareVersion: "1" });
+  await waiting.enter();
+  expect(waiting.intervalMs).toBe(intervalMs);
 });
 
 test("a repeated join frees no partition", async () => {
@@ -175,4 +187,17 @@ test("HTTP and both of Kafka's requests describe the group, which can be reset a
   expect((await send(null, url, { method: "DELETE" })).status).toBe(409);
   await member.beat({ memberEpoch: -1 });
   expect([await tool.commit({ 0: 0 }), (await tool.listed())?.groupType, await tool.delete()]).toEqual(["NONE", "consumer", "NONE"]);
+});
+
+test("a transaction's offsets are fenced by the member's epoch", async () => {
+  await create("/orders", 1);
+  const member = await memberOf(GROUP, { subscribedTopicNames: ["orders"] });
+  const claim = { memberId: member.memberId, generationIdOrMemberEpoch: member.generationId };
+  const producer = new RawProducer(member.connection, 2);
+  await producer.init();
+  await member.beat({ subscribedTopicNames: ["t"] });
+  expect(await producer.sendOffset(1, claim)).toBe("NONE");
+  await member.report();
+  expect([await producer.sendOffset(2, claim), await producer.end("commit")]).toEqual(["ILLEGAL_GENERATION", "NONE"]);
+  expect(await settledOffset(member.connection)).toBe(1);
 });
