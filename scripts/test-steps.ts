@@ -265,6 +265,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("chaos: groups, 10 minutes", "test/e2e/cluster/groups/chaos.ts", ["--seconds", "300"], 2, 25)],
     [program("a schedule through ten kills", "test/e2e/cluster/queues/schedule-kills.ts", [], 1, 10)],
     [program("chaos: queues, 5 minutes", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "300"], 3, 15)],
+    [program("chaos: Kafka's consumer protocol", "test/e2e/cluster/kafka/chaos.ts", ["--seconds", "300", "--consumer-protocol"], 8, 20)],
     [program("chaos: Kafka clients, 10 minutes", "test/e2e/cluster/kafka/chaos.ts", ["--seconds", "600"], 8, 25)],
     [program("loss of an owner of 20,000 streams", "test/e2e/cluster/owner-loss.ts", ["--streams", "20000"], 2, 15)],
     [program("the same with no other load", "test/e2e/cluster/owner-loss.ts", ["--alone"], 1, 15)],
@@ -273,9 +274,10 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("loss of the bucket, by one node and by all", "test/e2e/cluster/store-loss.ts", [], 6, 6)],
     [program("the same with the WAL in Postgres", "test/e2e/cluster/store-loss.ts", ["--postgres-wal"], 6, 6)],
     [bunTests("Kafka Streams and MirrorMaker", kafkaPrograms("streams", "mirror-maker"), 2, 15)],
-    [bunTests("transactions of Connect and franz-go", kafkaPrograms("connect-exactly-once", "franz-go"), 3, 20)],
+    [bunTests("transactions of Connect and franz-go", kafkaPrograms("connect-exactly-once", "franz-go"), 4, 30)],
+    [bunTests("a rolling change of Kafka's group protocol", kafkaPrograms("consumer-protocol"), 2, 15)],
     // Four per seed, two checks of the list of differences, and one of the versions.
-    [program("differences from Kafka, 100 seeds", "test/e2e/kafka/differential/run.ts", [], 403, 20)],
+    [program("differences from Kafka, 100 seeds", "test/e2e/kafka/differential/run.ts", [], 503, 20)],
     ...["copier", "confluent", "streams", "flink"].map((name) => [
       program(`exactly once through faults: ${name}`, "test/e2e/cluster/kafka/transactions/chaos.ts", ["--program", name], 3, 15),
     ]),

@@ -1,12 +1,15 @@
-/** The part of a run that concerns Kafka producers: their actors, and reading their stream back. */
+/** The part of a run that concerns Kafka producers and members: their actors, and reading their stream back. */
 
 import { encodeFetchPage } from "../../../src/api/kafka/records/fetch-page.ts";
 import { COMPRESSIONS } from "../../../src/engine/kafka-batch/compression.ts";
 import { compressionOf } from "../../../src/engine/kafka-batch/wrapping.ts";
 import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
+import { groupStreamName } from "../../../src/services/groups/group-service.ts";
 import type { ReadPage, ReadRequest, StreamService } from "../../../src/services/streams/stream-service.ts";
 import { readFetchedRecords } from "../../api/kafka/support/batches.ts";
+import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
+import { KAFKA_GROUP, KafkaMember } from "../actors/kafka/kafka-member.ts";
 import { KafkaProducer } from "../actors/kafka/kafka-producer.ts";
 import { KAFKA_STREAM, type KafkaStage } from "../actors/kafka/kafka-stage.ts";
 import { KafkaStreamKeeper } from "../actors/kafka/kafka-stream-keeper.ts";
@@ -18,6 +21,9 @@ import type { SimulationOptions } from "./options.ts";
 import type { TopicScenarioDeps } from "./topic-scenario.ts";
 
 const PRODUCERS = 2;
+const MEMBERS = 3;
+const MOVE_EVERY_MS = 5000;
+const SETTLE_MS_MAX = 180_000;
 const SEARCHES = 3;
 const FAILED_REQUESTS_MAX = 20;
 const REQUEST_TIMEOUT_MS = 300_000;
@@ -25,6 +31,7 @@ const REQUEST_TIMEOUT_MS = 300_000;
 export class KafkaScenario {
   readonly #shared: KafkaStage;
   readonly #prng: Prng;
+  readonly #members: KafkaMember[] = [];
 
   constructor(
     private readonly deps: TopicScenarioDeps,
@@ -45,11 +52,25 @@ export class KafkaScenario {
       return operator.request(`move ${KAFKA_STREAM} to node ${toNodeId}`, (admin) => admin.transfer(KAFKA_STREAM, toNodeId));
     };
     const producers = Array.from({ length: PRODUCERS }, (_, at) => new KafkaProducer(this.#shared, `kafka producer ${at}`, thinkMs));
-    return [new KafkaStreamKeeper(this.#shared, thinkMs, this.options.cluster === null ? null : move), ...producers];
+    const assignor = stage.world.prng.branch("assignor").pick(["uniform", "range"] as const);
+    for (let at = 0; at < MEMBERS; at++) this.#members.push(new KafkaMember(this.#shared, `kafka member ${at}`, this.#members, assignor));
+    const mover = new CoordinatorMover(stage, MOVE_EVERY_MS, groupStreamName(KAFKA_GROUP), operator, cluster.nodes.length, checker.cluster);
+    const group = this.options.cluster === null ? this.#members : [...this.#members, mover];
+    return [new KafkaStreamKeeper(this.#shared, thinkMs, this.options.cluster === null ? null : move), ...producers, ...group];
+  }
+
+  async #awaitStableGroup(): Promise<void> {
+    const { world } = this.deps.stage;
+    const endMs = world.nowMs + SETTLE_MS_MAX;
+    while ((await Promise.all(this.#members.map((member) => member.heartbeat()))).includes(false)) {
+      world.check(world.nowMs < endMs, () => "the Kafka group does not become stable, though all faults have ended");
+      await world.scheduler.sleep(500, "the Kafka group settles");
+    }
   }
 
   async readBack(): Promise<void> {
     const { checker, isCreated, forks } = this.#shared;
+    await this.#awaitStableGroup();
     if (!isCreated) return;
     await this.#readStream(KAFKA_STREAM, ({ next }, records) => checker.checkRecords(next - records.length, records));
     for (const name of forks)

@@ -115,6 +115,7 @@ const COMMON_KINDS: readonly string[] = [
   "compacted read with gaps",
   "tombstone dropped",
   "kafka retry recognised",
+  "kafka member reassigned",
   ...["none", "gzip", "snappy", "lz4", "zstd"].map((codec) => `kafka batch wrapped, ${codec}`),
   ...["committed", "aborted"].flatMap((outcome) => [1, 2].map((version) => `transaction ${outcome}, version ${version}`)),
   "transaction abandoned",

@@ -53,3 +53,15 @@ export function forgetAssignment(): () => void {
     return Object.assign(coordinator, { membership: new Membership(stored, deps.clock.monotonicMs()) });
   });
 }
+
+/** A unit is free as soon as its member has been told to give it up. */
+export function freeRevokedUnits(): () => void {
+  return patchMethod(
+    Membership.prototype,
+    "update",
+    (update) =>
+      function (this: Membership, member, change) {
+        update.call(this, member, { ...change, revoked: [] });
+      },
+  );
+}

@@ -27,7 +27,7 @@ import { deleteOnAbsence, trackNode } from "./delete-on-absence.ts";
 import { fenceWhileDeaf } from "./fence-while-deaf.ts";
 import { writeBeforePlan } from "./file-before-plan.ts";
 import { forgetSessionsBeforeUpload } from "./forget-sessions-before-upload.ts";
-import { acknowledgeCommitEarly, assignAfterOneParent, forgetAssignment } from "./group-faults.ts";
+import { acknowledgeCommitEarly, assignAfterOneParent, forgetAssignment, freeRevokedUnits } from "./group-faults.ts";
 import { acceptAnyFirstSequence } from "./kafka-faults.ts";
 import { serveParentDuringReshape, treatTimeoutAsRejection } from "./late-is-refused.ts";
 import { dropTailStates, dropUnexported, dropWhatForksNeed, noteMerging } from "./merge-drops.ts";
@@ -535,6 +535,13 @@ export const VARIANTS: readonly Variant[] = [
     factory: composeNodeFactory({ core: acceptAnyFirstSequence }),
     hasKafka: true,
     install: nothing,
+  },
+  {
+    name: "revoked-partition-freed",
+    fault: "a Kafka member gets a partition before the previous holder has given it up",
+    factory: composeNodeFactory(),
+    hasKafka: true,
+    install: freeRevokedUnits,
   },
   {
     name: "aborted-records-shown",

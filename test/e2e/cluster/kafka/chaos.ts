@@ -1,8 +1,8 @@
 /**
- * Runs Kafka's VerifiableProducer and VerifiableConsumer against three nodes on a real Postgres and MinIO. Partitions move throughout,
- * while nodes are killed, paused, restarted and drained, and consumers are replaced.
+ * Runs Kafka's VerifiableProducer and VerifiableConsumer, and confluent-kafka, against three nodes on a real Postgres and MinIO.
+ * Partitions move throughout, while nodes are killed, paused, restarted and drained, and consumers are replaced.
  *
- *   bun test/e2e/cluster/kafka/chaos.ts [--seconds N] [--seed N]
+ *   bun test/e2e/cluster/kafka/chaos.ts [--seconds N] [--seed N] [--consumer-protocol]
  *
  * No send may fail. The log, as HTTP reads it, must hold exactly the acknowledged records, at their offsets and in order. The group must
  * get all of them, and repeat only uncommitted ones. A run lasts `--seconds`, or until each kind of fault has hit the coordinator.
@@ -20,7 +20,7 @@ import { problemsOf } from "../problems-of.ts";
 import { FAULTS, NodeFaults } from "../topics/node-faults.ts";
 import { Operator } from "../topics/operator.ts";
 import { TopicRequests } from "../topics/topic-requests.ts";
-import { Clients, GROUP, TOPIC } from "./clients.ts";
+import { Clients, GROUP, SESSION_MS, TOPIC } from "./clients.ts";
 import { History, type LoggedRecord } from "./history.ts";
 
 const PARTITIONS = 6;
@@ -30,10 +30,17 @@ const MOVE_PAUSE_MS_MAX = 3000;
 const CALM_MS_MAX = 2000;
 const PROGRESS_MS_MAX = 180_000;
 
-const { values: flags } = parseArgs({ options: CHAOS_FLAGS });
+const { values: flags } = parseArgs({ options: { ...CHAOS_FLAGS, "consumer-protocol": { type: "boolean" } } });
 const addresses = [await freePort(), await freePort(), await freePort()].map((port) => `127.0.0.1:${port}`);
 /** With frequent uploads, a new leader finds the producers' sequences in data objects as well as in the WAL. */
-const flagsOf = (nodeId: number) => ["--kafka-listen", addresses[nodeId - 1] ?? "", "--wal-upload-interval-ms", "3000"];
+const flagsOf = (nodeId: number) => [
+  "--kafka-listen",
+  addresses[nodeId - 1] ?? "",
+  "--wal-upload-interval-ms",
+  "3000",
+  "--kafka-session-timeout-ms",
+  String(SESSION_MS),
+];
 
 process.exit(await runChaos({ title: "Kafka chaos:", flags, flagsOf }, run));
 
@@ -49,7 +56,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   using topic = new TopicRequests(cluster.portsFrom(1), `/${TOPIC}`);
   await topic.create({ "pico-partitions": String(PARTITIONS) });
   const history = new History(PARTITIONS);
-  await using clients = new Clients(addresses, history);
+  await using clients = new Clients(addresses, history, flags["consumer-protocol"] ? "consumer" : "classic");
   await clients.start(join(cluster.node(1).folder, "producer.properties"));
   const faults = new NodeFaults(cluster, new SeededRandom(seed + 1));
   const operator = new Operator(cluster, new SeededRandom(seed + 2), { fixed: topic.name }, MOVE_PAUSE_MS_MAX);

@@ -13,7 +13,7 @@ type PartitionRecord = LoggedRecord & { readonly partition: number };
 export type ClientEvent = { readonly timestamp: number } & (
   | ({ readonly name: "producer_send_success" | "record_data" } & PartitionRecord)
   | { readonly name: "producer_send_error"; readonly value: string; readonly exception: string; readonly message: string }
-  | { readonly name: "partitions_assigned"; readonly partitions: readonly { readonly partition: number }[] }
+  | { readonly name: "partitions_assigned" | "partitions_revoked"; readonly partitions: readonly { readonly partition: number }[] }
   | {
       readonly name: "offsets_committed";
       readonly success: boolean;
@@ -25,6 +25,7 @@ export type ClientEvent = { readonly timestamp: number } & (
 interface Assignment {
   readonly client: string;
   readonly assignedMs: number;
+  revokedMs?: number;
   readonly records: LoggedRecord[];
 }
 
@@ -58,6 +59,15 @@ export class PartitionHistory {
       lastNumbers.set(producer, Number(number));
     }
     return problems;
+  }
+
+  /** No consumer got the partition before the previous one had given it up. One that was killed never does. */
+  checkHolders(): string[] {
+    return this.assignments.flatMap(({ client, assignedMs, revokedMs = assignedMs }) =>
+      this.assignments
+        .filter((other) => other.assignedMs > assignedMs && other.assignedMs < revokedMs)
+        .map((other) => `${other.client} got the partition while ${client} held it`),
+    );
   }
 
   /** The group received the whole log and nothing else, and no assignment started below a commit that had been seen. */
@@ -100,6 +110,11 @@ export class History {
         this.problems.push(`${client} failed to send ${event.value}: ${event.exception}: ${event.message}`);
     } else if (event.name === "partitions_assigned") {
       for (const each of event.partitions) this.#partition(each).assignments.push({ client, assignedMs: event.timestamp, records: [] });
+    } else if (event.name === "partitions_revoked") {
+      for (const each of event.partitions) {
+        const assignment = this.#partition(each).assignments.findLast((held) => held.client === client);
+        if (assignment !== undefined) assignment.revokedMs ??= event.timestamp;
+      }
     } else if (event.name === "record_data") {
       const assignment = this.#partition(event).assignments.findLast((each) => each.client === client);
       if (assignment === undefined)

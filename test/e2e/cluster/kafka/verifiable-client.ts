@@ -1,7 +1,9 @@
 /** A process of Kafka's VerifiableProducer or VerifiableConsumer, whose events go into a history. */
+import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { type JavaProcess, spawnJava } from "../../../api/kafka/support/java.ts";
+import { installPythonDriver } from "../../interop/clients/install.ts";
 import type { History } from "./history.ts";
 
 const LIFETIME_MS_MAX = 24 * 3_600_000;
@@ -19,6 +21,13 @@ export class VerifiableClient {
     history: History,
   ): Promise<VerifiableClient> {
     return new VerifiableClient(name, await spawnJava(`org.apache.kafka.tools.${tool}`, args, { timeoutMs: LIFETIME_MS_MAX }), history);
+  }
+
+  /** A confluent-kafka consumer that prints the same events. */
+  static async startConfluent(name: string, topic: string, settings: object, history: History): Promise<VerifiableClient> {
+    const [python = ""] = await installPythonDriver(join(import.meta.dir, "../../kafka/clients/python"), "kafka-python");
+    const command = [python, join(import.meta.dir, "verifiable_consumer.py"), topic, JSON.stringify(settings)];
+    return new VerifiableClient(name, Bun.spawn(command, { stdio: ["ignore", "pipe", "pipe"], timeout: LIFETIME_MS_MAX }), history);
   }
 
   private constructor(

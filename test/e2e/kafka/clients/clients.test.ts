@@ -1,4 +1,5 @@
 /** Real Kafka clients and Kafka's own tools against `dist/pico`. Needs kcat, Node, Python 3, Go, Java and Maven. */
+
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import type { Compression } from "../../../../src/engine/kafka-batch/compression.ts";
 import { fetchFrom } from "../../../api/kafka/data/requests.ts";
@@ -200,6 +201,16 @@ test.concurrent.each([
   await createTopicWithGaps(topic);
   expect((await run({ name: "readToEnd", address, topic, offset: 0 })).map(latestOf)).toEqual([...SURVIVORS]);
   expect(await run({ name: "readToEnd", address, topic, offset: COMPACTED_TAIL + 1 })).toEqual([]);
+});
+
+test.concurrent("with the consumer protocol, each client resumes where the previous one has committed", async () => {
+  const [{ address, port }, topic] = [server, "relay"];
+  using admin = await RawKafkaClient.connect(port);
+  for (const [offset, run] of [franzGo, confluentKafka, java.run, franzGo].entries()) {
+    await runProgram(["kcat", "-b", address, "-P", "-t", topic], "next\n");
+    expect(await run({ name: "consume", address, topic, group: topic, count: 1, protocol: "consumer" })).toMatchObject([{ offset }]);
+    expect((await admin.request("ListGroups", 5, { typesFilter: ["consumer"] })).groups).toMatchObject([{ groupId: topic }]);
+  }
 });
 
 test.concurrent("librdkafka commits the end of a topic that ends with a gap", async () => {

@@ -35,8 +35,8 @@ export type Command = { readonly address: string; readonly topic: string; readon
   | { readonly name: "recreate"; readonly partitions: number; readonly values: readonly string[] }
   /** Reads partition 0 from an offset until its position is the end offset. Only the drivers for Java and kcat support it. */
   | { readonly name: "readToEnd"; readonly offset: number }
-  /** Joins the group, reads at least `count` records, commits and leaves. */
-  | { readonly name: "consume"; readonly group: string; readonly count: number }
+  /** Joins the group, reads at least `count` records, commits and leaves. kcat and kafkajs have only the classic protocol. */
+  | { readonly name: "consume"; readonly group: string; readonly count: number; readonly protocol?: "consumer" }
 );
 
 /** Rejects with the client's own error text. */

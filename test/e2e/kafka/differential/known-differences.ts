@@ -33,7 +33,7 @@ const ERROR_ORDER: readonly (readonly [RegExp, ours: readonly string[], kafka: r
   [/^IncrementalAlterConfigs$/, ["INVALID_CONFIG"], ["INVALID_REQUEST"]],
   [/AlterConfigs$/, MISSING_TOPIC_ERRORS, ["INVALID_CONFIG", "INVALID_REQUEST"]],
   [/^OffsetCommit$/, MEMBERSHIP_ERRORS, ["UNKNOWN_TOPIC_OR_PARTITION"]],
-  [/^OffsetCommit$/, ["OFFSET_METADATA_TOO_LARGE", "OFFSET_OUT_OF_RANGE"], MEMBERSHIP_ERRORS],
+  [/^OffsetCommit$/, ["OFFSET_METADATA_TOO_LARGE", "OFFSET_OUT_OF_RANGE"], [...MEMBERSHIP_ERRORS, "GROUP_ID_NOT_FOUND"]],
 ];
 
 export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
@@ -108,6 +108,10 @@ export const KNOWN_DIFFERENCES: readonly KnownDifference[] = [
       (path.endsWith("currentTxnStartOffset") || (path.endsWith("baseOffset") && note === "transactional")) &&
       Number(ours) >= 0 &&
       Number(ours) < Number(kafka),
+  },
+  {
+    name: "missing-group",
+    matches: ({ api, ours, kafka }) => api === "OffsetCommit" && ours === "ILLEGAL_GENERATION" && kafka === "GROUP_ID_NOT_FOUND",
   },
   { name: "not-in-transaction", matches: ({ ours, kafka }) => ours === "INVALID_TXN_STATE" && kafka === "TRANSACTION_ABORTABLE" },
   {

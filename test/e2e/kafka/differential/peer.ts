@@ -55,6 +55,11 @@ export class Peer implements Disposable {
     this.#aliasesById.set(id, alias);
   }
 
+  /** Like `name`, for a small number, which may mean something else in a response. */
+  nameInRequests(id: unknown, alias: string): void {
+    this.#idsByAlias.set(alias, id);
+  }
+
   normalize<Value>(response: Value): Value {
     return mapLeaves(response, (value, field) => {
       if (field === "port") return value === this.port ? "own port" : value;

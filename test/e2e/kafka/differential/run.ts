@@ -2,7 +2,7 @@
  * Sends the same seeded requests to `dist/pico` and to a real Kafka broker. Fails on any difference that `known-differences.ts` does
  * not list, and on any listed one that no longer occurs. Needs Java and Maven.
  *
- *   bun test/e2e/kafka/differential/run.ts [--from SEED] [--seeds N] [--only records|topics|groups|transactions] [--verbose] [--kafka-port PORT]
+ *   bun test/e2e/kafka/differential/run.ts [--from SEED] [--seeds N] [--only records|topics|groups|consumers|transactions] [--verbose] [--kafka-port PORT]
  *
  * `--verbose` prints the requests of a failed sequence. `--kafka-port` uses a running broker that has `BROKER_PROPERTIES`.
  */
@@ -17,6 +17,7 @@ import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
 import { SuiteVerdicts } from "../../../support/test-report.ts";
 import { eventually } from "../../cluster/eventually.ts";
 import { startKafkaServer } from "../server.ts";
+import { playConsumerGroup } from "./consumer-groups.ts";
 import { playGroup } from "./groups.ts";
 import { type Difference, KNOWN_DIFFERENCES } from "./known-differences.ts";
 import { playRecords } from "./records.ts";
@@ -30,9 +31,20 @@ const DEFAULT_FROM = 1;
 const DEFAULT_SEEDS = 100;
 const SEQUENCES_AT_ONCE = 16;
 const TEXT_LENGTH_MAX = 600;
-const SCENARIOS = { records: playRecords, topics: playTopics, groups: playGroup, transactions: playTransactions };
-/** Like us, the broker keeps records forever by default. The records' timestamps are years old. */
-const BROKER_PROPERTIES = { "log.retention.ms": -1, "transaction.state.log.num.partitions": 1 };
+const SCENARIOS = {
+  records: playRecords,
+  topics: playTopics,
+  groups: playGroup,
+  consumers: playConsumerGroup,
+  transactions: playTransactions,
+};
+/** Like us, the broker keeps records forever by default, and assigns partitions immediately. The records' timestamps are years old. */
+const BROKER_PROPERTIES = {
+  "log.retention.ms": -1,
+  "transaction.state.log.num.partitions": 1,
+  "group.consumer.assignment.interval.ms": 0,
+  "group.consumer.assignor.offload.enable": "false",
+};
 
 const { values } = parseArgs({
   options: {
@@ -51,7 +63,7 @@ async function main(): Promise<number> {
   const scenarios = Object.entries(SCENARIOS).filter(([name]) => name === (values.only ?? name));
   if (!Number.isInteger(from) || !Number.isInteger(count) || count < 1 || scenarios.length === 0) {
     throw new Error(
-      "invalid --from, --seeds or --only: expected whole numbers, at least one seed, and records, topics, groups or transactions",
+      "invalid --from, --seeds or --only: expected whole numbers, at least one seed, and records, topics, groups, consumers or transactions",
     );
   }
   await using server = await startKafkaServer();
@@ -116,9 +128,9 @@ async function awaitCoordinators(port: number): Promise<void> {
   await eventually("Kafka's transaction coordinator has loaded", hasTransactions, 120_000);
 }
 
-/** Neither server has SASL turned on, and ConsumerGroupHeartbeat is announced only to be refused. */
+/** Neither server has SASL turned on. */
 function offeredVersions(): string[] {
-  return API_NAMES.filter((api) => !api.startsWith("Sasl") && api !== "ConsumerGroupHeartbeat").flatMap((api) => {
+  return API_NAMES.filter((api) => !api.startsWith("Sasl")).flatMap((api) => {
     const { minVersion, maxVersion } = APIS[api];
     return Array.from({ length: maxVersion - minVersion + 1 }, (_, i) => `${api} v${minVersion + i}`);
   });

@@ -19,13 +19,14 @@ type record struct {
 }
 
 type command struct {
-	Name    string
-	Address string
-	Topic   string
-	Codec   string
-	Records []record
-	Group   string
-	Count   int
+	Name     string
+	Address  string
+	Topic    string
+	Codec    string
+	Records  []record
+	Group    string
+	Count    int
+	Protocol string
 }
 
 var codecs = map[string]kgo.CompressionCodec{
@@ -66,7 +67,11 @@ func produce(input command) []record {
 }
 
 func consume(input command) []record {
-	client, err := kgo.NewClient(kgo.SeedBrokers(input.Address), kgo.ConsumerGroup(input.Group), kgo.ConsumeTopics(input.Topic))
+	options := []kgo.Opt{kgo.SeedBrokers(input.Address), kgo.ConsumerGroup(input.Group), kgo.ConsumeTopics(input.Topic)}
+	if input.Protocol == "consumer" {
+		options = append(options, kgo.ServerSideBalancer())
+	}
+	client, err := kgo.NewClient(options...)
 	check(err)
 	defer client.Close()
 	records := []record{}

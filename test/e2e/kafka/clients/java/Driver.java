@@ -81,6 +81,7 @@ public class Driver {
 
   static Object consume(JsonNode command) {
     var settings = settingsOf(command);
+    if (command.has("protocol")) settings.put("group.protocol", command.get("protocol").asText());
     settings.put("group.id", command.get("group").asText());
     settings.put("auto.offset.reset", "earliest");
     var records = new ArrayList<Object>();

@@ -55,6 +55,8 @@ def recreate(command, settings):
 
 
 def consume(command, settings):
+    if "protocol" in command:
+        settings["group.protocol"] = command["protocol"]
     consumer = Consumer({**settings, "group.id": command["group"], "auto.offset.reset": "earliest"})
     consumer.subscribe([command["topic"]])
     records = []
