@@ -7,11 +7,11 @@ import type { View } from "../../metadata/state/view.ts";
 import { unknownMember } from "./classic/admission.ts";
 import type { Reply } from "./classic/membership.ts";
 import type { ClassicClaim, ClassicJoin, ClassicSync, JoinResult, Leaver, SyncResult } from "./classic/protocol.ts";
-import { checkCommit, identify } from "./consumer/epochs.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { summarize } from "./describe.ts";
 import type { ClassicGroupService, CommittedOffset, GroupSummary, OffsetChanges } from "./group-service.ts";
 import { type GroupLookup, newMemberId } from "./lookup.ts";
+import { checkCommit, identify } from "./member-epochs.ts";
 
 export interface ClassicGroupsDeps {
   readonly random: Random;

@@ -22,7 +22,6 @@ import { BaseCoordinator, IDLE_MS } from "../coordination/base-coordinator.ts";
 import { findRewinds, isRestoredSince, type RestoreCheckDeps } from "../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import { ClassicMembership, emptyClassicGroup, withoutMembers } from "./classic/membership.ts";
-import { AWAY_EPOCH } from "./consumer/epochs.ts";
 import type {
   AssignedUnit,
   Assignment,
@@ -34,6 +33,7 @@ import type {
   OffsetChanges,
   UnitCommit,
 } from "./group-service.ts";
+import { AWAY_EPOCH } from "./member-epochs.ts";
 import { heldBy, type Member, Membership, withChanges } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
 import { PendingOffsets } from "./pending-offsets.ts";

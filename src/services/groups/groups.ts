@@ -7,7 +7,7 @@ import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view
 import { findUnit, unitName } from "../cluster/units.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { ClassicGroups } from "./classic-groups.ts";
-import { ConsumerGroups } from "./consumer/consumer-groups.ts";
+import { ConsumerGroups } from "./consumer-groups.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { describeGroup } from "./describe.ts";
 import {

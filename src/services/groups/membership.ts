@@ -4,7 +4,7 @@
  * `assignUnits` says where each unit should be, and `reconcile` moves towards that. There are two kinds of member:
  * - A *rejoining* member changes units only in a rebalance, which completes when all such members have joined again.
  * - An *incremental* member is told of changes in its heartbeats, and reports there which units it has given up.
- *   With Kafka's consumer protocol, `reconcile` only works out what it may have, and its heartbeat applies that (`consumer/epochs.ts`).
+ *   With Kafka's consumer protocol, `reconcile` only works out what it may have, and its heartbeat applies that (`member-epochs.ts`).
  *
  * Invariant: no two members hold the same unit. A member holds a unit until it gives it up, leaves or times out.
  */

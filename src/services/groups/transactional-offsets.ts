@@ -7,9 +7,9 @@
 import { PicoError } from "../../lib/errors.ts";
 import { TRANSACTION_STATE } from "../streams/sessions/transaction-rule.ts";
 import type { ClassicClaim } from "./classic/protocol.ts";
-import { checkCommit } from "./consumer/epochs.ts";
 import { groupOfStream, groupStreamName, type StagedOffsets, type TransactionalOffsetService } from "./group-service.ts";
 import type { GroupLookup } from "./lookup.ts";
+import { checkCommit } from "./member-epochs.ts";
 import type { PendingCommit } from "./record-format.ts";
 
 export interface GroupMarker {

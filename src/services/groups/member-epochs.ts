@@ -4,11 +4,11 @@
  * A client reports its partitions only when they change, so it would never give up one that was granted and revoked between two of its
  * heartbeats. Its units therefore change only in its own heartbeat, and only once it has received the previous change.
  */
-import { PicoError } from "../../../lib/errors.ts";
-import { unknownMember } from "../classic/admission.ts";
-import type { ClassicClaim, Leaver } from "../classic/protocol.ts";
-import { heldBy, type Member, type Membership } from "../membership.ts";
-import type { StoredOffset } from "../record-format.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { unknownMember } from "./classic/admission.ts";
+import type { ClassicClaim, Leaver } from "./classic/protocol.ts";
+import { heldBy, type Member, type Membership } from "./membership.ts";
+import type { StoredOffset } from "./record-format.ts";
 
 export const JOIN_EPOCH = 0;
 /** A static member leaves with this epoch if it means to come back. Any other member leaves with -1. */

@@ -1,13 +1,13 @@
 /** Implements `ConsumerGroupService` with the incremental members of a group's `Membership`. */
-import { PicoError } from "../../../lib/errors.ts";
-import { liveEntry } from "../../../metadata/live-entry.ts";
-import type { View } from "../../../metadata/state/view.ts";
-import type { Coordinator } from "../coordinator.ts";
-import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerState } from "../group-service.ts";
-import type { GroupLookup } from "../lookup.ts";
-import type { Member, Profile } from "../membership.ts";
-import type { StoredMember } from "../record-format.ts";
-import { AWAY_EPOCH, advance, checkEpoch, identify, JOIN_EPOCH } from "./epochs.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
+import type { View } from "../../metadata/state/view.ts";
+import type { Coordinator } from "./coordinator.ts";
+import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerState } from "./group-service.ts";
+import type { GroupLookup } from "./lookup.ts";
+import { AWAY_EPOCH, advance, checkEpoch, identify, JOIN_EPOCH } from "./member-epochs.ts";
+import type { Member, Profile } from "./membership.ts";
+import type { StoredMember } from "./record-format.ts";
 
 export class ConsumerGroups implements ConsumerGroupService {
   constructor(
