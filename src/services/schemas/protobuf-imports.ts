@@ -3,16 +3,9 @@ import protobuf from "protobufjs";
 import api from "protobufjs/google/protobuf/api.json";
 import descriptor from "protobufjs/google/protobuf/descriptor.json";
 
-const message = (name: string, fields: string): string =>
-  `message ${name} { ${fields
-    .split(", ")
-    .map((field, at) => `${field} = ${at + 1};`)
-    .join(" ")} }`;
-const enumeration = (name: string, values: string): string =>
-  `enum ${name} { ${values
-    .split(" ")
-    .map((value, at) => `${value} = ${at};`)
-    .join(" ")} }`;
+const numbered = (items: readonly string[], first: number): string => items.map((item, at) => `${item} = ${first + at};`).join(" ");
+const message = (name: string, fields: string): string => `message ${name} { ${numbered(fields.split(", "), 1)} }`;
+const enumeration = (name: string, values: string): string => `enum ${name} { ${numbered(values.split(" "), 0)} }`;
 
 const [DAY, TIME] = ["int32 year, int32 month, int32 day", "int32 hours, int32 minutes, int32 seconds, int32 nanos"];
 const ADDRESS =

@@ -2,8 +2,8 @@
  * A node's cache of the schema registry. A schema never changes, so it is fetched once. That the registry lacks one is believed only
  * after retries, because a replica may lag, and is checked again for later records, because the id may have been assigned since.
  *
- * Any writer can append records with made-up ids. So each stream has an allowance of lookups that find nothing, beyond which an id
- * counts as unknown without a request. Registries assign ids in order, so one that is close to a known id still gets its first lookup.
+ * Any writer can append records with made-up ids. Only the registry can tell them from real ones, so every new id is looked up. But each
+ * stream has few lookups at a time, and one that finds nothing lasts as long as its retries, which bounds the rate of requests.
  */
 import type { RegistryConnection } from "../../io/registry-connection.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
@@ -20,9 +20,8 @@ const CACHED_CHARACTERS_MAX = 8 * MIB;
 const REMEMBERED_MAX = 10_000;
 const CONCURRENT_REQUESTS_MAX = 8;
 const RETRY_DELAYS_MS = [500, 2500];
-const MISSES_MAX = 100;
-const ALLOWANCE_MS = 60_000;
-const NEAR_IDS = 1000;
+const CONCURRENT_LOOKUPS_MAX = 50;
+const RECHECKS_PER_MINUTE = 100;
 
 export interface SchemasDeps {
   readonly clock: Clock;
@@ -31,17 +30,17 @@ export interface SchemasDeps {
   readonly stopping: AbortSignal;
 }
 
+/** What one stream or topic may ask of the registry. */
 interface Allowance {
+  readonly lookups: Semaphore;
   readonly endMs: number;
-  /** Counted apart, so that one unknown id in many records does not use up the lookups of new ids. */
-  newIds: number;
+  /** How many more times before `endMs` an id that was unknown is looked up again. */
   rechecks: number;
 }
 
 export class Schemas {
   readonly #cache = new LruMap<SchemaId, SchemaSource>(Number.POSITIVE_INFINITY);
   #cachedCharacters = 0;
-  #highestId = 0;
   readonly #unknownIds = new LruMap<SchemaId, true>(REMEMBERED_MAX);
   readonly #allowances = new LruMap<number, Allowance>(REMEMBERED_MAX);
   readonly #lookups = new Map<SchemaId, Promise<SchemaSource | null>>();
@@ -53,9 +52,7 @@ export class Schemas {
   lookUpFor(scopeId: number): LookUpSchemas {
     return async (ids) => {
       const found = new Map<SchemaId, SchemaSource>();
-      // Made-up ids are mostly large, so they come last.
-      const sorted = ids.toSorted((left, right) => Number(left) - Number(right) || 0);
-      await mapConcurrently(sorted, MISSES_MAX / 2, async (id) => {
+      await mapConcurrently(ids, CONCURRENT_LOOKUPS_MAX, async (id) => {
         const source = this.#cache.get(id) ?? (await (this.#lookups.get(id) ?? this.#lookUp(id, this.#allowanceOf(scopeId))));
         if (source !== null) found.set(id, source);
       });
@@ -67,28 +64,27 @@ export class Schemas {
     const nowMs = this.deps.clock.monotonicMs();
     const current = this.#allowances.get(scopeId);
     if (current !== undefined && nowMs < current.endMs) return current;
-    const renewed = { endMs: nowMs + ALLOWANCE_MS, newIds: MISSES_MAX, rechecks: MISSES_MAX };
+    const lookups = current?.lookups ?? new Semaphore(CONCURRENT_LOOKUPS_MAX);
+    const renewed = { lookups, endMs: nowMs + 60_000, rechecks: RECHECKS_PER_MINUTE };
     this.#allowances.set(scopeId, renewed);
     return renewed;
   }
 
   async #lookUp(id: SchemaId, allowance: Allowance): Promise<SchemaSource | null> {
     const isNew = this.#unknownIds.get(id) === undefined;
-    const counter = isNew ? "newIds" : "rechecks";
-    const isAllowed = allowance[counter] > 0;
-    if (!isAllowed && !(isNew && Math.abs(Number(id) - this.#highestId) <= NEAR_IDS)) return null;
-    const lookup = this.#fetch(id, isNew && isAllowed ? RETRY_DELAYS_MS : []);
+    if (!isNew && allowance.rechecks <= 0) return null;
+    const lookup = this.#withPermit(allowance.lookups, () => this.#fetch(id, isNew ? RETRY_DELAYS_MS : []));
     this.#lookups.set(id, lookup);
-    try {
-      const source = await lookup;
-      if (source === null) {
-        allowance[counter] -= 1;
-        this.#unknownIds.set(id, true);
-      } else this.#remember(id, source);
-      return source;
-    } finally {
-      this.#lookups.delete(id);
-    }
+    const source = await lookup.finally(() => this.#lookups.delete(id));
+    if (source === null && !isNew) allowance.rechecks -= 1;
+    if (source === null) this.#unknownIds.set(id, true);
+    else this.#remember(id, source);
+    return source;
+  }
+
+  async #withPermit<Result>(permits: Semaphore, run: () => Promise<Result>): Promise<Result> {
+    if (!(await permits.acquire(this.deps.stopping))) throw unavailable("the node is stopping");
+    return run().finally(() => permits.release());
   }
 
   async #fetch(id: SchemaId, [delayMs, ...laterDelaysMs]: readonly number[]): Promise<SchemaSource | null> {
@@ -96,15 +92,13 @@ export class Schemas {
     if (schemaRegistry === undefined) {
       throw new PicoError("conflict", "the records need a schema registry, and this node has none; start it with --schema-registry URL");
     }
-    if (!(await this.#requests.acquire(stopping))) throw unavailable("the node is stopping");
-    const source = await fetchSchema(schemaRegistry, id).finally(() => this.#requests.release());
+    const source = await this.#withPermit(this.#requests, () => fetchSchema(schemaRegistry, id));
     if (source !== null || delayMs === undefined) return source;
     await sleep(clock, delayMs, stopping);
     return this.#fetch(id, laterDelaysMs);
   }
 
   #remember(id: SchemaId, source: SchemaSource): void {
-    if (typeof id === "number") this.#highestId = Math.max(this.#highestId, id);
     this.#unknownIds.delete(id);
     this.#cache.set(id, source);
     this.#cachedCharacters += lengthOf(source);

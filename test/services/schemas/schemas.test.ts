@@ -44,12 +44,17 @@ test("an id is found if it appears during the retries, or after them", async () 
   expect(await find(2)).toEqual([2]);
 });
 
-test("made-up ids cause a bounded number of requests, and do not hide the next real one", async () => {
-  const { registry, find } = start();
-  const madeUp = Array.from({ length: 5000 }, (_, at) => 1_000_000 + at);
-  for (let round = 0; round < 5; round++) expect(await find(...madeUp)).toEqual([]);
+test("made-up ids are looked up at a bounded rate, and hide no real one", async () => {
+  const { clock, registry, lookUp, find } = start();
+  const madeUp = Array.from({ length: 500 }, (_, at) => 1_000_000 + at);
+  const reads = Promise.all(madeUp.map((id) => lookUp([id])));
+  await clock.advance(10_000);
   expect(registry.requests.length).toBeLessThanOrEqual(600);
-  expect(await find(...madeUp, registry.add({ type: "int" }))).toEqual([1]);
+  const real = guidOf(registry.add({ type: "int" }));
+  expect(await find(...madeUp, real)).toEqual([real]);
+  await reads;
+  for (let round = 0; round < 5; round++) expect(await find(...madeUp)).toEqual([]);
+  expect(registry.requests.length).toBeLessThanOrEqual(3 * madeUp.length + 200);
 });
 
 test("the cache drops its oldest schemas when it is full", async () => {
