@@ -2,7 +2,7 @@
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import { TYPED_COLUMNS_MAX, type TypedColumn } from "../../lib/typed-column.ts";
-import { defaultColumnName, formatColumns, readColumns } from "../../services/export/formats/column-list.ts";
+import { formatColumns, readColumns } from "../../services/export/formats/column-list.ts";
 import { type DeclaredField, proposeColumns } from "../../services/export/formats/column-proposal.ts";
 import { COLUMN_SETTINGS } from "../../wire/stream-settings.ts";
 import type { ClientSettings } from "../connection/client-flags.ts";
@@ -23,8 +23,6 @@ export const DROP_COLUMNS_FLAG = defineCallFlag("--drop-columns", "NAMES", "drop
 export interface ColumnChange {
   readonly added: readonly TypedColumn[] | "auto";
   readonly dropped: RawValue | null;
-  /** The flag as it was given, which shows whether a name was chosen. */
-  readonly given?: RawValue;
 }
 
 /** Returns null if neither flag is given. Throws `settings`. */
@@ -32,7 +30,7 @@ export function readColumnFlags(values: FlagValues, dropped: RawValue | null): C
   const given = values.text("--columns");
   if (given === null) return dropped === null ? null : { added: [], dropped };
   try {
-    return { added: given.text === "auto" ? "auto" : readColumns(given.text), dropped, given };
+    return { added: given.text === "auto" ? "auto" : readColumns(given.text), dropped };
   } catch (error) {
     throw isPicoError(error, "bad_request") ? invalidFlagValue(given, `is not valid: ${error.message}`) : error;
   }
@@ -42,7 +40,7 @@ export function readColumnFlags(values: FlagValues, dropped: RawValue | null): C
 export async function changedColumns(
   connection: ClientSettings,
   name: string,
-  { added, dropped, given }: ColumnChange,
+  { added, dropped }: ColumnChange,
   self: Pick<ProgramProcess, "errors">,
 ): Promise<readonly TypedColumn[]> {
   const { columns: current = [] } = await openTopic(connection, name).settings();
@@ -54,15 +52,13 @@ export async function changedColumns(
   }
   const additions = added === "auto" ? await propose(connection, name, current, self) : added;
   const kept = current.filter((column) => !droppedNames.includes(column.name));
-  const chosenNames = given?.text.split(",").map((text) => text.split("=")[0]?.trim());
   for (const { name: column, path } of additions) {
     const other = kept.find((existing) => existing.name === column && existing.path !== path);
-    // Such as `_id` and `id`, which get the same name by accident.
-    if (given === undefined || other === undefined || column !== defaultColumnName(other.path) || chosenNames?.includes(column)) continue;
-    throw invalidFlagValue(
-      given,
-      `would put ${path} into the column ${column}, which holds ${other.path}; choose a name with NAME=${path}`,
-    );
+    if (other === undefined) continue;
+    // It may be an accident, because fields such as `_id` and `id` get the same name.
+    const note = `with this change, the column ${column} takes ${path} instead of ${other.path}; NAME=FIELD:TYPE chooses another name`;
+    self.errors.write(`pico: ${toPlainLine(note)}
+`);
   }
   return [...new Map([...kept, ...additions].map((column) => [column.name, column])).values()];
 }

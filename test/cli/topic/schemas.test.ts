@@ -58,7 +58,8 @@ test("auto takes the types from all schemas, and a backfill changes one", async 
   const { output } = await succeed("topic set /orders --value-format registry --files iceberg --columns auto");
   expect(output).toContain("columns=id:long,price:decimal(6,2),day:date\n");
   await succeed("topic flush /orders");
-  expect((await pico("topic set /orders --columns _id:long")).errors).toContain("would put _id into the column id");
+  expect((await succeed("topic set /orders --columns _id:long")).errors).toContain("the column id takes _id instead of id");
+  expect((await succeed("topic set /orders --columns id:long")).output).toContain("columns=id:long,");
   expect((await pico("topic set /orders --columns id:boolean")).errors).toContain("--backfill");
   await succeed("topic set /orders --columns id:boolean --backfill");
   await eventually("the backfill", async () => !(await succeed("topic describe /orders")).output.includes("backfill-done"));
