@@ -1,6 +1,7 @@
 /** The jars of Apache Kafka's broker, tools and client. Maven downloads them into `.cache/` on first use (54 MB). */
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
+import { homedir } from "node:os";
 import { join } from "node:path";
 
 export const KAFKA_VERSION = "4.4.0";
@@ -10,6 +11,10 @@ export const LOGGER = "org.slf4j:slf4j-simple:1.7.36";
 const CACHE = join(import.meta.dir, "../../../../.cache");
 const DOWNLOAD_TIMEOUT_MS = 600_000;
 const NO_TRANSITIVE_DEPENDENCIES = "<exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>";
+/** If Central or its mirror fails, Maven would otherwise try any repository that a dependency's POM names. */
+const ONLY_CENTRAL = `<settings><mirrors><mirror>
+  <id>only-central</id><mirrorOf>*,!central</mirrorOf><url>file:///dev/null</url><blocked>true</blocked>
+</mirror></mirrors></settings>`;
 
 /** What the client and the topic, console and group tools load. */
 const CLIENT_ARTIFACTS = [
@@ -60,7 +65,10 @@ async function download(directory: string, dependencies: readonly string[]): Pro
   const staging = await mkdtemp(`${directory}-partial-`);
   try {
     await Bun.write(join(staging, "pom.xml"), pom);
-    const command = ["mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=jars"];
+    await Bun.write(join(staging, "settings.xml"), ONLY_CENTRAL);
+    // Maven merges only two files of settings, and the user's own must still apply.
+    const settingsFlag = existsSync(join(homedir(), ".m2/settings.xml")) ? "--global-settings" : "--settings";
+    const command = ["mvn", "-q", "-B", settingsFlag, "settings.xml", "dependency:copy-dependencies", "-DoutputDirectory=jars"];
     const env = { ...process.env, MAVEN_OPTS: `${process.env.MAVEN_OPTS ?? ""} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC` };
     const maven = Bun.spawn(command, { cwd: staging, env, stdout: "pipe", stderr: "inherit", timeout: DOWNLOAD_TIMEOUT_MS });
     const output = await maven.stdout.text();
