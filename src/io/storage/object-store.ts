@@ -14,6 +14,8 @@
  * - A key has at most 512 bytes and consists of `/`-separated segments of `[A-Za-z0-9._-]`, none of which is `.` or `..`.
  *   Callers must not use a key that is also a directory of another key (`a` and `a/b`), because some stores reject that.
  */
+import { PicoError } from "../../lib/errors.ts";
+import { OBJECT_DELETE_KEYS_MAX } from "../../lib/limits.ts";
 
 export interface ListedObject {
   readonly key: string;
@@ -123,4 +125,14 @@ export async function* listAll(
     yield* page.objects;
     next = page.next;
   } while (next !== null);
+}
+
+/** Deletes any number of keys. Throws `storage_failed` at the first that the store refuses. */
+export async function deleteAll(store: Pick<ObjectStore, "description" | "delete">, keys: readonly string[]): Promise<void> {
+  for (let at = 0; at < keys.length; at += OBJECT_DELETE_KEYS_MAX) {
+    for (const outcome of await store.delete(keys.slice(at, at + OBJECT_DELETE_KEYS_MAX))) {
+      if (!outcome.deleted)
+        throw new PicoError("storage_failed", `failed to delete ${store.description}/${outcome.key}: ${outcome.message}`);
+    }
+  }
 }

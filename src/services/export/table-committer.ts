@@ -4,6 +4,7 @@
  */
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
@@ -21,7 +22,6 @@ import type { Schemas } from "../schemas/schemas.ts";
 import { backfillFiles, planBackfill } from "./iceberg/backfill.ts";
 import { type MergeDeps, mergeFiles, planMerge, type Rewrite } from "./iceberg/day-merge.ts";
 import { discardVersions, findLaterVersions, recreateVersion } from "./iceberg/later-versions.ts";
-import type { DataFile } from "./iceberg/manifest.ts";
 import { writeNextVersion } from "./iceberg/next-version.ts";
 import type { TableDirectory, TableStore } from "./iceberg/table-directory.ts";
 import type { TableVersion } from "./iceberg/table-metadata.ts";
@@ -209,7 +209,8 @@ export class TableCommitter {
     // A commit that fails deletes the merged file. A retry with the same merge would list a missing file, so it is forgotten now.
     watch.merge = null;
     const keys = pointer.waiting.slice(0, COMMIT_FILES_MAX).map(({ key }) => key);
-    const content = merge ?? { added: await describeFiles(directory, keys), lastKey: keys.at(-1) ?? null };
+    const describe = (key: string) => directory.describeDataFile(key);
+    const content = merge ?? { added: await mapConcurrently(keys, CONCURRENT_FOOTERS, describe), lastKey: keys.at(-1) ?? null };
     const change = { version, base, nowMs: metadata.databaseNowMs(), snapshotsMax: this.#limits.snapshotsMax, columns, content };
     await tryEnableFeature(metadata, "columnSizes");
     const next = await writeNextVersion(directory, random, { ...change, hasColumnSizes: supports(metadata.view, "columnSizes") });
@@ -341,12 +342,4 @@ function isRunning(backfill: Backfill | undefined): backfill is Backfill {
 function newWatch(tableId: number): Watch {
   const upkeep = { version: null, expiryAtMs: Number.POSITIVE_INFINITY, nextDay: null, merge: null, mergeAtMs: 0, backfillAtMs: 0 };
   return { tableId, ...upkeep, leftoversFrom: null, isRunning: false, failures: 0, retryAtMs: 0 };
-}
-
-async function describeFiles(directory: TableDirectory, keys: readonly string[]): Promise<DataFile[]> {
-  const files: DataFile[] = [];
-  for (let at = 0; at < keys.length; at += CONCURRENT_FOOTERS) {
-    files.push(...(await Promise.all(keys.slice(at, at + CONCURRENT_FOOTERS).map((key) => directory.describeDataFile(key)))));
-  }
-  return files;
 }

@@ -8,9 +8,8 @@
  */
 import { openPostgresStore } from "../../../io/sql/postgres/open.ts";
 import type { SnapshotRow } from "../../../io/sql/sql-store.ts";
-import { listAll, type ObjectStore } from "../../../io/storage/object-store.ts";
+import { deleteAll, listAll, type ObjectStore } from "../../../io/storage/object-store.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../../lib/errors.ts";
-import { OBJECT_DELETE_KEYS_MAX } from "../../../lib/limits.ts";
 import { scopeExists } from "../../../metadata/apply/payload.ts";
 import { objectKey } from "../../../metadata/state/entries.ts";
 import { parsePayloadKey, payloadsPrefix } from "../../../metadata/state/payload-key.ts";
@@ -36,7 +35,8 @@ interface Contents {
   /** Payloads, and the files of tables' earlier snapshots. */
   readonly optional: Item[];
   readonly tableFiles: SnapshotRow[];
-  readonly warnings: string[];
+  /** A warning for each table that lacks files, by the URL of its version. */
+  readonly skippedTables: Map<string, string>;
 }
 
 /** Throws `settings` for a wrong location, `corrupt` if the cluster lacks an object, and `unavailable` if it outruns the copy. */
@@ -61,7 +61,7 @@ export async function backUpCluster(options: ClusterCopyOptions): Promise<Cluste
         isStartup: true,
       });
     }
-    const { required, optional, tableFiles, warnings } = await findContents(clusterId, stores, moment);
+    const { required, optional, tableFiles, skippedTables } = await findContents(clusterId, stores, moment);
     // One from the last round may have been swept since this moment, which then still needs it.
     const listed = await listPayloads(clusterId, stores.objects);
     for (const item of new Map([...payloads, ...listed].map((each) => [each.key, each])).values()) optional.push(item);
@@ -82,11 +82,14 @@ export async function backUpCluster(options: ClusterCopyOptions): Promise<Cluste
       }
       missedBefore.add(key);
     }
+    // A table's version may just have expired. Its files are really missing only if a later moment has the same version.
+    const hasTables = skippedTables.keys().every((url) => missedBefore.has(url));
+    for (const url of skippedTables.keys()) missedBefore.add(url);
     // A newer payload cannot have been swept, unless its period was closed since the last round.
-    const isComplete =
-      round > 1 && missed.length === 0 && !mayClosePayloads(await readLogAbove(live, previousIndex), (id) => scopeExists(view, id));
+    const hasPayloads = round > 1 && !mayClosePayloads(await readLogAbove(live, previousIndex), (id) => scopeExists(view, id));
     previousIndex = view.appliedIndex;
-    if (!isComplete) continue;
+    if (missed.length > 0 || !hasTables || !hasPayloads) continue;
+    const warnings = [...skippedTables.values()];
     const items = [...required, ...optional.filter((item) => !missing.has(item))];
     const image = { atMs, database, segments, items, tableFiles, filesRoot: stores.files.description };
     await writeImage(backup, clusterId, Math.max(atMs, (previous?.head.index ?? 0) + 1), image);
@@ -105,7 +108,7 @@ async function findContents(clusterId: string, { objects, files }: ClusterStores
     const message = `${objects.description} has nothing below ${clusterId}/; pass the --storage and --cluster-id of the nodes`;
     throw new PicoError("settings", message, { isStartup: true });
   }
-  const contents: Contents = { required: [], optional: [], tableFiles: [], warnings: [] };
+  const contents: Contents = { required: [], optional: [], tableFiles: [], skippedTables: new Map() };
   for (const entry of view.objects()) {
     if (entry.state !== "live") continue;
     contents.required.push({ store: "objects", key: objectKey(clusterId, entry), sizeBytes: entry.summary?.sizeBytes ?? 0 });
@@ -121,7 +124,8 @@ async function findContents(clusterId: string, { objects, files }: ClusterStores
     } catch (error) {
       // A table whose directory was moved away must not prevent the backup of everything else.
       if (!isPicoError(error, "conflict")) throw error;
-      contents.warnings.push(
+      contents.skippedTables.set(
+        table.directory.metadataUrl(table.pointer.version),
         `the table of ${table.name} is not in the backup, because files are missing from ${table.directory.location}; check --files`,
       );
     }
@@ -133,12 +137,4 @@ async function findContents(clusterId: string, { objects, files }: ClusterStores
 async function listPayloads(clusterId: string, objects: ObjectStore): Promise<Item[]> {
   const listed = await Array.fromAsync(listAll(objects, payloadsPrefix(clusterId)));
   return listed.flatMap(({ key, sizeBytes }) => (parsePayloadKey(clusterId, key) === null ? [] : { store: "objects", key, sizeBytes }));
-}
-
-async function deleteAll(store: ObjectStore, keys: readonly string[]): Promise<void> {
-  for (let at = 0; at < keys.length; at += OBJECT_DELETE_KEYS_MAX) {
-    for (const outcome of await store.delete(keys.slice(at, at + OBJECT_DELETE_KEYS_MAX))) {
-      if (!outcome.deleted) throw new PicoError("storage_failed", `failed to delete ${outcome.key}: ${outcome.message}`);
-    }
-  }
 }

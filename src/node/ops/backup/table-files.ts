@@ -31,6 +31,11 @@ export async function findTableFiles({ directory, pointer: { version, waiting } 
     await addUnsized(snapshot["manifest-list"]);
   };
   const snapshots = version === 0 ? [] : (await directory.readVersion(version)).snapshots;
+  const versions: SnapshotRow[] = [];
+  if (version > 0) {
+    versions.push({ key: metadataKey(directory.key, version), value: await directory.read(directory.metadataUrl(version)) });
+    versions.push({ key: versionHintKey(directory.key), value: utf8Encoder.encode(String(version)) });
+  }
   await mapConcurrently(waiting, CONCURRENT_COPIES, ({ key }) => addUnsized(directory.urlOf(key)));
   for (const snapshot of snapshots.slice(-1)) await addSnapshot(snapshot);
   const current = [...items.values()];
@@ -39,11 +44,5 @@ export async function findTableFiles({ directory, pointer: { version, waiting } 
       if (!isPicoError(error, "conflict")) throw error;
     }),
   );
-  const versions: SnapshotRow[] = [];
-  // The committer compares a version with the one before it, to delete what has expired.
-  for (let at = Math.max(1, version - 1); at <= version; at++) {
-    versions.push({ key: metadataKey(directory.key, at), value: await directory.read(directory.metadataUrl(at)) });
-  }
-  if (version > 0) versions.push({ key: versionHintKey(directory.key), value: utf8Encoder.encode(String(version)) });
   return { current, earlier: [...items.values()].slice(current.length), versions };
 }

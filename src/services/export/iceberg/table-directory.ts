@@ -1,9 +1,9 @@
 /** Reads, writes and deletes the files of one table. */
 
-import type { ReplacingStore } from "../../../io/storage/object-store.ts";
+import { deleteAll, type ReplacingStore } from "../../../io/storage/object-store.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
-import { KIB, OBJECT_DELETE_KEYS_MAX } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/limits.ts";
 import { loadParquet } from "../formats/load-encoder.ts";
 import { type DataFile, decodeManifest, encodeMetrics, type ManifestEntry } from "./manifest.ts";
 import { decodeManifestList, type ManifestFile } from "./manifest-list.ts";
@@ -110,12 +110,8 @@ export class TableDirectory {
   }
 
   async delete(urls: readonly string[]): Promise<void> {
-    for (let at = 0; at < urls.length; at += OBJECT_DELETE_KEYS_MAX) {
-      const keys = urls.slice(at, at + OBJECT_DELETE_KEYS_MAX).map((url) => keyOfUrl(this.key, url));
-      for (const outcome of await this.store.delete(keys)) {
-        if (!outcome.deleted) throw new PicoError("storage_failed", `failed to delete ${this.urlOf(outcome.key)}: ${outcome.message}`);
-      }
-    }
+    const keys = urls.map((url) => keyOfUrl(this.key, url));
+    await deleteAll(this.store, keys);
   }
 
   async #exists(url: string): Promise<boolean> {

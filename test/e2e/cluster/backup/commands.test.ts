@@ -1,9 +1,10 @@
 /** What `pico backup` and `pico restore --from` keep, replace and refuse, with one node on Postgres and directories. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { cpSync, renameSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram } from "../../../../src/cli/program.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
+import { TableDirectory } from "../../../../src/services/export/iceberg/table-directory.ts";
 import { FakeProcess } from "../../../cli/fake-process.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { eventually } from "../eventually.ts";
@@ -61,9 +62,26 @@ describeOnPostgres("the backup of a cluster", (server) => {
     await using restored = await TestNode.create();
     await restored.start(...locations);
     expect((await restored.read("/s")).body.toString()).toBe("uploaded;in the WAL");
+    await clientOf(restored).stream("/s").flushFiles();
     const hasMember = async (each: TestNode) => (await each.send({ method: "GET", path: "/_groups/g" })).body.includes(memberId);
     expect(await hasMember(restored)).toBe(false);
     expect(JSON.parse((await restored.admin("/admin/gc")).body.toString())).toMatchObject({ heldUntilMs: null });
+  });
+
+  test("has a table whose version expires while it is copied", async () => {
+    const { readVersion } = TableDirectory.prototype;
+    let round = 0;
+    using _ = spyOn(TableDirectory.prototype, "readVersion").mockImplementation(async function (this: TableDirectory, version) {
+      if (++round === 2) {
+        await node.append("/s", "more");
+        await clientOf(node).stream("/s").flushFiles();
+        await this.delete([this.metadataUrl(version)]);
+      }
+      return readVersion.call(this, version);
+    });
+    const [path, files] = [await backUp(), newPath()];
+    expect(await pico("restore", "--from", path, ...(await newLocations({ files })))).toStartWith("0 restored");
+    expect(filesIn(files, "**/*.parquet")).toHaveLength(2);
   });
 
   test("is not restored over the database, the store or the tables of a cluster", async () => {
