@@ -12,7 +12,10 @@ const COMMANDS =
   );
 const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
 const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
-const QUEUE_COMMANDS = "create set ls describe send work dead redrive purge delete".split(" ");
+const QUEUE_COMMANDS =
+  "create set ls describe send work pause resume jobs job cancel retry result schedule schedules unschedule dead redrive purge delete".split(
+    " ",
+  );
 const AUTH_COMMANDS = ["init", "login", "logout", "status", "generate", "sign"];
 const CONFIG_COMMANDS = ["set", "get", "ls", "use", "rm", "path"];
 const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc transactions tokens".split(" ");

@@ -17,6 +17,7 @@ export function toTiming(cron: string | null, everyMs: number | null, timeZone: 
   if (problem === null) return { cron, timeZone };
   const invalid = (reason: string) => invalidBody(`invalid cron expression ${quoteInput(cron)}: ${reason}`);
   const fields = cron.trim().split(/\s+/);
+  if (cron.startsWith("@")) throw invalid("use @hourly, @daily, @weekly, @monthly, @yearly or five fields");
   if (fields.length !== FIELDS.length) {
     throw invalid(`expected 5 fields (minute hour day month weekday), found ${fields.length}; for seconds, use an interval`);
   }

@@ -78,6 +78,7 @@ test.each([
   ["*/5 * * * * *", "UTC", "found 6; for seconds, use an interval"],
   ["0 0 30 2 *", "UTC", "that date never occurs"],
   ["@daily", "Europe/Berln", 'unknown time zone "Europe/Berln"'],
+  ["@dayly", "UTC", "use @hourly, @daily"],
   [null, "UTC", "either cron or everyMs"],
 ])("the error for %p in %s says what is wrong", (cron, zone, message) => {
   expect(() => toTiming(cron, null, zone)).toThrow(message);
