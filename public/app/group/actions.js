@@ -9,7 +9,7 @@ import { groupsHref, parseOffset } from "../routes.js";
 import { findPositionAt, headOfStream } from "../streams-api.js";
 import { readLayout } from "../topic/api.js";
 import { commitOffsets, deleteGroup, describeGroup, readOffsets } from "./api.js";
-import { parseUnit } from "./units.js";
+import { parseUnit, unitNoun } from "./units.js";
 
 const TARGETS = [
   ["start", "Start"],
@@ -50,7 +50,7 @@ export async function openResetDialog(name, group, unit, onDone) {
     slot.dispatchEvent(new Event("input", { bubbles: true }));
   });
   openDialog({
-    title: unit === null ? "Reset this group" : "Reset one unit",
+    title: unit === null ? "Reset this group" : `Reset one ${unitNoun({ ...group, units: [unit] })}`,
     content: [
       membersWarning(group),
       unit === null ? field("Streams", scope) : element("p", { class: "name-to-type" }, element("code", {}, unit.unit)),
@@ -71,7 +71,7 @@ export async function openResetDialog(name, group, unit, onDone) {
       // The search can take a while.
       await assertNoMembers(name);
       await commitOffsets(name, Object.fromEntries(offsets));
-      showToast(`Reset ${formatNumberOf(offsets.length, "unit")} of ${name}`);
+      showToast(`Reset ${formatNumberOf(offsets.length, "offset")} of ${name}`);
       onDone();
     },
   });

@@ -3,7 +3,7 @@ import { element, renderWhenChanged } from "../dom.js";
 import { formatCount, NO_VALUE } from "../format.js";
 import { tablePanel } from "../pages/table-panel.js";
 
-const COLUMNS = ["Member", "Client id", "Instance id", "Subscription", "Units"];
+const COLUMNS = ["Member", "Client id", "Instance id", "Subscription", "Assigned"];
 const SUBSCRIBED_NAMES_MAX = 5;
 
 export function makeMemberTable() {

@@ -1,4 +1,5 @@
 /** The page for one consumer group: its state, lag, members and units, refreshed on each poll of the node feed. */
+
 import { makeChart } from "../charts.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatCompact, formatCount, NO_VALUE } from "../format.js";
@@ -11,6 +12,7 @@ import { formatTimeLag, formatTotalLag, sumLag, withSample } from "./lag.js";
 import { makeMemberTable } from "./member-table.js";
 import { groupTags } from "./summary.js";
 import { makeUnitTable } from "./unit-table.js";
+import { unitLabel } from "./units.js";
 
 export function showGroup(root, { name }, { feed, signal, navigate }) {
   /** The last description, or null. */
@@ -90,7 +92,7 @@ function statTiles(group) {
     statTile("Total lag", group === null ? NO_VALUE : formatTotalLag(group.units)),
     statTile("Time lag", group === null ? NO_VALUE : formatTimeLag(group.units)),
     statTile("Members", formatCount(group?.members.length)),
-    statTile("Units", formatCount(group?.units.length)),
+    statTile(`${unitLabel(group ?? { units: [] })}s`, formatCount(group?.units.length)),
     statTile("Generation", formatCount(group?.generation)),
   ];
 }

@@ -4,18 +4,20 @@ import { formatCount, formatNumberOf, NO_VALUE } from "../format.js";
 import { tablePanel } from "../pages/table-panel.js";
 import { streamHref } from "../routes.js";
 import { formatTimeLag } from "./lag.js";
-import { parseUnit, subscribedNames } from "./units.js";
+import { parseUnit, subscribedNames, unitLabel, unitNoun } from "./units.js";
 
-const COLUMNS = ["Unit", "Position", "Tail", "Lag", "Time lag", "Holder", "Blocked by", "Action"];
+const COLUMNS = ["Partition", "Committed offset", "End offset", "Lag", "Time lag", "Member", "Blocked by", "Action"];
 const ROWS_MAX = 500;
 
 /** `onReset` receives the name of a unit. */
 export function makeUnitTable(onReset) {
   const body = element("tbody");
-  const panel = tablePanel("Units", COLUMNS, body, "unit-table");
+  const panel = tablePanel("Offsets", COLUMNS, body, "unit-table");
   const omittedNote = element("p", { class: "empty-line", hidden: true });
   panel.node.append(omittedNote);
-  const show = ({ members, units }) => {
+  const show = (group) => {
+    const { members, units } = group;
+    setText(panel.node.querySelector("th"), unitLabel(group));
     const shown = furthestBehind(units);
     const subscribed = subscribedNames({ members });
     const structure = shown.map(({ unit, memberId, blockedBy }) => [unit, memberId, blockedBy]);
@@ -26,12 +28,14 @@ export function makeUnitTable(onReset) {
       setText(positionCell, position === null ? "not committed" : formatCount(position));
       setText(tailCell, nextSeq === null ? "unknown" : formatCount(nextSeq));
       setText(timeCell, formatTimeLag([shown[at]]));
-      if (beyondTail !== undefined) setText(lagCell, `${formatCount(beyondTail)} beyond the tail`);
+      if (beyondTail !== undefined) setText(lagCell, `${formatCount(beyondTail)} beyond the end`);
       else setText(lagCell, lag === null ? "unknown" : formatCount(lag));
     }
-    panel.showEmpty(units.length === 0 ? "Nothing to read. Units appear when a member subscribes to a stream or topic that exists." : null);
+    panel.showEmpty(
+      units.length === 0 ? "Nothing to read. Offsets appear when a member subscribes to a stream or topic that exists." : null,
+    );
     omittedNote.hidden = shown.length === units.length;
-    setText(omittedNote, `and ${formatNumberOf(units.length - shown.length, "more unit")} with no greater lag`);
+    setText(omittedNote, `and ${formatNumberOf(units.length - shown.length, `more ${unitNoun(group)}`)} with no greater lag`);
   };
   return { node: panel.node, show };
 }

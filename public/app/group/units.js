@@ -11,3 +11,13 @@ export function parseUnit(unit, names) {
 export function subscribedNames({ members }) {
   return new Set(members.flatMap(({ subscription }) => subscription));
 }
+
+/** What users call these units. To Kafka's clients, a plain stream is a partition too. */
+export function unitNoun({ kind, units }) {
+  const nouns = new Set(units.map(({ unit }) => /\?(partition|segment)=\d+$/.exec(unit)?.[1] ?? "stream"));
+  return kind === "kafka" || nouns.size !== 1 ? "partition" : [...nouns][0];
+}
+
+export function unitLabel(group) {
+  return unitNoun(group).replace(/^./, (letter) => letter.toUpperCase());
+}

@@ -6,7 +6,7 @@ import { LiveTail } from "../live-tail.js";
 import { BODY_MODES, modeFor } from "../record-body.js";
 import { recordHeadings, recordRow } from "../record-row.js";
 import { streamHref } from "../routes.js";
-import { makeFilterInput } from "./record-controls.js";
+import { makeLiveFilter } from "../search/live-filter.js";
 
 const ROWS_MAX = 400;
 /** How many existing records to show at first, so that the view is not empty. */
@@ -31,7 +31,13 @@ export async function showLiveView(container, { name, segment, stream, filter, s
   const toggle = element("button", { type: "button", disabled: true }, "Pause");
   const clear = element("button", { type: "button", onclick: () => list.replaceChildren() }, "Clear");
   const newest = element("button", { type: "button", class: "primary show-newest", hidden: true }, "Show the newest");
-  const filterBar = element("div", { class: "view-bar" });
+  const bar = element(
+    "div",
+    { class: "view-bar" },
+    element("span", { class: "live-head" }, element("span", { class: "dot live-dot" }), state),
+    toggle,
+    clear,
+  );
   const list = element("div", { class: "records" });
   const scroller = element(
     "div",
@@ -40,18 +46,7 @@ export async function showLiveView(container, { name, segment, stream, filter, s
   );
   const panel = element("div", { class: "panel table-panel live-panel" }, scroller, newest);
   const count = element("p", { class: "list-status" }, "No records yet");
-  container.append(
-    element(
-      "div",
-      { class: "view-bar" },
-      element("span", { class: "live-head" }, element("span", { class: "dot live-dot" }), state),
-      toggle,
-      clear,
-    ),
-    filterBar,
-    panel,
-    element("div", { class: "list-foot" }, count),
-  );
+  container.append(bar, panel, element("div", { class: "list-foot" }, count));
   scroller.addEventListener("scroll", () => (newest.hidden = scroller.scrollTop <= NEAR_TOP_PX));
   newest.addEventListener("click", () => {
     for (const row of list.querySelectorAll(".record[open]")) row.open = false;
@@ -75,22 +70,23 @@ export async function showLiveView(container, { name, segment, stream, filter, s
   const isTopic = head.topicKind !== null;
   panel.toggleAttribute("data-topic", isTopic);
   panel.prepend(recordHeadings(isTopic ? `${head.topicKind === "elastic" ? "segment" : "partition"}:offset` : "Offset"));
-  const hideMismatches = () => {
-    for (const row of list.querySelectorAll(".record")) row.hidden = !filter.matches(row.record);
-  };
-  filterBar.append(
-    makeFilterInput(filter, hideMismatches, signal),
+  bar.append(
     choiceRow("Show bodies as", BODY_MODES, mode, (chosen) => {
       mode = chosen;
       for (const row of list.querySelectorAll(".record")) row.showAs(chosen);
     }),
   );
   const makeRow = (record) => recordRow(record, { name, segment, mode, truncate: true });
-  const rows = makeRows({ list, scroller, count, filter, makeRow, signal });
+  const rows = makeRows({ list, scroller, count, makeRow, signal });
+  const liveFilter = makeLiveFilter({ name, segment, filter, signal }, list, rows.add);
+  bar.after(...liveFilter.nodes);
   const from = Math.max(head.startOffset, head.nextOffset - RECORDS_BEFORE);
   const tail = new LiveTail({
     cursor: isTopic ? new TopicCursor(name, RECORDS_BEFORE) : new StreamCursor(name, segment, from),
-    onRecords: (records) => rows.add(records),
+    onRecords: (records) => {
+      rows.count(records);
+      liveFilter.add(records);
+    },
     onGap: (gap) => rows.addGap(gapRow(name, segment, gap)),
     onState: showState,
     signal,
@@ -111,7 +107,7 @@ function gapRow(name, segment, { from, to }) {
 }
 
 /** Adds rows once per animation frame, however fast records arrive, and keeps only the newest. */
-function makeRows({ list, scroller, count, filter, makeRow, signal }) {
+function makeRows({ list, scroller, count, makeRow, signal }) {
   let waiting = [];
   let frame = 0;
   let total = 0;
@@ -132,10 +128,9 @@ function makeRows({ list, scroller, count, filter, makeRow, signal }) {
     if (frame === 0) frame = requestAnimationFrame(flush);
   };
   return {
-    add(records) {
+    add: push,
+    count(records) {
       total += records.length;
-      // Mismatches are dropped, or they would push rare matches off the page.
-      push(records.filter((record) => filter.matches(record)));
     },
     addGap: (row) => push([row]),
   };

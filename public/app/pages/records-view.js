@@ -8,19 +8,19 @@ import { errorMessage, isDenied, RequestError } from "../requests.js";
 import { parseOffset, streamHref } from "../routes.js";
 import { findOffsetAt, readRecords } from "../streams-api.js";
 import { deniedNotice } from "./page-parts.js";
-import { makeFilterInput, makeTimeForm, noMatches } from "./record-controls.js";
+import { makeTimeForm, PAGE_LIMITS } from "./record-controls.js";
 
-export async function showRecordsView(container, { name, segment, from, stream, filter, signal, navigate }) {
+export async function showRecordsView(container, { name, segment, from, stream, signal, navigate }) {
   const offset = element("input", { type: "text", inputmode: "numeric", class: "offset-input", autocomplete: "off" });
   const status = element("p", { class: "list-status", role: "status" }, "Reading…");
   const list = element("div", { class: "records" });
   const empty = element("div", { class: "empty", hidden: true });
   const expand = element("button", { type: "button", disabled: true }, "Expand all");
   const goTo = (to) => navigate(streamHref(name, { segment, from: to }));
-  const read = (at) => readRecords({ name, segment, from: at, ...filter.pageLimits, signal });
+  const read = (at) => readRecords({ name, segment, from: at, ...PAGE_LIMITS, signal });
   const readBefore = (end) => {
     const { startOffset, nextOffset } = stream.head;
-    return readBackward(read, { startOffset, end: Math.min(end, nextOffset), count: filter.pageLimits.count });
+    return readBackward(read, { startOffset, end: Math.min(end, nextOffset), count: PAGE_LIMITS.count });
   };
   const goBefore = (end) =>
     readBefore(end).then(
@@ -48,11 +48,10 @@ export async function showRecordsView(container, { name, segment, from, stream, 
   let loading = null;
   let isRejected = false;
 
-  const filterBar = element("div", { class: "view-bar" });
+  const bar = element("div", { class: "view-bar" }, goForm, timeForm);
   container.append(
-    element("div", { class: "view-bar" }, goForm, timeForm),
+    bar,
     problem,
-    filterBar,
     element("div", { class: "panel table-panel" }, headings, list, empty),
     element("div", { class: "list-foot" }, status, pager.node),
   );
@@ -71,8 +70,7 @@ export async function showRecordsView(container, { name, segment, from, stream, 
   const head = await stream.waitForHead();
   if (signal.aborted) return;
   mode = modeFor(head.contentType, head.hasSchema);
-  filterBar.append(
-    makeFilterInput(filter, () => load(), signal),
+  bar.append(
     choiceRow("Show bodies as", BODY_MODES, mode, (chosen) => {
       mode = chosen;
       for (const row of list.children) row.showAs(chosen);
@@ -81,24 +79,22 @@ export async function showRecordsView(container, { name, segment, from, stream, 
   );
 
   const showPage = () => {
-    const matches = page.records.filter((record) => filter.matches(record));
-    list.replaceChildren(...matches.map((record) => recordRow(record, { name, segment, mode })));
-    const isEmpty = matches.length === 0;
+    list.replaceChildren(...page.records.map((record) => recordRow(record, { name, segment, mode })));
+    const isEmpty = page.records.length === 0;
     empty.hidden = !isEmpty;
     expand.disabled = isEmpty;
     expand.textContent = "Expand all";
-    if (isEmpty) empty.replaceChildren(...(page.records.length > 0 ? noMatches(page.records) : emptyState(name, segment, stream.head)));
+    if (isEmpty) empty.replaceChildren(...emptyState(name, segment, stream.head));
     showFooter();
   };
   const showFooter = () => {
     const { startOffset, nextOffset } = stream.head;
     const newer = nextOffset - page.next;
-    const matching = filter.isOn ? `${formatCount(list.children.length)} matching in ` : "";
     const [first] = page.records;
     const last = page.records.at(-1);
     const hasGaps = page.records.length < page.next - start;
     const found = hasGaps ? `${formatNumberOf(page.records.length, "record")} at ` : "";
-    const range = first === undefined ? "No records here" : `${matching}${found}${formatCount(first.seq)} to ${formatCount(last.seq)}`;
+    const range = first === undefined ? "No records here" : `${found}${formatCount(first.seq)} to ${formatCount(last.seq)}`;
     setText(
       status,
       newer > 0
@@ -108,8 +104,7 @@ export async function showRecordsView(container, { name, segment, from, stream, 
     pager.show({ start, next: page.next, startOffset, nextOffset });
   };
   const load = async () => {
-    const limits = filter.pageLimits;
-    start = from ?? Math.max(stream.head.startOffset, stream.head.nextOffset - limits.count);
+    start = from ?? Math.max(stream.head.startOffset, stream.head.nextOffset - PAGE_LIMITS.count);
     if (document.activeElement !== offset) offset.value = String(start);
     const reading = from === null ? readBefore(Number.POSITIVE_INFINITY) : readForward(read, from);
     loading = reading;

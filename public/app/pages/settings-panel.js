@@ -24,6 +24,9 @@ export function settingRows(config) {
   return fields.map(([name, value]) => {
     const [, stem, unit] = /^(.*?)(Ms|Bytes)?$/.exec(name);
     const label = stem.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`).replace(/^./, (letter) => letter.toUpperCase());
-    return [label, typeof value === "number" ? (UNITS[unit] ?? formatCount)(value) : String(value)];
+    return [
+      label,
+      typeof value === "number" ? (UNITS[unit] ?? formatCount)(value) : typeof value === "string" ? value : JSON.stringify(value),
+    ];
   });
 }

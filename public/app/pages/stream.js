@@ -5,6 +5,8 @@ import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatBytes, formatCount, formatRecordCount, NO_VALUE } from "../format.js";
 import { errorMessage, isDenied, RequestError } from "../requests.js";
 import { streamHref, streamsHref } from "../routes.js";
+import { RecordFilter } from "../search/filter.js";
+import { withSearch } from "../search/view.js";
 import { openSettingsDialog } from "../settings/edit-dialog.js";
 import { headOfStream, inspectStream } from "../streams-api.js";
 import { showAppendView } from "./append-view.js";
@@ -13,12 +15,11 @@ import { showDetailsView } from "./details-view.js";
 import { showFilesPanel } from "./files-panel.js";
 import { showLiveView } from "./live-view.js";
 import { deniedNotice, headTags, markTabs, pageHead, statTile } from "./page-parts.js";
-import { RecordFilter } from "./record-controls.js";
 import { showRecordsView } from "./records-view.js";
 import { openCloseDialog, openDeleteDialog, openTrimDialog } from "./stream-actions.js";
 
 const VIEWS = {
-  records: showRecordsView,
+  records: withSearch(showRecordsView),
   live: showLiveView,
   append: showAppendView,
   consumers: showConsumersView,
@@ -145,6 +146,9 @@ class StreamFeed {
   /** Requests the head and the inspection independently, because either may fail or hang alone. */
   async refresh() {
     const requests = [this.#request("problem", (signal) => this.#readHead(signal))];
+    // Only the head tells whether this is a whole topic, which cannot be inspected.
+    if (this.head === null) await requests[0];
+    if (this.head === null && this.problem === null) return;
     if (this.#pollsToSkip > 0) this.#pollsToSkip -= 1;
     else requests.push(this.#request("inspectionProblem", (signal) => this.#inspect(signal)));
     await Promise.all(requests);

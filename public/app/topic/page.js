@@ -7,9 +7,10 @@ import { showConsumersView } from "../pages/consumers-view.js";
 import { showFilesPanel } from "../pages/files-panel.js";
 import { showLiveView } from "../pages/live-view.js";
 import { headTags, markTabs, pageHead, statTile } from "../pages/page-parts.js";
-import { RecordFilter } from "../pages/record-controls.js";
 import { openCloseDialog, openDeleteDialog } from "../pages/stream-actions.js";
 import { streamHref } from "../routes.js";
+import { RecordFilter } from "../search/filter.js";
+import { withSearch } from "../search/view.js";
 import { openSettingsDialog } from "../settings/edit-dialog.js";
 import { openGrowDialog, openTopicTrimDialog } from "./actions.js";
 import { showTopicDetailsView } from "./details-view.js";
@@ -20,7 +21,7 @@ import { showTopicRecordsView } from "./records-view.js";
 
 const VIEWS = {
   layout: showLayoutView,
-  records: showTopicRecordsView,
+  records: withSearch(showTopicRecordsView),
   live: showLiveView,
   append: showAppendView,
   consumers: showConsumersView,

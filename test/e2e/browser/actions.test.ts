@@ -12,6 +12,7 @@ describeInBrowser("actions", () => {
 
   beforeAll(async () => {
     dashboard = await Dashboard.start();
+    dashboard.expectFailures(/status of 404/, /status of 40[09] .*\/pico\//);
   }, TEST_MS_MAX);
 
   afterAll(async () => {

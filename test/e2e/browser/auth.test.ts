@@ -17,6 +17,7 @@ describeInBrowser("auth", () => {
   beforeAll(async () => {
     site = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response("", { headers: { "content-type": "text/html" } }) });
     dashboard = await Dashboard.start({ flags: ["--auth", "required", "--auth-bootstrap-token", ROOT, "--cors-origin", site.url.origin] });
+    dashboard.expectFailures(/status of 40[13]/);
     for (const name of ["/chat/42", "/private"]) await ok(ROOT, dashboard.picoUrl + name, { method: "PUT", body: "first" });
   }, TEST_MS_MAX);
 

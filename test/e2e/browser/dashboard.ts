@@ -18,7 +18,7 @@ const WAIT_MS_MAX = 90_000;
 export interface Violations {
   /** Requests to any origin other than the node's admin listener. */
   readonly crossOriginRequests: string[];
-  /** Violations of the content security policy, uncaught errors, dialogs. */
+  /** Violations of the content security policy, uncaught and logged errors, dialogs. Disposal throws if there are any. */
   readonly errors: string[];
 }
 
@@ -27,11 +27,22 @@ export const CANARY = "picoCanary";
 /** An XSS payload that breaks out of an attribute and runs a script. */
 export const HOSTILE = `"><img src=x onerror="window.${CANARY}=1"><script>window.${CANARY}=1</script>`;
 
+/** Logs an error for a value that was not meant for display, however briefly a page shows it. */
+const REPORT_UNFORMATTED_VALUES = String.raw`new MutationObserver((changes) => {
+  for (const { type, target, addedNodes } of changes) {
+    for (const node of type === "childList" ? addedNodes : [target]) {
+      const found = /\[object \w+\]|\bundefined\b|\bNaN/.exec(node.outerHTML ?? node.textContent);
+      if (found !== null) console.error("the page shows " + found.input.substring(found.index - 80, found.index + 40));
+    }
+  }
+}).observe(document, { subtree: true, childList: true, characterData: true, attributeFilter: ["aria-label", "title", "href"] })`;
+
 export class Dashboard implements AsyncDisposable {
   readonly violations: Violations = { crossOriginRequests: [], errors: [] };
   readonly #options: NodeOptions;
   readonly #directory: string;
   readonly #contexts: BrowserContext[] = [];
+  readonly #expectedFailures: RegExp[] = [];
   #node: NodeProcess;
 
   private constructor(
@@ -78,6 +89,7 @@ export class Dashboard implements AsyncDisposable {
     await context.addInitScript({
       content: "addEventListener('securitypolicyviolation', (e) => console.error('policy: ' + e.violatedDirective + ' ' + e.blockedURI))",
     });
+    await context.addInitScript({ content: REPORT_UNFORMATTED_VALUES });
     this.#contexts.push(context);
     return context;
   }
@@ -90,6 +102,11 @@ export class Dashboard implements AsyncDisposable {
     return page;
   }
 
+  /** Allows the failed requests that a test provokes. A pattern sees the console's message, which has the status, and then the URL. */
+  expectFailures(...patterns: readonly RegExp[]): void {
+    this.#expectedFailures.push(...patterns);
+  }
+
   /** Closes every session and its pages. */
   async closePages(): Promise<void> {
     for (const context of this.#contexts.splice(0)) await context.close();
@@ -97,6 +114,7 @@ export class Dashboard implements AsyncDisposable {
 
   /** Kills the node with SIGKILL, without notifying the page. */
   async kill(): Promise<void> {
+    this.expectFailures(/net::ERR_/, /status of 503/);
     await this.#node.kill();
   }
 
@@ -115,6 +133,7 @@ export class Dashboard implements AsyncDisposable {
     await this.browser.close();
     if (!this.#node.hasExited) await this.#node.stop();
     rmSync(this.#directory, { recursive: true, force: true });
+    if (this.violations.errors.length > 0) throw new Error(`errors in the browser:\n${[...new Set(this.violations.errors)].join("\n")}`);
   }
 
   #watch(page: Page): void {
@@ -129,8 +148,10 @@ export class Dashboard implements AsyncDisposable {
       void dialog.dismiss();
     });
     page.on("console", (message) => {
-      // The browser also logs failed requests. Those are not the page's fault.
-      if (message.type() === "error" && !message.text().startsWith("Failed to load resource")) errors.push(message.text());
+      if (message.type() !== "error") return;
+      const text = `${message.text()} ${message.location().url}`;
+      const isExpected = text.startsWith("Failed to load resource") && this.#expectedFailures.some((pattern) => pattern.test(text));
+      if (!isExpected) errors.push(text);
     });
   }
 }

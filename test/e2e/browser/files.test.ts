@@ -16,6 +16,7 @@ describeInBrowser("files", () => {
       const registry = new FakeRegistry();
       using listener = registry.listen();
       await using dashboard = await Dashboard.start({ flags: ["--schema-registry", listener.url.origin] });
+      dashboard.expectFailures(/status of 503 .*decode=/);
       const id = registry.add(avroRecord("Order", { id: "long", item: "string" }));
       const topic = new PicoClient({ url: dashboard.picoUrl }).topic("/orders");
       await topic.create({ partitions: 2, valueFormat: "registry" });
@@ -28,6 +29,7 @@ describeInBrowser("files", () => {
       await page.reload();
       await page.getByText('{"id":2,"item":"jam"}').waitFor();
       await page.getByLabel("Filter", { exact: true }).fill(".item = tea");
+      await page.keyboard.press("Enter");
       await page.getByText('{"id":2,"item":"jam"}').waitFor({ state: "hidden" });
       await page.locator(".record summary").click();
       expect(await page.locator(".record-text.json").textContent()).toContain('"id": 1152921504606846977');

@@ -21,6 +21,7 @@ describeInBrowser("consumer groups", () => {
     otherUrl = `http://127.0.0.1:${other.ports.pico}`;
     // Without slots, the balancer cannot make this node the coordinator.
     dashboard = await Dashboard.start({ flags: [...flagsOf(1), "--slots", "0"] });
+    dashboard.expectFailures(/status of 404 .*\/_groups\//);
   }, TEST_MS_MAX);
 
   afterAll(async () => {

@@ -28,6 +28,7 @@ describeInBrowser("XSS payloads", () => {
 
   beforeAll(async () => {
     dashboard = await Dashboard.start();
+    dashboard.expectFailures(/status of 40[49]/);
     await createStream(dashboard.picoUrl, NAME, { "content-type": CONTENT_TYPE });
     const record = { key: HOSTILE, headers: [{ name: HOSTILE, value: HOSTILE }], body: HOSTILE };
     await append(dashboard.picoUrl, NAME, JSON.stringify({ records: [record, { body: `{"a":${JSON.stringify(HOSTILE)}}` }] }), {

@@ -12,6 +12,7 @@ describeInBrowser("operations", () => {
 
   beforeAll(async () => {
     dashboard = await Dashboard.start();
+    dashboard.expectFailures(/status of 40[49] .*\/(_groups|subscriptions)/);
   }, TEST_MS_MAX);
 
   afterEach(() => dashboard.closePages(), TEST_MS_MAX);
@@ -152,7 +153,8 @@ describeInBrowser("operations", () => {
       await page.getByText("1 record durable").waitFor();
       await page.getByRole("link", { name: "Records" }).click();
       await page.getByLabel("Filter").fill(".order.n >= 29");
-      await page.getByText("2 matching in 0 to 30").waitFor();
+      await page.keyboard.press("Enter");
+      await page.getByText("2 matching in 31 records").waitFor();
       await page.locator('[data-offset="30"] summary').click();
       await page.getByText("a:b", { exact: true }).waitFor();
       expect(await page.locator(".record-text").textContent()).toBe(JSON.stringify(body, null, 2));

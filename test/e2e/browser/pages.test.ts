@@ -11,6 +11,7 @@ describeInBrowser("pages", () => {
 
   beforeAll(async () => {
     dashboard = await Dashboard.start();
+    dashboard.expectFailures(/status of (404|503)/);
     const { picoUrl } = dashboard;
     await createStream(picoUrl, "/orders/eu");
     await appendMany(picoUrl, "/orders/eu", 240, (index) => `{"order":${index},"total":12345678901234567890}`);
@@ -212,10 +213,13 @@ describeInBrowser("pages", () => {
       const page = await dashboard.open("#/streams/timed?from=0", context);
       expect(await page.locator(".record-headings span").allTextContents()).toEqual(["Offset", "Time", "Key", "Body", "Size"]);
       await page.getByLabel("Filter").fill('early 11"');
-      await page.getByText("1 matching in 0 to 119, the end").waitFor();
+      await page.keyboard.press("Enter");
+      await page.getByText("Done: 1 matching in 120 records").waitFor();
       expect(await page.locator(".record-offset").allTextContents()).toEqual(["11"]);
       await page.getByLabel("Filter").fill("late");
-      await page.getByText("No match in 120 records").waitFor();
+      await page.keyboard.press("Enter");
+      await page.getByText("Done: 0 matching in 120 records").waitFor();
+      await page.getByLabel("Filter").fill("");
 
       // The field drops zero seconds from its value, which `fill` takes for a failure.
       const tokyoTime = new Date(laterMs + 9 * 3_600_000).toISOString().slice(0, 19).replace(/:00$/, "");
@@ -225,7 +229,7 @@ describeInBrowser("pages", () => {
       await eventually("the time has passed", async () => Date.now() > laterMs + 100);
       await append(dashboard.picoUrl, "/timed", '"late"');
       await page.getByRole("button", { name: "Jump" }).click();
-      await page.getByText("1 matching in 120 to 120").waitFor();
+      await page.getByText("120 to 120").waitFor();
       await context.close();
       await fetch(`${dashboard.picoUrl}/timed`, { method: "DELETE" });
     },

@@ -11,6 +11,7 @@ describeInBrowser("work queues", () => {
 
   beforeAll(async () => {
     dashboard = await Dashboard.start();
+    dashboard.expectFailures(/status of 404 .*\/queues\//);
   }, TEST_MS_MAX);
 
   afterAll(async () => {

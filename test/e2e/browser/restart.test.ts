@@ -9,6 +9,7 @@ describeInBrowser("a node that dies and restarts", () => {
 
   beforeAll(async () => {
     dashboard = await Dashboard.start();
+    dashboard.expectFailures(/status of (404|410|502)/, /status of 400 .*\/pico\/(tail|again)\?/);
     await createStream(dashboard.picoUrl, "/tail", { "content-type": "text/plain" });
   }, TEST_MS_MAX);
 

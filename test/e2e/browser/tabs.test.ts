@@ -120,6 +120,7 @@ describeInBrowser("tabs", () => {
       expect(await isInWindow(5000)).toBe(true);
 
       await page.getByLabel("Filter").fill("MORE");
+      await page.keyboard.press("Enter");
       await page.locator('[data-offset="4999"]').waitFor({ state: "hidden" });
       for (const body of ["and more", "no match"]) await append(dashboard.picoUrl, "/busy", body);
       await page.getByText("5,003 records since").waitFor();

@@ -11,6 +11,7 @@ describeInBrowser("topics", () => {
 
   beforeAll(async () => {
     dashboard = await Dashboard.start();
+    dashboard.expectFailures(/status of (404|410)/);
   }, TEST_MS_MAX);
 
   afterAll(async () => {
@@ -90,9 +91,10 @@ describeInBrowser("topics", () => {
       await press(page, "Jump");
       await page.getByText("50 records; newer ones follow").waitFor();
       await page.getByLabel("Filter").fill("key-3");
-      await page.getByText("9 matching in 60 records, the end").waitFor();
+      await page.keyboard.press("Enter");
+      await page.getByText("Done: 9 matching in 60 records").waitFor();
       await page.getByLabel("Filter").fill("");
-      await page.getByText("50 records; newer ones follow").waitFor();
+      await page.getByText("50 records, the end").waitFor();
 
       await follow(page, "Live tail");
       await page.getByText("20 records since").waitFor();

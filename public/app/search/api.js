@@ -1,0 +1,32 @@
+/** Searches, which the nodes run. */
+import { RequestError, sendForJson } from "../requests.js";
+import { encodeName, encodeQuery } from "../routes.js";
+import { timeParameter, WRITE_TIMEOUT_MS } from "../streams-api.js";
+
+/** Returns the next part of a search as `{ records, searched, total, skipped, next }`. Waits while the token is over a limit. */
+export async function searchPage(name, parameters, signal) {
+  const path = `/pico/_sys/search${encodeName(name)}${encodeQuery(parameters)}`;
+  while (true) {
+    try {
+      return (await sendForJson(path, { signal, timeoutMs: WRITE_TIMEOUT_MS })).value;
+    } catch (error) {
+      if (!(error instanceof RequestError) || error.status !== 429) throw error;
+      await new Promise((resolve) => setTimeout(resolve, 1000 * Number(error.headers.get("retry-after") ?? 1)));
+    }
+  }
+}
+
+/** Returns those of `records` that match, by searching the time that they span. */
+export async function keepMatches(records, { name, segment, terms, signal }) {
+  if (records.length === 0) return records;
+  const positionOf = (record) => `${record.segment ?? segment ?? 0}:${record.seq}`;
+  const times = records.map(({ timestamp }) => timestamp).sort((left, right) => left - right);
+  const range = { since: timeParameter(times[0]), until: timeParameter(times.at(-1) + 1), count: 5000 };
+  const mismatches = new Set(records.map(positionOf));
+  for (let cursor = ""; cursor !== null; ) {
+    const page = await searchPage(name, { ...terms, ...range, segment, cursor }, signal);
+    for (const record of page.records) mismatches.delete(positionOf(record));
+    cursor = page.next;
+  }
+  return records.filter((record) => !mismatches.has(positionOf(record)));
+}

@@ -1,0 +1,54 @@
+/** What to search for, and its form. */
+import { element, field } from "../dom.js";
+import { timeParameter } from "../streams-api.js";
+
+/** Tells a condition from a text. The node parses it. */
+const CONDITION = /^\s*(\.\S|\[\d+\][.\s=]).*[=<>~]/;
+
+/** It belongs to a page, and so outlasts a change of tab. */
+export class RecordFilter {
+  values = { text: "", key: "", header: "", since: "", until: "" };
+
+  /** The parameters of a search, or null if there is nothing to match. */
+  get terms() {
+    const { text, key, header } = this.values;
+    return text + key + header === "" ? null : { key, header, [CONDITION.test(text) ? "where" : "text"]: text };
+  }
+
+  /** The parameters for the range of time, or null if it has no bounds. */
+  get range() {
+    const [since, until] = [this.values.since, this.values.until].map((local) => local && timeParameter(new Date(local).getTime()));
+    return since + until === "" ? null : { since, until };
+  }
+
+  clear() {
+    this.values = new RecordFilter().values;
+  }
+}
+
+/** Calls `onChange` when the form is submitted or emptied. Typing starts nothing, because a search may read the whole stream. */
+export function makeFilterForm(filter, { isLive = false, onChange }) {
+  const input = (name, attributes) => Object.assign(element("input", { name, ...attributes }), { value: filter.values[name] });
+  const verbatim = { type: "search", autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
+  const text = (name, label, placeholder) => field(label, input(name, { ...verbatim, placeholder }));
+  const time = (name, label) => field(label, input(name, { type: "datetime-local", max: "9999-12-30T00:00" }));
+  const apply = (event) => {
+    event.preventDefault();
+    Object.assign(filter.values, Object.fromEntries(new FormData(form)));
+    onChange();
+  };
+  const oninput = (event) => {
+    if ((filter.terms ?? filter.range) !== null && [...new FormData(form).values()].join("") === "") apply(event);
+  };
+  const form = element(
+    "form",
+    { class: "filter-form", role: "search", onsubmit: apply, oninput },
+    text("text", "Filter", "text, or .field = value"),
+    text("key", "With key", "the whole key"),
+    text("header", "With header", "name=value"),
+    isLive ? [] : [time("since", "Since"), time("until", "Until")],
+    element("button", { type: "submit", class: "primary" }, isLive ? "Apply" : "Search"),
+    isLive ? [] : element("button", { type: "submit", onclick: () => form.reset() }, "Show all"),
+  );
+  return form;
+}

@@ -1,0 +1,85 @@
+/** The search of a Records tab. Its progress and matches take the place of the pages of records. */
+import { choiceRow, element, setText } from "../dom.js";
+import { formatCount, formatNumberOf } from "../format.js";
+import { BODY_MODES, modeFor } from "../record-body.js";
+import { recordHeadings, recordRow } from "../record-row.js";
+import { errorMessage } from "../requests.js";
+import { searchPage } from "./api.js";
+import { makeFilterForm } from "./filter.js";
+
+/** A search pauses after this many more matches. */
+const MATCHES_PER_RUN = 200;
+
+/** Returns the view with the search form above it. */
+export function withSearch(showRecords) {
+  return (container, context) => {
+    const { filter, signal } = context;
+    const body = element("div");
+    let abort = new AbortController();
+    const show = () => {
+      abort.abort();
+      abort = new AbortController();
+      const view = element("div", { class: "view" });
+      body.replaceChildren(view);
+      const showView = (filter.terms ?? filter.range) === null ? showRecords : showMatches;
+      void showView(view, { ...context, signal: abort.signal });
+    };
+    signal.addEventListener("abort", () => abort.abort(), { once: true });
+    // The link of a match shows it among its neighbours.
+    if (typeof context.from === "number") filter.clear();
+    container.append(element("div", {}, makeFilterForm(filter, { onChange: show }), body));
+    show();
+  };
+}
+
+async function showMatches(container, { name, segment, stream, filter, signal }) {
+  const head = await stream.waitForHead();
+  if (signal.aborted) return;
+  const parameters = { ...filter.terms, ...filter.range, segment };
+  let mode = modeFor(head.contentType, head.hasSchema);
+  let page = { searched: 0, total: 0, skipped: 0, next: "" };
+  /** Stops the search. Null unless it is running. */
+  let running = null;
+  const list = element("div", { class: "records" });
+  const bar = element("progress", { "aria-label": "Progress" });
+  const status = element("p", { class: "list-status search-status", role: "status" });
+  const problem = element("p", { class: "form-problem", role: "alert" });
+  const toggle = element("button", { type: "button", onclick: () => (running === null ? run() : running.abort()) });
+  const modes = choiceRow("Show bodies as", BODY_MODES, mode, (chosen) => {
+    mode = chosen;
+    for (const row of list.children) row.showAs(chosen);
+  });
+  const headings = recordHeadings({ elastic: "segment:offset", partitioned: "partition:offset" }[head.topicKind]);
+  const panel = element("div", { class: "panel table-panel", "data-topic": head.topicKind !== null }, headings, list);
+  container.append(element("div", { class: "view-bar" }, bar, toggle, status, modes), problem, panel);
+
+  const showProgress = () => {
+    const { searched, total, skipped, next } = page;
+    const state = next === null ? "Done" : running === null ? "Paused" : "Searching";
+    const scope = `${next === null ? "" : `${formatCount(searched)} of `}${formatNumberOf(total, "record")}`;
+    const note = skipped === 0 ? "" : `; ${formatCount(skipped)} skipped as undecodable or too large`;
+    setText(status, next === "" ? state : `${state}: ${formatCount(list.children.length)} matching in ${scope}${note}`);
+    setText(toggle, running === null ? "Continue" : "Stop");
+    bar.value = next === null ? 1 : searched / Math.max(1, total);
+    toggle.hidden = next === null;
+    panel.hidden = list.children.length === 0;
+  };
+  const run = async () => {
+    running = new AbortController();
+    const stopped = AbortSignal.any([signal, running.signal]);
+    setText(problem, "");
+    try {
+      for (let count = MATCHES_PER_RUN; count > 0 && page.next !== null; count -= page.records.length) {
+        showProgress();
+        page = await searchPage(name, { ...parameters, count, cursor: page.next }, stopped);
+        const records = segment === null ? page.records : page.records.map(({ segment: _, ...record }) => record);
+        list.append(...records.map((record) => recordRow(record, { name, segment, mode, truncate: true })));
+      }
+    } catch (error) {
+      if (!stopped.aborted) setText(problem, errorMessage(error));
+    }
+    running = null;
+    showProgress();
+  };
+  await run();
+}

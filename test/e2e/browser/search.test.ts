@@ -1,0 +1,110 @@
+/** Finding a record, and looking back, in a topic on three nodes. `PICO_TEST_SCREENSHOTS` names a directory for pictures of the pages. */
+
+import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
+import { join } from "node:path";
+import type { Page } from "playwright-core";
+import { eventually } from "../cluster/eventually.ts";
+import { TestNode } from "../cluster/test-node.ts";
+import { Dashboard, HOSTILE, until } from "./dashboard.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
+import { append, appendMany, createStream } from "./streams.ts";
+
+const RECORDS = "#/streams/orders?view=records";
+const press = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).click();
+const positionsOf = (page: Page) => page.locator(".record-offset").allTextContents();
+
+async function photograph(page: Page, name: string): Promise<void> {
+  const directory = process.env.PICO_TEST_SCREENSHOTS;
+  if (directory !== undefined) await page.screenshot({ path: join(directory, `${name}.png`) });
+}
+
+describeInBrowser("a topic on three nodes", () => {
+  let others: [TestNode, TestNode];
+  let dashboard: Dashboard;
+  const addOrders = (count: number) => appendMany(dashboard.picoUrl, "/orders", count, (n) => JSON.stringify({ order: { n } }));
+
+  beforeAll(async () => {
+    others = [await TestNode.create(), await TestNode.create()];
+    const at = (path: string) => join(others[0].folder, path);
+    const shared = ["--meta-url", `sqlite:${at("meta.db")}`, "--storage", `1@file://${at("objects")}`];
+    const flagsOf = (id: number) => [...shared, "--node-id", String(id), "--wal", `2@file://${at(`wal-${id}`)}`];
+    dashboard = await Dashboard.start({ flags: flagsOf(1) });
+    await Promise.all(others.map((node, index) => node.start(...flagsOf(index + 2))));
+    await createStream(dashboard.picoUrl, "/orders", { "pico-partitions": "6" });
+    await addOrders(3000);
+    const records = [{ key: "rare", headers: [{ name: "trace", value: "a&b" }], body: JSON.stringify(HOSTILE) }];
+    await append(dashboard.picoUrl, "/orders", JSON.stringify({ records }), { "content-type": "application/vnd.picomq.batch+json" });
+  }, TEST_MS_MAX);
+
+  afterEach(() => dashboard.closePages(), TEST_MS_MAX);
+
+  afterAll(async () => {
+    for (const node of others) await node[Symbol.asyncDispose]();
+    await dashboard[Symbol.asyncDispose]();
+  }, TEST_MS_MAX);
+
+  test(
+    "one search covers all partitions, and can be stopped and continued",
+    async () => {
+      const page = await dashboard.open(RECORDS);
+      await page.getByText("50 records, the end").waitFor();
+      for (const [label, value] of Object.entries({ "With key": "rare", "With header": "trace=a&b", Filter: "<SCRIPT>" })) {
+        await page.getByLabel(label).fill(value);
+        await press(page, "Search");
+        await page.getByText("Done: 1 matching in 3,001 records").waitFor();
+        expect(await dashboard.hasRun(page)).toBe(false);
+        await page.getByLabel(label).fill("");
+      }
+      await page.getByLabel("Filter").fill(".order.n >= 2700");
+      await press(page, "Search");
+      await page.getByText(/^Paused: 200 matching in .* of 3,001 records/).waitFor();
+      await photograph(page, "search");
+      // Holds the request, so that there is time to stop it.
+      await page.route("**/_sys/search/**", () => {}, { times: 1 });
+      await press(page, "Continue");
+      await press(page, "Stop");
+      await press(page, "Continue");
+      await page.getByText("Done: 300 matching in 3,001 records").waitFor();
+      expect(new Set(await positionsOf(page)).size).toBe(300);
+      await page.getByLabel("Until").fill("2001-01-01T00:00");
+      await press(page, "Search");
+      await page.getByText("Done: 0 matching in 0 records").waitFor();
+      await page.setViewportSize({ width: 390, height: 844 });
+      await until(page, "document.documentElement.scrollWidth === 390");
+      await photograph(page, "search-narrow");
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "Previous leads back from the latest page while the topic grows",
+    async () => {
+      const page = await dashboard.open(RECORDS);
+      await page.getByText("50 records, the end").waitFor();
+      const latest = await positionsOf(page);
+      const records = (await (await fetch(`${dashboard.picoUrl}/orders?last=100`)).json()) as { segment: number; seq: number }[];
+      await addOrders(70);
+      await press(page, "Previous");
+      await page.getByText("50 records; newer ones follow").waitFor();
+      expect([...(await positionsOf(page)), ...latest]).toEqual(records.map(({ segment, seq }) => `${segment}:${seq}`));
+      await photograph(page, "previous");
+      await press(page, "Next");
+      await page.getByText("50 records, the end").waitFor();
+      expect(await positionsOf(page)).toEqual(latest);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a logged error and an unformatted value fail a test",
+    async () => {
+      const page = await dashboard.open(RECORDS);
+      const { errors } = dashboard.violations;
+      expect(errors).toEqual([]);
+      await page.evaluate("document.body.append({}, undefined, NaN), void fetch('/pico/missing')");
+      await eventually("four errors", async () => errors.length === 4);
+      errors.length = 0;
+    },
+    TEST_MS_MAX,
+  );
+});
