@@ -74,6 +74,14 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
   };
 }
 
+/** Returns a test that a batch's stored bytes pass if any of its records can match. Ruling out a batch saves building its records. */
+export function compileBatchTest({ key, text, header }: FilterTerms): (bytes: Uint8Array) => Steps<boolean | null> {
+  const needed = text || key || header[0]?.split("=").at(-1) || "";
+  // Lower case depends on the neighbours of some letters beyond ASCII, so only the ASCII at the start counts.
+  const filter = compileFilter({ text: /^[ -~]{0,100}/.exec(needed)?.[0], header: [], where: [] });
+  return (body) => filter({ key: null, headers: [], body });
+}
+
 function equalTo(text: string): (bytes: Uint8Array | null) => boolean {
   const wanted = utf8Encoder.encode(text);
   return (bytes) => bytes?.length === wanted.length && Buffer.compare(bytes, wanted) === 0;
@@ -84,7 +92,7 @@ function parseJson(text: string, isExact: boolean): unknown {
   const revive = (_: string, value: unknown, { source = "" } = {}): unknown =>
     typeof value === "number" && !Number.isSafeInteger(value) && INTEGER.test(source) ? BigInt(source) : value;
   try {
-    return /^\s*["[{]/.test(text) ? JSON.parse(text, isExact ? revive : undefined) : undefined;
+    return /^\s*["[{]/.test(text) ? JSON.parse(text, isExact && /\d{16}/.test(text) ? revive : undefined) : undefined;
   } catch {
     return undefined;
   }

@@ -18,7 +18,7 @@ import { streamsOf } from "../cluster/units.ts";
 import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { notFound, type StreamService } from "../streams/stream-service.ts";
-import { compileFilter, type FilterTerms, STEP_BYTES } from "./record-filter.ts";
+import { compileBatchTest, compileFilter, type FilterTerms, STEP_BYTES } from "./record-filter.ts";
 
 const REQUEST_MS = 250;
 const PAGE_BYTES = MIB;
@@ -136,27 +136,32 @@ export class Search {
     const page = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax }));
     const range = { from: page.from, next: page.next, end: page.isUpToDate ? page.next : end || page.info.nextOffset };
     const scan: Scan = { ...range, matches: [], skipped: 0, readBytes: 0, matchBytes: 0 };
-    const filter = compileFilter(terms);
+    const [filter, mayMatch] = [compileFilter(terms), compileBatchTest(terms)];
     const decoder = framedPartsOf(entry.settings).length === 0 ? null : this.#decoderOf(entry);
     let stepBytes = 0;
     for (const slice of page.slices) {
+      const stored = slice.batch.bytes.subarray(slice.batch.start, slice.batch.end);
+      const isRuledOut = decoder === null && stored.length <= 2 * bytesMax && !(yield* mayMatch(stored));
       const cursor = slice.batch.cursorAt(slice.from);
       do {
         if (untilMs !== null && cursor.timestampMs >= untilMs) return { ...scan, next: cursor.offset, end: cursor.offset };
         if (scan.matches.length === matchesMax) return { ...scan, next: cursor.offset };
+        scan.readBytes += cursor.sizeBytes;
+        stepBytes += RECORD_COST_BYTES + cursor.sizeBytes;
+        if (stepBytes >= STEP_BYTES) {
+          stepBytes = 0;
+          yield;
+        }
+        if (isRuledOut) continue;
         const record = cursor.record();
         if (decoder?.isNew(record)) yield* waitFor(decoder.load([record]));
         const [key, body] = [decoder?.decode(record, "key"), decoder?.decode(record, "body")];
         const isMatch = yield* filter({ key: key?.json ?? record.key, headers: record.headers, body: body?.json ?? record.body });
-        scan.readBytes += cursor.sizeBytes;
         if (isMatch) {
           scan.matches.push({ ...(entry.segment && { segmentId: entry.segment.segmentId }), record });
           scan.matchBytes += cursor.sizeBytes;
         } else if (isMatch === null || (body?.problem ?? key?.problem) !== undefined) scan.skipped += 1;
-        stepBytes += RECORD_COST_BYTES + cursor.sizeBytes + (body?.json?.length ?? 0);
-        if (stepBytes < STEP_BYTES) continue;
-        stepBytes = 0;
-        yield;
+        stepBytes += body?.json?.length ?? 0;
       } while (cursor.offset + 1 < slice.to && cursor.next());
     }
     return scan;

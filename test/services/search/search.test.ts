@@ -76,6 +76,14 @@ test("searches decoded records, and passes none by in silence", async () => {
   expect([output, errors]).toEqual(['{"item":"jam"}\n', expect.stringContaining("skipped 1 ")]);
 });
 
+test("finds a text or a header in one batch of several", async () => {
+  await succeed("create /batches");
+  const rare = { key: "k", headers: [{ name: "trace", value: "A=b" }], body: '{"n":-1,"city":"Z\\u00fcrich"}' };
+  for (const records of [orders(5), [...orders(3000), rare], orders(5)]) await client().topic("/batches").append(records);
+  for (const query of ["text=zürich", "text=TRACE", "header=trace", "header=trace=A=b"])
+    expect(await numbersFrom(`/batches?${query}`)).toEqual([-1]);
+});
+
 test("refuses what it cannot do", async () => {
   await succeed("create /empty");
   for (const query of ["where=n", "cursor=1", "until=soon", "count=0"]) expect((await request(`/empty?${query}`)).status).toBe(400);

@@ -1,0 +1,93 @@
+/**
+ * How long a search of a whole topic takes, and what it does to the latency of appends.
+ *
+ *   bun bench/search.ts [--records 1000000] [--rounds 2] [--source]
+ *
+ * The node is restarted after the records are written, so it reads them from its data objects.
+ */
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { PicoClient } from "../src/client/index.ts";
+import { describeMachine } from "./lib/machine.ts";
+import { renderTable } from "./lib/report.ts";
+import { makeTempDirectory, removeDirectory, ServerProcess } from "./lib/server-process.ts";
+import { percentile } from "./lib/statistics.ts";
+import { ourServer } from "./lib/subjects.ts";
+
+const RECORD_BYTES = 300;
+const BATCH_RECORDS = 2500;
+const PROBE_INTERVAL_MS = 4;
+const QUIET_MS = 3000;
+/** Each matches one record. */
+const FILTERS = { key: "order-777", text: "Customer-777@", header: "trace=777", where: ".customer.id = 777" };
+
+const { values } = parseArgs({
+  options: {
+    records: { type: "string", default: "1000000" },
+    rounds: { type: "string", default: "2" },
+    source: { type: "boolean", default: false },
+  },
+});
+const [recordCount, rounds] = [Number(values.records), Number(values.rounds)];
+for (const line of describeMachine()) console.log(line);
+const directory = makeTempDirectory();
+const subject = ourServer({ id: "pico", checkout: join(import.meta.dir, ".."), fromSource: values.source, flags: [] });
+const prepared = await subject.prepare(join(directory, "data"));
+const client = new PicoClient({ url: prepared.endpoints.pico ?? "" });
+let server = await ServerProcess.start(prepared, join(directory, "log"));
+try {
+  await client.topic("/orders").create({ partitions: 6 });
+  for (let from = 0; from < recordCount; from += BATCH_RECORDS) {
+    await client.topic("/orders").append(Array.from({ length: Math.min(BATCH_RECORDS, recordCount - from) }, (_, at) => order(from + at)));
+  }
+  await server.stop();
+  server = await ServerProcess.start(prepared, join(directory, "log"));
+  await client.stream("/probe").create();
+  await appendP99During(Bun.sleep(QUIET_MS));
+  const rows = [["filter", "s", "CPU s", "append p99 ms", "quiet p99 ms", "x quiet"]];
+  for (const [name, value] of Object.entries(FILTERS)) {
+    const quietMs = await appendP99During(Bun.sleep(QUIET_MS));
+    const [startMs, startCpu] = [performance.now(), server.cpuSeconds()];
+    const busyMs = await appendP99During(search(`${name}=${encodeURIComponent(value)}`));
+    const seconds = [(performance.now() - startMs) / 1000, server.cpuSeconds() - startCpu].map((total) => total / rounds);
+    rows.push([name, ...[...seconds, busyMs, quietMs, busyMs / quietMs].map((figure) => figure.toFixed(2))]);
+  }
+  console.log(`\n${recordCount} records of ${RECORD_BYTES} B\n\n${renderTable(rows)}`);
+} finally {
+  await server.kill();
+  removeDirectory(directory);
+}
+
+function order(id: number) {
+  const customer = { id, email: `customer-${id}@example.com`, city: "Lyon" };
+  const fields = { id: crypto.randomUUID(), customer, items: [{ sku: `A${id % 97}`, count: 2 }], total: id % 1000, note: "" };
+  const body = JSON.stringify({ ...fields, note: "".padEnd(RECORD_BYTES - JSON.stringify(fields).length, "leave at the door ") });
+  return { key: `order-${id}`, headers: [{ name: "trace", value: String(id) }], body };
+}
+
+async function search(query: string): Promise<void> {
+  for (let round = 0; round < rounds; round++) {
+    let page = { next: "" as string | null, searched: 0, records: [] };
+    let matchCount = 0;
+    while (page.next !== null) {
+      const response = await fetch(`${prepared.endpoints.pico}/_sys/search/orders?${query}&cursor=${page.next}`);
+      if (!response.ok) throw new Error(await response.text());
+      page = (await response.json()) as typeof page;
+      matchCount += page.records.length;
+    }
+    if (matchCount !== 1 || page.searched !== recordCount) throw new Error(`${query} matched ${matchCount} of ${page.searched} records`);
+  }
+}
+
+/** An append does not wait for earlier ones, so a stall counts for as long as it lasts. */
+async function appendP99During(work: Promise<void>): Promise<number> {
+  const probe = async (): Promise<number> => {
+    const startMs = performance.now();
+    await client.stream("/probe").append("x");
+    return performance.now() - startMs;
+  };
+  const latencies: Promise<number>[] = [];
+  const timer = setInterval(() => latencies.push(probe()), PROBE_INTERVAL_MS);
+  await work.finally(() => clearInterval(timer));
+  return percentile(await Promise.all(latencies), 0.99);
+}
