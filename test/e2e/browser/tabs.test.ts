@@ -124,6 +124,7 @@ describeInBrowser("tabs", () => {
       await page.locator('[data-offset="4999"]').waitFor({ state: "hidden" });
       for (const body of ["and more", "no match"]) await append(dashboard.picoUrl, "/busy", body);
       await page.getByText("5,003 records since").waitFor();
+      await page.getByText("and more", { exact: true }).waitFor();
       expect(await page.locator(".record-preview:visible").allTextContents()).toEqual(["and more", "one more"]);
     },
     TEST_MS_MAX,
