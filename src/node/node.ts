@@ -256,6 +256,7 @@ class Node implements RunningNode {
     this.#assertNotStopping();
     // The stream listeners get the full wait, however long the stores and the database took.
     this.#startGate.close();
+    this.#metrics.startHistory(core);
     const addresses = this.#startListeners(core, secret);
     this.#isServing = true;
     await core.start(addresses, () => this.#startGate.open());

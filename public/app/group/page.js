@@ -3,12 +3,13 @@
 import { makeChart } from "../charts.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatCompact, formatCount, NO_VALUE } from "../format.js";
+import { plotHistory } from "../history.js";
 import { statTile } from "../pages/page-parts.js";
 import { errorMessage } from "../requests.js";
 import { groupsHref } from "../routes.js";
 import { openDeleteGroupDialog, openResetDialog } from "./actions.js";
 import { describeGroup } from "./api.js";
-import { formatTimeLag, formatTotalLag, sumLag, withSample } from "./lag.js";
+import { formatTimeLag, formatTotalLag, sumLag } from "./lag.js";
 import { makeMemberTable } from "./member-table.js";
 import { groupTags } from "./summary.js";
 import { makeUnitTable } from "./unit-table.js";
@@ -27,31 +28,25 @@ export function showGroup(root, { name }, { feed, signal, navigate }) {
   const problem = element("p", { class: "form-problem", role: "alert" });
   const tiles = element("div", { class: "tiles small-tiles" }, statTiles(null));
   const chart = makeChart({
-    title: "Total lag since this page was opened",
-    series: [{ label: "Records", color: "--series-read", value: ({ lag }) => lag }],
+    title: "Total lag",
+    series: [{ label: "Records", color: "--series-read", value: ({ lag }) => lag ?? null }],
     format: formatCompact,
     spanSecondsMax: Number.POSITIVE_INFINITY,
     signal,
   });
-  const tables = [makeMemberTable(), makeUnitTable(reset)];
-  const present = element("div", { class: "panel-column" }, tiles, chart.node, ...tables.map(({ node }) => node));
+  const tables = [makeUnitTable(reset), makeMemberTable()];
+  const present = element("div", { class: "panel-column" }, tiles, ...tables.map(({ node }) => node), chart.node);
   const missing = missingPanel();
   root.append(groupHead(name, tags, actions), problem, present, missing);
 
-  const openedAtMs = Date.now();
-  let samples = [];
-  const plot = (lag) => {
-    const atMs = Date.now();
-    samples = withSample(samples, { atMs, lag });
-    chart.show(samples, atMs, openedAtMs);
-  };
+  const plot = plotHistory({ kind: "group", name }, ["lag"], [chart], { feed, signal });
   const show = (group) => {
     shown = group;
     for (const action of actions) action.disabled = group === null;
     present.hidden = group === null;
     missing.hidden = group !== null;
     renderWhenChanged(tags, [group?.state, group?.kind], () => (group === null ? [] : groupTags(group)));
-    plot(group === null ? null : sumLag(group.units).total);
+    plot(group === null ? null : { lag: sumLag(group.units).total });
     if (group === null) return;
     tiles.replaceChildren(...statTiles(group));
     for (const table of tables) table.show(group);

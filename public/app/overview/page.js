@@ -1,8 +1,10 @@
 /** The overview page: problems and traffic first, then the cluster, then the node's components. */
+
 import { element, setState, setText } from "../dom.js";
 import { formatAge } from "../format.js";
 import { deniedNotice } from "../pages/page-parts.js";
 import { nodeState } from "../status-bar.js";
+import { makeBacklogs } from "./backlogs.js";
 import { makeBusiestStreams } from "./busiest-streams.js";
 import { makeHistory, makeNodes, makeTransfers } from "./cluster-tables.js";
 import { makeErrors } from "./errors.js";
@@ -40,6 +42,7 @@ export function showOverview(root, _route, { feed, signal }) {
       { class: "charts", "aria-label": "Traffic in the last ten minutes" },
       charts.map(({ node }) => node),
     ),
+    element("div", { class: "panels" }, makeBacklogs({ feed, signal })),
     element("div", { class: "panels" }, busiest.node, errors.node),
     element("div", {}, transactions.node),
     element("h2", { class: "section-title" }, "Cluster"),

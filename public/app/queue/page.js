@@ -3,7 +3,7 @@ import { makeChart } from "../charts.js";
 import { confirmByName, showToast } from "../dialogs.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatBytes, formatCompact, formatCount, formatDuration, formatNumberOf, NO_VALUE } from "../format.js";
-import { withSample } from "../group/lag.js";
+import { plotHistory } from "../history.js";
 import { statTile } from "../pages/page-parts.js";
 import { errorMessage } from "../requests.js";
 import { queuesHref, streamHref } from "../routes.js";
@@ -25,20 +25,12 @@ export function showQueue(root, { name }, { feed, signal }) {
     { class: "panels" },
     charts.map(({ node }) => node),
   );
-  const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, jobs.node, limits.node, schedules.node);
+  const present = element("div", { class: "panel-column" }, warnings, tiles, jobs.node, chartRow, limits.node, schedules.node);
   const missing = missingPanel();
   const purge = element("button", { type: "button", class: "danger", onclick: () => openPurge(name, refresh) }, "Purge");
   root.append(queueHead(name, tags, purge), problem, present, missing);
 
-  const openedAtMs = Date.now();
-  let samples = [];
-  const plot = (queue) => {
-    const atMs = Date.now();
-    const { ready = null, leased, delayed, oldestAgeMs } = queue ?? {};
-    // The history marks a gap with a `lag` of null.
-    samples = withSample(samples, { atMs, lag: ready, leased, delayed, oldestAgeMs });
-    for (const chart of charts) chart.show(samples, atMs, openedAtMs);
-  };
+  const plot = plotHistory({ kind: "queue", name }, ["ready", "leased", "delayed", "oldestAgeMs"], charts, { feed, signal });
   const show = (queue) => {
     present.hidden = queue === null;
     purge.hidden = queue === null;
@@ -78,7 +70,7 @@ function makeCharts(signal) {
   const line = (label, color, member) => ({ label, color, value: (sample) => sample[member] ?? null });
   const chart = (title, series, format) => makeChart({ title, series, format, spanSecondsMax: Number.POSITIVE_INFINITY, signal });
   const states = [
-    line("ready", "--series-append", "lag"),
+    line("ready", "--series-append", "ready"),
     line("leased", "--series-read", "leased"),
     line("delayed", "--series-p50", "delayed"),
   ];

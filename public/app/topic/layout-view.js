@@ -1,4 +1,5 @@
 /** The first tab of a topic: its segments or partitions, their owners and their load. */
+
 import { element, renderWhenChanged } from "../dom.js";
 import { formatCompact, formatNumberOf } from "../format.js";
 import { makeDecisionList } from "./decision-list.js";
@@ -6,8 +7,9 @@ import { activeOf, colorsOf, formatOwner, nounOf, totalLoad } from "./layout.js"
 import { makePartitionGrid } from "./partition-grid.js";
 import { makeRangeChart } from "./range-chart.js";
 import { makeSegmentTable } from "./segment-table.js";
+import { makeTrafficCharts } from "./traffic-charts.js";
 
-export async function showLayoutView(container, { name, stream: topic, signal }) {
+export async function showLayoutView(container, { name, stream: topic, feed, signal }) {
   await topic.waitForHead();
   if (signal.aborted) return;
   const isElastic = topic.layout.kind === "elastic";
@@ -17,6 +19,7 @@ export async function showLayoutView(container, { name, stream: topic, signal })
   const title = element("h2", {}, isElastic ? "Key ranges over time" : "Partitions and their records per second");
   container.append(element("section", { class: "panel" }, element("div", { class: "chart-head" }, title, legend), picture.node));
   if (isElastic) container.append(element("div", { class: "topic-lists" }, ...lists.map(({ node }) => node)));
+  container.append(makeTrafficCharts(name, { feed, signal }));
   const show = () => {
     const entries = legendOf(topic.layout);
     renderWhenChanged(legend, entries, () => entries.map(legendItem));

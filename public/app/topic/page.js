@@ -91,7 +91,7 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
     viewAbort = new AbortController();
     const container = element("div", { class: "view" });
     view.replaceChildren(container);
-    void VIEWS[key](container, { name, segment: null, stream: topic, filter, signal: viewAbort.signal });
+    void VIEWS[key](container, { name, segment: null, stream: topic, feed, filter, signal: viewAbort.signal });
     if (key === "details") showFilesPanel(container, { name, stream: topic, feed, signal: viewAbort.signal });
   };
   signal.addEventListener("abort", () => viewAbort.abort(), { once: true });

@@ -3,6 +3,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { Page } from "playwright-core";
+import { PicoClient } from "../../../src/client/pico-client.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { TestNode } from "../cluster/test-node.ts";
 import { Dashboard, HOSTILE, until } from "./dashboard.ts";
@@ -31,6 +32,11 @@ describeInBrowser("a topic on three nodes", () => {
     dashboard = await Dashboard.start({ flags: flagsOf(1) });
     await Promise.all(others.map((node, index) => node.start(...flagsOf(index + 2))));
     await createStream(dashboard.picoUrl, "/orders", { "pico-partitions": "6" });
+    await new PicoClient({ url: dashboard.picoUrl }).queue("mail").create({ source: "/orders" });
+    const body = JSON.stringify({
+      offsets: Object.fromEntries([0, 1, 2, 3, 4, 5].map((id) => [`/orders?partition=${id}`, { position: 0 }])),
+    });
+    expect((await fetch(`${dashboard.picoUrl}/_groups/billing/offsets`, { method: "PUT", body })).ok).toBe(true);
     await addOrders(3000);
     const records = [{ key: "rare", headers: [{ name: "trace", value: "a&b" }], body: JSON.stringify(HOSTILE) }];
     await append(dashboard.picoUrl, "/orders", JSON.stringify({ records }), { "content-type": "application/vnd.picomq.batch+json" });
@@ -72,6 +78,8 @@ describeInBrowser("a topic on three nodes", () => {
       await page.setViewportSize({ width: 390, height: 844 });
       await until(page, "document.documentElement.scrollWidth === 390");
       await photograph(page, "search-narrow");
+      await press(page, "Show all");
+      await page.getByText("50 records, the end").waitFor();
     },
     TEST_MS_MAX,
   );
@@ -91,6 +99,34 @@ describeInBrowser("a topic on three nodes", () => {
       await press(page, "Next");
       await page.getByText("50 records, the end").waitFor();
       expect(await positionsOf(page)).toEqual(latest);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "every node has the history, and the pages open with it",
+    async () => {
+      for (const { ports } of [dashboard, ...others]) {
+        const valuesOf = async (query: string) => {
+          const response = await fetch(`http://127.0.0.1:${ports.admin}/admin/history?${query}`);
+          return ((await response.json()) as { samples: [number, number][] }).samples.map(([, value]) => value);
+        };
+        const appended = async () => (await valuesOf("kind=stream&name=/orders")).reduce((sum, rate) => sum + rate * 15, 0);
+        await eventually("the traffic of all partitions", async () => (await appended()) > 3000, TEST_MS_MAX);
+        for (const query of ["kind=group&name=billing", "kind=queue&name=mail"]) {
+          await eventually(query, async () => (await valuesOf(query)).some((value) => value >= 3000), TEST_MS_MAX);
+        }
+      }
+      const page = await dashboard.open("#/streams/orders");
+      await page.getByRole("img", { name: /^Records per second: appended\d/ }).waitFor();
+      await photograph(page, "topic");
+      // A real trend takes minutes.
+      const growing = [{ name: "billing", value: 3000, perMinute: 60 }];
+      await page.route(/history\?kind=group$/, (route) => route.fulfill({ json: { samples: [], growing, complete: true } }));
+      await page.getByRole("link", { name: "Overview" }).click();
+      await page.getByRole("region", { name: "Groups falling behind" }).getByRole("link", { name: "billing" }).click();
+      for (const name of ["Partition", "End offset", "Member"]) await page.getByRole("columnheader", { name, exact: true }).waitFor();
+      await photograph(page, "group");
     },
     TEST_MS_MAX,
   );

@@ -215,6 +215,7 @@ function generate(random: SeededRandom): RawRequest {
           random.pick([
             "/admin/cluster",
             "/admin/activity",
+            "/admin/history?kind=group",
             "/admin/nodes",
             "/admin/scrub",
             "/metrics",

@@ -1,4 +1,5 @@
 /** Collects a running node's metrics: component stats read on demand, activity samples, and recent errors. */
+
 import { version } from "../../../../package.json";
 import { RequestStats } from "../../../api/http/server/request-stats.ts";
 import { KafkaStats } from "../../../api/kafka/server/stats.ts";
@@ -14,6 +15,7 @@ import type { Activity } from "../schemas/activity.ts";
 import { describeActivity } from "./activity.ts";
 import { ActivitySampler } from "./activity-sampler.ts";
 import { GroupSampler } from "./group-sampler.ts";
+import { HistorySampler } from "./history-sampler.ts";
 import type { CacheStats, CoreStats, NodeStats, TopicCounts } from "./node-stats.ts";
 import { countOpenFiles } from "./open-files.ts";
 import type { PrometheusRenderer } from "./prometheus.ts";
@@ -41,6 +43,7 @@ export class MetricsCollector {
   readonly sqs = new SqsStats();
   /** Stream operation stats, shared by all protocols. */
   readonly streams = new StreamStats();
+  history: HistorySampler | null = null;
   readonly #deps: MetricsCollectorDeps;
   readonly #sampler: ActivitySampler;
   readonly #groupSampler: GroupSampler;
@@ -63,7 +66,13 @@ export class MetricsCollector {
     this.#queueSampler.start();
   }
 
+  startHistory(core: NodeCore): void {
+    this.history?.stop();
+    this.history = new HistorySampler(this.#deps.clock, core, this.#groupSampler, this.#queueSampler);
+  }
+
   stop(): void {
+    this.history?.stop();
     this.#sampler.stop();
     this.#groupSampler.stop();
     this.#queueSampler.stop();

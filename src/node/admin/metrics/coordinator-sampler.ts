@@ -22,6 +22,8 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
   /** What the names of the hidden streams begin with. */
   protected abstract readonly prefix: string;
   #timer: Timer | null = null;
+  #watched: string[] = [];
+  #watchedSamples: Sample[] = [];
 
   constructor(
     protected readonly clock: Clock,
@@ -42,6 +44,13 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
   stop(): void {
     this.#timer?.cancel();
     this.#timer = null;
+  }
+
+  /** Also samples these from now on, without giving them metrics, and returns the latest samples. Other kinds of `streams` are ignored. */
+  watch(names: readonly string[], streams: readonly string[]): Sample[] {
+    const own = streams.filter((name) => name.startsWith(this.prefix));
+    this.#watched = [...names.map((name) => this.prefix + name), ...own.slice(0, SAMPLED_MAX)];
+    return this.#watchedSamples;
   }
 
   /** Adds samples from beyond the `first` streams. */
@@ -70,5 +79,10 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
     }
     this.samples = samples.concat(await this.sampleOthers(core, first));
     this.isTruncated = entries.length > SAMPLED_MAX;
+    for (const name of new Set(this.#watched).difference(new Set(first))) {
+      const sample = await this.sampleIfHere(core, name);
+      if (sample !== null) samples.push(sample);
+    }
+    this.#watchedSamples = samples;
   }
 }

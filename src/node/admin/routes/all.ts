@@ -1,4 +1,5 @@
 /** All routes of the admin API, one Elysia plugin per resource. */
+
 import { type AnyElysia, Elysia } from "elysia";
 import { COMMON_FAILURES } from "../openapi/error-responses.ts";
 import type { AdminService } from "../service/admin-service.ts";
@@ -7,6 +8,7 @@ import { catalogRoutes } from "./catalog.ts";
 import { clusterRoutes } from "./cluster.ts";
 import { gcRoutes } from "./gc.ts";
 import { healthRoutes } from "./health.ts";
+import { historyRoutes } from "./history.ts";
 import { metricsRoutes } from "./metrics.ts";
 import { nodeRoutes } from "./nodes.ts";
 import { documentRoutes } from "./openapi.ts";
@@ -33,6 +35,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(gcRoutes(source))
     .use(transactionRoutes(source))
     .use(activityRoutes(source))
+    .use(historyRoutes(source))
     .use(metricsRoutes(source))
     .use(documentRoutes(source, async (url) => (await import("../openapi/document.ts")).openApiDocument(app, url)));
   return app;

@@ -52,6 +52,7 @@ export function createAdminService(deps: AdminServiceDeps) {
     ready: () => describeReadiness(deps),
     cluster: () => describeCluster(deps),
     activity: (sinceMs: number | null) => takeTurn(deps.work, "admin").then(() => deps.collector.activity(sinceMs)),
+    history: () => deps.collector.history,
     metrics: () => deps.collector.metrics(),
     durableStreamsUrl: deps.durableStreamsUrl,
     nodes: () => {

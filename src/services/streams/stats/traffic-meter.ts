@@ -33,6 +33,8 @@ interface Interval {
 }
 
 export class TrafficMeter {
+  /** Gets each stream's counts at the end of an interval, also those that no report lists. */
+  onCounted: ((name: string, counts: Counts) => void) | null = null;
   #total: Counts = { records: 0, bytes: 0 };
   #byName = new Map<string, Counts>();
   /** When the open interval started. Null before the first report. */
@@ -65,6 +67,7 @@ export class TrafficMeter {
   report(nowMs: number, streamIdOf: (name: string) => number | null): TrafficReport {
     this.#startMs ??= nowMs;
     if (nowMs - this.#startMs < INTERVAL_MS_MIN) return this.#report;
+    for (const [name, counts] of this.#byName) this.onCounted?.(name, counts);
     keepBusiest(this.#byName, INTERVAL_STREAMS_MAX);
     const byStreamId = new Map<number, Counts>();
     for (const [name, counts] of this.#byName) {

@@ -1,0 +1,51 @@
+/** Charts that open with the last hour, which the nodes keep. */
+import { sendForJson } from "./requests.js";
+import { encodeQuery } from "./routes.js";
+
+const HOUR_MS = 3_600_000;
+const INTERVAL_MS = 15_000;
+/** A longer pause between samples is drawn as a gap. */
+const PAUSE_MS_MAX = 40_000;
+
+/** Calls `onHistory` now and after each sample. It stops if the token may not read the history. */
+export function watchHistory(query, { feed, signal }, onHistory) {
+  let dueMs = 0;
+  const refresh = async () => {
+    if (performance.now() < dueMs || document.hidden || feed.denials.has("cluster")) return;
+    dueMs = performance.now() + INTERVAL_MS;
+    const [{ value, reason }] = await Promise.allSettled([sendForJson(`/admin/history${encodeQuery(query)}`, { signal })]);
+    if (reason?.status === 403) dueMs = Number.POSITIVE_INFINITY;
+    if (value !== undefined && !signal.aborted) onHistory(value.value);
+  };
+  feed.listen(() => feed.link === "live" && refresh(), signal);
+  void refresh();
+}
+
+/** Feeds the charts, and returns a function that adds the present values, or null if they are unknown. `fields` names the columns. */
+export function plotHistory(query, fields, charts, context) {
+  let stored = [];
+  let seen = [];
+  const draw = () => {
+    const samples = joinSamples(stored, seen);
+    if (samples.length > 0) for (const chart of charts) chart.show(samples, samples.at(-1).atMs, samples[0].atMs);
+  };
+  watchHistory(query, context, ({ samples }) => {
+    stored = samples.map(([atMs, ...values]) => ({ atMs, ...Object.fromEntries(fields.map((name, at) => [name, values[at]])) }));
+    draw();
+  });
+  return (values) => {
+    // The browser's clock may be behind those of the nodes.
+    const atMs = Math.max(Date.now(), (stored.at(-1)?.atMs ?? 0) + 1);
+    seen = seen.filter((sample) => sample.atMs < atMs && atMs - sample.atMs < HOUR_MS);
+    seen.push({ atMs, ...Object.fromEntries(fields.map((name) => [name, values?.[name]])) });
+    draw();
+  };
+}
+
+/** Continues the nodes' samples with the page's later ones. A sample without values marks a gap. */
+export function joinSamples(stored, seen) {
+  const samples = [...stored, ...seen.filter(({ atMs }) => atMs > (stored.at(-1)?.atMs ?? 0))];
+  return samples.flatMap((sample, at) =>
+    sample.atMs - samples[at - 1]?.atMs > PAUSE_MS_MAX ? [{ atMs: sample.atMs - 1 }, sample] : sample,
+  );
+}

@@ -1,0 +1,85 @@
+/** Each node records the history of what it owns. A request puts the parts of all nodes together, so a move loses nothing. */
+import type { Clock, Timer } from "../../../lib/clock.ts";
+import { sameRegistration } from "../../../lib/identity/registration.ts";
+import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
+import type { NodeCore } from "../../core/node-core.ts";
+import { SAMPLE_INTERVAL_MS } from "./coordinator-sampler.ts";
+import type { GroupSampler } from "./group-sampler.ts";
+import { History, type HistoryRow } from "./history.ts";
+import type { QueueSampler } from "./queue-sampler.ts";
+
+const GROWING_MAX = 10;
+const SAMPLE_SECONDS = SAMPLE_INTERVAL_MS / 1000;
+
+type Query = { readonly kind: "group" | "queue" | "stream"; readonly name?: string };
+type Part = { readonly samples: HistoryRow[]; readonly growing: ReturnType<History["growing"]> };
+
+export class HistorySampler {
+  readonly #histories = { group: new History(), queue: new History(), stream: new History() };
+  readonly #ask: PeerSender<Query, Part>;
+  /** Records and bytes per second in the open sample, by stream or topic. */
+  readonly #rates = new Map<string, readonly [number, number]>();
+  #timer: Timer;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly core: NodeCore,
+    private readonly groups: GroupSampler,
+    private readonly queues: QueueSampler,
+  ) {
+    const { view } = core.metadata;
+    this.#ask = core.peers.define("history", async (query: Query) => this.#readHere(query));
+    this.#timer = this.#schedule();
+    core.streams.stats.traffic.onCounted = (stream, { records, bytes }) => {
+      const name = view.topics.byId(view.streamByName(stream)?.segment?.topicId ?? -1)?.name ?? stream;
+      const [recordRate, byteRate] = this.#rates.get(name) ?? [0, 0];
+      this.#rates.set(name, [recordRate + records / SAMPLE_SECONDS, byteRate + bytes / SAMPLE_SECONDS]);
+    };
+  }
+
+  stop(): void {
+    this.#timer.cancel();
+  }
+
+  async read(query: Query): Promise<Part & { readonly complete: boolean }> {
+    const { metadata, router } = this.core;
+    const asked = Array.from(metadata.view.unendedRegistrations(), ({ name: node, addresses }) => {
+      if (sameRegistration(node, metadata.registration)) return this.#readHere(query);
+      const address = addresses.pico ?? addresses.durableStreams;
+      return address === null || router.isLost(node) ? null : this.#ask({ kind: "elsewhere", address, node }, query).catch(() => null);
+    });
+    const parts = await Promise.all(asked);
+    const byTime = new Map<number, HistoryRow>();
+    for (const row of parts.flatMap((part) => part?.samples ?? [])) {
+      const other = query.kind === "stream" ? byTime.get(row[0]) : undefined;
+      byTime.set(row[0], other === undefined ? row : [row[0], row[1] + other[1], (row[2] ?? 0) + (other[2] ?? 0)]);
+    }
+    const samples = [...byTime.values()].sort(([left], [right]) => left - right);
+    const growing = parts.flatMap((part) => part?.growing ?? []).sort((left, right) => right.perMinute - left.perMinute);
+    return { samples, growing: growing.slice(0, GROWING_MAX), complete: !parts.includes(null) };
+  }
+
+  #readHere({ kind, name }: Query): Part {
+    const history = this.#histories[kind];
+    return { samples: history.rowsOf(name ?? ""), growing: name || kind === "stream" ? [] : history.growing(this.clock.nowMs()) };
+  }
+
+  /** All nodes sample at the same times, so that the rates of a topic's partitions add up. */
+  #schedule(): Timer {
+    const atMs = (Math.round(this.clock.nowMs() / SAMPLE_INTERVAL_MS) + 1) * SAMPLE_INTERVAL_MS;
+    return this.clock.schedule(Math.ceil(atMs - this.clock.nowMs()), () => {
+      const { group, queue, stream } = this.#histories;
+      const written = [...this.#rates].sort(([, [left]], [, [right]]) => right - left).map(([name]) => name);
+      for (const name of new Set([...stream.names(), ...written])) {
+        if (name.startsWith("/")) stream.add(name, [atMs, ...(this.#rates.get(name) ?? ([0, 0] as const))]);
+      }
+      for (const each of this.groups.watch(group.names(), written)) if (each.lag !== null) group.add(each.group, [atMs, each.lag]);
+      for (const { queue: name, ready, leased, delayed, oldestAgeMs } of this.queues.watch(queue.names(), written)) {
+        queue.add(name, [atMs, ready, leased, delayed, oldestAgeMs]);
+      }
+      for (const history of [group, queue, stream]) history.expire(atMs);
+      this.#rates.clear();
+      this.#timer = this.#schedule();
+    });
+  }
+}

@@ -1,0 +1,48 @@
+/** The last hour of groups, queues and streams, for the dashboard's charts. */
+import { Type as t } from "@sinclair/typebox";
+import { Elysia } from "elysia";
+import { grantOf } from "../http/api-request.ts";
+import { requires } from "../http/route-permissions.ts";
+import { failure } from "../openapi/error-responses.ts";
+import { response } from "../schemas/response-schema.ts";
+import type { AdminService } from "../service/admin-service.ts";
+
+const HistoryQuery = t.Object({
+  kind: t.Unsafe<"group" | "queue" | "stream">(
+    t.String({
+      pattern: "^(group|queue|stream)$",
+      examples: ["group"],
+      description: "A topic is a `stream`.",
+      error: "send group, queue or stream",
+    }),
+  ),
+  name: t.Optional(t.String({ description: "Whose samples to return. Without it, the response lists what is growing." })),
+});
+
+const HistoryResponse = t.Object({
+  samples: t.Array(t.Array(t.Number()), {
+    description: "Each has its time in ms, then a group's lag; a queue's ready, leased, delayed and age in ms; or records/s and bytes/s.",
+  }),
+  growing: t.Array(t.Object({ name: t.String(), value: t.Number(), perMinute: t.Number() }), { description: "Fastest first." }),
+  complete: t.Boolean({ description: "False if a node did not respond, or the token is limited to other streams." }),
+});
+
+export function historyRoutes(source: AdminService) {
+  return new Elysia({ tags: ["Cluster"] }).get(
+    "/admin/history",
+    async ({ request, query }) => {
+      const grant = grantOf(request);
+      const isVisible = grant?.isConfined !== true || (query.kind === "stream" && grant.covers(query.name ?? ""));
+      return (isVisible ? await source.history()?.read(query) : null) ?? { samples: [], growing: [], complete: false };
+    },
+    {
+      ...requires("cluster_read"),
+      query: HistoryQuery,
+      response: {
+        200: response(HistoryResponse, "The history", { samples: [[1_760_000_010_000, 120]], growing: [], complete: true }),
+        400: failure("`kind` is invalid", 'kind of the query is "table": send group, queue or stream'),
+      },
+      detail: { summary: "Get the last hour of a group, queue or stream", description: "Every node keeps its part in memory." },
+    },
+  );
+}

@@ -1,0 +1,63 @@
+import { expect, test } from "bun:test";
+import { SAMPLED_MAX } from "../../../../src/node/admin/metrics/coordinator-sampler.ts";
+import { GroupSampler } from "../../../../src/node/admin/metrics/group-sampler.ts";
+import { History, SERIES_MAX } from "../../../../src/node/admin/metrics/history.ts";
+import { HistorySampler } from "../../../../src/node/admin/metrics/history-sampler.ts";
+import { QueueSampler } from "../../../../src/node/admin/metrics/queue-sampler.ts";
+import { ManualClock, settled } from "../../../support/manual-clock.ts";
+import { startMemoryCore } from "../../../support/memory-core.ts";
+import { silentLog } from "../../../support/silent-log.ts";
+import { record } from "../../../support/test-node.ts";
+
+const MINUTE_MS = 60_000;
+
+test("a series keeps an hour, and ends an hour after its last activity", () => {
+  const history = new History();
+  for (let minute = 0; minute <= 100; minute++) {
+    for (const [name, value] of Object.entries({ busy: 1, idle: 0, once: Number(minute === 9) }))
+      history.add(name, [minute * MINUTE_MS, value]);
+    history.expire(minute * MINUTE_MS);
+  }
+  expect([history.names(), history.rowsOf("busy").length]).toEqual([["busy"], 61]);
+});
+
+test("a new series displaces only an idle one", () => {
+  const history = new History();
+  for (let index = 0; index <= SERIES_MAX; index++) history.add(`s${index}`, [0, 1]);
+  for (const name of ["s0", "new"]) history.add(name, [10 * MINUTE_MS, 1]);
+  expect(["s0", "s1", `s${SERIES_MAX}`, "new"].map((name) => history.rowsOf(name).length)).toEqual([2, 0, 0, 1]);
+});
+
+test("only a backlog that keeps rising is growing", () => {
+  const history = new History();
+  const series = {
+    rising: [10, 30, 25, 40, 70, 60],
+    level: [9, 9, 9, 9, 9, 9],
+    cleared: [1, 50, 0, 60, 0, 70],
+    spike: [1, 1, 1, 1, 1, 90],
+  };
+  for (const [name, values] of Object.entries(series))
+    for (const [minute, value] of values.entries()) history.add(name, [minute * MINUTE_MS, value]);
+  expect(history.growing(5 * MINUTE_MS)).toEqual([{ name: "rising", value: 60, perMinute: 10 }]);
+  expect(history.growing(6 * MINUTE_MS)).toEqual([]);
+});
+
+test("a node sees that a group falls behind, even one without metrics, and counts all traffic", async () => {
+  const clock = new ManualClock();
+  const core = await startMemoryCore(clock);
+  const groups = new GroupSampler(clock, silentLog, () => core);
+  const history = new HistorySampler(clock, core, groups, new QueueSampler(clock, silentLog, () => core));
+  groups.start();
+  for (const name of ["/jobs", "/idle"]) await settled(core.cluster.ensure(name));
+  const commit = (group: string, unit: string) =>
+    settled(core.groups.commit(group, [{ unit, position: 0, metadata: null, streamId: null }], null));
+  for (let index = 0; index < SAMPLED_MAX; index++) await commit(`idle-${index}`, "/idle");
+  for (let second = 0; second < 110; second++) {
+    if (second === 30) await commit("workers", "/jobs");
+    await settled(core.cluster.append("/jobs", [record("ab")]));
+    await clock.advance(1000);
+  }
+  expect((await history.read({ kind: "group" })).growing).toMatchObject([{ name: "workers", perMinute: 60 }]);
+  expect((await history.read({ kind: "stream", name: "/jobs" })).samples.at(-1)?.[1]).toBeCloseTo(1, 0);
+  for (const sampler of [groups, history]) sampler.stop();
+}, 120_000);
