@@ -32,7 +32,9 @@ export async function readJobOutput(name, ref, signal) {
 
 /** `action` is "cancel" or "retry". Returns `{ changed, previousState }`. */
 export async function changeJob(name, ref, action) {
-  return action === "retry" ? post(`${jobPath(name, ref)}/retry`, {}) : (await sendForJson(jobPath(name, ref), { method: "DELETE" })).value;
+  return action === "retry"
+    ? sendJson("POST", `${jobPath(name, ref)}/retry`, {})
+    : (await sendForJson(jobPath(name, ref), { method: "DELETE" })).value;
 }
 
 /** Lists the jobs first, so that those which arrive during the changes are left alone. Returns how many it has changed. */
