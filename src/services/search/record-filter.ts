@@ -1,4 +1,5 @@
 /** Decides whether a record matches a search. A filter is only ever compared, never run as code or as a regular expression. */
+import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
 import type { Steps } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -16,6 +17,7 @@ const CONDITION = /^((?:\.[^\s.[\]=!<>~"]+|\."(?:[^"\\]|\\.)*"|\.?\[\d+\])+)\s*(
 const PATH_STEP = /\.([^\s.[\]=!<>~"]+)|\.("(?:[^"\\]|\\.)*")|\[(\d+)\]/g;
 const NUMBER = /^-?\d+(\.\d+)?(e[-+]?\d+)?$/i;
 const INTEGER = /^-?\d{1,100}$/;
+const CASE_BIT = 0x20;
 const lenientDecoder = new TextDecoder();
 
 /** A record must match all of them. */
@@ -74,12 +76,27 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
   };
 }
 
-/** Returns a test that a batch's stored bytes pass if any of its records can match. Ruling out a batch saves building its records. */
-export function compileBatchTest({ key, text, header }: FilterTerms): (bytes: Uint8Array) => Steps<boolean | null> {
-  const needed = text || key || header[0]?.split("=").at(-1) || "";
-  // Lower case depends on the neighbours of some letters beyond ASCII, so only the ASCII at the start counts.
-  const filter = compileFilter({ text: /^[ -~]{0,100}/.exec(needed)?.[0], header: [], where: [] });
-  return (body) => filter({ key: null, headers: [], body });
+/**
+ * Returns a test that rules out most stored records without allocating. It looks for a piece of ASCII that every match must have, by
+ * Horspool's algorithm. Setting one bit in each byte ignores case.
+ */
+export function compileQuickTest({ key, text, header }: FilterTerms): (cursor: RecordCursor) => boolean {
+  const [piece = ""] = /[ -~]{1,32}/.exec(text || key || header[0]?.split("=").at(-1) || "") ?? [];
+  const wanted = utf8Encoder.encode(piece).map((byte) => byte | CASE_BIT);
+  const last = wanted.length - 1;
+  const shifts = new Uint8Array(256).fill(wanted.length);
+  for (const [at, byte] of wanted.subarray(0, -1).entries()) shifts[byte] = last - at;
+  const occursIn = (bytes: Uint8Array, start: number, end: number): boolean => {
+    for (let at = start + last; at < end; at += shifts[(bytes[at] ?? 0) | CASE_BIT] ?? 1) {
+      for (let back = 0; ((bytes[at - back] ?? 0) | CASE_BIT) === wanted[last - back]; back++) if (back === last) return true;
+    }
+    return false;
+  };
+  return ({ batch: { bytes }, sizeBytes, extrasStart, metaEnd, bodyStart, bodyLength }) =>
+    piece === "" ||
+    sizeBytes > STEP_BYTES ||
+    occursIn(bytes, extrasStart, metaEnd) ||
+    (Boolean(text) && occursIn(bytes, bodyStart, bodyStart + bodyLength));
 }
 
 function equalTo(text: string): (bytes: Uint8Array | null) => boolean {

@@ -18,7 +18,7 @@ import { streamsOf } from "../cluster/units.ts";
 import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { notFound, type StreamService } from "../streams/stream-service.ts";
-import { compileBatchTest, compileFilter, type FilterTerms, STEP_BYTES } from "./record-filter.ts";
+import { compileFilter, compileQuickTest, type FilterTerms, STEP_BYTES } from "./record-filter.ts";
 
 const REQUEST_MS = 250;
 const PAGE_BYTES = MIB;
@@ -136,12 +136,10 @@ export class Search {
     const page = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax }));
     const range = { from: page.from, next: page.next, end: page.isUpToDate ? page.next : end || page.info.nextOffset };
     const scan: Scan = { ...range, matches: [], skipped: 0, readBytes: 0, matchBytes: 0 };
-    const [filter, mayMatch] = [compileFilter(terms), compileBatchTest(terms)];
+    const [filter, mayMatch] = [compileFilter(terms), compileQuickTest(terms)];
     const decoder = framedPartsOf(entry.settings).length === 0 ? null : this.#decoderOf(entry);
     let stepBytes = 0;
     for (const slice of page.slices) {
-      const stored = slice.batch.bytes.subarray(slice.batch.start, slice.batch.end);
-      const isRuledOut = decoder === null && stored.length <= 2 * bytesMax && !(yield* mayMatch(stored));
       const cursor = slice.batch.cursorAt(slice.from);
       do {
         if (untilMs !== null && cursor.timestampMs >= untilMs) return { ...scan, next: cursor.offset, end: cursor.offset };
@@ -152,7 +150,7 @@ export class Search {
           stepBytes = 0;
           yield;
         }
-        if (isRuledOut) continue;
+        if (decoder === null && !mayMatch(cursor)) continue;
         const record = cursor.record();
         if (decoder?.isNew(record)) yield* waitFor(decoder.load([record]));
         const [key, body] = [decoder?.decode(record, "key"), decoder?.decode(record, "body")];

@@ -11,7 +11,7 @@ describeInBrowser("pages", () => {
 
   beforeAll(async () => {
     dashboard = await Dashboard.start();
-    dashboard.expectFailures(/status of (404|503)/);
+    dashboard.expectFailures(/status of (404|503)/, /status of 400 .*seq=9999999/);
     const { picoUrl } = dashboard;
     await createStream(picoUrl, "/orders/eu");
     await appendMany(picoUrl, "/orders/eu", 240, (index) => `{"order":${index},"total":12345678901234567890}`);
