@@ -5,7 +5,7 @@ import type { View } from "../../metadata/state/view.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerState } from "./group-service.ts";
 import type { GroupLookup } from "./lookup.ts";
-import { AWAY_EPOCH, advance, checkEpoch, identify, JOIN_EPOCH } from "./member-epochs.ts";
+import { AWAY_EPOCH, advance, awaitConfirmation, checkEpoch, identify, JOIN_EPOCH } from "./member-epochs.ts";
 import type { Member, Profile } from "./membership.ts";
 import type { StoredMember } from "./record-format.ts";
 
@@ -61,7 +61,8 @@ function join(coordinator: Coordinator, request: ConsumerHeartbeat, matches: rea
 
 function renew(coordinator: Coordinator, request: ConsumerHeartbeat, matches: readonly string[], nowMs: number): Member {
   const member = identify(coordinator.membership, request);
-  if (request.epoch !== JOIN_EPOCH) checkEpoch(member, request.epoch);
+  if (request.epoch === JOIN_EPOCH) awaitConfirmation(member, member.stored.assigned, nowMs);
+  else checkEpoch(member, request.epoch);
   member.lastSeenMs = nowMs;
   const profile = profileOf(request, matches, member.stored);
   if (!Bun.deepEquals(member.stored, { ...member.stored, ...profile })) {

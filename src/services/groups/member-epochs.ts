@@ -64,7 +64,7 @@ export function advance(
   const lost = stored.assigned.filter((streamId) => !granted.has(streamId));
   // A report omits a unit that the member is still starting to read. If that unit were revoked now, it would seem to be given up.
   const mustWait =
-    nowMs < member.revokedSinceMs + stored.sessionTimeoutMs && lost.some((id) => isUnconfirmed(id) && membership.isWanted(id));
+    nowMs < member.handOverSinceMs + stored.sessionTimeoutMs && lost.some((id) => isUnconfirmed(id) && membership.isWanted(id));
   const assigned = mustWait ? stored.assigned : [...granted];
   if (stored.revoked.length === 0 && assigned.join() === stored.assigned.join()) return false;
 
@@ -75,7 +75,12 @@ export function advance(
   const sinceOf = (streamId: number): number => (before.has(streamId) ? stored.heldSince?.[streamId] : undefined) ?? revision;
   const heldSince = Object.fromEntries(heldBy({ assigned, revoked }).map((streamId) => [streamId, sinceOf(streamId)]));
   membership.update(member, { assigned, revoked, revision, previousRevision: stored.revision, heldSince });
-  member.unconfirmed = new Set(assigned.filter((streamId) => unconfirmed.has(streamId) || !before.has(streamId)));
-  member.revokedSinceMs = nowMs;
+  awaitConfirmation(member, new Set(assigned).difference(before.difference(unconfirmed)), nowMs);
   return true;
+}
+
+/** Notes the units that the member is about to start reading. After a repeated join, that is all of them. */
+export function awaitConfirmation(member: Member, streamIds: Iterable<number>, nowMs: number): void {
+  member.unconfirmed = new Set(streamIds);
+  member.handOverSinceMs = nowMs;
 }

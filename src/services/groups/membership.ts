@@ -24,8 +24,8 @@ export interface Member {
   lastSeenMs: number;
   /** The member's join is waiting for the rebalance. It has given up its units, and its session does not expire. */
   isJoining: boolean;
-  /** Since when the member has had revoked units. */
-  revokedSinceMs: number;
+  /** Since when the member has had units to give up or, with Kafka, to confirm. */
+  handOverSinceMs: number;
   /** The assigned units that a Kafka member has not yet reported holding. Unknown after a load. */
   unconfirmed?: ReadonlySet<number>;
 }
@@ -66,7 +66,7 @@ export class Membership {
     this.generation = generation;
     this.isKafka = isKafka;
     for (const stored of members) {
-      this.members.set(stored.memberId, { stored, lastSeenMs: nowMs, isJoining: false, revokedSinceMs: nowMs });
+      this.members.set(stored.memberId, { stored, lastSeenMs: nowMs, isJoining: false, handOverSinceMs: nowMs });
       for (const streamId of stored.assigned) this.#previous.set(streamId, stored.memberId);
     }
   }
@@ -184,7 +184,7 @@ export class Membership {
       assigned: [],
       revoked: [],
     };
-    const member: Member = { stored, lastSeenMs: nowMs, isJoining: !isIncremental, revokedSinceMs: nowMs };
+    const member: Member = { stored, lastSeenMs: nowMs, isJoining: !isIncremental, handOverSinceMs: nowMs };
     this.members.set(memberId, member);
     this.#target = null;
     this.#hasUnsavedChange ||= isIncremental;
@@ -320,7 +320,7 @@ export class Membership {
     const { stored } = member;
     const assigned = this.grantsOf(member);
     const kept = new Set(assigned);
-    if (stored.revoked.length === 0) member.revokedSinceMs = nowMs;
+    if (stored.revoked.length === 0) member.handOverSinceMs = nowMs;
     this.update(member, { assigned, revoked: heldBy(stored).filter((streamId) => !kept.has(streamId)), revision: stored.revision + 1 });
   }
 }
@@ -336,8 +336,8 @@ export function heldBy({ assigned, revoked }: Pick<StoredMember, "assigned" | "r
 }
 
 /** A member is removed when its session ends, or when it has not rejoined or given up its revoked units in time. */
-function expiryOf({ stored, lastSeenMs, isJoining, revokedSinceMs }: Member, rebalanceEndMs: number): number {
+function expiryOf({ stored, lastSeenMs, isJoining, handOverSinceMs }: Member, rebalanceEndMs: number): number {
   if (isJoining) return Number.POSITIVE_INFINITY;
-  const handOverEndMs = stored.revoked.length === 0 ? Number.POSITIVE_INFINITY : revokedSinceMs + stored.rebalanceTimeoutMs;
+  const handOverEndMs = stored.revoked.length === 0 ? Number.POSITIVE_INFINITY : handOverSinceMs + stored.rebalanceTimeoutMs;
   return Math.min(lastSeenMs + stored.sessionTimeoutMs, stored.isIncremental ? handOverEndMs : rebalanceEndMs);
 }

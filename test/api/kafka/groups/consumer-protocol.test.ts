@@ -80,6 +80,15 @@ test("a repeated join frees no partition", async () => {
   expect([first.partitions, second.partitions]).toEqual([[0, 1], []]);
 });
 
+test("a member that joins again keeps the partitions that it is starting to read again", async () => {
+  const [first, second] = [await memberOf("again"), await memberOf("again")];
+  await first.enter();
+  for (const member of [first, second]) await member.beat({ topicPartitions: [] });
+  expect([first.partitions, second.partitions]).toEqual([[0, 1], []]);
+  await settle(first, second);
+  expect([first.partitions, second.partitions]).toEqual([[0], [1]]);
+});
+
 test("a commit with an earlier epoch is accepted only for partitions that were held ever since", async () => {
   const first = await memberOf("commits");
   const earlier = { generationIdOrMemberEpoch: first.generationId };
