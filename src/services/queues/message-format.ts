@@ -42,11 +42,11 @@ export function dueTimeOf(record: StoredRecord, queueDelayMs: number): number | 
   return `header ${MESSAGE_HEADERS.deliverAt} must be a time in ms since 1970, at most 30 days ahead; it is ${quoteInput(text)}`;
 }
 
-/** Returns the message's own limit of attempts, null if it has none, or why its header is invalid. */
+/** Returns the message's own limit of attempts, null if it has none, or why its header is invalid. A dead letter has none. */
 export function attemptsMaxOf(record: NewRecord): number | string | null {
   const text = headerText(record, JOB_HEADERS.attemptsMax);
   const { max } = QUEUE_SETTINGS.attemptsMax.type;
-  if (text === null) return null;
+  if (text === null || headerValue(record, DEAD_LETTER_HEADERS.queueId) !== null) return null;
   if (/^[1-9]\d*$/.test(text) && Number(text) <= max) return Number(text);
   return `header ${JOB_HEADERS.attemptsMax} must be a whole number from 1 to ${max}; it is ${quoteInput(text)}`;
 }

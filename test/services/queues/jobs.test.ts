@@ -135,6 +135,19 @@ test("one letter is moved out of a dead-letter queue", async () => {
   expect([await bodies("jobs"), await bodies("failed")]).toEqual([["b"], ["a"]]);
 });
 
+test("a job's own attempts survive a restart before its first delivery, and do not apply in a dead-letter queue", async () => {
+  await using cluster = new PayloadCluster();
+  const first = await create(cluster, { deadLetters: "/failed" });
+  await first.client.queue("failed").create();
+  await first.queue.send("a", { attemptsMax: 1 });
+  await first.queue.describe();
+  const { queue, client } = await start(cluster);
+  await failAll(queue, "retry");
+  expect(await queue.describe()).toMatchObject({ delayed: 0, dead: 1 });
+  await failAll(client.queue("failed"), "retry");
+  expect(await client.queue("failed").describe()).toMatchObject({ delayed: 1, dead: 0 });
+});
+
 test.each([[{}], [{ "pico-partitions": "5" }]])("a send learns its references although a response is lost, with %j", async (headers) => {
   await using cluster = new PayloadCluster();
   const { queue, http, network } = await start(cluster);
@@ -243,6 +256,19 @@ describe("output", () => {
     const purged = (await send()).result().catch((error) => error);
     await queue.purge();
     expect(await cluster.during(purged)).toMatchObject({ reason: "removed" });
+  });
+
+  test("still has the error after a worker of the dead-letter queue has taken the job", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, client } = await create(cluster, { deadLetters: "/failed" });
+    await client.queue("failed").create();
+    const job = queue.job(await queue.send("a", { output: true }));
+    await workOnce(queue, () => Promise.reject(new PermanentError("no such file")));
+    await workOnce(client.queue("failed"), () => {});
+    for (const waitMs of [0, 30_000]) {
+      await cluster.clock.advance(waitMs);
+      await expect(job.result()).rejects.toMatchObject({ reason: "dead", message: "no such file" });
+    }
   });
 
   test("keeps a job from running again if its worker died after the result", async () => {

@@ -66,7 +66,10 @@ test("a description names the delayed job that keeps finished ones stored", asyn
   expect(await queue.describe()).toMatchObject({ held: null });
 });
 
-test("the key with the most messages is named once the limit of entries is reached", async () => {
+test.each([
+  ["ordered", 1],
+  ["keyConcurrencyMax", -1],
+])("with %s, the busiest key is named at the limit of entries", async (_, sign) => {
   await using cluster = new PayloadCluster();
   const queue = await QueueRequests.create(cluster);
   const { core } = queue.node;
@@ -74,7 +77,7 @@ test("the key with the most messages is named once the limit of entries is reach
   await queue.sendAll(keys.map((key) => ({ key, body: "job" })));
   const context = { state: new QueueState(), records: new Records(core.cluster) };
   const streamId = core.metadata.view.streamByName("/jobs")?.streamId ?? 0;
-  for (const [offset, key] of keys.entries()) context.state.entries.add(new Entry(streamId, offset, 0, key.length), "waiting", 0);
+  for (const [offset, key] of keys.entries()) context.state.entries.add(new Entry(streamId, offset, 0, sign * key.length), "waiting", 0);
   expect(await findBusiestKey(context, 6)).toBeNull();
   expect(await findBusiestKey(context, 5)).toEqual({ key: "busy", count: 3 });
 });

@@ -24,6 +24,7 @@ import { BaseCoordinator } from "../../coordination/base-coordinator.ts";
 import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { attemptsMaxOf } from "../message-format.ts";
 import {
   type DeadLetterPage,
   type Message,
@@ -306,6 +307,9 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
         roomBytes -= sizeOf(record);
         const { attempts: attempt, firstReceivedAtMs } = entry;
         const { record: sent, segmentId } = messageOfEntry(this.#context, entry, record);
+        // This is noted with each lease, because the entry may have been stored in a version that has no details.
+        const attemptsMax = attemptsMaxOf(sent);
+        if (typeof attemptsMax === "number") state.details.set(entry, state.details.of(entry)?.error ?? null, attemptsMax);
         const [isAlone, isOrdered] = [isSuspect(entry), entry.keyHash !== 0];
         leased.set(entry, {
           record: sent,

@@ -44,11 +44,11 @@ export async function findBusiestKey(
   if (state.entries.size < entriesMax) return null;
   let busiest: Entry | null = null;
   let count = 1;
-  for (const head of state.entries.all()) {
-    if (head.previous !== null) continue;
-    let length = 1;
-    for (let entry = head.next; entry !== null; entry = entry.next) length += 1;
-    if (length > count) [busiest, count] = [head, length];
+  const counts = new Map<number, number>();
+  for (const entry of state.entries.all()) {
+    const seen = entry.storedKey === 0 ? 0 : (counts.get(entry.storedKey) ?? 0) + 1;
+    counts.set(entry.storedKey, seen);
+    if (seen > count) [busiest, count] = [entry, seen];
   }
   // An entry has only the hash of its key.
   const record = busiest === null ? undefined : (await records.load([busiest], 1)).get(busiest);

@@ -308,8 +308,7 @@ export class Intake {
     if (dueAtMs > nowMs) entry.dueAtMs = dueAtMs;
     if (typeof due === "string") entry.error = due;
     const attemptsMax = attemptsMaxOf(record);
-    if (typeof attemptsMax === "number") state.details.set(entry, null, attemptsMax);
-    else if (state.cursors.get(streamId)?.end === null) entry.error ??= attemptsMax;
+    if (typeof attemptsMax === "string") entry.error ??= attemptsMax;
     state.entries.add(entry, entry.error === null ? "waiting" : "dead", nowMs);
     if (entry.state === "ready") records.remember(entry, record);
   }

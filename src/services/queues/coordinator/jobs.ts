@@ -43,7 +43,7 @@ export class Jobs {
 
   /** Returns null if the job is done. */
   async find(origin: JobOrigin): Promise<Job | null> {
-    return (await this.#search(origin))?.job ?? null;
+    return (await this.#findHeld(origin))?.job ?? null;
   }
 
   /** Returns the job as it was before, or null if it was done. */
@@ -52,7 +52,7 @@ export class Jobs {
     await enableFeature(this.deps.metadata, "secondQueueRecord", clock);
     for (;;) {
       await this.deadLetters.catchUp();
-      const held = await this.#search(origin);
+      const held = await this.#findHeld(origin);
       if (held === null) return null;
       const job = jobAt(this.context, held);
       if (job?.state !== held.job.state) continue;
@@ -115,16 +115,22 @@ export class Jobs {
     marks.put([streamId, record.offset, mark]);
   }
 
-  async #search(origin: JobOrigin): Promise<Held | null> {
+  /** A letter that a worker of the dead-letter queue has taken is no longer held. */
+  async #findHeld(origin: JobOrigin): Promise<Held | null> {
+    const { queues } = this.deps;
+    const found = await this.findLatest(origin);
+    if (found === null) return null;
+    const holderId = found.job.deadAtMs === undefined ? null : await findDeadLetterQueue(this.context, queues);
+    const statuses = holderId === null ? null : await queues.statuses(holderId, [found.streamId, [found.record.offset]]);
+    return statuses === null || statuses.result[0] === "waiting" ? { ...found, holderId } : null;
+  }
+
+  /** Finds the job as this queue left it, whatever a dead-letter queue has done with it since. */
+  async findLatest(origin: JobOrigin): Promise<Omit<Held, "holderId"> | null> {
     if (origin.timestampMs === TRIMMED_ORIGIN.timestampMs) return null;
-    const { context, deps } = this;
     for (let found = await this.#findInSource(origin); ; ) {
-      const job = found === null ? null : jobAt(context, found);
-      if (found !== null && job !== null) {
-        const holderId = job.deadAtMs === undefined ? null : await findDeadLetterQueue(context, deps.queues);
-        const statuses = holderId === null ? null : await deps.queues.statuses(holderId, [found.streamId, [found.record.offset]]);
-        return statuses === null || statuses.result[0] === "waiting" ? { ...found, job, holderId } : null;
-      }
+      const job = found === null ? null : jobAt(this.context, found);
+      if (found !== null && job !== null) return { ...found, job };
       const letter = await this.#letters.find(origin);
       if (letter === null || (letter.streamId === found?.streamId && letter.record.offset === found.record.offset)) return null;
       found = letter;

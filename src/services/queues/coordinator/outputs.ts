@@ -109,6 +109,8 @@ export class Outputs {
     if (!isAll) return { events, next, end: null };
     if (last?.type === "result" || last?.type === "removed") return { events, next, end: last };
     if (job !== null && job.state !== "dead") return { events, next, end: null };
+    // The letter is gone, for example because a dead-letter queue has trimmed it. Its error is still why there is no result.
+    if (job === null && last?.type === "dead") return { events, next, end: last };
     const end: JobEnd = job === null ? { type: "removed", error: GONE } : { type: "dead", error: job.error ?? "" };
     await this.context.store();
     if (last?.type !== end.type && this.context.cluster.exists(name)) await this.#append(name, [end], null, next);
@@ -141,7 +143,7 @@ export class Outputs {
   }
 
   async #find(origin: JobOrigin): Promise<Job | null> {
-    const job = await this.jobs.find(origin);
+    const job = (await this.jobs.findLatest(origin))?.job ?? null;
     if (job === null || wantsOutput(job.record)) return job;
     throw new PicoError("bad_request", "the job has no output; send it with output: true, or pico queue send --output");
   }

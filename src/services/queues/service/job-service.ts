@@ -3,7 +3,7 @@ import type { NewRecord } from "../../../engine/records/record.ts";
 import type { Permission } from "../../../lib/auth/scope.ts";
 import { SUBJECT_HEADER } from "../../../lib/auth/subject-header.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import { hashKey } from "../../../lib/key-hash.ts";
+import { hashKey, hashKeyless, partitionOf } from "../../../lib/key-hash.ts";
 import { hasFeature, requireFeature } from "../../../metadata/commands/features.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
@@ -88,6 +88,12 @@ export class QueueJobs implements JobService {
     const source = sourceOfQueue(await this.findQueue("send"));
     await refreshView(metadata);
     const streams = streamsOf(metadata.view, source);
+    // Equal records without a key may be in several streams. The last ones found are taken, so the stream that this request used comes last.
+    const hash = hashKeyless(stamp.id, stamp.epoch, stamp.seq);
+    const partition = metadata.view.topics.byName(source)?.scaling === null ? partitionOf(hash, streams.length) : null;
+    const hasKeyless = ({ segment }: StreamEntry): boolean =>
+      segment !== undefined && (partition === null ? segment.lo <= hash && hash < segment.hi : segment.segmentId === partition);
+    streams.sort((left, right) => Number(hasKeyless(left)) - Number(hasKeyless(right)));
     const found = new Map(digests.map((digest): [number, JobOrigin[]] => [digest, []]));
     let missing = UNKNOWN_ORIGIN;
     // An older owner cannot say, and a send must not wait for its upgrade.

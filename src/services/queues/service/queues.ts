@@ -7,7 +7,14 @@ import { requireFeature } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import { defaultDeadLetters, defaultSource, hasLimits, MESSAGE_HEADERS, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import {
+  defaultDeadLetters,
+  defaultSource,
+  hasLimits,
+  MESSAGE_HEADERS,
+  NO_LIMITS,
+  type QueueSettingsInput,
+} from "../../../wire/queue-settings.ts";
 import type { Grant } from "../../auth/grant.ts";
 import type { Sent } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
@@ -57,7 +64,9 @@ export class Queues implements QueueService {
     await refreshView(this.deps.metadata);
     const isNew = this.#entryOf(queue) === null && (await this.#createStream(queue, input));
     let info = await this.#call(queue, "consume", this.calls.info, []);
-    if (updates && !Bun.deepEquals(changedSettings(queue, info.settings, input), info.settings)) info = await this.update(queue, input);
+    // A queue that an older version created has no stored limits.
+    const current = { ...NO_LIMITS, ...info.settings };
+    if (updates && !Bun.deepEquals(changedSettings(queue, current, input), current)) info = await this.update(queue, input);
     if (!isNew) checkSameSettings(queue, info.settings, input);
     // The source comes second, so that a create that is repeated after a crash still knows that the source is the queue's own.
     const { source } = info.settings;
