@@ -17,6 +17,11 @@ const CONDITION = /^((?:\.[^\s.[\]=!<>~"]+|\."(?:[^"\\]|\\.)*"|\.?\[\d+\])+)\s*(
 const PATH_STEP = /\.([^\s.[\]=!<>~"]+)|\.("(?:[^"\\]|\\.)*")|\[(\d+)\]/g;
 const NUMBER = /^-?\d+(\.\d+)?(e[-+]?\d+)?$/i;
 const INTEGER = /^-?\d{1,100}$/;
+/** What follows the operator in `.a === 1`, `.a = 'x'` or `.a = 1 and .b = 2`. Taken as a value, it would silently match nothing. */
+const FOREIGN_SYNTAX = /^[=<>~']|^[^"]*(\s(and|or)\s|&&|\|\|)\s*\./i;
+/** The characters that some JSON encoder escapes. */
+const ESCAPABLE = /[^ -~]|["&'+/<=>\\`]/;
+const ESCAPE_BYTES = 6;
 const CASE_BIT = 0x20;
 const lenientDecoder = new TextDecoder();
 
@@ -44,16 +49,16 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
     const [name, value] = term.split(/=(.*)/s);
     return { name, accepts: value === undefined ? () => true : equalTo(value) };
   });
-  // Many JSON encoders escape all characters beyond ASCII.
-  const escaped = text.replace(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
-  const spellings = [...new Set([text.toLowerCase(), escaped.toLowerCase()])];
-  const hasText = (part: string): boolean => spellings.some((spelling) => part.toLowerCase().includes(spelling));
+  const lowerCase = text.toLowerCase();
+  const mayBeEscaped = ESCAPABLE.test(text);
+  const hasText = (part: string): boolean =>
+    part.toLowerCase().includes(lowerCase) || (mayBeEscaped && unescapeJson(part).toLowerCase().includes(lowerCase));
+  const windowBytes = STEP_BYTES + ESCAPE_BYTES * text.length;
   function* containsText({ key, headers, body }: EncodedRecord): Steps<boolean> {
     for (const bytes of [body, key, ...headers.map(({ value }) => value)]) {
       for (let at = 0; bytes !== null && at < bytes.length; at += STEP_BYTES) {
         if (at > 0) yield;
-        if (hasText(lenientDecoder.decode(bytes.length > STEP_BYTES ? bytes.subarray(at, at + STEP_BYTES + escaped.length) : bytes)))
-          return true;
+        if (hasText(lenientDecoder.decode(bytes.length > STEP_BYTES ? bytes.subarray(at, at + windowBytes) : bytes))) return true;
       }
     }
     return headers.some(({ name }) => hasText(name));
@@ -81,7 +86,8 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
  * Horspool's algorithm. Setting one bit in each byte ignores case.
  */
 export function compileQuickTest({ key, text, header }: FilterTerms): (cursor: RecordCursor) => boolean {
-  const [piece = ""] = /[ -~]{1,32}/.exec(text || key || header[0]?.split("=").at(-1) || "") ?? [];
+  const pieces = (text || key || header[0]?.split("=").at(-1) || "").split(ESCAPABLE);
+  const piece = pieces.reduce((longest, each) => (each.length > longest.length ? each : longest)).slice(0, 32);
   const wanted = utf8Encoder.encode(piece).map((byte) => byte | CASE_BIT);
   const last = wanted.length - 1;
   const shifts = new Uint8Array(256).fill(wanted.length);
@@ -97,6 +103,14 @@ export function compileQuickTest({ key, text, header }: FilterTerms): (cursor: R
     sizeBytes > STEP_BYTES ||
     occursIn(bytes, extrasStart, metaEnd) ||
     (Boolean(text) && occursIn(bytes, bodyStart, bodyStart + bodyLength));
+}
+
+function unescapeJson(text: string): string {
+  return text.replace(/(?:\\u[\da-fA-F]{4}|\\["\\/nrt])+/g, (escapes) => JSON.parse(`"${escapes}"`));
+}
+
+function parseNumber(text: string): number | bigint | null {
+  return INTEGER.test(text) ? BigInt(text) : NUMBER.test(text) ? Number(text) : null;
 }
 
 function equalTo(text: string): (bytes: Uint8Array | null) => boolean {
@@ -117,16 +131,20 @@ function parseJson(text: string, isExact: boolean): unknown {
 
 function compileCondition(term: string): (body: unknown) => boolean {
   const invalid = (): never => {
-    const expected = 'a path, one of = != < <= > >= ~, and a value, as in .customer.city = "Lyon"';
+    const expected = 'one path, one of = != < <= > >= ~, and one value, as in .customer.city = "Lyon"';
     throw new PicoError("bad_request", `invalid condition ${quoteInput(term)}: expected ${expected}`, { what: "where" });
   };
   const unquote = (text: string): string => (text.startsWith('"') ? String(parseJson(text, false) ?? invalid()) : text);
   const [, path = "", operator = "", operand = ""] = CONDITION.exec(term.trim()) ?? invalid();
+  if (FOREIGN_SYNTAX.test(operand)) invalid();
   const steps = Array.from(path.matchAll(PATH_STEP), ([, name, quoted, index]) => name ?? (quoted ? unquote(quoted) : Number(index)));
   const wanted = unquote(operand);
   const lowerCase = wanted.toLowerCase();
-  const number = INTEGER.test(wanted) ? BigInt(wanted) : NUMBER.test(wanted) ? Number(wanted) : Number.NaN;
-  const accepts = (value: unknown): boolean => {
+  const number = parseNumber(wanted) ?? Number.NaN;
+  // Prices and large ids are often strings, and as text "99.50" would be above 100.
+  const ordersNumbers = /[<>]/.test(operator) && NUMBER.test(operand);
+  const accepts = (field: unknown): boolean => {
+    const value = ordersNumbers && typeof field === "string" ? (parseNumber(field) ?? field) : field;
     if (typeof value === "object" && value !== null) return false;
     if (operator === "~") return String(value).toLowerCase().includes(lowerCase);
     const isNumber = typeof value === "number" || typeof value === "bigint";

@@ -49,3 +49,27 @@ test("text is literal, and is found in any part, case and step", () => {
   expect(["KEY-", "A=B", "trac", ".*"].map((text) => matches({ text }))).toEqual([true, true, true, false]);
   for (const body of ['"Z\\u00fcrich"', `${"x".repeat(STEP_BYTES - 2)}ZÜRICH`]) expect(matches({ text: "zürich" }, body)).toBe(true);
 });
+
+test("text is found however a JSON encoder has escaped it", () => {
+  const body = String.raw`["\u00c9vry", "https:\/\/example.com\/a", "R\u0026D", "a \"b\""]`;
+  const texts = ["évry", "example.com/a", "r&d", 'a "b"', "\\u0026"];
+  expect(texts.filter((text) => matches({ text }, body))).toEqual(texts);
+});
+
+test.each([
+  [".price > 100", false],
+  [".price < 100", true],
+  [".price >= 99.5", true],
+  ['.price > "100"', true],
+  [".id > 9007199254740992", true],
+  [".code = 7", false],
+  [".day > 2025", true],
+])("with numbers in strings, %s is %p", (term, expected) => {
+  expect(matches({ where: [term] }, '{"price":"99.50","id":"9007199254740993","code":"007","day":"2026-01-31"}')).toBe(expected);
+});
+
+test("the syntax of other languages is refused, rather than matching nothing", () => {
+  for (const term of [".a = 1 and .b = 2", ".a>1&&.b<2", ".a = 1 OR .a = 2", ".a === 1", ".a <> 1", ".a =~ x", ".a = 'x'"])
+    expect(() => matches({ where: [term] })).toThrow("invalid condition");
+  expect(matches({ where: [".a = salt and pepper", '.b = "<p>"'] }, '{"a":"salt and pepper","b":"<p>"}')).toBe(true);
+});

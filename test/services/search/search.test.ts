@@ -78,9 +78,9 @@ test("searches decoded records, and passes none by in silence", async () => {
 
 test("finds a text or a header in one batch of several", async () => {
   await succeed("create /batches");
-  const rare = { key: "k", headers: [{ name: "trace", value: "A=b" }], body: '{"n":-1,"city":"Z\\u00fcrich"}' };
+  const rare = { key: "k", headers: [{ name: "trace", value: "A=b" }], body: '{"n":-1,"path":"a\\/b","city":"Z\\u00fcrich"}' };
   for (const records of [orders(5), [...orders(3000), rare], orders(5)]) await client().topic("/batches").append(records);
-  for (const query of ["text=zürich", "text=TRACE", 'text={"N":-', 'text=ICH"}', "header=trace", "header=trace=A=b"])
+  for (const query of ["text=zürich", "text=a/b", "text=TRACE", 'text={"N":-', 'text=ICH"}', "header=trace", "header=trace=A=b"])
     expect(await numbersFrom(`/batches?${query}`)).toEqual([-1]);
 });
 
