@@ -14,6 +14,7 @@ describeInBrowser("usability", () => {
 
   beforeAll(async () => {
     dashboard = await Dashboard.start();
+    dashboard.expectFailures(/status of 404 .*\/missing/);
     await createStreams(
       dashboard.picoUrl,
       Array.from({ length: NAMES }, (_, index) => `/many/${String(index).padStart(6, "0")}`),
