@@ -8,7 +8,7 @@ import { startElasticMq, startPico } from "./servers.ts";
 const SEED_COUNT = process.env.PICO_TEST_SQS_LONG === "true" ? 200 : 6;
 const STEPS_PER_SEED = 80;
 
-/** What we respond in each step that differs, by the reason. `docs/guides/sqs.md` lists these differences. */
+/** What we respond in each step that differs, by the reason. */
 const KNOWN_DIFFERENCES: Readonly<Record<string, Readonly<Record<string, unknown>>>> = {
   "we reject what SQS rejects, and ElasticMQ accepts it": {
     "create with an unknown attribute": "InvalidAttributeName",

@@ -307,7 +307,7 @@ const UPLOADS: readonly MetricDefinition[] = [
     ({ merging }) => merging.bytesDropped,
   ),
   coreCounter("pico_dead_objects_total", "Data objects destroyed without a merge", ({ merging }) => merging.deadObjectCount),
-  coreGauge("pico_compaction_unusable_objects", "Data objects that cannot be compacted", ({ merging }) => merging.unusableCount),
+  coreGauge("pico_compaction_unusable_objects", "Data objects that cannot be merged", ({ merging }) => merging.unusableCount),
   coreCounter("pico_removed_objects_total", "Destroyed data objects that this process deleted", ({ gc }) => gc.removedCount),
   coreCounter(
     "pico_removal_refusals_total",

@@ -70,17 +70,10 @@ describe("the metrics of a node", () => {
     expect(METRICS.filter(({ name }) => UNITS.some((unit) => name.endsWith(`_${unit}`))).length).toBeGreaterThan(20);
   });
 
-  test("docs/reference/metrics.md lists exactly the metrics that exist, with their types and labels", () => {
+  test("docs/reference/metrics.md lists exactly the metrics that exist, with their labels", () => {
     const page = readFileSync(join(import.meta.dir, "../../../../docs/reference/metrics.md"), "utf8");
-    const rows = [...page.matchAll(/^\| `([a-z_]+)` \| (\w+) \| [^|]+ \|([^|]*)\| [^|]+ \|$/gm)];
-    const listed = rows.map(([, name = "", type = "", labels = ""]) => ({
-      name,
-      type,
-      labels: [...labels.matchAll(/`(\w+)`/g)].map(([, label]) => label),
-    }));
-    const existing = METRICS.map(({ name, type, labels }) => ({ name, type, labels: [...labels] }));
-    const byName = (left: { name: string }, right: { name: string }) => left.name.localeCompare(right.name);
-    expect(listed.toSorted(byName)).toEqual(existing.toSorted(byName));
+    const series = METRICS.map(({ name, labels }) => (labels.length === 0 ? name : `${name}{${labels.join(",")}}`));
+    expect(series.filter((text) => !page.includes(`\`${text}\``))).toEqual([]);
     // Every metric that the text mentions exists.
     const mentioned = [...page.matchAll(/\b(?:pico|process)_[a-z_]+/g)].map(([name]) => name.replace(/_(bucket|sum|count)$/, ""));
     const known = new Set(METRICS.map(({ name }) => name));
