@@ -8,6 +8,8 @@ import { type CoordinatingCore, CoordinatorSampler, SAMPLED_MAX } from "./coordi
 
 /** A check loads an idle queue, which then stays in memory for a minute. */
 const CHECKS_PER_ROUND = 100;
+/** A load may read the bucket, so a queue that was empty is left alone for this long. */
+const EMPTY_CHECK_MS = 600_000;
 const TROUBLE_AGE_MS = 600_000;
 const TROUBLE_HELD_BYTES = 100 * MIB;
 /** How long a queue has metrics after its dead or lost messages have increased. */
@@ -33,6 +35,7 @@ type Sample = QueueSample & { readonly createdAtMs: number };
 
 interface Checked {
   readonly sample: Sample;
+  readonly nextCheckMs: number;
   readonly increase: { readonly from: Pick<QueueSample, "dead" | "lost">; readonly firstMs: number; readonly lastMs: number } | null;
 }
 
@@ -56,7 +59,8 @@ export class QueueSampler extends CoordinatorSampler<SampledCore, Sample> {
   protected override async sampleOthers(core: SampledCore, first: readonly string[]): Promise<Sample[]> {
     if (this.#unchecked.length === 0) {
       const all = core.metadata.view.listStreams(this.prefix, null, Number.POSITIVE_INFINITY).map(({ name }) => name);
-      this.#unchecked = [...new Set([...all.slice(SAMPLED_MAX), ...this.#checked.keys()])].reverse();
+      const isDue = (name: string): boolean => (this.#checked.get(name)?.nextCheckMs ?? 0) <= this.clock.monotonicMs();
+      this.#unchecked = [...new Set([...all.slice(SAMPLED_MAX), ...this.#checked.keys()])].filter(isDue).reverse();
     }
     const troubled = this.#troubled().map(({ queue }) => queueStreamName(queue));
     for (const name of new Set([...troubled, ...this.#unchecked.splice(-CHECKS_PER_ROUND)])) {
@@ -74,7 +78,8 @@ export class QueueSampler extends CoordinatorSampler<SampledCore, Sample> {
     const { dead, lost } = known?.sample ?? (sample.createdAtMs >= this.#startedAtMs ? { dead: 0, lost: 0 } : sample);
     let increase = known?.increase && nowMs - known.increase.lastMs < INCREASE_SHOWN_MS ? known.increase : null;
     if (sample.dead > dead || sample.lost > lost) increase = { from: { dead, lost }, firstMs: nowMs, ...increase, lastMs: nowMs };
-    this.#checked.set(name, { sample, increase });
+    const isEmpty = sample.ready + sample.leased + sample.delayed === 0;
+    this.#checked.set(name, { sample, increase, nextCheckMs: isEmpty ? nowMs + EMPTY_CHECK_MS : nowMs });
   }
 
   #troubled(): Sample[] {

@@ -6,9 +6,13 @@ import { silentLog } from "../../../support/silent-log.ts";
 
 test("queues beyond the first have metrics while they are in trouble", async () => {
   const names = Array.from({ length: 500 }, (_, at) => `q${at}`);
-  const counts: Record<string, object> = { q499: { stalled: "full" }, q300: { dead: 2 } };
+  const counts: Record<string, object> = { q499: { stalled: "full" }, q300: { ready: 1, dead: 2 } };
   const listStreams = (prefix: string, _: null, limit: number) => names.slice(0, limit).map((name) => ({ name: prefix + name }));
-  const describe = async (queue: string) => ({ stalled: null, dead: 0, lost: 0, oldestAgeMs: 0, createdAtMs: -1, ...counts[queue] });
+  let emptyChecks = 0;
+  const describe = async (queue: string) => {
+    if (queue === "q400") emptyChecks += 1;
+    return { stalled: null, ready: 0, leased: 0, delayed: 0, dead: 0, lost: 0, oldestAgeMs: 0, createdAtMs: -1, ...counts[queue] };
+  };
   const core = { isReady: true, metadata: { view: { listStreams } }, router: { route: () => ({ kind: "here" }) }, queues: { describe } };
   const clock = new ManualClock();
   const sampler = new QueueSampler(clock, silentLog, () => core as unknown as SampledCore);
@@ -23,5 +27,7 @@ test("queues beyond the first have metrics while they are in trouble", async () 
   expect(await othersAfter(4)).toMatchObject([{ queue: "q300", dead: 2 }]);
   expect(await othersAfter(8)).toMatchObject([{ queue: "q300", dead: 3 }]);
   expect(await othersAfter(240)).toEqual([]);
+  // Once in every ten of these 64 minutes.
+  expect(emptyChecks).toBe(7);
   sampler.stop();
 });
