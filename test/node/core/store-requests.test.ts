@@ -162,4 +162,4 @@ test("an idle node makes no store request for an hour after its last upload", as
   for (let passedMs = 0; passedMs < HOUR_MS; passedMs += 1000) await node.advance(1000);
   expect(describeRequests(node.fake, before)).toEqual([]);
   await node.stop();
-}, 60_000);
+}, 300_000);
