@@ -44,7 +44,8 @@ export class FileChecker {
 
   /** Call it for each applied command, in log order. */
   noteApplied(command: Command): void {
-    if (command.type === "commit_table") this.tables?.checkCommit(command, this.#names.get(command.scopeId) ?? "");
+    if (command.type === "commit_table" || command.type === "commit_backfill")
+      this.tables?.checkCommit(command, this.#names.get(command.scopeId) ?? "");
     if (command.type !== "set_files" || command.change.format === undefined) return;
     const { scopeId, change } = command;
     const { state } = this.deps.checker;

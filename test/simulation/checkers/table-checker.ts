@@ -45,7 +45,7 @@ export class TableChecker {
     if (key.endsWith(".parquet")) this.world.trace.count("table file deleted");
   }
 
-  checkCommit({ scopeId, tableId, version }: CommandOf<"commit_table">, name: string): void {
+  checkCommit({ scopeId, tableId, version }: CommandOf<"commit_table" | "commit_backfill">, name: string): void {
     const { world, root } = this;
     const needed = new Set<string>();
     const read = (url: string): Uint8Array => {
