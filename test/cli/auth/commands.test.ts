@@ -182,9 +182,7 @@ test(
   async () => {
     await user.ok("create /limited/s");
     const flags = "--prefix /limited/ --read --write";
-    expect(await user.run(`admin tokens issue limited ${flags} --read-bytes-per-sec fast`)).toMatchObject(
-      failure("is not a size", 2),
-    );
+    expect(await user.run(`admin tokens issue limited ${flags} --read-bytes-per-sec fast`)).toMatchObject(failure("is not a size", 2));
     const token = await user.ok(`admin tokens issue limited ${flags} --append-bytes-per-sec 1MiB --payload-bytes-max 0`);
     expect(await user.ok("admin tokens ls")).toContain("expires=never appendBytesPerSec=1048576 payloadBytesMax=0 issuedBy=root");
     const signed = await user.ok(`auth sign /limited/s --ops head,append --subject u1 --requests-per-sec 1 --token ${token}`);

@@ -25,6 +25,7 @@ describeInBrowser("schedules and limits", () => {
       await click("Add schedule");
       await page.getByLabel("Name", { exact: true }).fill(`a/b?${HOSTILE}`);
       await page.getByLabel("Body").fill(HOSTILE);
+      dashboard.expectFailures(/status of 400.*\/schedules\//);
       await page.getByLabel("Cron expression").fill("0 25 * * *");
       await click("Save");
       await page.getByText('"25" is not a valid hour').waitFor();

@@ -165,7 +165,8 @@ describe.each(["one node", "two nodes"] as const)("%s", (setup) => {
     const wakes = receiver.calls.map((call) => call.wake);
     expect(wakes.slice(-2).map(pendingOf)).toEqual([["events/a 0-1"], ["events/a 1-2"]]);
     expect(wakes.at(-2)?.wake_id).toBe(wake.wake_id);
-    expect(wake.callback_url).toBe(`${first}${requests.root}/__ds/subscriptions/s/callback`);
+    // The first node has no slots, so the balancer may have moved the subscription already.
+    expect(wake.callback_url).toBeOneOf([first, second].map((base) => `${base}${requests.root}/__ds/subscriptions/s/callback`));
   });
 
   test("the same configuration is confirmed, another is a conflict, and the list has the id", async () => {
