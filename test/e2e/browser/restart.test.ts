@@ -57,7 +57,7 @@ describeInBrowser("a node that dies and restarts", () => {
       await dashboard.restart();
       await appendRange(20, 60);
       for (const page of [overview, live]) {
-        await page.getByText("Ready", { exact: true }).waitFor();
+        await page.locator("#status-pill").getByText("Ready", { exact: true }).waitFor();
         await until(page, 'document.documentElement.dataset.link === "live"');
       }
       await expectLines(60);
