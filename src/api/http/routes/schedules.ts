@@ -22,7 +22,8 @@ const timingFields = {
   everyMs: Omissible(t.Integer({ ...SCHEDULE_EVERY_MS, description: "An interval, instead of `cron`" })),
 };
 const Text = Omissible(t.String());
-const messageFields = { body: Text, body_b64: Text, key: Text, key_b64: Text, headers: Omissible(t.Array(t.Unknown())) };
+const body = t.Optional(Nullable(t.String({ description: "The text of the message" }), "if it has no body"));
+const messageFields = { body, body_b64: Text, key: Text, key_b64: Text, headers: Omissible(t.Array(t.Unknown())) };
 const ScheduleDocument = t.Object({
   name: t.String(),
   ...timingFields,
