@@ -5,6 +5,7 @@
 
 import type { LogRow, SqlStore } from "../../../io/sql/sql-store.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { formatRegistration } from "../../../lib/identity/registration.ts";
 import type { Command } from "../../../metadata/commands/command.ts";
 import { decodeBatch } from "../../../metadata/commands/command-format.ts";
 import { MetadataLog } from "../../../metadata/metadata-log.ts";
@@ -102,12 +103,13 @@ export class RestoredLog {
     const { sql, snapshotIndex } = this;
     let identity = snapshotIndex === 0 ? null : await this.#importSnapshot();
     let rows = 0;
+    const renumber = repeatRenumberer();
     const from = Math.max(1, snapshotIndex);
     const end = await readMirroredLog(store, clusterId, contents.chunks, from, async (logRows, clusterIdentity) => {
       if (identity === null) await sql.open(clusterIdentity);
       identity ??= clusterIdentity;
       if (identity !== clusterIdentity) throw new PicoError("corrupt", `two databases were mirrored below ${mirrorPrefix(clusterId)}`, {});
-      await sql.importPart({ snapshotRows: [], snapshotHead: null, logRows });
+      await sql.importPart({ snapshotRows: [], snapshotHead: null, logRows: logRows.map(renumber) });
       this.#recordCreatedIds(logRows);
       rows += logRows.length;
       onProgress({ step: "log", done: rows });
@@ -157,6 +159,23 @@ export class RestoredLog {
     await sql.importPart({ snapshotRows: [], snapshotHead: manifest.head, logRows: [] });
     return manifest.clusterIdentity;
   }
+}
+
+/**
+ * A delayed retry of a batch enters the log again if its first row has been truncated. The mirror then has both rows, but a database
+ * accepts each batch only once. So the repeat gets a number that is out of sequence, with which it changes nothing, as before.
+ */
+export function repeatRenumberer(): (row: LogRow) => LogRow {
+  const lastBatches = new Map<string, number>();
+  let unusedBatch = 2 ** 31 - 1;
+  return (row) => {
+    const proposer = formatRegistration(row.proposer);
+    // Batch 0 registers, and can succeed after it was rejected once.
+    if (row.batch === 0) return row;
+    if (row.batch <= (lastBatches.get(proposer) ?? 0)) return { ...row, batch: unusedBatch-- };
+    lastBatches.set(proposer, row.batch);
+    return row;
+  };
 }
 
 function reasonsOf(chunks: readonly CorruptChunk[]): string {
