@@ -38,6 +38,8 @@ for (const id of BROKER_IDS.filter((each) => values.servers.split(",").includes(
   for (const partitions of values.partitions.split(",")) {
     const topic = `json-${partitions}`;
     await createTopic(broker, topic, Number(partitions));
+    // Kafka creates the logs after it has responded. A producer whose first batch arrives too early can retry it until it expires.
+    if (id !== "pico") await Bun.sleep(10 * Number(partitions));
     const load = { topic, eventsFile, codec: "lz4", rate: -1, records: records - warmUpRecords, warmUpRecords };
     for (const round of [1, 2]) {
       const produced = await measure(broker, () => produceJson(broker.port, load));
