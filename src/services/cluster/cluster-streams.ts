@@ -275,7 +275,7 @@ export class ClusterStreams {
       if (isPicoError(error, "not_found")) return null;
       throw error;
     });
-    // The payload is gone for good, so the dead letter has only the text that described it.
+    // The payload is permanently gone, so the dead letter has only the text that described it.
     if (stored === null) return { key, headers, body };
     const { path, ticket } = await payloads.reserve({ name, sizeBytes, sha256, contentType });
     const done = new AbortController();

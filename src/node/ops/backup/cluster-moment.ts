@@ -2,7 +2,7 @@
  * Copies the metadata and the WALs of all nodes into memory, as a power failure would have left them.
  *
  * With the WAL in the same database, one transaction reads both, so the copy is exactly one moment. Any other WALs are listed together
- * while the command log stands still. They then agree with the metadata, and with each other up to the duration of one request.
+ * while the command log is unchanged. They then agree with the metadata, and with each other up to the duration of one request.
  */
 import { inspectWal } from "../../../engine/recovery/wal-takeover.ts";
 import type { WalStore } from "../../../engine/wal/wal-store.ts";
