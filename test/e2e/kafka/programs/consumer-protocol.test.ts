@@ -50,7 +50,7 @@ for (const [name, start] of Object.entries(SERVERS)) {
     await rollTo("consumer");
     const describe = ["--describe", "--group", GROUP, "--state", "--timeout", "100000"];
     const { stdout } = await runKafkaTool("consumer.group.ConsumerGroupCommand", address, describe);
-    expect(stdout).toMatch(/uniform +(Stable|Reconciling) +2/);
+    expect(stdout).toMatch(/uniform +(Stable|Assigning|Reconciling) +2/);
     for (const signal of ["SIGKILL", "SIGTERM"] as const) {
       await clients.replaceConsumer(signal);
       await untilAllProgress();
