@@ -27,6 +27,7 @@ import { threadedCodec } from "../engine/objects/block-codec.ts";
 import { connectToRegistry } from "../io/registry-connection.ts";
 import { findEmbeddedAssets } from "../io/storage/file/embedded-assets.ts";
 import { openTlsSources, type TlsSettings, type TlsSources } from "../io/tls/sources.ts";
+import { sharedAbortController } from "../lib/async/shared-abort.ts";
 import { WorkQueue } from "../lib/async/work-queue.ts";
 import { sleep, systemClock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
@@ -120,7 +121,7 @@ class Node implements RunningNode {
   readonly #metrics: MetricsCollector;
   readonly #work = new WorkQueue(systemClock);
   readonly #builders = new BuilderThread(systemClock);
-  readonly #stopping = new AbortController();
+  readonly #stopping = sharedAbortController();
   readonly #startGate = new StartGate(systemClock);
   readonly #resolveStopped: (end: { readonly error: unknown }) => void;
   readonly #bound: Record<ListenerName | "sqs", string | null> = { pico: null, durableStreams: null, admin: null, kafka: null, sqs: null };

@@ -19,6 +19,7 @@ import type { RecoveryProgress } from "../../engine/recovery/self-recovery.ts";
 import { MemoryObjectStore } from "../../io/storage/memory-object-store.ts";
 import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
+import { sharedAbortController } from "../../lib/async/shared-abort.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
@@ -136,7 +137,7 @@ export class NodeCore {
     const { sql, clock, random, log } = deps;
     const { promise: failed, resolve: onFatal } = Promise.withResolvers<unknown>();
     const metadata = await MetadataLog.open({ store: sql, clock, random, logger: log, onFatal });
-    const stopping = new AbortController();
+    const stopping = sharedAbortController();
     const built = createComponents(deps, { metadata, stopping: stopping.signal, onFatal });
     return new NodeCore({ ...deps, ...built }, stopping, failed);
   }

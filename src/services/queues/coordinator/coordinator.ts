@@ -8,7 +8,7 @@
  */
 
 import { assert } from "../../../lib/assert.ts";
-import { type Clock, settlesWithin, type Timer } from "../../../lib/clock.ts";
+import { type Clock, POLL_TICK_MS, settlesWithin, type Timer } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -411,7 +411,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     if (atMs > this.#timerAtMs - 1) return;
     this.#timer?.cancel();
     this.#timerAtMs = atMs;
-    this.#timer = clock.schedule(Math.max(1, atMs - monotonicMs), () => this.#tick());
+    // The upkeep of all queues shares its wake-ups.
+    this.#timer = clock.schedule(Math.max(1, atMs - monotonicMs), () => this.#tick(), atMs === this.#upkeepAtMs ? "poll" : undefined);
   }
 
   async #fillForWaiters(): Promise<void> {
@@ -429,7 +430,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   #tick(): void {
     const nowMs = this.deps.clock.monotonicMs();
     this.#timerAtMs = Number.POSITIVE_INFINITY;
-    if (nowMs >= this.#upkeepAtMs - 1) {
+    if (nowMs >= this.#upkeepAtMs - POLL_TICK_MS) {
       this.#upkeepAtMs = nowMs + UPKEEP_MS;
       this.#keepUp(nowMs);
     }

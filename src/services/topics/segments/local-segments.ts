@@ -172,12 +172,15 @@ export class LocalSegments implements SegmentHandlers {
   }
 
   async wait({ parts, timeoutMs }: SegmentRequests["wait"], signal: AbortSignal): Promise<PartResults<"wait">> {
+    const waitFor = (part: ReadPart, until: AbortSignal) =>
+      this.#attempt(part, () => this.deps.streams.wait(part.streamId, part.from, timeoutMs, until).then(() => null));
+    // Each idle queue has such a wait, and with no other part to end, it needs no signal of its own.
+    if (parts.length === 1) return Promise.all(parts.map((part) => waitFor(part, signal)));
     const done = new AbortController();
     const end = () => done.abort();
     signal.addEventListener("abort", end, { once: true });
     if (signal.aborted) end();
-    const waitFor = (part: ReadPart) => this.deps.streams.wait(part.streamId, part.from, timeoutMs, done.signal).then(() => null);
-    const results = parts.map((part) => this.#attempt(part, () => waitFor(part)).finally(end));
+    const results = parts.map((part) => waitFor(part, done.signal).finally(end));
     return Promise.all(results).finally(() => signal.removeEventListener("abort", end));
   }
 
