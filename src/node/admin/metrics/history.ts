@@ -4,13 +4,15 @@ import { SAMPLE_INTERVAL_MS } from "./coordinator-sampler.ts";
 const KEPT_MS = 3_600_000;
 export const SERIES_MAX = 300;
 const TREND_MS = 300_000;
+/** A row has this many counts at most. An age follows them, which rises even if nothing happens. */
+const COUNTS_MAX = 3;
 
 /** The time, and then the values. The first value is the one whose growth matters. */
 export type HistoryRow = [atMs: number, first: number, ...others: number[]];
 
 export class History {
-  /** The series that was active longest ago comes first. */
-  readonly #series = new Map<string, { readonly rows: HistoryRow[]; readonly activeAtMs: number }>();
+  /** The series that changed longest ago comes first. */
+  readonly #series = new Map<string, { readonly rows: HistoryRow[]; readonly changedAtMs: number }>();
 
   names(): string[] {
     return [...this.#series.keys()];
@@ -20,24 +22,28 @@ export class History {
     return this.#series.get(name)?.rows ?? [];
   }
 
-  /** A series begins with a value above zero, and ends an hour after its last. If there is no room, it replaces one that is idle. */
+  /**
+   * A series begins with a value above zero, and ends an hour after its last. If there is no room, it replaces one that has stood still,
+   * such as that of an abandoned group.
+   */
   add(name: string, row: HistoryRow): void {
     const [atMs, ...values] = row;
     const rows = this.rowsOf(name);
+    const [, ...previous] = rows.at(-1) ?? [];
     rows.push(row);
-    if (values.every((value) => value === 0)) return;
+    if (values.slice(0, COUNTS_MAX).every((value, at) => value === (previous[at] ?? 0))) return;
     if (!this.#series.delete(name) && this.#series.size === SERIES_MAX) {
       const [oldest] = this.#series;
-      if (oldest === undefined || atMs - oldest[1].activeAtMs < TREND_MS) return;
+      if (oldest === undefined || atMs - oldest[1].changedAtMs < TREND_MS) return;
       this.#series.delete(oldest[0]);
     }
-    this.#series.set(name, { rows, activeAtMs: atMs });
+    this.#series.set(name, { rows, changedAtMs: atMs });
   }
 
   expire(atMs: number): void {
-    for (const [name, { rows, activeAtMs }] of this.#series) {
-      if (atMs - activeAtMs > KEPT_MS) this.#series.delete(name);
+    for (const [name, { rows }] of this.#series) {
       while (atMs - (rows[0]?.[0] ?? atMs) > KEPT_MS) rows.shift();
+      if (rows.every((row) => row.every((value, at) => at === 0 || value === 0))) this.#series.delete(name);
     }
   }
 

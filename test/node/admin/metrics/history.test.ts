@@ -21,10 +21,11 @@ test("a series keeps an hour, and ends an hour after its last activity", () => {
   expect([history.names(), history.rowsOf("busy").length]).toEqual([["busy"], 61]);
 });
 
-test("a new series displaces only an idle one", () => {
+test("a new series displaces only one that has stood still", () => {
   const history = new History();
   for (let index = 0; index <= SERIES_MAX; index++) history.add(`s${index}`, [0, 1]);
-  for (const name of ["s0", "new"]) history.add(name, [10 * MINUTE_MS, 1]);
+  for (const name of history.names()) history.add(name, [10 * MINUTE_MS, name === "s0" ? 2 : 1]);
+  history.add("new", [10 * MINUTE_MS, 1]);
   expect(["s0", "s1", `s${SERIES_MAX}`, "new"].map((name) => history.rowsOf(name).length)).toEqual([2, 0, 0, 1]);
 });
 
