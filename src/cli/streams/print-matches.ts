@@ -1,19 +1,22 @@
-/** `pico read` with filters, which the server applies. */
+/** `pico read` with filters. The server applies them, unless the read follows the tail or starts at a position. */
 import { pathOf, withQuery } from "../../client/core/stream-path.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
-import { readJsonRecord } from "../../client/pico/records.ts";
+import { type PicoRecord, readJsonRecord } from "../../client/pico/records.ts";
 import { TopicRecord } from "../../client/pico/topic-page.ts";
+import { runInline } from "../../lib/async/work-queue.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
+import { compileFilter } from "../../services/search/record-filter.ts";
 import { readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { unsupported } from "../framework/format-error.ts";
-import { printPage } from "../output/record-lines.ts";
+import { printPage, shownPart } from "../output/record-lines.ts";
 import { openPayloadSaver } from "../payload/save.ts";
 import { readPart } from "./part-flags.ts";
+import { printRecords } from "./print-records.ts";
 import { parseTime, readRecordFormat } from "./read-flags.ts";
 
 export const FILTER_FLAGS: readonly FlagDefinition[] = [
@@ -27,9 +30,12 @@ export const FILTER_FLAGS: readonly FlagDefinition[] = [
 /** `filters` are those of `FILTER_FLAGS` that are given. Resolves with the exit code. */
 export async function printMatches(call: CommandCall, filters: readonly string[]): Promise<number> {
   const { operands, values, self } = call;
-  values.assertAtMostOne([...filters.slice(0, 1), "--from", "--last", "--position", "--group", "--follow", "--no-decode"]);
+  const unsearchable = ["--from", "--position", "--follow", "--no-decode"].filter((flag) => values.isGiven(flag));
+  values.assertAtMostOne([...filters.slice(0, 1), "--last", "--group"]);
+  values.assertAtMostOne(["--until", ...unsearchable.slice(0, 1)]);
   const settings = await readClientSettings(values, self);
   if (settings.protocol === "ds") throw unsupported(`${filters[0]}: Durable Streams cannot search; use --protocol pico`);
+  if (unsearchable.length > 0) return printRecords(call, "start", compileLocalFilter(call));
   const format = readRecordFormat(values, settings.protocol);
   const notice = new OutageNotice(self, readRetryMs(values));
   const saver = openPayloadSaver(call, settings, notice);
@@ -53,4 +59,15 @@ export async function printMatches(call: CommandCall, filters: readonly string[]
   }
   if (page.skipped > 0) self.errors.write(`pico: skipped ${page.skipped} of the records, as undecodable or too large for --where\n`);
   return 0;
+}
+
+function compileLocalFilter({ values, self }: CommandCall): (record: PicoRecord) => boolean {
+  const given = (flag: string): string[] => values.list(flag).map(({ text }) => text);
+  const filter = compileFilter({ key: given("--key")[0], text: given("--text")[0], header: given("--header"), where: given("--where") });
+  return (record) => {
+    const isMatch = runInline(filter({ key: shownPart(record, "key"), headers: record.headers, body: shownPart(record, "body") }));
+    if (isMatch === null || (!isMatch && record.decoded?.error !== undefined))
+      self.errors.write(`pico: skipped record ${record.seq}, as undecodable or too large for --where\n`);
+    return isMatch === true;
+  };
 }

@@ -2,6 +2,7 @@
 
 import { isStreamError } from "../../client/core/stream-error.ts";
 import type { From } from "../../client/core/stream-handle.ts";
+import type { PicoRecord } from "../../client/pico/records.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import type { TopicPage } from "../../client/pico/topic-page.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -9,19 +10,26 @@ import { readClientSettings, readRetryMs } from "../connection/client-flags.ts";
 import { openPicoTopic, openStream, openTopic } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import { CLI_PAGE_BYTES } from "../connection/pico-stream-client.ts";
+import type { ReadPage } from "../connection/stream-client.ts";
 import { requireTopic } from "../connection/topic-detection.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
 import { invalidFlagValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { EXIT_CODE_INTERRUPTED, OutputClosed, type ProgramProcess } from "../framework/program-process.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
-import { printPage, type RecordFormat } from "../output/record-lines.ts";
-import { openPayloadSaver, type PayloadSaver } from "../payload/save.ts";
+import { printPage } from "../output/record-lines.ts";
+import { openPayloadSaver } from "../payload/save.ts";
 import { partRequired, readPart } from "./part-flags.ts";
 import { readRecordFormat, readStart } from "./read-flags.ts";
 
+type PagePrinter = (page: ReadPage, signal?: AbortSignal) => Promise<void>;
+
 /** `defaultStart` applies if no flag gives a start. Resolves with the exit code. */
-export async function printRecords(call: CommandCall, defaultStart: "start" | "tail"): Promise<number> {
+export async function printRecords(
+  call: CommandCall,
+  defaultStart: "start" | "tail",
+  accepts: (record: PicoRecord) => boolean = () => true,
+): Promise<number> {
   const { operands, values, self } = call;
   const [name = ""] = operands;
   const settings = await readClientSettings(values, self);
@@ -32,10 +40,13 @@ export async function printRecords(call: CommandCall, defaultStart: "start" | "t
   const part = readPart(values);
   const notice = new OutageNotice(self, readRetryMs(values));
   const saver = openPayloadSaver(call, settings, notice);
+  const print: PagePrinter = async (whole, signal) => {
+    const page = "records" in whole ? { records: whole.records.filter(accepts) } : whole;
+    await saver?.save(page, signal);
+    await printPage(self, page, format);
+  };
   const printTopic = (from: From<string>) =>
-    printTopicPages(self, format, saver, (signal) =>
-      topicPages(openPicoTopic(settings, name, notice), from, isFollowing, { decode, signal }),
-    );
+    printTopicPages(self, print, (signal) => topicPages(openPicoTopic(settings, name, notice), from, isFollowing, { decode, signal }));
 
   const position = values.text("--position");
   if (position !== null) {
@@ -53,8 +64,7 @@ export async function printRecords(call: CommandCall, defaultStart: "start" | "t
       ? stream.tail(isFollowing, decode)
       : stream.read(start, isFollowing, decode)) {
       hasStarted = true;
-      await saver?.save(page);
-      await printPage(self, page, format);
+      await print(page);
     }
     return 0;
   } catch (error) {
@@ -93,8 +103,7 @@ async function* topicPages(
 /** Prints the pages, and then the position after the last one. A first interrupt lets the current page finish, so that the two agree. */
 async function printTopicPages(
   self: ProgramProcess,
-  format: RecordFormat,
-  saver: PayloadSaver | null,
+  print: PagePrinter,
   read: (signal: AbortSignal) => AsyncIterable<TopicPage>,
 ): Promise<number> {
   const stopping = new AbortController();
@@ -102,8 +111,7 @@ async function printTopicPages(
   let position: string | null = null;
   try {
     for await (const page of read(stopping.signal)) {
-      await saver?.save(page, stopping.signal);
-      await printPage(self, page, format);
+      await print(page, stopping.signal);
       position = page.next;
     }
     return 0;

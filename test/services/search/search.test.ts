@@ -38,6 +38,7 @@ test.each([{}, { partitions: 8 }])("finds each match once in %j, and begins with
     expect([searched - 1, total]).toEqual([records[0]?.seq ?? -1, 100]);
   }
   expect((await succeed(`read ${name} --key k3 --where .n>20 --where .n<40 --since 1h --raw`)).output).toBe('{"n":23}\n{"n":33}\n');
+  expect((await succeed(`read ${name} --key k3 --where .n>80 --from 0 --raw`)).output).toBe('{"n":83}\n{"n":93}\n');
   expect((await succeed(`read ${name} --until 1h`)).output).toBe("");
 });
 
@@ -82,6 +83,16 @@ test("finds a text or a header in one batch of several", async () => {
   for (const records of [orders(5), [...orders(3000), rare], orders(5)]) await client().topic("/batches").append(records);
   for (const query of ["text=zürich", "text=a/b", "text=TRACE", 'text={"N":-', 'text=ICH"}', "header=trace", "header=trace=A=b"])
     expect(await numbersFrom(`/batches?${query}`)).toEqual([-1]);
+});
+
+test("--follow prints old and new matches", async () => {
+  await succeed("create /followed");
+  const stream = client().stream("/followed");
+  await stream.append(orders(10));
+  const reading = succeed("read /followed --key k1 --follow --raw");
+  await stream.append(orders(10, 10));
+  await stream.close();
+  expect((await reading).output).toBe('{"n":1}\n{"n":11}\n');
 });
 
 test("refuses what it cannot do", async () => {
