@@ -34,7 +34,7 @@ import { LogCache } from "./log-cache/log-cache.ts";
 import type { EntryCompletion } from "./log-cache/pending-appends.ts";
 import type { StreamLog } from "./log-cache/stream-log.ts";
 import { BlockCache } from "./read/block-cache.ts";
-import { SIZE_SEARCH_CACHE_BYTES } from "./read/limits.ts";
+import { SCAN_CACHE_BYTES, SCAN_SLICE_BYTES, SIZE_SEARCH_CACHE_BYTES } from "./read/limits.ts";
 import type { ObjectReader } from "./read/object-reader.ts";
 import type { PageBuilder } from "./read/page-builder.ts";
 import { PageCache } from "./read/page-cache.ts";
@@ -117,6 +117,7 @@ export class Engine {
   readonly trimmer: WalTrimmer;
   readonly sizes: StreamSizes;
   readonly #reader: StreamReader;
+  readonly #scanReader: StreamReader;
   readonly #sizeSearch: SizeSearch;
   readonly #deps: EngineDeps;
   #writer: WalWriter | null = null;
@@ -132,7 +133,10 @@ export class Engine {
   constructor(deps: EngineDeps) {
     this.#deps = deps;
     this.cache = new LogCache(deps.settings.logCacheBytes);
-    this.#reader = new StreamReader(this.cache, deps.metadata, deps.readers, () => new Promise((resolve) => deps.clock.soon(resolve)));
+    this.#reader = this.#readerOf(deps.readers);
+    // Most of these blocks are evicted young, so they need none of the governor's blocking collections.
+    const scanCache = new BlockCache(Math.min(SCAN_CACHE_BYTES, deps.readers.cache.bytesMax));
+    this.#scanReader = this.#readerOf(deps.readers.withCache(scanCache, SCAN_SLICE_BYTES));
     const { clock, log, metadata, wal, deleteGuard, isCleaner, settings } = deps;
     const sizeReaders = deps.readers.withCache(new BlockCache(SIZE_SEARCH_CACHE_BYTES));
     this.#sizeSearch = new SizeSearch(new StreamReader(this.cache, metadata, sizeReaders), sizeReaders, clock);
@@ -363,8 +367,8 @@ export class Engine {
   }
 
   /** Reads a page of a stream's committed records. Usually returns synchronously if the log cache holds the page. */
-  read(entry: StreamEntry, bounds: PageBounds): PageBuilder | Promise<PageBuilder> {
-    return this.#reader.read(entry, bounds);
+  read(entry: StreamEntry, bounds: PageBounds, isScan = false): PageBuilder | Promise<PageBuilder> {
+    return (isScan ? this.#scanReader : this.#reader).read(entry, bounds);
   }
 
   /** Whether a transaction may have aborted below `end`, which must be stable, in the stream or its sources. */
@@ -379,8 +383,11 @@ export class Engine {
 
   /** Returns a reader with caches of its own, so that a long scan evicts nothing that clients read. */
   openScanReader(cacheBytes: number): Pick<StreamReader, "read"> {
-    const { metadata, readers, clock, memory } = this.#deps;
-    const objects = readers.withCache(new BlockCache(cacheBytes, memory));
+    return this.#readerOf(this.#deps.readers.withCache(new BlockCache(cacheBytes, this.#deps.memory)));
+  }
+
+  #readerOf(objects: EngineDeps["readers"]): StreamReader {
+    const { metadata, clock } = this.#deps;
     return new StreamReader(this.cache, metadata, objects, () => new Promise((resolve) => clock.soon(resolve)));
   }
 

@@ -44,6 +44,8 @@ export interface BlockLoaderOptions {
   readonly codec?: BlockCodec | undefined;
   /** @default LARGE_READS_BYTES_MAX */
   readonly largeReadsBytesMax?: number | undefined;
+  /** How much to decompress in one turn of the event loop while the node is not busy. */
+  readonly sliceBytes?: number | undefined;
 }
 
 export class BlockLoader {
@@ -53,6 +55,7 @@ export class BlockLoader {
   /** Limits memory use when hundreds of readers request large records at the same time. */
   readonly #largeReads: Semaphore;
   readonly #codec: BlockCodec;
+  readonly #sliceBytes: number | undefined;
   /** Prefetches decompress one after another, so that a turn of the event loop has one slice of that work at most. */
   #lastPrefetchDecoded: Promise<unknown> = Promise.resolve();
 
@@ -61,9 +64,10 @@ export class BlockLoader {
     private readonly cache: BlockCache,
     private readonly clusterId: string,
     private readonly clock: Clock,
-    { codec = inlineCodec, largeReadsBytesMax = LARGE_READS_BYTES_MAX }: BlockLoaderOptions,
+    { codec = inlineCodec, largeReadsBytesMax = LARGE_READS_BYTES_MAX, sliceBytes }: BlockLoaderOptions,
   ) {
     this.#codec = codec;
+    this.#sliceBytes = sliceBytes;
     this.#largeReads = new Semaphore(largeReadsBytesMax);
   }
 
@@ -204,7 +208,7 @@ export class BlockLoader {
   /** Verifies the adjacent blocks in `stored`, and decompresses those that are compressed. */
   async #decode(target: Target, entries: readonly IndexEntry[], stored: Uint8Array): Promise<readonly Uint8Array[]> {
     const first = entries[0]?.position ?? 0;
-    const slices = new TimeSlicer(this.clock);
+    const slices = new TimeSlicer(this.clock, null, this.#sliceBytes !== undefined, this.#sliceBytes);
     const blocks: Uint8Array[] = [];
     for (const entry of entries) {
       const [start, end] = [entry.position, entry.position + entry.length];

@@ -1,5 +1,5 @@
 /** Limits and defaults of `engine/read/`. */
-import { MIB } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/limits.ts";
 
 /** How many data objects one search for a stream reads concurrently. */
 export const OBJECT_READS_MAX = 32;
@@ -18,3 +18,6 @@ export const READ_AHEAD_REQUEST_BYTES = 4 * MIB;
 export const PRELOAD_REQUEST_BYTES = 1 * MIB;
 /** Searches by size may visit every object of a long stream. They have their own block cache, so that they evict nothing of readers. */
 export const SIZE_SEARCH_CACHE_BYTES = 4 * MIB;
+/** The same for searches of records. They also decompress little in each turn of the event loop, because an append takes several turns. */
+export const SCAN_CACHE_BYTES = 16 * MIB;
+export const SCAN_SLICE_BYTES = 32 * KIB;

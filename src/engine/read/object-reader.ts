@@ -72,8 +72,8 @@ export class ObjectReader {
   }
 
   /** Returns a reader of the same store that uses another cache. */
-  withCache(cache: BlockCache): ObjectReader {
-    return new ObjectReader(this.store, cache, this.clusterId, this.clock, this.options);
+  withCache(cache: BlockCache, sliceBytes?: number): ObjectReader {
+    return new ObjectReader(this.store, cache, this.clusterId, this.clock, { ...this.options, sliceBytes });
   }
 
   /** Names the object for error messages, by its key in the store. */

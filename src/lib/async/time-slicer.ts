@@ -29,6 +29,7 @@ export class TimeSlicer {
     private readonly clock: Clock,
     private readonly throttle: Throttle | null = null,
     private readonly keepsUp = false,
+    private readonly sliceBytes: number = WORK_SLICE_BYTES,
   ) {
     this.#resumedMs = clock.monotonicMs();
   }
@@ -38,7 +39,7 @@ export class TimeSlicer {
     this.#bytes += bytes;
     this.#steps += 1;
     const isLong = this.clock.monotonicMs() - this.#resumedMs >= WORK_SLICE_MS;
-    if (!isLong && this.#bytes < WORK_SLICE_BYTES * this.#scale && this.#steps < WORK_SLICE_STEPS * this.#scale) return null;
+    if (!isLong && this.#bytes < this.sliceBytes * this.#scale && this.#steps < WORK_SLICE_STEPS * this.#scale) return null;
     this.#bytes = 0;
     this.#steps = 0;
     return this.#pause();

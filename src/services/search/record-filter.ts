@@ -64,7 +64,7 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
     return headers.some(({ name }) => hasText(name));
   }
   const conditions = where.map(compileCondition);
-  const isExact = where.some((term) => /\d{16}|~\s*"?\d+"?\s*$/.test(term));
+  const isExact = where.some(needsAllDigits);
   return function* (record) {
     if (keys !== null && !keys.some((accepts) => accepts(record.key))) return false;
     if (!headers.every(({ name, accepts }) => record.headers.some((each) => each.name === name && accepts(each.value)))) return false;
@@ -82,10 +82,10 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
 }
 
 /**
- * Returns a test that rules out most stored records without allocating. It looks for a piece of ASCII that every match must have, by
- * Horspool's algorithm. Setting one bit in each byte ignores case.
+ * Returns a test that rules out most stored records before they are decoded. It looks for a piece of ASCII that every match must have, by
+ * Horspool's algorithm. Setting one bit in each byte ignores case. Conditions are then tested on the body alone.
  */
-export function compileQuickTest({ key, text, header }: FilterTerms): (cursor: RecordCursor) => boolean {
+export function compileQuickTest({ key, text, header, where }: FilterTerms): (cursor: RecordCursor) => boolean {
   const pieces = (text || key || header[0]?.split("=").at(-1) || "").split(ESCAPABLE);
   const piece = pieces.reduce((longest, each) => (each.length > longest.length ? each : longest)).slice(0, 32);
   const wanted = utf8Encoder.encode(piece).map((byte) => byte | CASE_BIT);
@@ -98,11 +98,19 @@ export function compileQuickTest({ key, text, header }: FilterTerms): (cursor: R
     }
     return false;
   };
-  return ({ batch: { bytes }, sizeBytes, extrasStart, metaEnd, bodyStart, bodyLength }) =>
-    piece === "" ||
-    sizeBytes > STEP_BYTES ||
-    occursIn(bytes, extrasStart, metaEnd) ||
-    (Boolean(text) && occursIn(bytes, bodyStart, bodyStart + bodyLength));
+  const hasPiece = ({ batch: { bytes }, extrasStart, metaEnd, bodyStart, bodyLength }: RecordCursor): boolean =>
+    piece === "" || occursIn(bytes, extrasStart, metaEnd) || (Boolean(text) && occursIn(bytes, bodyStart, bodyStart + bodyLength));
+  const conditions = where.map(compileCondition);
+  const isExact = where.some(needsAllDigits);
+  const meetsConditions = (cursor: RecordCursor): boolean => {
+    const value = parseJson(lenientDecoder.decode(cursor.body() ?? undefined), isExact);
+    return conditions.every((holds) => holds(value));
+  };
+  return (cursor) => cursor.sizeBytes > STEP_BYTES || (hasPiece(cursor) && (conditions.length === 0 || meetsConditions(cursor)));
+}
+
+function needsAllDigits(condition: string): boolean {
+  return /\d{16}|~\s*"?\d+"?\s*$/.test(condition);
 }
 
 function unescapeJson(text: string): string {
@@ -110,7 +118,8 @@ function unescapeJson(text: string): string {
 }
 
 function parseNumber(text: string): number | bigint | null {
-  return INTEGER.test(text) ? BigInt(text) : NUMBER.test(text) ? Number(text) : null;
+  if (!NUMBER.test(text)) return null;
+  return INTEGER.test(text) && !Number.isSafeInteger(Number(text)) ? BigInt(text) : Number(text);
 }
 
 function equalTo(text: string): (bytes: Uint8Array | null) => boolean {

@@ -133,7 +133,7 @@ export class Search {
   *#scan(entry: StreamEntry, { terms, sinceMs, untilMs, offset, end, bytesMax, matchesMax }: ScanRequest): Job<Scan> {
     const isStart = end === 0 || offset < entry.startOffset;
     const from = !isStart ? offset : sinceMs === null ? "start" : { sinceMs };
-    const page = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax }));
+    const page = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax, isScan: true }));
     const range = { from: page.from, next: page.next, end: page.isUpToDate ? page.next : end || page.info.nextOffset };
     const scan: Scan = { ...range, matches: [], skipped: 0, readBytes: 0, matchBytes: 0 };
     const [filter, mayMatch] = [compileFilter(terms), compileQuickTest(terms)];

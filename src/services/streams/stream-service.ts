@@ -183,6 +183,8 @@ export interface ReadRequest {
   readonly wrappedCodecs?: PageBounds["wrappedCodecs"];
   /** Reads up to the durable tail, and includes the records of open and aborted transactions. @default false */
   readonly isUncommitted?: boolean | undefined;
+  /** The page will not be read again, so it stays out of the caches that other readers use. @default false */
+  readonly isScan?: boolean | undefined;
 }
 
 /**

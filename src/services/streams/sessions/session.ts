@@ -397,11 +397,11 @@ export class StreamSession implements AppendState {
     }
     const end = Math.min(request.end ?? tail, tail);
     const generation = this.entry.base?.streamId;
-    const built = this.engine.read(this.entry, { from, end, recordsMax, bytesMax, wrappedCodecs, isUncommitted });
+    const built = this.engine.read(this.entry, { from, end, recordsMax, bytesMax, wrappedCodecs, isUncommitted }, request.isScan);
     const finish = (ready: PageBuilder) => {
       const page = this.#page(request, from, tail, ready);
-      // The session has ended, so nothing would release a cached page.
-      if (!this.log.isHeld) return page;
+      // If the session has ended, nothing would release a cached page.
+      if (!this.log.isHeld || request.isScan) return page;
       this.#lastPage = { page, request, tail };
       this.engine.pageCache.add(this, page.slices, bytesMax - ready.bytesLeft + ready.framingBytes * JSON_BYTES_PER_FRAMING_BYTE);
       return page;
