@@ -17,6 +17,7 @@ import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { FairShares, type Holder } from "../../../lib/fair-shares.ts";
 import { KIB, REQUEST_BODIES_BYTES_MAX } from "../../../lib/limits.ts";
+import { freeBuffer } from "../../../lib/memory.ts";
 import { parseStrictSize } from "../../../wire/integers.ts";
 import { type Exchange, holderOf } from "./exchange.ts";
 import { IDLE_SECONDS } from "./listener.ts";
@@ -232,6 +233,7 @@ export class RequestBodies {
         reservedBytes = capacity;
         const larger = new Uint8Array(capacity);
         larger.set(buffer);
+        freeBuffer(buffer);
         buffer = larger;
       }
       buffer.set(chunk, size);
