@@ -1,7 +1,7 @@
 /**
  * How long a search of a whole topic takes, and what it does to the latency of appends.
  *
- *   bun bench/search.ts [--records 1000000] [--rounds 2] [--source]
+ *   bun bench/search.ts [--records 1000000] [--rounds 4] [--source]
  *
  * The node is restarted after the records are written, so it reads them from its data objects.
  */
@@ -17,14 +17,14 @@ import { ourServer } from "./lib/subjects.ts";
 const RECORD_BYTES = 300;
 const BATCH_RECORDS = 2500;
 const PROBE_INTERVAL_MS = 4;
-const QUIET_MS = 3000;
+const QUIET_MS = 6000;
 /** Each matches one record. */
 const FILTERS = { key: "order-777", text: "Customer-777@", header: "trace=777", where: ".customer.id = 777" };
 
 const { values } = parseArgs({
   options: {
     records: { type: "string", default: "1000000" },
-    rounds: { type: "string", default: "2" },
+    rounds: { type: "string", default: "4" },
     source: { type: "boolean", default: false },
   },
 });

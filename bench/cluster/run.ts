@@ -28,7 +28,7 @@ const { values } = parseArgs({
   },
 });
 const JOB_COUNT = 10_000;
-const JOB_MS = 3000;
+const JOB_MS = 10_000;
 
 interface Setup {
   readonly bucket: CloudBucket;
@@ -43,7 +43,12 @@ async function measureRecords({ bucket, cluster, port }: Setup, rate: number, se
     const counts = await bucket.counts();
     const metrics = await Promise.all(cluster.nodes.map(({ admin }) => NodeMetrics.read(admin)));
     const sum = (name: string): number => metrics.reduce((total, node) => total + node.value(name), 0);
-    return { ...counts, walWrites: sum("pico_wal_segments_total"), walBytes: sum("pico_wal_written_bytes_total") };
+    return {
+      ...counts,
+      walWrites: sum("pico_wal_segments_total"),
+      walSeconds: sum("pico_wal_flush_duration_seconds_sum"),
+      walBytes: sum("pico_wal_written_bytes_total"),
+    };
   };
   let before = await sample();
   const onMeasuring = async (): Promise<void> => {
@@ -59,6 +64,7 @@ async function measureRecords({ bucket, cluster, port }: Setup, rate: number, se
     "p50 ms": p50Ms,
     "p99 ms": p99Ms,
     "WAL writes/s": perSecond("walWrites"),
+    "mean WAL write ms": (1000 * perSecond("walSeconds")) / perSecond("walWrites"),
     "WAL MiB/s": perSecond("walBytes") / MIB,
     "% produced across zones": (100 * produced[1]) / (produced[0] + produced[1]),
     "% consumed across zones": (100 * consumed[1]) / (consumed[0] + consumed[1]),

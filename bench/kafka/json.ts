@@ -1,9 +1,9 @@
 /**
  * Produces and consumes JSON with lz4, on PicoMQ and on Apache Kafka in turn, under Kafka's own performance tools.
  *
- *   bun bench/kafka/json.ts [--partitions 6,1000] [--records 1000000] [--servers pico,kafka] [--source]
+ *   bun bench/kafka/json.ts [--partitions 6,1000] [--records 2000000] [--rounds 3] [--servers pico,kafka] [--source]
  *
- * The first of two rounds warms up the server. Sizes are those of the JSON before compression, and CPU time includes uploads.
+ * An extra round warms up the servers. Sizes are those of the JSON before compression, and CPU time includes uploads.
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -13,13 +13,15 @@ import { describeMachine } from "../lib/machine.ts";
 import { cpuSecondsOf } from "../lib/process-stats.ts";
 import { renderTable } from "../lib/report.ts";
 import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";
+import { median, spread } from "../lib/statistics.ts";
 import { BROKER_IDS, type Broker, createTopic, settle, startBroker } from "./brokers.ts";
 import { consume, produceJson, type Throughput } from "./tools.ts";
 
 const { values } = parseArgs({
   options: {
     partitions: { type: "string", default: "6,1000" },
-    records: { type: "string", default: "1000000" },
+    records: { type: "string", default: "2000000" },
+    rounds: { type: "string", default: "3" },
     servers: { type: "string", default: "pico,kafka" },
     source: { type: "boolean", default: false },
   },
@@ -30,29 +32,40 @@ using cleanup = new DisposableStack();
 const root = cleanup.adopt(makeTempDirectory(), removeDirectory);
 const [events, eventsFile] = [clickEvents(50_000), join(root, "events")];
 const recordMib = (await Bun.write(eventsFile, events.join("\n"))) / events.length / MIB;
-const records = Number(values.records);
+const [records, rounds] = [Number(values.records), Number(values.rounds)];
 const warmUpRecords = Math.ceil(records / 4);
+await using running = new AsyncDisposableStack();
+const brokers: Broker[] = [];
+for (const id of BROKER_IDS)
+  if (values.servers.split(",").includes(id)) brokers.push(running.use(await startBroker(id, root, values.source)));
 const rows = [["server", "partitions", "produce MiB/s", "server CPU ms/MiB", "consume MiB/s", "server CPU ms/MiB"]];
-for (const id of BROKER_IDS.filter((each) => values.servers.split(",").includes(each))) {
-  await using broker = await startBroker(id, root, values.source);
-  for (const partitions of values.partitions.split(",")) {
-    const topic = `json-${partitions}`;
-    await createTopic(broker, topic, Number(partitions));
-    // Kafka creates the logs after it has responded. A producer whose first batch arrives too early can retry it until it expires.
-    if (id !== "pico") await Bun.sleep(10 * Number(partitions));
-    const load = { topic, eventsFile, codec: "lz4", rate: -1, records: records - warmUpRecords, warmUpRecords };
-    for (const round of [1, 2]) {
-      const produced = await measure(broker, () => produceJson(broker.port, load));
-      const consumed = await measure(broker, () => consume(broker.port, topic, round * records));
-      if (round === 2) rows.push([id, partitions, ...produced, ...consumed]);
-    }
-  }
+for (const partitions of values.partitions.split(",")) {
+  const topic = `json-${partitions}`;
+  for (const broker of brokers) await createTopic(broker, topic, Number(partitions));
+  // Kafka creates the logs after it has responded. A producer whose first batch arrives too early can retry it until it expires.
+  await Bun.sleep(10 * Number(partitions));
+  const load = { topic, eventsFile, codec: "lz4", rate: -1, records: records - warmUpRecords, warmUpRecords };
+  const produced = await measure(({ port }) => produceJson(port, load));
+  const consumed = await measure(({ port }) => consume(port, topic, (rounds + 1) * records));
+  for (const [at, { id }] of brokers.entries()) rows.push([id, partitions, ...(produced[at] ?? []), ...(consumed[at] ?? [])]);
 }
 console.log(renderTable(rows));
 
-async function measure(broker: Broker, run: () => Promise<Throughput>): Promise<string[]> {
-  const before = cpuSecondsOf(broker.pid);
-  const { recordsPerSec, records: count } = await run();
-  await settle(broker);
-  return [(recordsPerSec * recordMib).toFixed(0), (((cpuSecondsOf(broker.pid) - before) * 1000) / (count * recordMib)).toFixed(2)];
+/** Returns the rate and the CPU time of each broker. */
+async function measure(run: (broker: Broker) => Promise<Throughput>): Promise<string[][]> {
+  const results = brokers.map((broker) => ({ broker, rates: [] as number[], costs: [] as number[] }));
+  for (let round = 0; round <= rounds; round++) {
+    for (const { broker, rates, costs } of results) {
+      const before = cpuSecondsOf(broker.pid);
+      const { recordsPerSec, records: count } = await run(broker);
+      await settle(broker);
+      if (round === 0) continue;
+      rates.push(recordsPerSec * recordMib);
+      costs.push(((cpuSecondsOf(broker.pid) - before) * 1000) / (count * recordMib));
+    }
+  }
+  return results.map(({ rates, costs }) => [
+    `${median(rates).toFixed(0)} ± ${(100 * spread(rates)).toFixed(0)} %`,
+    median(costs).toFixed(2),
+  ]);
 }
