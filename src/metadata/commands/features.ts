@@ -51,6 +51,8 @@ const FEATURES = {
   deadLetterQueues: { version: 10, label: "moving messages out of a dead-letter queue" },
   singleJobs: { version: 10, label: "requests for single jobs" },
   secondQueueRecord: { version: 10, label: "the second version of a queue's records" },
+  search: { version: 10, label: "a search" },
+  history: { version: 10, label: "the history of the last hour" },
   viewPermission: { version: 10, label: "tokens that may only view" },
 } as const satisfies Record<string, { version: number; label: string }>;
 

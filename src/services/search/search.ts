@@ -5,9 +5,10 @@
 import type { StoredRecord } from "../../engine/records/record.ts";
 import { type Job, type WorkQueue, waitFor } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { PicoError } from "../../lib/errors.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { hashKey, partitionOf } from "../../lib/key-hash.ts";
 import { MIB } from "../../lib/limits.ts";
+import { requireFeature } from "../../metadata/commands/features.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { invalidField } from "../../wire/schema-check.ts";
@@ -63,6 +64,7 @@ export class Search {
     const { clock, cluster, metadata } = this.deps;
     const { terms, segmentId, matchesMax, cursor } = request;
     compileFilter(terms);
+    requireFeature(metadata.view, "search");
     if (cursor && !/^\d{1,15}(-\d{1,15}){7}$/.test(cursor))
       throw invalidField("parameter", "cursor", "the next field of a response", cursor);
     if (!cluster.exists(name)) await requireCurrentView(metadata);
@@ -89,7 +91,7 @@ export class Search {
       do {
         if (mustPause) return result([total, partitionCount, searched, skipped, rank, entry.streamId, offset, end].join("-"));
         const part = { ...request, offset, end, bytesMax, matchesMax: matchesMax - matches.length };
-        const scan = (await this.#scanAtOwner(entry.streamId, part, signal))?.result;
+        const scan = (await this.#scanAtOwner(entry.streamId, part, signal).catch(rethrowAsRepeatable))?.result;
         if (scan === undefined) break;
         [offset, end] = [scan.next, scan.end];
         matches.push(...scan.matches);
@@ -164,4 +166,9 @@ export class Search {
     }
     return scan;
   }
+}
+
+/** A search changes nothing, so a lost response leaves no doubt about its outcome. */
+function rethrowAsRepeatable(error: unknown): never {
+  throw isPicoError(error, "unknown_outcome") ? unavailable("the response from another node was lost", { cause: error }) : error;
 }

@@ -74,6 +74,14 @@ async function expectFeaturesRejected(cluster: PostgresCluster, streams: readonl
   expect((await cluster.node(1).send({ method: "HEAD", path: "/new" })).status).toBe(404);
 }
 
+async function expectFourthFeaturesRejected(cluster: PostgresCluster): Promise<void> {
+  await clientOf(cluster, 2).queue("old").create();
+  await expectRejected(cluster, { method: "GET", path: "/_sys/search/old?text=a" });
+  await expectRejected(cluster, { method: "GET", path: "/_sys/queues/old/messages" });
+  await expectRejected(cluster, { method: "PUT", path: "/_sys/queues/old/schedules/s", body: '{"everyMs":1000,"body":"a"}' });
+  await expectRejected(cluster, { method: "PATCH", path: "/_sys/queues/old", body: '{"paused":true}' });
+}
+
 /** Each node writes and reads a partition on the other, and runs a subscription whose streams are on the other. */
 async function expectMessagesUnderstood(cluster: PostgresCluster, round: number): Promise<void> {
   const urlOf = (nodeId: number) => `http://127.0.0.1:${cluster.node(nodeId).ports.durableStreams}`;
@@ -282,7 +290,9 @@ describeOnPostgres("a cluster of a release", (server) => {
             const unfinished = await Promise.all(begun);
             await replace(cluster, load, nodeId, next);
             await Promise.all(unfinished.map((finish) => finish()));
-            if (round === 0) await expectMessagesUnderstood(cluster, round);
+            if (round > 0) continue;
+            await expectMessagesUnderstood(cluster, round);
+            await expectFourthFeaturesRejected(cluster);
           }
         } finally {
           await load.stop();

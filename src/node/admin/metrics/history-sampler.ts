@@ -1,6 +1,7 @@
 /** Each node records the history of what it owns. A request puts the parts of all nodes together, so a move loses nothing. */
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
+import { supports } from "../../../metadata/commands/features.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import { SAMPLE_INTERVAL_MS } from "./coordinator-sampler.ts";
@@ -43,8 +44,9 @@ export class HistorySampler {
 
   async read(query: Query): Promise<Part & { readonly complete: boolean }> {
     const { metadata, router } = this.core;
-    const asked = Array.from(metadata.view.unendedRegistrations(), ({ name: node, addresses }) => {
+    const asked = Array.from(metadata.view.unendedRegistrations(), ({ name: node, addresses, commandVersion }) => {
       if (sameRegistration(node, metadata.registration)) return this.#readHere(query);
+      if (!supports({ commandVersion }, "history")) return null;
       const address = addresses.pico ?? addresses.durableStreams;
       return address === null || router.isLost(node) ? null : this.#ask({ kind: "elsewhere", address, node }, query).catch(() => null);
     });
