@@ -1,33 +1,25 @@
 /**
  * Runs one queue on the owner of its hidden stream.
  *
- * Invariants, besides those of `BaseCoordinator`:
- * - A lease is durable before its message is delivered, so attempts and the order of keys survive a failover.
- * - Each delivery of a message has a higher lease id than the one before, so an old receipt never passes for the current one.
- * - The coordinator stays in memory while any message is leased, because only it can notice that the lease has expired.
+ * The coordinator stays in memory while any message is leased, because only it can notice that the lease has expired.
  */
 
-import { assert } from "../../../lib/assert.ts";
 import { type Clock, POLL_TICK_MS, settlesWithin, type Timer } from "../../../lib/clock.ts";
-import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { isPicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { hasFeature, supports } from "../../../metadata/commands/features.ts";
-import { liveEntry } from "../../../metadata/live-entry.ts";
-import { enableFeature, tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
+import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
-import { isFifoQueue, QUEUE_WAIT_MS_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import { isFifoQueue, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { BaseCoordinator } from "../../coordination/base-coordinator.ts";
 import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
-import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { attemptsMaxOf } from "../message-format.ts";
 import {
   type DeadLetterPage,
-  type Message,
   type QueueDescription,
   type QueueInfo,
   queueOfStream,
@@ -35,16 +27,15 @@ import {
   type ReceiveRequest,
   type Settlement,
 } from "../queue-service.ts";
-import { formatReceipt } from "../receipt.ts";
 import { changedSettings } from "../settings.ts";
-import { type Entry, isSuspect } from "../state/entries.ts";
 import { QUEUE_RECORD_VERSION, type QueueRecord, versionOfRecord } from "../state/record-format.ts";
-import { advance, applySettlement, extendedEntries, releaseLease } from "../state/settlement.ts";
+import { advance } from "../state/settlement.ts";
 import { type MessageStatus, QueueState } from "../state/state.ts";
-import { type Floors, messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
+import type { Floors, QueueContext } from "./context.ts";
 import { discardMessages } from "./dead-letter-queue.ts";
 import { DeadLetters } from "./dead-letters.ts";
 import { applyDelay, keepDelay } from "./delays.ts";
+import { Delivery } from "./delivery.ts";
 import { findBusiestKey, findHeld } from "./diagnosis.ts";
 import { Intake } from "./intake.ts";
 import { Jobs } from "./jobs.ts";
@@ -65,13 +56,6 @@ const RETRY_MS = 1000;
 const LEASE_GRACE_MS = 3000;
 /** How long a description waits for the look ahead, which then goes on in the background. */
 const LOOKAHEAD_WAIT_MS = 2000;
-const ENABLE_WAIT_MS = 1000;
-/** A receive without a wait gives up after this long, if all that it finds is delayed. */
-const SEARCH_MS_MAX = 10_000;
-/** A message whose record cannot be read is tried again after this long. */
-const UNREADABLE_MS = 1000;
-/** A receive returns no more messages once it has this size. */
-const RECEIVE_BYTES = 4 * MIB;
 /** Each snapshot costs a trim, and a busy queue writes this much in about a second. */
 const SNAPSHOT_AFTER_BYTES = 2 * MIB;
 
@@ -93,12 +77,12 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   readonly #limiter: Limiter;
   readonly #receivers: Receivers;
   readonly #deadLetters: DeadLetters;
+  readonly #delivery: Delivery;
   #timer: Timer | null = null;
   /** Monotonic times. */
   #timerAtMs = Number.POSITIVE_INFINITY;
   #upkeepAtMs: number;
   #isFilling = false;
-  #enablingDetails: Promise<unknown> | null = null;
   #isTrimming = false;
   /** A delete of the queue asks for its streams, and deletes them first. */
   #isDeleteExpected = false;
@@ -131,6 +115,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);
     this.#deadLetters = new DeadLetters(this.#context, deps.queues, (message) => this.outputs.noteDeath(message));
+    const parts = { intake: this.#intake, limiter: this.#limiter, receivers: this.#receivers, deadLetters: this.#deadLetters };
+    this.#delivery = new Delivery(this.#context, { ...parts, log, metadata, random: deps.random, write: () => this.#write() });
     this.jobs = new Jobs(this.#context, deps, this.#intake, this.#deadLetters);
     this.outputs = new Outputs(this.#context, this.jobs);
     this.#loggedLost = state.totals.lost;
@@ -230,102 +216,12 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
 
   async settle(settlement: Settlement): Promise<readonly string[]> {
     this.#begin();
-    const stale = this.#settle(settlement);
-    await this.#storeLeases(extendedEntries(this.state, settlement));
-    return stale;
+    return this.#delivery.settle(settlement);
   }
 
   async receive(request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
-    const { clock, state } = this.#context;
     this.#begin();
-    const stale = request.settle === undefined ? [] : this.#settle(request.settle);
-    const startedMs = clock.monotonicMs();
-    const untilMs = startedMs + Math.min(request.waitMs, QUEUE_WAIT_MS_MAX);
-    const isOver = () => signal.aborted || this.ended.aborted || this.#receivers.isInterrupted(request);
-    const isSearchOver = () => isOver() || clock.monotonicMs() >= Math.max(untilMs, startedMs + SEARCH_MS_MAX);
-    // The worker that has settled one suspect is idle, so it gets the next before those that wait.
-    const suspect = state.entries.reserveSuspect(request);
-    let leased = suspect === null ? new Map<Entry, Message>() : await this.#lease(suspect, request.leaseMs, isOver);
-    while (leased.size === 0 && !isSearchOver()) {
-      // If others wait, the source is being watched for them, and they come first.
-      const mayWait = untilMs - clock.monotonicMs() >= 1;
-      if (state.entries.isShort(request.max) && !(mayWait && this.#receivers.size > 0)) {
-        await this.#intake.fill(() => state.entries.availableTo(request) > 0 || this.#limiter.isReached || isSearchOver());
-      }
-      if (isOver()) break;
-      this.react();
-      let reserved = state.entries.reserve(request);
-      const waitMs = untilMs - clock.monotonicMs();
-      if (reserved.length === 0 && waitMs >= 1) {
-        this.#write();
-        const waited = this.#receivers.wait(request, waitMs, signal);
-        this.react();
-        reserved = await waited;
-      }
-      if (reserved.length === 0) break;
-      leased = await this.#lease(reserved, request.leaseMs, isOver);
-    }
-    // In SQS, a receive is what moves a message to the dead-letter queue, so programs look there directly after an empty one.
-    if (leased.size === 0 && request.settle === undefined && !isOver()) await this.#deadLetters.catchUp();
-    const leasedAtMs = this.#context.nowMs();
-    await this.#storeLeases([...leased.keys(), ...extendedEntries(state, request.settle)]);
-    if (leased.size > 0) this.#limiter.noteStored(leasedAtMs);
-    if (!signal.aborted) return { messages: [...leased.values()], stale };
-    // The client has left during the write.
-    for (const [entry, { receipt }] of leased) {
-      if (entry.state === "leased" && receipt === this.#receiptOf(entry)) releaseLease(state, entry, this.#context.nowMs());
-    }
-    return this.#stored({ messages: [], stale });
-  }
-
-  /** Reads the records of the reserved entries, and leases as many as fit in a response. The others are put back. */
-  async #lease(reserved: readonly Entry[], wantedMs: number | null, isOver: () => boolean): Promise<Map<Entry, Message>> {
-    const { state, records } = this.#context;
-    const found = await records.load(reserved, RECEIVE_BYTES);
-    const nowMs = this.#context.nowMs();
-    const leaseMs = wantedMs ?? state.config.settings.leaseMs;
-    const leased = new Map<Entry, Message>();
-    let roomBytes = isOver() || state.config.settings.paused ? 0 : RECEIVE_BYTES;
-    for (const entry of reserved) {
-      const record = found.get(entry);
-      // An acknowledgement or a purge has overtaken the read.
-      if (entry.state !== "reserved") continue;
-      if (record === "missing") {
-        state.entries.remove(entry);
-        noteMissing(this.#context, entry);
-      } else if (
-        record === undefined ||
-        record instanceof PicoError ||
-        roomBytes <= 0 ||
-        !(entry.previous === null || leased.has(entry.previous))
-      ) {
-        state.entries.putBack(entry, nowMs, record instanceof PicoError ? UNREADABLE_MS : 0);
-      } else {
-        // Each delivery of a message is in a later record of the log, so the tail is a new id.
-        assert(entry.leaseId < this.log.tail, "each delivery has a higher lease id");
-        state.entries.lease(entry, this.log.tail, nowMs, leaseMs);
-        roomBytes -= sizeOf(record);
-        const { attempts: attempt, firstReceivedAtMs } = entry;
-        const { record: sent, segmentId } = messageOfEntry(this.#context, entry, record);
-        // This is noted with each lease, because the entry may have been stored in a version that has no details.
-        const attemptsMax = attemptsMaxOf(sent);
-        if (typeof attemptsMax === "number") state.details.set(entry, state.details.of(entry)?.error ?? null, attemptsMax);
-        const [isAlone, isOrdered] = [isSuspect(entry), entry.keyHash !== 0];
-        leased.set(entry, {
-          record: sent,
-          segmentId,
-          receipt: this.#receiptOf(entry),
-          attempt,
-          leaseMs,
-          firstReceivedAtMs,
-          isAlone,
-          isOrdered,
-        });
-      }
-    }
-    this.#limiter.noteLeased(leased.size, nowMs);
-    this.#write();
-    return leased;
+    return this.#delivery.receive(request, signal);
   }
 
   async purge(what: "messages" | "dead"): Promise<number> {
@@ -473,18 +369,6 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     return { queueId: this.log.streamId, settings, hasCreatedSource: hasCreatedSource(this.#context), createdAtMs, updatedAtMs };
   }
 
-  #receiptOf({ streamId, offset, leaseId }: Entry): string {
-    return formatReceipt({ queueId: this.log.streamId, streamId, offset, leaseId });
-  }
-
-  #settle(settlement: Settlement): string[] {
-    const { queueId, view, nowMs } = this.#context;
-    const isDeleted = (otherId: number) => otherId < queueId && liveEntry(view, otherId) === null;
-    const stale = applySettlement(this.state, { queueId, isDeleted }, settlement, nowMs(), () => this.deps.random.fraction());
-    if (settlement.interrupt !== undefined) this.#receivers.interrupt(settlement.interrupt);
-    return stale;
-  }
-
   async #lookAhead(): Promise<void> {
     const looked = this.#intake.lookAhead();
     this.#context.inBackground(looked);
@@ -510,20 +394,6 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     if (this.#isDeleteExpected && !this.deps.cluster.exists(this.state.config.settings.source)) return;
     const fields = { queue: this.#context.queue, source: this.state.config.settings.source, count };
     this.deps.log.warn("a queue lost unfinished messages to retention, a trim or a delete of its source", fields);
-  }
-
-  /** A worker cannot use or extend a lease before it has the response, so a slow write must not use the lease up. */
-  async #storeLeases(entries: readonly Entry[]): Promise<void> {
-    const { state, nowMs } = this.#context;
-    const resume = state.entries.pauseLeases(entries, nowMs());
-    if (state.details.hasChanges && !state.details.isStorable) {
-      // The queue must work without the database, so it waits only once, and briefly.
-      const enabling = tryEnableFeature(this.deps.metadata, "secondQueueRecord");
-      this.#enablingDetails ??= enabling && settlesWithin(this.deps.clock, enabling, ENABLE_WAIT_MS);
-      await this.#enablingDetails;
-    }
-    await this.#store().finally(() => resume(nowMs()));
-    this.react();
   }
 
   #store(): Promise<void> {

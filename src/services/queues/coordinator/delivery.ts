@@ -1,0 +1,184 @@
+/**
+ * Leases messages to workers, and applies their outcomes.
+ *
+ * Invariants:
+ * - A lease is durable before its message is delivered, so attempts and the order of keys survive a failover.
+ * - Each delivery of a message has a higher lease id than the one before, so an old receipt never passes for the current one.
+ */
+
+import { assert } from "../../../lib/assert.ts";
+import { settlesWithin } from "../../../lib/clock.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/limits.ts";
+import type { Random } from "../../../lib/random.ts";
+import { liveEntry } from "../../../metadata/live-entry.ts";
+import { tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
+import type { StateLog } from "../../coordination/state-log.ts";
+import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { attemptsMaxOf } from "../message-format.ts";
+import type { Message, Received, ReceiveRequest, Settlement } from "../queue-service.ts";
+import { formatReceipt } from "../receipt.ts";
+import { type Entry, isSuspect } from "../state/entries.ts";
+import type { QueueRecord } from "../state/record-format.ts";
+import { applySettlement, extendedEntries, releaseLease } from "../state/settlement.ts";
+import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
+import type { DeadLetters } from "./dead-letters.ts";
+import type { Intake } from "./intake.ts";
+import type { Limiter } from "./limiter.ts";
+import type { Receivers } from "./receivers.ts";
+
+const ENABLE_WAIT_MS = 1000;
+/** A receive without a wait gives up after this long, if all that it finds is delayed. */
+const SEARCH_MS_MAX = 10_000;
+/** A message whose record cannot be read is tried again after this long. */
+const UNREADABLE_MS = 1000;
+/** A receive returns no more messages once it has this size. */
+const RECEIVE_BYTES = 4 * MIB;
+
+interface DeliveryDeps {
+  readonly metadata: Metadata;
+  readonly random: Random;
+  readonly log: Pick<StateLog<QueueRecord>, "streamId" | "tail">;
+  readonly intake: Intake;
+  readonly limiter: Limiter;
+  readonly receivers: Receivers;
+  readonly deadLetters: DeadLetters;
+  /** Starts to write what has changed. */
+  readonly write: () => void;
+}
+
+export class Delivery {
+  #enablingDetails: Promise<unknown> | null = null;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: DeliveryDeps,
+  ) {}
+
+  async settle(settlement: Settlement): Promise<readonly string[]> {
+    const stale = this.#settle(settlement);
+    await this.#storeLeases(extendedEntries(this.context.state, settlement));
+    return stale;
+  }
+
+  async receive(request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
+    const { clock, state } = this.context;
+    const stale = request.settle === undefined ? [] : this.#settle(request.settle);
+    const startedMs = clock.monotonicMs();
+    const untilMs = startedMs + Math.min(request.waitMs, QUEUE_WAIT_MS_MAX);
+    const isOver = () => signal.aborted || this.context.ended.aborted || this.deps.receivers.isInterrupted(request);
+    const isSearchOver = () => isOver() || clock.monotonicMs() >= Math.max(untilMs, startedMs + SEARCH_MS_MAX);
+    // The worker that has settled one suspect is idle, so it gets the next before those that wait.
+    const suspect = state.entries.reserveSuspect(request);
+    let leased = suspect === null ? new Map<Entry, Message>() : await this.#lease(suspect, request.leaseMs, isOver);
+    while (leased.size === 0 && !isSearchOver()) {
+      // If others wait, the source is being watched for them, and they come first.
+      const mayWait = untilMs - clock.monotonicMs() >= 1;
+      if (state.entries.isShort(request.max) && !(mayWait && this.deps.receivers.size > 0)) {
+        await this.deps.intake.fill(() => state.entries.availableTo(request) > 0 || this.deps.limiter.isReached || isSearchOver());
+      }
+      if (isOver()) break;
+      this.context.react();
+      let reserved = state.entries.reserve(request);
+      const waitMs = untilMs - clock.monotonicMs();
+      if (reserved.length === 0 && waitMs >= 1) {
+        this.deps.write();
+        const waited = this.deps.receivers.wait(request, waitMs, signal);
+        this.context.react();
+        reserved = await waited;
+      }
+      if (reserved.length === 0) break;
+      leased = await this.#lease(reserved, request.leaseMs, isOver);
+    }
+    // In SQS, a receive is what moves a message to the dead-letter queue, so programs look there directly after an empty one.
+    if (leased.size === 0 && request.settle === undefined && !isOver()) await this.deps.deadLetters.catchUp();
+    const leasedAtMs = this.context.nowMs();
+    await this.#storeLeases([...leased.keys(), ...extendedEntries(state, request.settle)]);
+    if (leased.size > 0) this.deps.limiter.noteStored(leasedAtMs);
+    if (!signal.aborted) return { messages: [...leased.values()], stale };
+    // The client has left during the write.
+    for (const [entry, { receipt }] of leased) {
+      if (entry.state === "leased" && receipt === this.#receiptOf(entry)) releaseLease(state, entry, this.context.nowMs());
+    }
+    await this.context.store();
+    return { messages: [], stale };
+  }
+
+  /** Reads the records of the reserved entries, and leases as many as fit in a response. The others are put back. */
+  async #lease(reserved: readonly Entry[], wantedMs: number | null, isOver: () => boolean): Promise<Map<Entry, Message>> {
+    const { state, records } = this.context;
+    const found = await records.load(reserved, RECEIVE_BYTES);
+    const nowMs = this.context.nowMs();
+    const leaseMs = wantedMs ?? state.config.settings.leaseMs;
+    const leased = new Map<Entry, Message>();
+    let roomBytes = isOver() || state.config.settings.paused ? 0 : RECEIVE_BYTES;
+    for (const entry of reserved) {
+      const record = found.get(entry);
+      // An acknowledgement or a purge has overtaken the read.
+      if (entry.state !== "reserved") continue;
+      if (record === "missing") {
+        state.entries.remove(entry);
+        noteMissing(this.context, entry);
+      } else if (
+        record === undefined ||
+        record instanceof PicoError ||
+        roomBytes <= 0 ||
+        !(entry.previous === null || leased.has(entry.previous))
+      ) {
+        state.entries.putBack(entry, nowMs, record instanceof PicoError ? UNREADABLE_MS : 0);
+      } else {
+        // Each delivery of a message is in a later record of the log, so the tail is a new id.
+        assert(entry.leaseId < this.deps.log.tail, "each delivery has a higher lease id");
+        state.entries.lease(entry, this.deps.log.tail, nowMs, leaseMs);
+        roomBytes -= sizeOf(record);
+        const { attempts: attempt, firstReceivedAtMs } = entry;
+        const { record: sent, segmentId } = messageOfEntry(this.context, entry, record);
+        // This is noted with each lease, because the entry may have been stored in a version that has no details.
+        const attemptsMax = attemptsMaxOf(sent);
+        if (typeof attemptsMax === "number") state.details.set(entry, state.details.of(entry)?.error ?? null, attemptsMax);
+        const [isAlone, isOrdered] = [isSuspect(entry), entry.keyHash !== 0];
+        leased.set(entry, {
+          record: sent,
+          segmentId,
+          receipt: this.#receiptOf(entry),
+          attempt,
+          leaseMs,
+          firstReceivedAtMs,
+          isAlone,
+          isOrdered,
+        });
+      }
+    }
+    this.deps.limiter.noteLeased(leased.size, nowMs);
+    this.deps.write();
+    return leased;
+  }
+
+  #receiptOf({ streamId, offset, leaseId }: Entry): string {
+    return formatReceipt({ queueId: this.deps.log.streamId, streamId, offset, leaseId });
+  }
+
+  #settle(settlement: Settlement): string[] {
+    const { queueId, view, nowMs } = this.context;
+    const isDeleted = (otherId: number) => otherId < queueId && liveEntry(view, otherId) === null;
+    const stale = applySettlement(this.context.state, { queueId, isDeleted }, settlement, nowMs(), () => this.deps.random.fraction());
+    if (settlement.interrupt !== undefined) this.deps.receivers.interrupt(settlement.interrupt);
+    return stale;
+  }
+
+  /** A worker cannot use or extend a lease before it has the response, so a slow write must not use the lease up. */
+  async #storeLeases(entries: readonly Entry[]): Promise<void> {
+    const { state, nowMs } = this.context;
+    const resume = state.entries.pauseLeases(entries, nowMs());
+    if (state.details.hasChanges && !state.details.isStorable) {
+      // The queue must work without the database, so it waits only once, and briefly.
+      const enabling = tryEnableFeature(this.deps.metadata, "secondQueueRecord");
+      this.#enablingDetails ??= enabling && settlesWithin(this.context.clock, enabling, ENABLE_WAIT_MS);
+      await this.#enablingDetails;
+    }
+    await this.context.store().finally(() => resume(nowMs()));
+    this.context.react();
+  }
+}
