@@ -10,6 +10,7 @@
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { BrowserContext, Page } from "playwright-core";
+import { PermanentError, PicoClient } from "../src/client/index.ts";
 import type { ScopeInput } from "../src/lib/auth/scope.ts";
 import { GROUP_SESSION_MS_MAX, SUBSCRIPTION_LEASE_MS_MAX } from "../src/lib/limits.ts";
 import { Dashboard } from "../test/e2e/browser/dashboard.ts";
@@ -27,7 +28,7 @@ const otherFolder = join(root, ".cache/images");
 const WARM_UP_SECONDS = 150;
 /** Long enough for the balancer to move streams to the new nodes. */
 const CLUSTER_WARM_UP_SECONDS = 25;
-const CHART_WAIT_MS = 4000;
+const JOB_MS = 220;
 const RETRY_MS = 500;
 const BYTES_MAX = 200_000;
 const HEIGHT_MAX = 1400;
@@ -64,6 +65,7 @@ const SHOTS: readonly Shot[] = [
   { name: "hex", hash: "#/streams/sensors/raw", prepare: openHex },
   { name: "groups", hash: "#/groups", prepare: (page) => page.locator('[data-cell="lag"]').nth(1).waitFor(), isViewportOnly: true },
   { name: "group", hash: "#/groups/billing", prepare: openGroup },
+  { name: "queue", hash: "#/queues/invoices", prepare: (page) => page.locator(".chart-canvas canvas").nth(1).waitFor() },
   { name: "subscription", hash: "#/subscriptions/indexer", prepare: (page) => page.getByText("Linked by").waitFor() },
   { name: "settings", hash: "#/streams/payments", prepare: openSettings, isViewportOnly: true },
   { name: "tokens", hash: "#/tokens", prepare: (page) => page.getByText("3 tokens").waitFor(), isViewportOnly: true },
@@ -90,9 +92,11 @@ async function main(): Promise<void> {
   await load.prepare();
   await issueTokens(dashboard);
   await createConsumers(dashboard);
-  const isLoaded = load.run();
+  const working = new AbortController();
+  const isLoaded = Promise.all([load.run(), runSlowWorker(dashboard, working.signal)]);
   await Bun.sleep(Number(optionOf("--warm-up") ?? WARM_UP_SECONDS) * 1000);
   for (const shot of SHOTS) await takeAll(dashboard, shot, only);
+  working.abort();
   load.stop();
   await isLoaded;
   await takeAll(dashboard, { name: "unreachable", hash: "", prepare: openOverview, beforeCapture: killNode }, only);
@@ -105,7 +109,7 @@ async function takeCluster(): Promise<void> {
     await using second = await TestNode.create(undefined, minio.environment);
     await using third = await TestNode.create(undefined, minio.environment);
     const flagsOf = (nodeId: number) => [
-      ...["--node-id", String(nodeId), "--storage", minio.uri()],
+      ...["--node-id", String(nodeId), "--zone", `zone-${nodeId}`, "--storage", minio.uri()],
       ...["--meta-url", `sqlite:${join(second.folder, "meta.db")}`],
     ];
     await using dashboard = await Dashboard.start({ flags: flagsOf(1), environment: minio.environment });
@@ -162,6 +166,18 @@ async function createConsumers({ picoUrl }: Dashboard): Promise<void> {
   await ok(null, `${picoUrl}/_sys/subscriptions/indexer`, { method: "PUT", body: subscription });
 }
 
+/** The worker is a little slower than the orders, and rejects some of them. */
+async function runSlowWorker({ picoUrl }: Dashboard, signal: AbortSignal): Promise<void> {
+  const queue = new PicoClient({ url: picoUrl }).queue("invoices");
+  await queue.create({ source: "/orders/us-west" });
+  let count = 0;
+  const handle = async (): Promise<void> => {
+    await Bun.sleep(JOB_MS);
+    if (++count % 1000 === 0) throw new PermanentError("the order has no billing address");
+  };
+  await queue.work(handle, { concurrency: 8, signal, onError: () => {} });
+}
+
 function optionOf(word: string): string | null {
   const at = process.argv.indexOf(word);
   return at < 0 ? null : (process.argv[at + 1] ?? null);
@@ -214,8 +230,7 @@ async function openDelete(page: Page): Promise<void> {
 
 async function openGroup(page: Page): Promise<void> {
   await page.getByRole("button", { name: "Reset /orders/eu-west" }).waitFor();
-  // The chart needs a few samples.
-  await Bun.sleep(CHART_WAIT_MS);
+  await page.locator(".chart-canvas canvas").waitFor();
 }
 
 async function openSettings(page: Page): Promise<void> {
