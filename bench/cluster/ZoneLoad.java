@@ -11,7 +11,7 @@ import org.apache.kafka.common.serialization.*;
  * A producer and a member of one group in each of three zones, where node N is in zone-N. Prints "measuring" after the warm-up, and
  * then its figures as JSON. Bytes are those of the records' values, by the node that leads their partition.
  *
- * Arguments: bootstrap address, topic, file of events, records per second, seconds.
+ * Arguments: bootstrap address, topic, file of events, records per second, seconds, linger.ms.
  */
 public class ZoneLoad {
   static final int ZONES = 3;
@@ -29,7 +29,7 @@ public class ZoneLoad {
       int zone = node;
       Map<String, Object> config = Map.of(
           "bootstrap.servers", args[0], "client.rack", "zone-" + zone, "enable.metrics.push", false,
-          "group.id", args[1], "compression.type", "lz4", "partitioner.rack.aware", true);
+          "group.id", args[1], "compression.type", "lz4", "partitioner.rack.aware", true, "linger.ms", args[5]);
       var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer());
       var partitions = producer.partitionsFor(args[1]);
       int[] crosses = new int[partitions.size()];

@@ -2,7 +2,7 @@
  * Three nodes in three zones on the stand-in for a cloud bucket, with the WAL in Postgres and in the bucket: billed requests, latency,
  * bytes across zones, and jobs per second. Postgres has a synchronous standby on this machine. Takes about three minutes, and needs Java.
  *
- *   bun bench/cluster/run.ts [--wal meta,bucket] [--rates 1000,50000] [--seconds N] [--no-zones] [--from-source]
+ *   bun bench/cluster/run.ts [--wal meta,bucket] [--rates 1000,50000] [--seconds N] [--linger-ms 5] [--no-zones] [--from-source]
  */
 import { parseArgs } from "node:util";
 import { freePort } from "../../scripts/free-port.ts";
@@ -23,6 +23,7 @@ const { values } = parseArgs({
     wal: { type: "string", default: "meta,bucket" },
     rates: { type: "string", default: "1000,50000" },
     seconds: { type: "string" },
+    "linger-ms": { type: "string" },
     "no-zones": { type: "boolean", default: false },
     "from-source": { type: "boolean", default: false },
   },
@@ -54,7 +55,14 @@ async function measureRecords({ bucket, cluster, port }: Setup, rate: number, se
   const onMeasuring = async (): Promise<void> => {
     before = await sample();
   };
-  const { records, p50Ms, p99Ms, produced, consumed } = await runZoneLoad({ port, topic, rate, seconds, onMeasuring });
+  const { records, p50Ms, p99Ms, produced, consumed } = await runZoneLoad({
+    port,
+    topic,
+    rate,
+    seconds,
+    lingerMs: values["linger-ms"],
+    onMeasuring,
+  });
   const after = await sample();
   const perSecond = (name: keyof typeof after): number => (after[name] - before[name]) / seconds;
   return {

@@ -19,15 +19,17 @@ export interface ZoneLoad {
   readonly topic: string;
   readonly rate: number;
   readonly seconds: number;
+  /** @default 5, as in Java's producer */
+  readonly lingerMs?: string | undefined;
   /** Called after the warm-up. */
   readonly onMeasuring?: () => Promise<void>;
 }
 
-export async function runZoneLoad({ port, topic, rate, seconds, onMeasuring }: ZoneLoad): Promise<ZoneLoadResult> {
+export async function runZoneLoad({ port, topic, rate, seconds, lingerMs = "5", onMeasuring }: ZoneLoad): Promise<ZoneLoadResult> {
   await using folder = await makeTemporaryFolder();
   const eventsFile = join(folder.path, "events");
   await Bun.write(eventsFile, clickEvents(20_000).join("\n"));
-  const args = [`127.0.0.1:${port}`, topic, eventsFile, String(rate), String(seconds)];
+  const args = [`127.0.0.1:${port}`, topic, eventsFile, String(rate), String(seconds), lingerMs];
   const child = await spawnJava(join(import.meta.dir, "ZoneLoad.java"), args, { timeoutMs: (seconds + 180) * 1000 });
   const errors = child.stderr.text();
   let output = "";
