@@ -2,10 +2,11 @@
 import { element, renderWhenChanged } from "../dom.js";
 import { formatBytes, formatCompact, NO_VALUE } from "../format.js";
 import { tablePanel } from "../pages/table-panel.js";
-import { groupHref, streamHref } from "../routes.js";
+import { groupHref, queueHref, streamHref } from "../routes.js";
 
-/** Begins the name of the hidden stream that holds a group's state. */
+/** These begin the names of the hidden streams that hold the state of a group and of a queue. */
 const GROUP_PREFIX = "group ";
+const QUEUE_PREFIX = "queue ";
 
 export function makeBusiestStreams() {
   const body = element("tbody");
@@ -20,9 +21,10 @@ export function makeBusiestStreams() {
   return { node: panel.node, show };
 }
 
-/** A client's stream begins with a slash. Of the hidden ones, only a group's has a page. */
+/** A client's stream begins with a slash. Of the hidden ones, only a group's and a queue's have a page. */
 function hrefOf(name) {
   if (name.startsWith(GROUP_PREFIX)) return groupHref(name.slice(GROUP_PREFIX.length));
+  if (name.startsWith(QUEUE_PREFIX)) return queueHref(name.slice(QUEUE_PREFIX.length));
   return name.startsWith("/") ? streamHref(name) : null;
 }
 
