@@ -1,5 +1,7 @@
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
+import { RequestBodies } from "../../../src/api/http/server/request-body.ts";
 import { SQS_REQUEST_BYTES_MAX } from "../../../src/api/sqs/server/listener.ts";
+import { REQUEST_BODIES_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { replyOf } from "./support/raw-client.ts";
 import { useSqsNode } from "./support/sqs-node.ts";
 
@@ -120,4 +122,23 @@ describe("a request", () => {
     expect((await queue.receiveBodies())[0] === MessageBody).toBe(true);
     expect((await queue.attempt("SendMessage", { MessageBody: `${MessageBody}a` })).code).toBe("InvalidParameterValue");
   });
+});
+
+test("workers drain a queue in both protocols while a flood has used up the memory for requests", async () => {
+  using read = spyOn(RequestBodies.prototype, "read");
+  const queue = await client.createQueue("flooded");
+  for (const body of ["a", "b"]) await queue.send(body);
+  const [bodies] = read.mock.contexts;
+  bodies.charge(REQUEST_BODIES_BYTES_MAX, null);
+  try {
+    expect((await queue.attempt("SendMessage", { MessageBody: "c" })).status).toBe(503);
+    expect((await client.query({ Action: "SendMessage", MessageBody: "c".repeat(100_000) }, queue.url)).status).toBe(503);
+    const [first, second] = await queue.receive();
+    await queue.call("ChangeMessageVisibility", { ReceiptHandle: first.ReceiptHandle, VisibilityTimeout: 600 });
+    await queue.call("DeleteMessage", { ReceiptHandle: first.ReceiptHandle });
+    await client.query({ Action: "DeleteMessage", ReceiptHandle: second.ReceiptHandle }, queue.url);
+    expect(await queue.counts()).toEqual([0, 0, 0]);
+  } finally {
+    bodies.charge(-REQUEST_BODIES_BYTES_MAX, null);
+  }
 });

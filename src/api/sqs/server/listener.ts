@@ -1,7 +1,7 @@
 /** The SQS listener: reads a request in either protocol, checks its signature, runs its action and encodes the result. */
 import { InvariantError } from "../../../lib/assert.ts";
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/limits.ts";
 import { type Random, randomHex } from "../../../lib/random.ts";
 import type { Authenticator } from "../../../services/auth/authenticator.ts";
 import { Pipeline, type PipelineDeps, type PipelineProtocol } from "../../http/pipeline/pipeline.ts";
@@ -23,6 +23,8 @@ import { type SqsStats, UNKNOWN_ACTION } from "./stats.ts";
 
 /** Escaping can triple the size of a message, and base64 adds a third to that. */
 export const SQS_REQUEST_BYTES_MAX = 4 * MESSAGE_BYTES_MAX + MIB / 4;
+/** Enough for a receive, or for a batch of receipts. */
+const WORKER_REQUEST_BYTES_MAX = 16 * KIB;
 
 export interface SqsListenerDeps extends Pick<PipelineDeps, "policy" | "startGate" | "onInvariantBroken"> {
   readonly context: SqsContext;
@@ -65,6 +67,7 @@ class SqsProtocol implements PipelineProtocol {
     let name = UNKNOWN_ACTION;
     try {
       if (exchange.method !== "POST" && exchange.method !== "GET") throw new SqsError("InvalidAction", "SQS accepts only POST and GET.");
+      if (mayBeFromWorker(exchange)) exchange.traffic = "settle";
       const grant = (await this.#signatures?.authenticate(exchange, () => this.#readBody(exchange))) ?? null;
       const body = await this.#readBody(exchange);
       grant?.checkValid();
@@ -134,6 +137,11 @@ class SqsProtocol implements PipelineProtocol {
   #newRequestId(): string {
     return formatUuid(randomHex(this.deps.random, 16));
   }
+}
+
+/** Whether the body may use the room that is kept for settling. The query protocol has its action in the body, so there only the size tells. */
+function mayBeFromWorker({ headers }: Exchange): boolean {
+  return Number(headers["content-length"]) <= WORKER_REQUEST_BYTES_MAX && !headers[TARGET_HEADER]?.includes("SendMessage");
 }
 
 function protocolOf({ headers }: Exchange): Protocol {
