@@ -25,8 +25,8 @@ const REQUEST_MS = 250;
 const PAGE_BYTES = MIB;
 /** What a record costs in a step besides its bytes. */
 const RECORD_COST_BYTES = 128;
-/** Above every segment id. It is added to the ranks of the segments to which the key does not hash. */
-const OTHER_KEYS_RANK = 2 ** 32;
+/** Above every segment id. It is added to the ranks of the segments that are less likely to have the key. */
+const RANK_STEP = 2 ** 32;
 
 export interface SearchDeps extends OwnerCallsDeps {
   readonly metadata: ClusterStreamsDeps["metadata"];
@@ -105,14 +105,20 @@ export class Search {
     return result(null);
   }
 
-  /** The key's segments come first. The others may have it too, because a producer can choose the partition. */
+  /**
+   * The key's segments come first, and then the partition that librdkafka chooses with its different hash. The others may have the key
+   * too, because a producer can choose any partition.
+   */
   #rank(name: string, entries: readonly StreamEntry[], key: string | undefined, partitionCount: number) {
     const isElastic = Boolean(this.deps.metadata.view.topics.byName(name)?.scaling);
-    const hash = hashKey(utf8Encoder.encode(key));
+    const keyBytes = utf8Encoder.encode(key);
+    const hash = hashKey(keyBytes);
+    const librdkafkaPartition = isElastic ? null : Bun.hash.crc32(keyBytes) % partitionCount;
     const ranked = entries.map((entry) => {
       const { segmentId = 0, lo = 0, hi = 0 } = entry.segment ?? {};
       const isLikely = key === undefined || (isElastic ? lo <= hash && hash < hi : segmentId === partitionOf(hash, partitionCount));
-      return { entry, rank: segmentId + (isLikely ? 0 : OTHER_KEYS_RANK) };
+      const steps = isLikely ? 0 : segmentId === librdkafkaPartition ? 1 : 2;
+      return { entry, rank: segmentId + steps * RANK_STEP };
     });
     return ranked.sort((left, right) => left.rank - right.rank);
   }

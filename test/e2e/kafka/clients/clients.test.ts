@@ -133,6 +133,18 @@ test.concurrent("kcat produces to a topic that does not exist, and an SSE reader
   await reader.close();
 });
 
+test.concurrent("a search by key soon reaches the partition that kcat chose", async () => {
+  const keys = Array.from({ length: 500 }, (_, at) => `customer-${at}`);
+  await succeeds(fetch(`${server.picoUrl}/searched`, { method: "PUT", headers: { "pico-partitions": "25" } }));
+  await runProgram(["kcat", "-b", server.address, "-P", "-t", "searched", "-K:"], keys.map((key) => `${key}:x\n`).join(""));
+  for (const key of keys.slice(0, 20)) {
+    let page = { records: [], searched: 0, next: "" };
+    while (page.records.length === 0)
+      page = await (await succeeds(fetch(`${server.picoUrl}/_sys/search/searched?key=${key}&count=1&cursor=${page.next}`))).json();
+    expect(page.searched).toBeLessThan(keys.length / 10);
+  }
+});
+
 describe.each(CLIENTS)("$name", ({ name, run, codecs, produced = RECORDS }) => {
   test.concurrent("shares records with both HTTP protocols, and its group resumes after its commit", async () => {
     const { address, picoUrl, durableStreamsUrl } = server;
