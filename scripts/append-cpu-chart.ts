@@ -12,9 +12,7 @@ const TITLE = "CPU time per append in µs, 64 connections";
 const GREY = "#aab1b9";
 const BARS: readonly { readonly subject: SubjectId; readonly label: string; readonly colour: string }[] = [
   { subject: "bare", label: "Bun reads the body and responds", colour: GREY },
-  { subject: "headers", label: "and handles the URL and headers", colour: GREY },
-  { subject: "elysia", label: "and runs behind Elysia", colour: GREY },
-  { subject: "synced", label: "and syncs a file first", colour: GREY },
+  { subject: "synced", label: "with Elysia, and a sync of a file", colour: GREY },
   { subject: "pico", label: "PicoMQ", colour: BLUE },
   { subject: "rust", label: "Rust server", colour: ORANGE },
 ];
