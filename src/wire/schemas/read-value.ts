@@ -17,7 +17,6 @@ interface Rule {
   readonly expected?: string;
   /** Replaces the schema's check, for what JSON Schema cannot express, such as a length in bytes. */
   readonly accepts?: ((value: unknown) => boolean) | undefined;
-  readonly isNullAbsent?: boolean;
 }
 
 function ruleOf(schema: TSchema & { readonly [RULE]?: Rule }): Rule {
@@ -31,7 +30,8 @@ export function Expecting<Schema extends TSchema>(expected: string, schema: Sche
 
 /** An optional field that may also be sent as null. */
 export function Omissible<Schema extends TSchema>(schema: Schema) {
-  return t.Optional(t.Unsafe<Static<Schema> | null>({ ...schema, [RULE]: { ...ruleOf(schema), isNullAbsent: true } }));
+  const { description, ...undescribed } = schema;
+  return t.Optional(t.Union([undescribed as Schema, t.Null()], description === undefined ? {} : { description }));
 }
 
 /** Returns the value, or throws `bad_request` about `name`. Fields that a schema does not list are ignored, unless it forbids them. */
@@ -41,15 +41,14 @@ export function readValue<Schema extends TSchema>(schema: Schema, value: unknown
 }
 
 function check(schema: TSchema, value: unknown, name: string): void {
-  const { accepts, isNullAbsent = false } = ruleOf(schema);
-  if (value === undefined ? KindGuard.IsOptional(schema) : value === null && isNullAbsent) return;
+  if (value === undefined && KindGuard.IsOptional(schema)) return;
   const [inner, other, ...more]: readonly TSchema[] = schema.anyOf ?? [];
   if (inner !== undefined && other?.type === "null" && more.length === 0) {
     if (value !== null) check(inner, value, name);
     return;
   }
   if (!matches(schema, value)) throw invalidMember(name, expectedOf(schema), value);
-  if (accepts === undefined) checkParts(schema, value, name);
+  if (ruleOf(schema).accepts === undefined) checkParts(schema, value, name);
 }
 
 /** Looks at the value itself, but not at the fields or items in it. */

@@ -35,5 +35,5 @@ test.each([
 });
 
 test("rules do not appear in a schema's JSON", () => {
-  expect(JSON.stringify(Omissible(Name))).toBe('{"type":"string"}');
+  expect(JSON.stringify(Omissible(Name))).toBe('{"anyOf":[{"type":"string"},{"type":"null"}]}');
 });

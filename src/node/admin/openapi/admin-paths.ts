@@ -1,6 +1,7 @@
 /** Generates the OpenAPI paths of the admin API from its routes, with Elysia's OpenAPI plugin. */
 import { toOpenAPISchema } from "@elysiajs/openapi/openapi";
 import type { AnyElysia } from "elysia";
+import { isObject } from "../../../lib/json-value.ts";
 
 export type Json = Record<string, unknown>;
 
@@ -25,7 +26,18 @@ type GeneratedOperation = {
 export function adminPaths(routes: AnyElysia): Paths {
   // Without `staticFile: false`, the plugin skips paths that contain a dot, such as /openapi.json.
   const { paths } = toOpenAPISchema(routes, { staticFile: false });
-  return mapValues(paths as Record<string, Record<string, GeneratedOperation>>, (operations) => mapValues(operations, liftAnnotations));
+  const generated = withNullChoices(paths) as Record<string, Record<string, GeneratedOperation>>;
+  return mapValues(generated, (operations) => mapValues(operations, liftAnnotations));
+}
+
+/** For a choice that may be null, the plugin adds null to the `type` but not to the `const` or `enum`, which then forbids it. */
+function withNullChoices(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(withNullChoices);
+  if (!isObject(value)) return value;
+  const copy = mapValues(value, withNullChoices);
+  const { const: only, enum: choices = only === undefined ? undefined : [only], ...others } = copy;
+  const isNullable = Array.isArray(copy.type) && copy.type.includes("null");
+  return isNullable && Array.isArray(choices) ? { ...others, enum: [...choices, null] } : copy;
 }
 
 /** The plugin leaves descriptions and examples inside the schemas. This moves them to where OpenAPI viewers look for them. */

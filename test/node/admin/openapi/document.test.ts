@@ -12,6 +12,7 @@ import { DURABLE_STREAMS_PATHS, durableStreamsOperations } from "../../../../src
 import { picoOperations } from "../../../../src/node/admin/openapi/streams/pico.ts";
 import { adminRoutes } from "../../../../src/node/admin/routes/all.ts";
 import type { CompiledFields } from "../../../../src/wire/schema-check.ts";
+import { readValue } from "../../../../src/wire/schemas/read-value.ts";
 import { openAdmin, type TestAdmin, testAdminContext } from "../../../support/admin-listener.ts";
 import { listenTo, type TestListeners, testContext } from "../../../support/test-listener.ts";
 import { TestNode } from "../../../support/test-node.ts";
@@ -198,6 +199,32 @@ test("the document contains no Elysia options, and allows new fields in response
   for (const name of ["Cluster", "Nodes", "Stream", "Activity"]) {
     expect(JSON.stringify(document.components.schemas[name])).not.toContain("additionalProperties");
   }
+});
+
+test("a choice that may be null lists null among its values", () => {
+  const choices: unknown[][] = [];
+  JSON.stringify(document, (_, schema) => {
+    const isNullable = Array.isArray(schema?.type) && schema.type.includes("null");
+    if (isNullable && ("const" in schema || "enum" in schema)) choices.push("const" in schema ? [schema.const] : schema.enum);
+    return schema;
+  });
+  expect(choices.filter((values) => !values.includes(null))).toEqual([]);
+  expect(choices).toContainEqual(["registry", null]);
+});
+
+test("a field of a request accepts null only if its schema says so", () => {
+  const accepted = streamOperations.flatMap(({ path, spec }) =>
+    Object.entries<TSchema>(spec.body?.contents["application/json"]?.schema?.properties ?? {}).flatMap(([name, schema]) => {
+      try {
+        readValue(schema, null, name);
+      } catch {
+        return [];
+      }
+      return [{ path, name, isDocumented: Value.Check(schema, null) }];
+    }),
+  );
+  expect(accepted.map(({ name }) => name)).toContain("everyMs");
+  expect(accepted.filter(({ isDocumented }) => !isDocumented)).toEqual([]);
 });
 
 describe("the parameters of the stream protocols", () => {
