@@ -190,7 +190,7 @@ groups:
           severity: warning
         annotations:
           summary: "A message of the queue {{ $labels.queue }} has been unfinished for {{ $value | humanizeDuration }}."
-          remedy: If no message is leased, start the workers. If many are ready, add workers. Otherwise look for a handler that hangs or keeps failing.
+          remedy: If the queue is paused, resume it or silence this alert. If no message is leased, start the workers. If many are ready, add workers. Otherwise look for a handler that hangs or keeps failing.
 
       - alert: PicoQueueHoldsStorage
         expr: max by (queue) (pico_queue_held_bytes{job="picomq"}) > 2^30

@@ -192,7 +192,7 @@ test("a cancel of a running job frees its place under the queue's limits", async
 });
 
 test("equal errors are stored once, and distinct ones are bounded", () => {
-  const details = Object.assign(new Details(), { isStorable: true });
+  const details = new Details();
   const entries = Array.from({ length: 20_000 }, (_, offset) => new Entry(1, offset, 0, 0));
   for (const entry of entries) details.noteError(entry, "x".repeat(1000));
   expect(details.takeChanged()).toHaveLength(1);
@@ -256,6 +256,65 @@ describe("output", () => {
     const purged = (await send()).result().catch((error) => error);
     await queue.purge();
     expect(await cluster.during(purged)).toMatchObject({ reason: "removed" });
+  });
+
+  test.each([1, 4])("of a duplicate is the original's, also after restarts and the window, with %d partitions", async (partitions) => {
+    await using cluster = new PayloadCluster();
+    let { queue, client } = await start(cluster);
+    if (partitions > 1) await client.stream("/jobs").create({ partitions });
+    await queue.create({ deduplicationMs: 60_000 });
+    const send = () => queue.send("a", { id: "a", key: "k", output: true });
+    const [original, early] = [await send(), await send()];
+    expect(await queue.job(early).outputStream()).toBe(await queue.job(original).outputStream());
+    const seen: unknown[] = [];
+    const result = queue.job(early).result({ onProgress: (value) => seen.push(value) });
+    await workOnce(queue, (message) => message.report(50).then(() => "first"));
+    expect([await result, seen]).toEqual(["first", [50]]);
+
+    ({ queue } = await start(cluster));
+    const late = await send();
+    expect(await received(queue)).toEqual([]);
+    await cluster.clock.advance(90_000);
+    ({ queue } = await start(cluster));
+    const [next, repeated] = [await send(), await send()];
+    await workOnce(queue, () => "second");
+    const results = await Promise.all([early, late, next, repeated].map((ref) => queue.job(ref).result()));
+    expect(results).toEqual(["first", "first", "second", "second"]);
+  });
+
+  test("of a duplicate is not that of an earlier job with its id, if the original has none", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue } = await create(cluster, { deduplicationMs: 1000 });
+    await queue.send("a", { id: "a", output: true });
+    await workOnce(queue, () => "stale");
+    await cluster.clock.advance(2000);
+    await queue.send("a", { id: "a" });
+    await expect(queue.job(await queue.send("a", { id: "a", output: true })).result()).rejects.toMatchObject({ reason: "removed" });
+  });
+
+  test("of a duplicate needs the rights on the original's stream", async () => {
+    await using node = await MemoryNode.start({ auth: AUTH });
+    const queue = new PicoClient({ url: node.pico, token: ROOT }).queue("jobs");
+    await queue.create();
+    const send = () => queue.send("a", { id: "a", output: true });
+    const [stream, duplicate] = [await queue.job(await send()).outputStream(), await send()];
+    await workOnce(queue, () => "secret");
+    const own = stream.replace(/-.*/, duplicate.slice(duplicate.indexOf("-")));
+    const token = await issue(node, { audiences: ["pico"], ops: ["read", "create"], streams: [{ exact: "/jobs" }, { exact: own }] });
+    const job = new PicoClient({ url: node.pico, token }).queue("jobs").job(duplicate);
+    for (const call of ["result", "outputStream"] as const) await expect(job[call]()).rejects.toMatchObject({ code: "permission_denied" });
+  });
+
+  test("tells the readers of its stream about a purge", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, client } = await create(cluster);
+    const open = async (options = {}) => queue.job(await queue.send("a", { output: true, ...options })).outputStream();
+    const streams = [await open(), await open(), await open(), await open(LATER)];
+    await workOnce(queue, () => 1);
+    await queue.receive();
+    await queue.purge();
+    const lastType = async (name: string) => (await Array.fromAsync(client.stream(name).records())).at(-1)?.json().type;
+    expect(await Promise.all(streams.map(lastType))).toEqual(["result", "removed", "removed", "removed"]);
   });
 
   test("still has the error after a worker of the dead-letter queue has taken the job", async () => {

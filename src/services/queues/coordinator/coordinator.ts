@@ -10,7 +10,7 @@ import { MIB } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { hasFeature, supports } from "../../../metadata/commands/features.ts";
-import { enableFeature } from "../../../metadata/log/enable-feature.ts";
+import { enableFeature, tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { isFifoQueue, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
@@ -131,7 +131,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const nowMs = Math.floor(metadata.databaseNowMs());
     const depthOf = (streamId: number) =>
       state.cursors.get(streamId)?.end === null ? (metadata.view.streamById(streamId)?.segment?.segmentId ?? 0) : Number.MAX_SAFE_INTEGER;
-    state.details.isStorable = supports(metadata.view, "secondQueueRecord");
+    state.canStoreVersion2 = supports(metadata.view, "secondQueueRecord");
     state.finishLoad(nowMs, nowMs + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs), depthOf);
     await repairAfterRestore(deps, log, state);
     const change = state.takeChange();
@@ -231,6 +231,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     if (what === "dead") return this.#stored(await this.#deadLetters.takeAll("purge"));
     const tails = await cluster.requireTails(state.config.settings.source);
     this.#intake.followView();
+    const followed = this.outputs.unfinished();
     let count = 0;
     for (const [streamId, { position, end }] of state.cursors) {
       const tail = end ?? tails.get(streamId) ?? 0;
@@ -241,6 +242,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     this.#intake.noteMove();
     state.ids.forget(() => true);
     while (state.ids.hasRemovals) await this.#store();
+    await this.outputs.notePurge(followed);
     return this.#stored(count);
   }
 
@@ -260,6 +262,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   async withJobs<Result>(request: (context: QueueContext) => Promise<Result>, looksAhead = true): Promise<Result> {
     this.#begin();
     if (looksAhead) await this.#lookAhead();
+    const enabling = this.state.isWaitingForVersion2 ? tryEnableFeature(this.deps.metadata, "secondQueueRecord") : null;
+    if (enabling !== null) this.#context.inBackground(enabling.then(() => this.#write()));
     return this.#stored(await request(this.#context));
   }
 
@@ -376,7 +380,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   #write(): void {
-    this.state.details.isStorable ||= supports(this.#context.view, "secondQueueRecord");
+    this.state.canStoreVersion2 ||= supports(this.#context.view, "secondQueueRecord");
     const change = this.ended.aborted ? null : this.state.takeChange();
     if (change === null) return;
     this.write(change);

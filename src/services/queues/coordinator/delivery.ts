@@ -172,7 +172,7 @@ export class Delivery {
   async #storeLeases(entries: readonly Entry[]): Promise<void> {
     const { state, nowMs } = this.context;
     const resume = state.entries.pauseLeases(entries, nowMs());
-    if (state.details.hasChanges && !state.details.isStorable) {
+    if (state.isWaitingForVersion2) {
       // The queue must work without the database, so it waits only once, and briefly.
       const enabling = tryEnableFeature(this.deps.metadata, "secondQueueRecord");
       this.#enablingDetails ??= enabling && settlesWithin(this.context.clock, enabling, ENABLE_WAIT_MS);

@@ -15,11 +15,11 @@ import type { SourcePage } from "../../cluster/cluster-streams.ts";
 import { streamsOf, unitsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
-import { attemptsMaxOf, dueTimeOf, isDeadLetterOf, messageIdOf } from "../message-format.ts";
+import { attemptsMaxOf, dueTimeOf, isDeadLetterOf, messageIdOf, originOf, wantsOutput } from "../message-format.ts";
 import { type Block, offsetsOf } from "../state/delayed-blocks.ts";
 import { Entry } from "../state/entries.ts";
 import { keyHashOf } from "../state/key-slots.ts";
-import { noteMissing, type QueueContext } from "./context.ts";
+import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
 
 const PAGE_RECORDS = 1000;
@@ -282,7 +282,7 @@ export class Intake {
         continue;
       }
       const id = deduplicationMs === 0 ? null : messageIdOf(record);
-      if (id !== null && !state.ids.admit(id, record.timestampMs, deduplicationMs)) continue;
+      if (id !== null && !this.#admit(id, streamId, record)) continue;
       const due = mark === "now" ? nowMs : dueTimeOf(record, delayAt(record.offset));
       // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
       const isFar = typeof due === "number" && due > nowMs + SOON_MS && this.#keyHashOf(record) === 0;
@@ -291,6 +291,17 @@ export class Intake {
     }
     if (next > from) state.moveCursor(streamId, Math.min(next, end ?? next));
     if (next >= (end ?? view.streamById(streamId)?.segment?.seal?.finalOffset ?? Number.POSITIVE_INFINITY)) this.noteMove();
+  }
+
+  /** Returns false for a duplicate. */
+  #admit(id: Uint8Array, streamId: number, record: StoredRecord): boolean {
+    const { ids, originals, config } = this.context.state;
+    const isNew = ids.admit(id, record.timestampMs, config.settings.deduplicationMs);
+    if (!wantsOutput(record)) return isNew;
+    const origin = originOf(messageOfEntry(this.context, { streamId }, record));
+    if (isNew) originals.noteOriginal(id, origin);
+    else originals.noteDuplicate(id, origin);
+    return isNew;
   }
 
   /** Makes an entry that is due now. The caller must keep the record from being taken again. */

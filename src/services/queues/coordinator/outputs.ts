@@ -3,12 +3,13 @@
  * holder of the lease can report progress, and waiting readers need not poll.
  *
  * The stream is the truth about a result, and the queue's state is the truth about any other end. The events `dead` and `removed` only
- * pass that on to readers of the stream, so a read adds one that a crash or a purge has left out.
+ * pass that on to readers of the stream, so a read adds one that a crash has left out.
  */
 import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { formatRef, type JobEnd, type JobEvent, type JobOrigin } from "../../../wire/jobs.ts";
+import { formatRef, type JobEnd, type JobEvent, type JobOrigin, parseRef } from "../../../wire/jobs.ts";
+import { streamsOf } from "../../cluster/units.ts";
 import { originOf, wantsOutput } from "../message-format.ts";
 import type { Job, OutputPage, Report, ReportStatus, SentMessage } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
@@ -21,10 +22,18 @@ const PAGE_EVENTS = 1000;
 const LATEST_EVENTS = 20;
 /** A wait notices this late that a job has left the queue without an event, as it does if an SQS worker deletes it. */
 const CHECK_MS = 2000;
+/** The streams that a purge ends at a time. */
+const PURGE_STEP = 100;
 const GONE = "the job is done without a result: it was cancelled, purged, dropped as a duplicate or acknowledged, or its output expired";
 
 export function outputName(source: string, queueId: number, origin: JobOrigin): string {
   return `${source}/output/${formatRef(queueId.toString(36), origin)}`;
+}
+
+export interface NamedPage {
+  /** The stream, which for a duplicate is the original's. */
+  readonly name: string;
+  readonly page: OutputPage;
 }
 
 export class Outputs {
@@ -36,11 +45,13 @@ export class Outputs {
     private readonly jobs: Jobs,
   ) {}
 
-  /** Creates the stream, because a browser cannot wait for one that does not exist. */
-  async open(origin: JobOrigin): Promise<void> {
+  /** Creates the stream, because a browser cannot wait for one that does not exist. Returns its name. */
+  async open(sent: JobOrigin): Promise<string> {
+    const origin = await this.#resolve(sent);
     await this.#find(origin);
     await this.context.cluster.ensure(this.#nameOf(origin), "application/json", TTL_SECONDS);
     await this.#read(origin, null);
+    return this.#nameOf(origin);
   }
 
   async write(origin: JobOrigin, { receipt, seq, progress, result }: Report): Promise<ReportStatus> {
@@ -64,18 +75,21 @@ export class Outputs {
   }
 
   /** Waits for an event at `from`, or for the job's end. Without `from`, it waits only for the end. */
-  async read(origin: JobOrigin, from: number | null, waitMs: number, signal: AbortSignal): Promise<OutputPage> {
+  async read(sent: JobOrigin, from: number | null, waitMs: number, signal: AbortSignal): Promise<NamedPage> {
     const { clock, ended } = this.context;
-    const name = this.#nameOf(origin);
     for (const untilMs = clock.monotonicMs() + waitMs; ; ) {
+      const origin = await this.#resolve(sent);
+      const name = this.#nameOf(origin);
       const [woken, waiters] = [new AbortController(), this.#waiters.get(name) ?? new Set<AbortController>()];
       const wake = (): void => woken.abort();
       this.#waiters.set(name, waiters.add(woken));
       signal.addEventListener("abort", wake);
       try {
         const page = await this.#read(origin, from);
+        // The queue may have dropped the job as a duplicate during that read.
+        if (origin === sent && this.context.state.originals.of(sent) !== null) continue;
         const leftMs = signal.aborted || ended.aborted ? 0 : untilMs - clock.monotonicMs();
-        if (page.end !== null || page.next > (from ?? page.next) || leftMs < 1) return page;
+        if (page.end !== null || page.next > (from ?? page.next) || leftMs < 1) return { name, page };
         await sleep(clock, Math.min(leftMs, CHECK_MS), woken.signal);
       } finally {
         signal.removeEventListener("abort", wake);
@@ -99,6 +113,39 @@ export class Outputs {
     // The cancel must succeed even if its event cannot be written.
     inBackground(noted);
     await settlesWithin(clock, noted, CHECK_MS);
+  }
+
+  /** Returns the unsettled jobs of the source that have an output stream. */
+  unfinished(): JobOrigin[] {
+    const { state, view } = this.context;
+    const { source } = state.config.settings;
+    const streamIds = new Map(streamsOf(view, source).map(({ segment, streamId }) => [segment?.segmentId ?? 0, streamId]));
+    return view.listStreams(`${source}/output/`, null, Number.POSITIVE_INFINITY).flatMap(({ name }) => {
+      const origin = parseRef(name.slice(name.lastIndexOf("/") + 1));
+      if (origin === null || this.#nameOf(origin) !== name) return [];
+      const streamId = streamIds.get(origin.segmentId);
+      return streamId === undefined || state.statusOf(streamId, origin.offset) === "settled" ? [] : [origin];
+    });
+  }
+
+  /** Ends the streams of those of the jobs that are gone. What takes long goes on in the background. */
+  async notePurge(origins: readonly JobOrigin[]): Promise<void> {
+    const { clock, ended, inBackground } = this.context;
+    const noteAll = async (): Promise<void> => {
+      for (let at = 0; at < origins.length && !ended.aborted; at += PURGE_STEP) {
+        const reads = origins.slice(at, at + PURGE_STEP).map((origin) => this.#read(origin, null));
+        for (const read of reads) inBackground(read);
+        await Promise.allSettled(reads);
+      }
+    };
+    if (origins.length > 0) await settlesWithin(clock, noteAll(), CHECK_MS);
+  }
+
+  /** Returns the job whose output this job has. A stream that was opened before the queue saw the duplicate is ended. */
+  async #resolve(sent: JobOrigin): Promise<JobOrigin> {
+    const original = this.context.state.originals.of(sent);
+    if (original !== null && this.context.cluster.exists(this.#nameOf(sent))) await this.#read(sent, null);
+    return original ?? sent;
   }
 
   async #read(origin: JobOrigin, from: number | null): Promise<OutputPage> {

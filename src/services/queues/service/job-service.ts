@@ -16,7 +16,7 @@ import type { DefineOwnerMethod, OwnerCall } from "../../cluster/owner-calls.ts"
 import { streamsOf } from "../../cluster/units.ts";
 import type { Coordinator, CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { listJobs } from "../coordinator/job-list.ts";
-import { outputName } from "../coordinator/outputs.ts";
+import { type NamedPage, outputName } from "../coordinator/outputs.ts";
 import { sourceOfQueue } from "../directory.ts";
 import type { QueueAccess, QueueAction } from "../queue-access.ts";
 import type { Job, JobPage, JobService, OutputPage, Report, ReportStatus } from "../queue-service.ts";
@@ -67,8 +67,9 @@ export class QueueJobs implements JobService {
   }
 
   async openOutput(ref: string): Promise<string> {
-    const name = await this.#checkOutput(ref, "inspect", ["create"]);
-    await this.#call("inspect", this.calls.open, [this.#parse(ref)]);
+    await this.#checkOutput(ref, "inspect", ["create"]);
+    const name = await this.#call("inspect", this.calls.open, [this.#parse(ref)]);
+    this.access.require("create", name);
     return name;
   }
 
@@ -79,7 +80,9 @@ export class QueueJobs implements JobService {
 
   async readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<OutputPage> {
     await this.#checkOutput(ref, "view", ["view"]);
-    return JSON.parse(await this.#call("view", this.calls.read, [this.#parse(ref), from, waitMs], signal));
+    const { name, page }: NamedPage = JSON.parse(await this.#call("view", this.calls.read, [this.#parse(ref), from, waitMs], signal));
+    this.access.require("view", name);
+    return page;
   }
 
   /** Finds the records of a producer's last request. Each stream knows when it stored its part, and the digests tell them from others of that time. */
@@ -116,11 +119,10 @@ export class QueueJobs implements JobService {
     return { origins: origins.reverse(), partitions: streams.length };
   }
 
-  async #checkOutput(ref: string, action: QueueAction, permissions: readonly Permission[]): Promise<string> {
+  async #checkOutput(ref: string, action: QueueAction, permissions: readonly Permission[]): Promise<void> {
     const entry = await this.findQueue(action);
     const name = outputName(sourceOfQueue(entry), entry.streamId, this.#parse(ref));
     for (const permission of permissions) this.access.require(permission, name);
-    return name;
   }
 
   #parse(ref: string): JobOrigin {

@@ -18,8 +18,6 @@ interface Shared {
 }
 
 export class Details {
-  /** False while an older node may have to read the records. Until then, the details are only in memory. */
-  isStorable = false;
   readonly #byEntry = new Map<Entry, Shared>();
   readonly #byKey = new Map<string, Shared>();
   readonly #changed = new Set<Entry>();
@@ -66,9 +64,8 @@ export class Details {
   }
 
   rowsOf(entries: Iterable<Entry>): StoredDetails[] {
-    return [...Map.groupBy(this.isStorable ? entries : [], (entry) => this.#byEntry.get(entry))].flatMap(
-      ([shared, group]): StoredDetails[] =>
-        shared === undefined ? [] : [[shared.error, shared.attemptsMax, group.map(({ streamId, offset }) => [streamId, offset])]],
+    return [...Map.groupBy(entries, (entry) => this.#byEntry.get(entry))].flatMap(([shared, group]): StoredDetails[] =>
+      shared === undefined ? [] : [[shared.error, shared.attemptsMax, group.map(({ streamId, offset }) => [streamId, offset])]],
     );
   }
 }

@@ -24,6 +24,10 @@ export class MessageIds {
     return this.#removed.length > 0;
   }
 
+  sentAtMs(digest: string): number | undefined {
+    return this.#sentAtMs.get(digest);
+  }
+
   /** Returns false for a duplicate. Otherwise it remembers the id. */
   admit(id: Uint8Array, timestampMs: number, windowMs: number): boolean {
     const digest = digestOf(id);

@@ -10,8 +10,8 @@ import type { Timing } from "../schedule-timing.ts";
 export const QUEUE_RECORD_VERSION = 2;
 
 /** Returns the lowest version that can hold the record. Version 2 needs the feature `secondQueueRecord`. */
-export function versionOfRecord({ config, totals, entries, schedules, marks, details }: QueueRecord): number {
-  if (marks !== undefined || details !== undefined) return 2;
+export function versionOfRecord({ config, totals, entries, schedules, marks, details, originals }: QueueRecord): number {
+  if (marks !== undefined || details !== undefined || originals !== undefined) return 2;
   if (schedules !== undefined || totals?.rate !== undefined || (config !== undefined && hasLimits(config.settings))) return 2;
   if (entries?.some((row) => row[9] < 0)) return 2;
   return config?.earlierDelays === undefined ? 1 : 2;
@@ -97,6 +97,9 @@ export type StoredBlock = readonly [streamId: number, base: number, mask: number
 /** An id with the timestamp 0 matches no message, so that removes it. */
 export type StoredId = readonly [digest: string, timestampMs: number];
 
+/** Where a job with an id and output was sent. The key is the id's digest, or a duplicate's reference without its prefix. */
+export type StoredOriginal = readonly [key: string, segmentId: number, offset: number, timestampMs: number];
+
 /** `skip` is for a record that was cancelled, or redriven by itself. `now` ignores a message's delay. */
 export type Mark = "skip" | "now";
 
@@ -117,7 +120,8 @@ export interface QueueRecord {
   readonly settled?: readonly StoredRange[];
   readonly blocks?: readonly StoredBlock[];
   readonly ids?: readonly StoredId[];
-  /** Both since version 2. */
+  /** These three are since version 2. */
   readonly marks?: readonly StoredMark[];
   readonly details?: readonly StoredDetails[];
+  readonly originals?: readonly StoredOriginal[];
 }

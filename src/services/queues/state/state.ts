@@ -11,6 +11,7 @@ import { Details } from "./details.ts";
 import { Entry, EntryTable } from "./entries.ts";
 import { Marks } from "./marks.ts";
 import { MessageIds } from "./message-ids.ts";
+import { Originals } from "./originals.ts";
 import {
   type QueueConfig,
   type QueueRecord,
@@ -45,6 +46,9 @@ export class QueueState {
   readonly ids = new MessageIds();
   readonly marks = new Marks();
   readonly details = new Details();
+  readonly originals = new Originals(this.ids);
+  /** False while an older node may have to read the records. Until then, details and originals are only in memory. */
+  canStoreVersion2 = false;
   readonly #cursors = new Map<number, Cursor>();
   readonly #movedCursors = new Set<number>();
   #config: QueueConfig | null = null;
@@ -53,6 +57,10 @@ export class QueueState {
   /** The stored entries by stream and offset, until `finishLoad`. */
   readonly #loaded = new Map<number, Map<number, StoredEntries>>();
   readonly #loadedDetails = new Map<string, StoredDetails>();
+
+  get isWaitingForVersion2(): boolean {
+    return !this.canStoreVersion2 && (this.details.hasChanges || this.originals.hasChanges);
+  }
 
   get config(): QueueConfig {
     assert(this.#config !== null, "the first record of a queue has its settings");
@@ -160,7 +168,8 @@ export class QueueState {
       blocks: this.blocks.takeChanged(),
       ids: this.ids.takeAdded(),
       marks: this.marks.takeChanged(),
-      details: this.details.takeChanged(),
+      details: this.canStoreVersion2 ? this.details.takeChanged() : [],
+      originals: this.canStoreVersion2 && this.originals.hasChanges ? this.originals.takeChanged() : [],
     };
     // Each request calls this several times, and mostly nothing has changed.
     if (Object.keys(this.#pending).length === 0 && Object.values(lists).every(({ length }) => length === 0)) return null;
@@ -174,12 +183,13 @@ export class QueueState {
   *snapshot(): Generator<QueueRecord> {
     yield { config: this.config, totals: this.#totals, cursors: this.#storedCursors([...this.#cursors.keys()]) };
     for (const entries of chunksOf(this.entries.all())) {
-      const details = this.details.rowsOf(entries);
+      const details = this.canStoreVersion2 ? this.details.rowsOf(entries) : [];
       yield { entries: [...entryRows(entries)], ...(details.length > 0 && { details }) };
     }
     for (const marks of chunksOf(this.marks.all())) yield { marks };
     for (const blocks of chunksOf(this.blocks.all().map(storedBlock))) yield { blocks };
     for (const ids of chunksOf(this.ids.all())) yield { ids };
+    if (this.canStoreVersion2) for (const originals of chunksOf(this.originals.current())) yield { originals };
     for (const schedules of this.schedules.snapshot()) yield { schedules };
   }
 
@@ -209,6 +219,7 @@ export class QueueState {
     }
     for (const block of record.blocks ?? []) this.blocks.put(block);
     for (const id of record.ids ?? []) this.ids.put(id);
+    for (const row of record.originals ?? []) this.originals.put(row);
     for (const mark of record.marks ?? []) this.marks.put(mark);
     for (const row of record.details ?? []) for (const position of row[2]) this.#loadedDetails.set(position.join("-"), row);
   }
