@@ -51,14 +51,16 @@ export function defineOwnerCall<Request, Result>(
 ): OwnerCall<Request, Result> {
   const { view } = metadata;
 
-  /** Returns null if another node has the stream after all. */
+  /** Returns null if another node has the stream after all, or if it is gone. */
   const runHere = async (entry: StreamEntry, request: Request, signal: AbortSignal): Promise<{ readonly result: Result } | null> => {
     try {
       return { result: await handle(entry, request, signal) };
     } catch (error) {
       if (!isPicoError(error)) throw error;
       const isRenamed = error.code === "not_found" && liveEntry(view, entry.streamId)?.name !== entry.name;
-      if (isRenamed || error.details.ownedElsewhere !== undefined) return null;
+      // A delete ends the stream's coordinator, which then tells its requests to try again.
+      const isDeleted = error.code === "unavailable" && liveEntry(view, entry.streamId) === null;
+      if (isRenamed || isDeleted || error.details.ownedElsewhere !== undefined) return null;
       throw error;
     }
   };
