@@ -30,6 +30,11 @@ export interface FilesStatus {
   readonly warning?: string;
 }
 
+export interface MetadataFile {
+  readonly url: string;
+  readonly json: string;
+}
+
 export interface FileService {
   /** Throws `unavailable` if an export cannot be turned on now. */
   checkAvailable(format: ExportFormat): void;
@@ -44,8 +49,8 @@ export interface FileService {
   columnsOf(name: string): readonly TypedColumn[];
   /** Returns the names of the streams and topics that have a table, in order. */
   listTables(): Promise<readonly string[]>;
-  /** Returns the table's current metadata file, or null if there is no such table. */
-  loadTable(name: string, signal: AbortSignal): Promise<{ readonly url: string; readonly json: string } | null>;
+  /** Returns the table's current metadata file, or null if there is no such table. It names only files below this node's files root. */
+  loadTable(name: string, signal: AbortSignal): Promise<MetadataFile | null>;
   /** Resolves once every record that was acknowledged before the call is in a file, or in a snapshot of the table. Throws `conflict` if the export is off. */
   flush(name: string, signal: AbortSignal): Promise<void>;
   /** Uses this node's view as it is. Returns null if the export is off or the name is unknown. */

@@ -1,8 +1,7 @@
 /** Implements `FileService` for one node. */
 import { decodeUtf8 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { PicoError, unavailable } from "../../lib/errors.ts";
-import { isJson } from "../../lib/json-text.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { isDefaultType, OCTET_STREAM } from "../../lib/mime.ts";
 import type { TypedColumn } from "../../lib/typed-column.ts";
 import { streamsOfScope } from "../../metadata/apply/files.ts";
@@ -20,8 +19,10 @@ import type { StoredColumn } from "../../metadata/state/table-export.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { notFound } from "../streams/stream-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
-import type { FileService, FileStore, FilesStatus } from "./file-service.ts";
+import type { FileService, FileStore, FilesStatus, MetadataFile } from "./file-service.ts";
 import { streamDirectory } from "./formats/paths.ts";
+import { decodeTableMetadata } from "./iceberg/table-metadata.ts";
+import { needsMove } from "./iceberg/table-move.ts";
 import { tableNameOf } from "./iceberg/table-names.ts";
 import { findTable, type Table, tableScopeIds } from "./table-lookup.ts";
 
@@ -31,6 +32,9 @@ const FLUSH_WAIT_MS = 55_000;
 const FAILING_FLUSH_WAIT_MS = 5000;
 /** A new table gets its first version within a second or two. */
 const FIRST_VERSION_WAIT_MS = 10_000;
+/** After a restore, a table may have no committer until the original's lease has expired. */
+const MOVE_WAIT_MS = 20_000;
+const MOVE_REMEDY = "if this lasts, give every node the same path in --files, and upgrade any that runs 0.4.0 or older";
 const DEFAULT_TYPE_WARNING = `the content type is ${OCTET_STREAM}, so the files hold the bodies as binary data; if they are JSON or text, change the contentType setting`;
 
 export interface FilesDeps {
@@ -110,17 +114,30 @@ export class Files implements FileService {
     return [...tableScopeIds(metadata.view)].flatMap((scopeId) => findTable(metadata, store, scopeId)?.name ?? []).sort();
   }
 
-  async loadTable(name: string, signal: AbortSignal): Promise<{ readonly url: string; readonly json: string } | null> {
+  async loadTable(name: string, signal: AbortSignal): Promise<MetadataFile | null> {
     await requireCurrentView(this.deps.metadata);
     await this.#watch.until(() => this.#tableOf(name)?.pointer.version !== 0, FIRST_VERSION_WAIT_MS, signal);
-    const table = this.#tableOf(name);
-    if (table === null) return null;
-    const { pointer, directory } = table;
-    if (pointer.version === 0) throw unavailable(`the table of ${name} is still being created; pico topic describe shows any error`);
-    const url = directory.metadataUrl(pointer.version);
-    const json = decodeUtf8(await directory.read(url)) ?? "";
-    if (!isJson(json)) throw new PicoError("corrupt", `${url} is damaged`, { where: url });
-    return { url, json };
+    return this.#readTableInPlace(name, MOVE_WAIT_MS, signal);
+  }
+
+  /** Waits for the committer if the table has moved, because its metadata leads to the original's files until then. */
+  async #readTableInPlace(name: string, waitMs: number, signal: AbortSignal): Promise<MetadataFile | null> {
+    const { clock } = this.deps;
+    const deadlineMs = clock.monotonicMs() + waitMs;
+    for (let table = this.#tableOf(name); table !== null; table = this.#tableOf(name)) {
+      const { pointer, directory } = table;
+      if (pointer.version === 0) throw unavailable(`the table of ${name} is still being created; pico topic describe shows any error`);
+      const url = directory.metadataUrl(pointer.version);
+      const bytes = await directory.readMetadataFile(pointer.version);
+      const version = decodeTableMetadata(bytes, url);
+      if (!(await needsMove(directory, version))) return { url, json: decodeUtf8(bytes) ?? "" };
+      const hasChanged = (): boolean => this.#tableOf(name)?.pointer.version !== pointer.version;
+      const leftMs = deadlineMs - clock.monotonicMs();
+      if (leftMs > 0 && (await this.#watch.until(hasChanged, leftMs, signal))) continue;
+      const problem = `the table of ${name} has not moved from ${version.root ?? "its previous location"} to ${directory.location} yet`;
+      throw unavailable(`${problem}; ${this.#tableOf(name)?.pointer.error ?? MOVE_REMEDY}`);
+    }
+    return null;
   }
 
   async flush(name: string, signal: AbortSignal): Promise<void> {
@@ -139,6 +156,7 @@ export class Files implements FileService {
     const { flushIndex = 0 } = (await this.#propose(name, () => ({ type: "flush_files", scopeId }))).details;
     const pending = (): FileExport[] => exports().filter((files) => files.flushIndex >= flushIndex && files.flushedIndex < flushIndex);
     const pointer = () => (wasTable ? findTable(metadata, store, scopeId)?.pointer : undefined);
+    const versionAtStart = pointer()?.version;
     const errorOf = () => pending().find((files) => files.error !== null)?.error ?? pointer()?.error ?? null;
     const waitUntil = async (isSettled: () => boolean): Promise<void> => {
       const isOver = () => isSettled() || isTable() !== wasTable;
@@ -166,6 +184,11 @@ export class Files implements FileService {
     };
     if (!isCommitted()) await this.#propose(name, () => ({ type: "flush_table", scopeId }));
     await waitUntil(isCommitted);
+    // The caller may go on to read the table by its location. A commit has moved it there, but an idle table may not have had one.
+    if (pointer()?.version !== versionAtStart) return;
+    await this.#readTableInPlace(name, Math.min(MOVE_WAIT_MS, deadlineMs - clock.monotonicMs()), signal).catch((error: unknown) => {
+      throw isPicoError(error) ? unavailable(`the export of ${name} is failing: ${error.message}`) : error;
+    });
   }
 
   async status(name: string): Promise<FilesStatus | null> {

@@ -22,7 +22,7 @@ import type { Schemas } from "../schemas/schemas.ts";
 import { backfillFiles, planBackfill } from "./iceberg/backfill.ts";
 import { type MergeDeps, mergeFiles, planMerge, type Rewrite } from "./iceberg/day-merge.ts";
 import { discardVersions, findLaterVersions, recreateVersion } from "./iceberg/later-versions.ts";
-import { writeNextVersion } from "./iceberg/next-version.ts";
+import { type TableChange, writeNextVersion } from "./iceberg/next-version.ts";
 import type { TableDirectory, TableStore } from "./iceberg/table-directory.ts";
 import type { TableVersion } from "./iceberg/table-metadata.ts";
 import { expiryAtMs, nextDayToMerge, UPKEEP_LIMITS, type UpkeepLimits } from "./iceberg/upkeep.ts";
@@ -63,8 +63,10 @@ export interface TableStats {
 /** What this node knows about a table that it commits to. */
 interface Watch {
   readonly tableId: number;
-  /** The version from which the next two fields come, or null if none was read yet. */
+  /** The version from which the next three fields come, or null if none was read yet. */
   version: number | null;
+  /** True if the version's root is not this node's directory, or is unknown. */
+  isMoveDue: boolean;
   /** Database times. */
   expiryAtMs: number;
   nextDay: { readonly day: number; readonly atMs: number } | null;
@@ -141,6 +143,7 @@ export class TableCommitter {
   }
 
   #isCommitDue({ pointer: { version, schemaId, waiting }, columns }: Table, watch: Watch): boolean {
+    if (watch.isMoveDue) return true;
     if (version === 0 || schemaId !== columns.schemaId || waiting.length >= COMMIT_FILES_MAX || watch.merge !== null) return true;
     const nowMs = this.deps.metadata.databaseNowMs();
     return nowMs >= watch.expiryAtMs || waiting.some(({ dueAtMs }) => nowMs >= dueAtMs);
@@ -201,16 +204,22 @@ export class TableCommitter {
     return true;
   }
 
-  async #commit({ scopeId, pointer, columns, directory }: Table, watch: Watch, base: TableVersion | null): Promise<void> {
-    const { metadata, store, random } = this.deps;
-    const { tableId } = pointer;
-    const version = pointer.version + 1;
+  async #takeContent({ pointer, directory }: Table, watch: Watch, base: TableVersion | null): Promise<TableChange["content"]> {
+    if (base !== null && watch.isMoveDue) return { moved: base };
     const { merge } = watch;
     // A commit that fails deletes the merged file. A retry with the same merge would list a missing file, so it is forgotten now.
     watch.merge = null;
     const keys = pointer.waiting.slice(0, COMMIT_FILES_MAX).map(({ key }) => key);
     const describe = (key: string) => directory.describeDataFile(key);
-    const content = merge ?? { added: await mapConcurrently(keys, CONCURRENT_FOOTERS, describe), lastKey: keys.at(-1) ?? null };
+    return merge ?? { added: await mapConcurrently(keys, CONCURRENT_FOOTERS, describe), lastKey: keys.at(-1) ?? null };
+  }
+
+  async #commit(table: Table, watch: Watch, base: TableVersion | null): Promise<void> {
+    const { scopeId, pointer, columns, directory } = table;
+    const { metadata, store, random } = this.deps;
+    const { tableId } = pointer;
+    const version = pointer.version + 1;
+    const content = await this.#takeContent(table, watch, base);
     const change = { version, base, nowMs: metadata.databaseNowMs(), snapshotsMax: this.#limits.snapshotsMax, columns, content };
     await tryEnableFeature(metadata, "columnSizes");
     const next = await writeNextVersion(directory, random, { ...change, hasColumnSizes: supports(metadata.view, "columnSizes") });
@@ -241,6 +250,7 @@ export class TableCommitter {
   ): Promise<void> {
     watch.version = version;
     if (table === null) return;
+    watch.isMoveDue = table.root !== directory.location;
     watch.expiryAtMs = expiryAtMs(table);
     watch.nextDay = nextDayToMerge(table, this.#limits);
     watch.leftoversFrom ??= Math.max(2, version);
@@ -341,5 +351,5 @@ function isRunning(backfill: Backfill | undefined): backfill is Backfill {
 
 function newWatch(tableId: number): Watch {
   const upkeep = { version: null, expiryAtMs: Number.POSITIVE_INFINITY, nextDay: null, merge: null, mergeAtMs: 0, backfillAtMs: 0 };
-  return { tableId, ...upkeep, leftoversFrom: null, isRunning: false, failures: 0, retryAtMs: 0 };
+  return { tableId, ...upkeep, isMoveDue: false, leftoversFrom: null, isRunning: false, failures: 0, retryAtMs: 0 };
 }

@@ -26,7 +26,8 @@ export class TestFileStore implements FileStore {
   readonly read = this.#store.read.bind(this.#store);
   readonly size = this.#store.size.bind(this.#store);
 
-  constructor(readonly description: string) {}
+  /** Changing the description moves the files to another root. */
+  constructor(public description: string) {}
 
   create(key: string, bytes: Uint8Array) {
     return this.#write(key, () => this.#store.create(key, bytes));
@@ -101,8 +102,9 @@ export async function startTableStage({ root = "fake:", snapshotsMax = 100, form
     configure: (change: FilesChange) => settled(stage.core.files.configure("/s", change)),
     setColumns: (columns: string, isBackfill = false) => settled(stage.core.files.setColumns("/s", readColumns(columns), isBackfill)),
     status: () => settled(stage.core.files.status("/s")),
-    async restart(): Promise<void> {
+    async restart(whileStopped?: () => unknown): Promise<void> {
       await stage.wait(stage.core.stop());
+      await whileStopped?.();
       stage.core = await startMemoryCore(clock, deps);
     },
     table(): Table {

@@ -19,12 +19,16 @@ export interface TableFiles {
 
 /** Throws `conflict` if a current file is missing. */
 export async function findTableFiles({ directory, pointer: { version, waiting } }: Table): Promise<TableFiles> {
+  // By key, because a file of a table that has moved can have several URLs.
   const items = new Map<string, Item>();
-  const add = (url: string, sizeBytes: number) => items.set(url, { store: "files", key: keyOfUrl(directory.key, url), sizeBytes });
+  const add = (url: string, sizeBytes: number) => {
+    const key = keyOfUrl(directory.key, url);
+    items.set(key, { store: "files", key, sizeBytes });
+  };
   const addUnsized = async (url: string) => add(url, (await directory.store.size(keyOfUrl(directory.key, url))) ?? 0);
   const addSnapshot = async (snapshot: Snapshot): Promise<void> => {
     for (const manifest of await directory.readManifests(snapshot)) {
-      if (items.has(manifest.url)) continue;
+      if (items.has(keyOfUrl(directory.key, manifest.url))) continue;
       add(manifest.url, manifest.manifest_length);
       for (const { status, file } of await directory.readEntries(manifest)) if (status !== "deleted") add(file.url, file.sizeBytes);
     }

@@ -17,6 +17,7 @@ import { type DataFile, encodeManifest, type ManifestEntry } from "./manifest.ts
 import { describeManifest, encodeManifestList, liveFileCount, type ManifestFile, type SnapshotName } from "./manifest-list.ts";
 import type { TableDirectory } from "./table-directory.ts";
 import { encodeTableMetadata, type Snapshot, summaryOf, type TableVersion } from "./table-metadata.ts";
+import { hasForeignUrl, movedEntry, needsMove } from "./table-move.ts";
 import { avroFileKey, metadataKey } from "./table-paths.ts";
 import { tableSchemaOf } from "./table-schema.ts";
 import { manifestsToMerge, retainedSnapshots } from "./upkeep.ts";
@@ -33,8 +34,19 @@ export interface TableChange {
   readonly columns: ColumnSet;
   /** Whether the manifests get the layout that has the sizes of columns. */
   readonly hasColumnSizes: boolean;
-  /** Engines skip a snapshot that replaces files when they read what is new, so a change either adds files or rewrites some. */
-  readonly content: { readonly added: readonly DataFile[]; readonly lastKey: string | null } | Rewrite;
+  /** Engines skip a snapshot that replaces files when they read what is new, so a change is of only one kind. */
+  readonly content: Addition | Rewrite | Move;
+}
+
+interface Addition {
+  readonly added: readonly DataFile[];
+  readonly lastKey: string | null;
+}
+
+/** Makes the directory the table's root. It must come before any other change to a version that has another root, or none. */
+interface Move {
+  /** The change's `base`. */
+  readonly moved: TableVersion;
 }
 
 /** Returns the version as it is in the directory, which is not the given change if another attempt came first. */
@@ -86,13 +98,15 @@ class VersionWriter {
 
   async #prepare(): Promise<TableVersion> {
     const { base, content } = this.change;
+    if ("moved" in content) return this.#prepareMove(content.moved);
     const parent = base?.snapshots.at(-1);
     const unmergedDays = { ...base?.unmergedDays };
     if ("added" in content) for (const { day } of content.added) unmergedDays[day] = this.#nowMs;
     else if (content.day !== undefined && content.completedAtMs === unmergedDays[content.day]) delete unmergedDays[content.day];
-    const snapshot = await this.#writeSnapshot(parent);
+    const snapshot = await this.#writeChange(parent, content);
     return {
       uuid: base?.uuid ?? randomUuid(this.random),
+      root: this.directory.location,
       updatedAtMs: this.#nowMs,
       snapshots: retainedSnapshots(
         [...(base?.snapshots ?? []), ...(snapshot === null ? [] : [snapshot])],
@@ -106,10 +120,33 @@ class VersionWriter {
     };
   }
 
+  /** All earlier snapshots of a moved table expire, because a query of one would read the original's files. */
+  async #prepareMove(base: TableVersion): Promise<TableVersion> {
+    const { directory } = this;
+    const snapshots = (await needsMove(directory, base)) ? [await this.#writeMove(base.snapshots.at(-1))] : base.snapshots;
+    return { ...base, root: directory.location, updatedAtMs: this.#nowMs, snapshots, lastKey: null, filled: undefined };
+  }
+
+  async #writeMove(parent: Snapshot | undefined): Promise<Snapshot> {
+    const { directory } = this;
+    const list: ManifestFile[] = [];
+    for (const manifest of await this.#readLiveManifests(parent)) {
+      const entries = await directory.readEntries(manifest);
+      if (hasForeignUrl(directory, manifest, entries)) {
+        list.push(...(await this.#writeManifest(entries.map((entry) => movedEntry(directory, entry)))));
+      } else list.push(manifest);
+    }
+    return this.#writeSnapshot(parent, list, { ...summaryOf(parent, [], []), operation: "replace" });
+  }
+
+  async #readLiveManifests(snapshot: Snapshot | undefined): Promise<ManifestFile[]> {
+    return (await this.directory.readManifests(snapshot)).filter((manifest) => liveFileCount(manifest) > 0);
+  }
+
   /** Returns null if nothing has changed. New columns get a snapshot, because some readers take the schema from it. */
-  async #writeSnapshot(parent: Snapshot | undefined): Promise<Snapshot | null> {
-    const { content, columns } = this.change;
-    const current = (await this.directory.readManifests(parent)).filter((manifest) => liveFileCount(manifest) > 0);
+  async #writeChange(parent: Snapshot | undefined, content: Addition | Rewrite): Promise<Snapshot | null> {
+    const { columns } = this.change;
+    const current = await this.#readLiveManifests(parent);
     const { manifests, added, deleted } =
       "added" in content
         ? { manifests: current, added: content.added.filter(({ recordCount }) => recordCount > 0), deleted: [] }
@@ -124,16 +161,20 @@ class VersionWriter {
     list.push(...(await this.#writeManifest(added.map((file) => ({ status: "added", ...this.#name, file })))));
     // In a manifest of their own, which the next snapshot drops. The files are deleted when this snapshot expires.
     list.push(...(await this.#writeManifest(deleted)));
-    const { snapshotId, sequenceNumber } = this.#name;
     const deletedFiles = deleted.map(({ file }) => file);
+    return this.#writeSnapshot(parent, list, summaryOf(parent, added, deletedFiles));
+  }
+
+  async #writeSnapshot(parent: Snapshot | undefined, list: readonly ManifestFile[], summary: Snapshot["summary"]): Promise<Snapshot> {
+    const { snapshotId, sequenceNumber } = this.#name;
     return {
       "snapshot-id": snapshotId,
       ...(parent && { "parent-snapshot-id": parent["snapshot-id"] }),
       "sequence-number": sequenceNumber,
       "timestamp-ms": this.#nowMs,
       "manifest-list": await this.#writeAvro("snap", encodeManifestList(list, this.#name, parent?.["snapshot-id"])),
-      "schema-id": columns.schemaId,
-      summary: summaryOf(parent, added, deletedFiles),
+      "schema-id": this.change.columns.schemaId,
+      summary,
     };
   }
 

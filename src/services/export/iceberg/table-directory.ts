@@ -18,6 +18,7 @@ const TAIL_BYTES = 64 * KIB;
 /** A Parquet file ends with the length of its footer and four more bytes. */
 const TRAILER_BYTES = 8;
 const REBUILD_REMEDY = "move the table's directory away, and turn files off and on again to rebuild it from the retained records";
+const COPY_REMEDY = "copy it from the previous files root, or turn files off and on again to rebuild the table from the retained records";
 
 export class TableDirectory {
   readonly location: string;
@@ -33,10 +34,19 @@ export class TableDirectory {
     return `${this.store.description}/${key}`;
   }
 
+  /** Returns the URL that a file has in this directory, wherever the table was when the metadata named it. */
+  localUrl(url: string): string {
+    return this.urlOf(keyOfUrl(this.key, url));
+  }
+
+  isForeign(url: string): boolean {
+    return this.localUrl(url) !== url;
+  }
+
   /** Throws `conflict` if the file is missing, as the other methods that read do. */
   async read(url: string, range?: { readonly start: number; readonly end: number }): Promise<Uint8Array> {
     const bytes = await this.store.read(keyOfUrl(this.key, url), range);
-    if (bytes === null) throw missing(url);
+    if (bytes === null) throw missing(this.localUrl(url));
     return bytes;
   }
 
@@ -45,7 +55,14 @@ export class TableDirectory {
   }
 
   async readVersion(version: number): Promise<TableVersion> {
-    return decodeTableMetadata(await this.read(this.metadataUrl(version)), this.metadataUrl(version));
+    return decodeTableMetadata(await this.readMetadataFile(version), this.metadataUrl(version));
+  }
+
+  async readMetadataFile(version: number): Promise<Uint8Array> {
+    const bytes = await this.store.read(metadataKey(this.key, version));
+    if (bytes !== null) return bytes;
+    const hasHint = (await this.store.size(versionHintKey(this.key))) !== null;
+    throw hasHint ? missing(this.metadataUrl(version)) : missing(this.location, COPY_REMEDY);
   }
 
   async hasVersion(version: number): Promise<boolean> {
@@ -92,9 +109,13 @@ export class TableDirectory {
    */
   async deleteExpired(version: number, current: TableVersion, previous: TableVersion, snapshotsMax: number): Promise<void> {
     const [oldest] = current.snapshots;
-    const expired = previous.snapshots.filter((snapshot) => snapshot["sequence-number"] < (oldest?.["sequence-number"] ?? 0));
+    const expired: Snapshot[] = [];
+    for (const snapshot of previous.snapshots) {
+      const isExpired = snapshot["sequence-number"] < (oldest?.["sequence-number"] ?? 0);
+      // An earlier attempt may have deleted the first ones, and a restored table may lack any of them.
+      if (isExpired && (await this.#exists(snapshot["manifest-list"]))) expired.push(snapshot);
+    }
     for (const [at, snapshot] of expired.entries()) {
-      if (!(await this.#exists(snapshot["manifest-list"]))) continue;
       const kept = new Set((await this.readManifests(expired[at + 1] ?? oldest)).map(({ url }) => url));
       const dropped = (await this.readManifests(snapshot)).filter(({ url }) => !kept.has(url));
       for (const manifest of dropped) {
@@ -119,6 +140,6 @@ export class TableDirectory {
   }
 }
 
-function missing(url: string): PicoError {
-  return new PicoError("conflict", `${url} is missing; put it back, or ${REBUILD_REMEDY}`);
+function missing(url: string, remedy: string = REBUILD_REMEDY): PicoError {
+  return new PicoError("conflict", `${url} is missing; put it back, or ${remedy}`);
 }

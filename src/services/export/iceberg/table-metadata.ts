@@ -21,6 +21,8 @@ export interface Snapshot {
 /** What a version of the table consists of. The rest of its file follows from this. */
 export interface TableVersion {
   readonly uuid: string;
+  /** The URL of the directory that has every file of every snapshot. Absent if 0.4.0 or an earlier release wrote this version. */
+  readonly root?: string | undefined;
   readonly updatedAtMs: number;
   /** Oldest first, so the last is the current one. Each is the parent of the next. */
   readonly snapshots: readonly Snapshot[];
@@ -34,6 +36,7 @@ export interface TableVersion {
   readonly filled?: FilledRows | undefined;
 }
 
+const ROOT = "picomq.root";
 const LAST_KEY = "picomq.last-added-file";
 const FILLED = "picomq.backfilled-rows";
 const UNMERGED_DAYS = "picomq.unmerged-days";
@@ -60,6 +63,7 @@ export function encodeTableMetadata(table: TableVersion, location: string, colum
     // The first keeps engines from deleting files in their own maintenance.
     properties: {
       "gc.enabled": "false",
+      [ROOT]: table.root,
       [LAST_KEY]: table.lastKey ?? undefined,
       [UNMERGED_DAYS]: JSON.stringify(table.unmergedDays),
       [FILLED]: JSON.stringify(table.filled),
@@ -81,7 +85,8 @@ export function decodeTableMetadata(bytes: Uint8Array, what: string): TableVersi
   }
   const [lastKey, unmergedDays] = [properties[LAST_KEY] ?? null, JSON.parse(properties[UNMERGED_DAYS])];
   const filled = isJson(properties[FILLED]) ? JSON.parse(properties[FILLED]) : undefined;
-  return { uuid: file["table-uuid"], updatedAtMs: file["last-updated-ms"], snapshots, schemas, lastKey, unmergedDays, filled };
+  const root = properties[ROOT];
+  return { uuid: file["table-uuid"], root, updatedAtMs: file["last-updated-ms"], snapshots, schemas, lastKey, unmergedDays, filled };
 }
 
 /** Engines take the size of a table from these totals. */
