@@ -125,6 +125,19 @@ groups:
           summary: "The metadata of {{ $labels.instance }} differs from that of another node."
           remedy: This is a fault of the software or the hardware. Keep the logs, then restart the nodes one at a time to reload the metadata.
 
+  - name: picomq-space
+    rules:
+      # All nodes report the same table. Without pg_monitor, the node that has run longest has the best count.
+      - alert: PicoWalTableBloated
+        expr: >-
+          max by (job) (pico_wal_table_vacuum_blocked_seconds{job="picomq"}) > 900
+          and max by (job) (pico_wal_table_bytes{job="picomq"}) > 2^26
+        labels:
+          severity: warning
+        annotations:
+          summary: "A transaction in Postgres has been open for {{ $value | humanizeDuration }}, so the WAL's table grows with every append."
+          remedy: Run pico doctor with the node's settings, which names the transaction. End it before the database's disk is full.
+
   - name: picomq-background
     rules:
       - alert: PicoLoopStopped

@@ -189,6 +189,7 @@ class Node implements RunningNode {
       this.#waitingFor = "the metadata to load from the database";
     });
     this.#assertNotStopping();
+    if (settings.admin !== null) this.#metrics.walTable.start(this.#backends.wal);
     const memory = new MemoryGovernor(systemClock, systemHeap, () => this.#core?.streams.cachedBytes ?? 0);
     const runtime = {
       clock: systemClock,

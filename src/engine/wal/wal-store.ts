@@ -12,6 +12,7 @@
  * - Tombstones are stored like segments, and `trim` never deletes one.
  */
 
+import type { TableBloat } from "../../io/sql/postgres/table-bloat.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 
@@ -40,6 +41,9 @@ export interface WalStore {
    * `registrations`, which creates nothing and whose result may make the node refuse to start.
    */
   prepare?(): Promise<void>;
+
+  /** Present if segments are the rows of a table. Returns null before that is created. */
+  measureTable?(): Promise<TableBloat | null>;
 
   /** Prepares for the creates of a new `registration`, preallocating space if the store needs it. Does not affect other registrations. */
   begin(registration: RegistrationName): Promise<void>;

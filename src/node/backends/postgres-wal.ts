@@ -32,6 +32,9 @@ export async function openPostgresWal(settings: PostgresWalSettings, clusterId: 
     const server = await awaitDatabase("--wal", () => table.describeServer(), deps);
     if (!server.allowsWrites) throw unsafeServerError(table.description);
     if (!server.waitsForStandby) deps.log.warn(NO_STANDBY_WARNING, { database: table.description });
+    // An administrator may have revoked access to the statistics views, which must not keep a node from starting.
+    const standbys = await table.standbys().catch((error) => deps.log.warn("failed to check the database's standbys", { error }));
+    if (standbys?.warning) deps.log.warn(standbys.warning, { database: table.description });
     return new PostgresWal(table, clusterId, settings.parameters.inFlightMax);
   } catch (error) {
     await table.close();

@@ -10,6 +10,7 @@
  */
 
 import type { PostgresSegmentTable } from "../../../io/sql/postgres/segment-table.ts";
+import type { TableBloat } from "../../../io/sql/postgres/table-bloat.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../lib/identity/registration.ts";
 import { withWalIdentity } from "../../../lib/identity/wal-identity.ts";
@@ -93,6 +94,10 @@ export class PostgresWal implements WalStore {
       if (!isPicoError(error)) throw error;
       return [{ number: upTo, reason: messageOf(error) }];
     }
+  }
+
+  measureTable(): Promise<TableBloat | null> {
+    return this.#table.measure();
   }
 
   close(): Promise<void> {

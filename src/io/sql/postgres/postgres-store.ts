@@ -40,6 +40,7 @@ import {
 } from "./schema.ts";
 import type { PostgresParameter, PostgresSession, PostgresTransaction, TransactionKind } from "./session.ts";
 import { importIntoPostgres, readPostgresSnapshot, writePostgresSnapshot } from "./snapshot.ts";
+import { readStandbys, type Standbys } from "./standbys.ts";
 import { arrayLiteral, integer } from "./values.ts";
 
 /** Log rows deleted per statement. */
@@ -146,11 +147,8 @@ export class PostgresStore implements SqlStore {
     return (await this.#transact("clusterIdentity", "read", readPostgresSchema))?.clusterIdentity ?? null;
   }
 
-  /** Whether commits require a synchronous standby but none is connected. Without `pg_monitor`, any replica counts as synchronous. */
-  async lacksStandby(): Promise<boolean> {
-    const standbys = "SELECT FROM pg_stat_replication WHERE sync_state IS DISTINCT FROM 'async'";
-    const text = `SELECT ${POSTGRES_WAITS_FOR_STANDBY} AND NOT EXISTS (${standbys}) AS is_lacking`;
-    return (await this.#readOne<{ is_lacking: boolean }>("lacksStandby", text)).is_lacking;
+  standbys(): Promise<Standbys> {
+    return this.#pool.run({ name: "standbys", mayCommit: false }, readStandbys);
   }
 
   async clusterSecret(fresh: string): Promise<string> {

@@ -14,6 +14,8 @@ import { formatPostgresLocation, type PostgresConfig } from "./config.ts";
 import { PostgresPool } from "./pool.ts";
 import { createPostgresNamespace, hasPostgresTable, POSTGRES_SCHEMA_LOCK, POSTGRES_WAITS_FOR_STANDBY } from "./schema.ts";
 import type { PostgresParameter, PostgresSession, PostgresTransaction } from "./session.ts";
+import { readStandbys, type Standbys } from "./standbys.ts";
+import { readTableBloat, type TableBloat } from "./table-bloat.ts";
 import { integer } from "./values.ts";
 
 /** Segments are read in chunks of this size. Larger writes get a longer timeout. */
@@ -218,6 +220,15 @@ export class PostgresSegmentTable {
       [...this.#keyOf(registration), integer(above), integer(upTo)],
     );
     return row?.last ?? null;
+  }
+
+  standbys(): Promise<Standbys> {
+    return this.#pool.run({ name: "standbys", mayCommit: false }, readStandbys);
+  }
+
+  /** Returns null if the table does not exist yet. */
+  measure(): Promise<TableBloat | null> {
+    return this.#pool.run({ name: "measure", mayCommit: false }, readTableBloat);
   }
 
   close(): Promise<void> {

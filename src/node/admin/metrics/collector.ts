@@ -21,6 +21,7 @@ import { countOpenFiles } from "./open-files.ts";
 import type { PrometheusRenderer } from "./prometheus.ts";
 import { QueueSampler } from "./queue-sampler.ts";
 import type { RecentErrorLogger } from "./recent-errors.ts";
+import { WalTableSampler } from "./wal-table-sampler.ts";
 
 export interface MetricsCollectorDeps {
   readonly clock: Clock;
@@ -43,6 +44,7 @@ export class MetricsCollector {
   readonly sqs = new SqsStats();
   /** Stream operation stats, shared by all protocols. */
   readonly streams = new StreamStats();
+  readonly walTable: WalTableSampler;
   history: HistorySampler | null = null;
   readonly #deps: MetricsCollectorDeps;
   readonly #sampler: ActivitySampler;
@@ -56,6 +58,7 @@ export class MetricsCollector {
     this.#deps = deps;
     this.#startedAtMs = deps.clock.nowMs();
     this.#sampler = new ActivitySampler(deps.clock, this.streams, Object.values(this.traffic), deps.storeStats);
+    this.walTable = new WalTableSampler(deps.clock, deps.log);
     this.#groupSampler = new GroupSampler(deps.clock, deps.log, deps.core);
     this.#queueSampler = new QueueSampler(deps.clock, deps.log, deps.core);
   }
@@ -76,6 +79,7 @@ export class MetricsCollector {
     this.#sampler.stop();
     this.#groupSampler.stop();
     this.#queueSampler.stop();
+    this.walTable.stop();
   }
 
   activity(sinceMs: number | null): Activity {
@@ -118,6 +122,7 @@ export class MetricsCollector {
       core: core === null ? null : coreStats(core),
       groups: this.#groupSampler.latest,
       queues: this.#queueSampler.latest,
+      walTable: this.walTable.latest,
       store: this.#deps.storeStats(),
       toWallMs: (monotonicMs) => this.#sampler.toWallMs(monotonicMs),
     };

@@ -21,6 +21,7 @@ import {
 } from "./metric.ts";
 import type { CoreStats, NodeStats } from "./node-stats.ts";
 import { QUEUE_METRICS } from "./queue-metrics.ts";
+import { SPACE_METRICS } from "./space-metrics.ts";
 import { SQS_METRICS } from "./sqs-metrics.ts";
 import { TRANSACTION_METRICS } from "./transaction-metrics.ts";
 
@@ -471,6 +472,7 @@ export const METRICS: readonly MetricDefinition[] = [
   ...WAL,
   ...UPLOADS,
   ...STORE,
+  ...SPACE_METRICS,
   ...LOG,
   ...SCRUB,
   ...CACHES,

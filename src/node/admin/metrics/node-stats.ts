@@ -27,6 +27,7 @@ import type { TransactionStats } from "../../../services/transactions/transactio
 import type { Cache } from "../schemas/activity.ts";
 import type { GroupSamples } from "./group-sampler.ts";
 import type { QueueSamples } from "./queue-sampler.ts";
+import type { WalTableStats } from "./wal-table-sampler.ts";
 
 export type CacheStats = Readonly<typeof Cache.static>;
 
@@ -99,6 +100,8 @@ export interface NodeStats {
   readonly core: CoreStats | null;
   readonly groups: GroupSamples;
   readonly queues: QueueSamples;
+  /** Null unless the WAL is in Postgres. */
+  readonly walTable: WalTableStats | null;
   /** Calls to the object stores; null until the stores are opened. */
   readonly store: StoreStats | null;
   /** Converts a monotonic time to wall-clock time, in ms. */

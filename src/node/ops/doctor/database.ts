@@ -59,8 +59,10 @@ async function checkPostgres(config: PostgresConfig, clock: Clock): Promise<Data
       return only(fail(newerSchema(store.description, version, POSTGRES_SCHEMA_VERSION)));
     const detail = version === null ? "is reachable and has no cluster yet" : `is reachable, schema version ${version}`;
     const finding: Finding = { level: "ok", what: WHAT, detail: `${store.description} ${detail}` };
+    const standbys = await store.standbys();
+    if (standbys.warning !== null) warnings.push(standbys.warning);
     const additional = warnings.map((warning): Finding => ({ level: "warn", what: WHAT, detail: warning }));
-    if (await store.lacksStandby()) additional.push(fail(`${store.description} ${NO_STANDBY}`));
+    if (standbys.isLacking) additional.push(fail(`${store.description} ${NO_STANDBY}`));
     // Without its standby, the database withholds rows that no node may apply yet, so the log cannot be checked.
     else if (version !== null) additional.push(await checkCommandLog(store, clock));
     const absence = version === null ? { what: `the database ${store.description} is empty`, isFileThere: false } : null;

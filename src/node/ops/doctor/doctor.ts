@@ -9,6 +9,7 @@
  * - `metadata.ts`: the snapshot and the command log in it.
  * - `stores.ts`: whether the stores belong to this database, or are empty if the database is missing.
  * - `wal.ts`: the cost of a WAL in a bucket, and the durability of one in Postgres.
+ * - `wal-table.ts`: long transactions that bloat a WAL in Postgres.
  * - `ports.ts`: the listeners' addresses.
  * - `tls.ts`: the certificate, its key and the trusted roots.
  * - `system.ts`: open files, and the clock.

@@ -5,6 +5,7 @@ import { NO_STANDBY_WARNING, openSegmentTable, unsafeServerError } from "../../b
 import { walCostRemedy } from "../../backends/wal-cost.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { Finding } from "./finding.ts";
+import { checkWalTable } from "./wal-table.ts";
 
 const what = "WAL";
 
@@ -19,8 +20,9 @@ export async function checkWal(settings: Settings, clock: Clock): Promise<readon
   try {
     const { allowsWrites, waitsForStandby } = await table.describeServer();
     if (!allowsWrites) throw unsafeServerError(table.description);
-    const detail = `in ${table.description}: ${waitsForStandby ? "commits wait for a synchronous standby" : NO_STANDBY_WARNING}`;
-    return [{ level: waitsForStandby ? "ok" : "warn", what, detail }];
+    const warning = waitsForStandby ? (await table.standbys()).warning : NO_STANDBY_WARNING;
+    const detail = `in ${table.description}: ${warning ?? "commits wait for a synchronous standby"}`;
+    return [{ level: warning === null ? "ok" : "warn", what, detail }, ...(await checkWalTable(table))];
   } catch (error) {
     return [{ level: "fail", what, detail: messageOf(error) }];
   } finally {

@@ -23,9 +23,9 @@ export async function startReplicatedPostgres(): Promise<ReplicatedPostgres> {
   await Bun.$`cp -a ${primary.dataPath} ${data}`;
   writeFileSync(join(data, "standby.signal"), "");
   giveToUnprivilegedUser(join(data, "standby.signal"));
-  writeFileSync(join(primary.dataPath, "postgresql.auto.conf"), "synchronous_standby_names = '*'\n");
+  writeFileSync(join(primary.dataPath, "postgresql.auto.conf"), "synchronous_standby_names = 'db2'\n");
   await primary.resume();
-  const standby = cleanup.adopt(await startPostgres(data, [`primary_conninfo=${primary.url()}`]), stop);
+  const standby = cleanup.adopt(await startPostgres(data, [`primary_conninfo=${primary.url()}?application_name=db2`]), stop);
   await eventually(
     "the standby is synchronous",
     async () => (await countRows(primary, "SELECT FROM pg_stat_replication WHERE sync_state = 'sync'")) > 0,

@@ -90,7 +90,7 @@ describeOnPostgres("the command log and a synchronous standby", (server) => {
     try {
       await replica`IDENTIFY_SYSTEM`.simple();
       expect(await admin`SELECT sync_state FROM pg_stat_replication`).toMatchObject([{ sync_state: "async" }]);
-      expect(await makeStore().lacksStandby()).toBe(true);
+      expect((await makeStore().standbys()).isLacking).toBe(true);
     } finally {
       await replica.end();
     }

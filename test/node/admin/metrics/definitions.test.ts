@@ -67,6 +67,7 @@ const STATS: NodeStats = {
   openFileDescriptors: 107,
   certificateExpiresAtMs: 1_770_000_000_000,
   limitedCounts: { requestsPerSec: 3 },
+  walTable: { tableBytes: 951, vacuumBlockedSeconds: 952 },
   isReady: true,
   logCounts: { warn: 108, error: 109 },
   store: {
@@ -206,6 +207,8 @@ const EXPECTED = {
   process_open_fds: 107,
   process_start_time_seconds: 1_760_000_000.5,
   pico_tls_certificate_expiry_timestamp_seconds: 1_770_000_000,
+  pico_wal_table_bytes: 951,
+  pico_wal_table_vacuum_blocked_seconds: 952,
   pico_ready: 1,
   'pico_problems_total{"level":"warn"}': 108,
   'pico_problems_total{"level":"error"}': 109,
