@@ -5,12 +5,12 @@
  * they do not, it is opened as immutable so that SQLite does not create them; files owned by another user would lock the node
  * out. If only `-wal` exists, neither approach works and the file is not inspected.
  */
-import { constants, Database } from "bun:sqlite";
+import { Database } from "bun:sqlite";
 import fs from "node:fs";
-import { pathToFileURL } from "node:url";
 import { MIB } from "../../../lib/limits.ts";
 import type { MetadataReader } from "../sql-store.ts";
 import { SQLITE_BUSY_MS } from "./limits.ts";
+import { openSqliteImmutable } from "./open.ts";
 import { SqliteSnapshotCursor } from "./snapshot.ts";
 import { SqliteStatements } from "./statements.ts";
 import { toNumber } from "./transaction.ts";
@@ -83,7 +83,7 @@ export async function readSqliteFile<T>(path: string, read: (reader: MetadataRea
 function openWithoutChanges(path: string): Database | null {
   const hasWal = (fs.statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0) > 0;
   if (hasWal) return fs.existsSync(`${path}-shm`) ? new Database(path, { readonly: true, safeIntegers: true, strict: true }) : null;
-  return new Database(`${pathToFileURL(path).href}?immutable=1`, constants.SQLITE_OPEN_READONLY | constants.SQLITE_OPEN_URI);
+  return openSqliteImmutable(path);
 }
 
 function readVersion(database: Database): number | null {

@@ -2,9 +2,10 @@
  * Opens SQLite with the settings that `statements.ts` needs: integers as bigint, WAL mode with a sync on every commit, and a
  * bounded wait for other processes. SQLite's defaults are not durable or concurrent enough.
  */
-import { Database } from "bun:sqlite";
+import { constants, Database } from "bun:sqlite";
 import fs from "node:fs";
 import { dirname, resolve } from "node:path";
+import { pathToFileURL } from "node:url";
 import { canSyncDirectories } from "../../../lib/directory-sync.ts";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
 import { SQLITE_BUSY_MS } from "./limits.ts";
@@ -57,6 +58,11 @@ export function openSqliteReader(path: string): Database {
   } catch (error) {
     throw databaseError(`opening ${path}`, error, path);
   }
+}
+
+/** Opens a file that no process has open, without creating SQLite's `-wal` and `-shm` files. Errors are not wrapped. */
+export function openSqliteImmutable(path: string): Database {
+  return new Database(`${pathToFileURL(path).href}?immutable=1`, constants.SQLITE_OPEN_READONLY | constants.SQLITE_OPEN_URI);
 }
 
 /** Creates the directory and syncs the new parents. SQLite syncs only the directory that contains its file. */

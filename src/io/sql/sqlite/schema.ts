@@ -98,6 +98,11 @@ export function prepareSqliteSchema(database: Database, clusterIdentity: string)
     database.run("INSERT INTO lease (only, term, expires_at_ms) VALUES (1, 0, 0)");
     return clusterIdentity;
   }
+  return readSqliteIdentity(database);
+}
+
+/** Returns the cluster identity of an existing database. Throws `incompatible` if the schema is newer than this program's. */
+export function readSqliteIdentity(database: Database): string {
   const schema = database
     .query<{ version: bigint; cluster_identity: string }, []>("SELECT version, cluster_identity FROM pico_schema")
     .get();

@@ -62,6 +62,8 @@ export interface FileObjectStoreOptions {
   readonly timeoutMs?: number;
   /** @default "object" */
   readonly keyRule?: KeyRule;
+  /** For a caller that only reads: opening and listing then create and remove nothing. A missing root is empty. @default false */
+  readonly isReadOnly?: boolean;
 }
 
 /** Tracks a create's progress, so that a timeout can determine whether the object may exist. */
@@ -82,6 +84,7 @@ export class FileObjectStore implements ObjectStore {
   readonly #random: Random;
   readonly #timeoutMs: number;
   readonly #keyRule: KeyRule | undefined;
+  readonly #isReadOnly: boolean;
   readonly #directories: DurableDirectories;
   /** Empty directories found by lists and queued for removal. */
   readonly #emptyDirectories = new Set<string>();
@@ -96,6 +99,7 @@ export class FileObjectStore implements ObjectStore {
     this.#random = options.random;
     this.#timeoutMs = options.timeoutMs ?? FILE_CALL_TIMEOUT_MS;
     this.#keyRule = options.keyRule;
+    this.#isReadOnly = options.isReadOnly ?? false;
     this.#directories = new DurableDirectories(this.#root);
     this.description = `file://${this.#root}`;
   }
@@ -103,7 +107,7 @@ export class FileObjectStore implements ObjectStore {
   /** Creates the root if it is missing and removes abandoned temporary files. Throws `storage_failed` or `storage_full`. */
   static async open(options: FileObjectStoreOptions): Promise<FileObjectStore> {
     const store = new FileObjectStore(options);
-    await store.#withTimeout("open", null, store.#prepare());
+    if (!store.#isReadOnly) await store.#withTimeout("open", null, store.#prepare());
     return store;
   }
 
@@ -204,7 +208,7 @@ export class FileObjectStore implements ObjectStore {
     this.#checkOpen("list");
     checkListArguments(prefix, options.limit);
     const onEmpty = (directory: string) => {
-      if (this.#emptyDirectories.size < EMPTY_DIRECTORIES_MAX) this.#emptyDirectories.add(directory);
+      if (!this.#isReadOnly && this.#emptyDirectories.size < EMPTY_DIRECTORIES_MAX) this.#emptyDirectories.add(directory);
     };
     try {
       return await this.#withTimeout("list", prefix, listFiles(this.#root, prefix, options.after, options.limit, onEmpty));

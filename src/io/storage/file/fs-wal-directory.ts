@@ -85,10 +85,11 @@ export class FsWalDirectory implements WalDirectory {
     });
   }
 
-  async open(name: string): Promise<WalFile> {
+  /** A file that is opened with "r" needs no permission to write, and must be neither written nor synced. */
+  async open(name: string, mode: "r" | "r+" = "r+"): Promise<WalFile> {
     const path = this.#pathOf("open", name);
     return withFileErrors("open", path, async () => {
-      const handle = await fsPromises.open(path, "r+");
+      const handle = await fsPromises.open(path, mode);
       try {
         return new FsWalFile(name, path, (await handle.stat()).size, handle);
       } catch (error) {

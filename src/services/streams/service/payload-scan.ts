@@ -8,6 +8,7 @@
 import type { Engine } from "../../../engine/engine.ts";
 import { neededRangeOf } from "../../../engine/objects/retained-range.ts";
 import type { OffsetRange } from "../../../engine/objects/writer.ts";
+import type { RecordBatchView } from "../../../engine/records/record-batch-view.ts";
 import { type ClaimCheck, decodeClaimCheck } from "../../../lib/claim-check.ts";
 import { unavailable } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
@@ -34,11 +35,22 @@ export function ownRetainedRange(view: Pick<View, "streamById" | "forksOf">, { s
   return { start: Math.max(start, fork?.offset ?? 0), end };
 }
 
-export async function scanPayloads(deps: PayloadScanDeps, { streamId, period, from }: PayloadScanRequest): Promise<PayloadScanPage> {
-  const { metadata, engine } = deps;
+export async function scanPayloads(deps: PayloadScanDeps, request: PayloadScanRequest): Promise<PayloadScanPage> {
+  const { streamId, period } = request;
+  const { metadata } = deps;
   const entry = metadata.view.streamById(streamId);
   if (entry === null) throw notFound(`with id ${streamId}`);
   if (period !== null) await requireClosed(metadata, entry, period);
+  return scanPeriod(deps, entry, request);
+}
+
+/** Also scans a period that is still open. That is complete only for a stream that no longer grows, such as the one in a backup. */
+export async function scanPeriod(
+  deps: PayloadScanDeps,
+  entry: StreamEntry,
+  { period, from }: Pick<PayloadScanRequest, "period" | "from">,
+): Promise<PayloadScanPage> {
+  const { metadata, engine } = deps;
   const retained = ownRetainedRange(metadata.view, entry);
   // A deleted stream has no session. Its forks share only records that were durable.
   const end = entry.isDeleted ? retained.end : Math.min(retained.end, await deps.settledTail(entry));
@@ -51,14 +63,19 @@ export async function scanPayloads(deps: PayloadScanDeps, { streamId, period, fr
   const page = await engine.read(entry, { from: start, end, recordsMax: 0, bytesMax: SCAN_PAGE_BYTES, isUncommitted: true });
   for (const { batch, from: first, to } of page.slices) {
     if (window !== null && batch.baseTimestampMs >= window.endMs) return { claims, next: null };
-    if (!batch.mayHaveReferences) continue;
-    const cursor = batch.cursorAt(first);
-    do {
-      const body = cursor.isReference ? cursor.body() : null;
-      if (body !== null) claims.push(decodeClaimCheck(body));
-    } while (cursor.offset + 1 < to && cursor.next());
+    for (const claim of claimsIn(batch, { start: first, end: to })) claims.push(claim);
   }
   return { claims, next: page.next < end ? page.next : null };
+}
+
+/** Yields the references among the batch's records in a range that is not empty. */
+export function* claimsIn(batch: RecordBatchView, { start, end }: OffsetRange): Generator<ClaimCheck> {
+  if (!batch.mayHaveReferences) return;
+  const cursor = batch.cursorAt(start);
+  do {
+    const body = cursor.isReference ? cursor.body() : null;
+    if (body !== null) yield decodeClaimCheck(body);
+  } while (cursor.offset + 1 < end && cursor.next());
 }
 
 /** Until this node has applied the close, it may still append a reference to the period. */
