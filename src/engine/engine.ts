@@ -51,6 +51,7 @@ import { searchByTime, type TimePosition } from "./search/time-search.ts";
 import { UploadLoop } from "./upload/loop.ts";
 import type { Uploader, UploadStats } from "./upload/uploader.ts";
 import type { StreamAppend } from "./wal/append-entries.ts";
+import { WalRepair } from "./wal/repair.ts";
 import { ALL_NUMBERS, type WalStore } from "./wal/wal-store.ts";
 import { type WalStats, WalWriter } from "./wal/writer.ts";
 
@@ -67,6 +68,8 @@ export interface EngineSettings {
   readonly lingerMs: number;
   /** The budget of WAL writes. @default 0, no budget */
   readonly walWritesPerSecond?: number | undefined;
+  /** The WAL is in the database of the command log, as with `--wal meta`. @default false */
+  readonly isWalInMetadata?: boolean;
   /** Entry bytes that trigger an upload. */
   readonly uploadBytes: number;
   /** Segment count that triggers an upload; 0 disables the trigger. Bounds the number of segments that a replay lists. */
@@ -236,6 +239,7 @@ export class Engine {
       registration,
       clock,
       random,
+      repair: this.#createRepair(registration),
       segmentBytes: settings.segmentBytes,
       lingerMs: settings.lingerMs,
       writesPerSecond: settings.walWritesPerSecond,
@@ -261,7 +265,10 @@ export class Engine {
       uploadSegments: settings.uploadSegments,
       uploadIntervalMs: settings.uploadIntervalMs,
       signal: this.#aborted.signal,
-      onPoll: () => appender.checkStall(),
+      onPoll: () => {
+        appender.checkStall();
+        writer.repairIfIdle();
+      },
       onCut: () => this.#backlog.cut(),
       onUploaded: (segments) => appender.noteUploaded(segments),
       onFailed: (error) => this.#fail(error),
@@ -281,6 +288,14 @@ export class Engine {
     this.#appender = appender;
     uploads.start();
     this.trimmer.start();
+  }
+
+  #createRepair(registration: RegistrationName): WalRepair | undefined {
+    const { wal: store, log, metadata, settings } = this.#deps;
+    const { replicas } = store;
+    if (replicas === undefined) return undefined;
+    const { isWalInMetadata = false } = settings;
+    return new WalRepair({ store, replicas, registration, log, isWalInMetadata, catchUp: () => metadata.catchUp() });
   }
 
   /** Deletes the WAL of a registration that has ended. Segments that cannot be deleted now are harmless leftovers. */

@@ -12,6 +12,7 @@ import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Random } from "../../lib/random.ts";
 import { WAL_BAD_READS_MAX, WAL_RETRY_MS_MAX, WAL_RETRY_MS_MIN } from "./limits.ts";
+import type { WalRepair } from "./repair.ts";
 import { decodeSegment, describeSegment } from "./segment-format.ts";
 import type { WalStore } from "./wal-store.ts";
 
@@ -20,6 +21,7 @@ export interface SegmentPutOptions {
   readonly registration: RegistrationName;
   readonly clock: Clock;
   readonly random: Random;
+  readonly repair?: WalRepair | undefined;
   /** Aborts the retries. */
   readonly signal: AbortSignal;
   /** Called before each retry with the previous attempt's error. */
@@ -33,19 +35,25 @@ interface Conflict {
   readonly takenBy: RegistrationName | null;
 }
 
+/** What holds a segment number after an attempt. */
+type Stored = "ours" | Conflict | "absent" | "corrupt";
+
 /**
  * Returns `ours` once the segment is durable, a `Conflict` if another writer's segment or tombstone holds the number, and
  * `stopped` if the signal aborts first. Throws `corrupt` if the stored bytes are corrupt, and rethrows store errors that
  * are not retryable, such as `durability`.
  */
 export async function putSegment(options: SegmentPutOptions, number: number, bytes: Uint8Array): Promise<"ours" | Conflict | "stopped"> {
-  const { store, registration, clock, random, signal, whenNext } = options;
+  const { store, registration, clock, random, signal, whenNext, repair } = options;
+  const put = async (): Promise<Stored> => {
+    if ((await store.create(registration, number, bytes)) === "created") return "ours";
+    return classifyStored(await store.read(registration, number), options, number, bytes);
+  };
   let badReads = 0;
   for (let attempt = 1; !signal.aborted; attempt++) {
     let failure: PicoError;
     try {
-      if ((await store.create(registration, number, bytes)) === "created") return "ours";
-      const found = classifyStored(await store.read(registration, number), options, number, bytes);
+      const found = await (repair === undefined ? put() : repair.guard(number, bytes, put));
       if (found === "ours" || typeof found === "object") return found;
       if (found === "corrupt" && ++badReads >= WAL_BAD_READS_MAX) {
         const where = describeSegment(registration, number);
@@ -63,12 +71,7 @@ export async function putSegment(options: SegmentPutOptions, number: number, byt
   return "stopped";
 }
 
-function classifyStored(
-  stored: Uint8Array | null,
-  { registration }: SegmentPutOptions,
-  number: number,
-  bytes: Uint8Array,
-): "ours" | Conflict | "absent" | "corrupt" {
+function classifyStored(stored: Uint8Array | null, { registration }: SegmentPutOptions, number: number, bytes: Uint8Array): Stored {
   if (stored === null) return "absent";
   if (equalBytes(stored, bytes)) return "ours";
   try {
@@ -80,6 +83,6 @@ function classifyStored(
 }
 
 /** Whether the same create may succeed later. */
-function isRetryable(error: unknown): error is PicoError {
+export function isRetryable(error: unknown): error is PicoError {
   return isPicoError(error, "storage_failed") || isPicoError(error, "storage_full") || isPicoError(error, "unknown_outcome");
 }

@@ -26,6 +26,14 @@ export const ALL_NUMBERS = Number.MAX_SAFE_INTEGER;
 /** The reason that `trim` reports for segments that `mayDelete` did not let it delete. */
 export const DELETE_ON_HOLD = "deletion is on hold";
 
+/** The part of a store whose failover to a lagging replica can lose confirmed segments (`repair.ts`). */
+export interface WalReplicas {
+  /** Counts the connections that were opened or lost. While it stays the same, the same server responds. */
+  connectionChanges(): number;
+  /** Like `WalStore.list`, but leaves out tombstones. */
+  listSegments(registration: RegistrationName, above: number): Promise<readonly number[]>;
+}
+
 export interface WalStore {
   /** The WAL's location, for messages. */
   readonly description: string;
@@ -33,6 +41,7 @@ export interface WalStore {
   readonly kind: "local" | "object" | "postgres";
   /** The object store, if segments are stored as objects under `<cluster>/wal/`. */
   readonly objects?: ObjectStore;
+  readonly replicas?: WalReplicas;
   /** Maximum number of concurrent creates. */
   readonly inFlightMax: number;
 

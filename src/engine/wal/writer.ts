@@ -23,6 +23,7 @@
  * - If a write is confirmed so late that this node may have been fenced, its acks are held until a newer write succeeds
  *   (`stale-ack-guard.ts`).
  * - An unknown outcome is resolved by reading back, never assumed (`segment-put.ts`).
+ * - After a reconnect, nothing counts as durable until the store has all earlier segments again (`repair.ts`).
  * - Failed writes are retried one at a time, lowest number first, and no new segment is sent meanwhile. The failure may
  *   have been caused by many writes sharing a slow link, and concurrent retries would repeat it.
  * - A fenced, failed or abandoned writer stops permanently: nothing more counts as durable, even if creates are still in
@@ -40,9 +41,10 @@ import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import { WAL_STALL_MS } from "./limits.ts";
 import { OpenSegment } from "./open-segment.ts";
+import type { WalRepair } from "./repair.ts";
 import type { WalPosition, WalSegment } from "./segment.ts";
 import { describeSegment, encodeSegmentHeader, SEGMENT_HEADER_BYTES } from "./segment-format.ts";
-import { putSegment } from "./segment-put.ts";
+import { isRetryable, putSegment } from "./segment-put.ts";
 import { StaleAckGuard, type StaleAckGuardOptions } from "./stale-ack-guard.ts";
 import type { WalStore } from "./wal-store.ts";
 import { WritePacer } from "./write-pacer.ts";
@@ -54,6 +56,8 @@ export interface WalWriterOptions extends StaleAckGuardOptions {
   readonly store: WalStore;
   readonly registration: RegistrationName;
   readonly random: Random;
+  /** For a store that can lose confirmed segments. */
+  readonly repair?: WalRepair | undefined;
   /** A segment is sealed at this size, even if all of the store's slots are busy. */
   readonly segmentBytes?: number;
   /** How long an idle WAL collects before it writes; 0 writes at the end of the turn. */
@@ -107,6 +111,10 @@ interface DurableWaiter {
   readonly number: number;
   readonly resolve: () => void;
   readonly reject: (error: PicoError) => void;
+}
+
+function writerFailure(error: unknown): PicoError {
+  return isPicoError(error) ? error : new PicoError("durability", `the WAL writer failed: ${messageOf(error)}`, {}, error);
 }
 
 export class WalWriter {
@@ -235,6 +243,17 @@ export class WalWriter {
   setTrimPoint(number: number): void {
     assert(number <= this.#durableNumber, "only durable segments are trimmed");
     this.#trimPoint = Math.max(this.#trimPoint, number);
+    this.#options.repair?.noteUploaded(number);
+  }
+
+  /** Call regularly, so that lost segments are restored even if nothing more is appended. */
+  repairIfIdle(): void {
+    const { repair } = this.#options;
+    if (repair?.isAtRisk !== true || this.#inFlight > 0 || this.#failure !== null) return;
+    repair.verify().catch((error: unknown) => {
+      // Otherwise the check stays due, and the next call or write repeats it.
+      if (!isRetryable(error)) this.#die(writerFailure(error));
+    });
   }
 
   /** Stops accepting appends, seals, and resolves once everything is durable. Rejects with the writer's failure. */
@@ -363,12 +382,12 @@ export class WalWriter {
       if (outcome === "ours") this.#settle(flight);
       else if (outcome !== "stopped") this.#die(this.#fencedAt(segment.number, outcome.takenBy));
     } catch (error) {
-      this.#die(isPicoError(error) ? error : new PicoError("durability", `the WAL writer failed: ${messageOf(error)}`, {}, error));
+      this.#die(writerFailure(error));
     }
   }
 
   async #put(segment: WalSegment, whenNext: Promise<void>): ReturnType<typeof putSegment> {
-    const { store, registration, clock, random } = this.#options;
+    const { store, registration, clock, random, repair } = this.#options;
     let isRetried = false;
     const onRetry = (error: PicoError) => {
       if (!isRetried) this.#retrying++;
@@ -378,7 +397,7 @@ export class WalWriter {
     try {
       const marks = { registration, number: segment.number, trimPoint: this.#trimPoint, durableNumber: this.#durableNumber };
       encodeSegmentHeader(segment.bytes, marks, this.formatVersion);
-      const options = { store, registration, clock, random, signal: this.#stopRetries.signal, onRetry, whenNext };
+      const options = { store, registration, clock, random, repair, signal: this.#stopRetries.signal, onRetry, whenNext };
       return await putSegment(options, segment.number, segment.bytes);
     } finally {
       if (isRetried) this.#retrying--;

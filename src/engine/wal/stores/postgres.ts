@@ -15,11 +15,15 @@ import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../lib/identity/registration.ts";
 import { withWalIdentity } from "../../../lib/identity/wal-identity.ts";
 import { isTombstone } from "../segment-format.ts";
-import { ALL_NUMBERS, DELETE_ON_HOLD, type WalStore } from "../wal-store.ts";
+import { ALL_NUMBERS, DELETE_ON_HOLD, type WalReplicas, type WalStore } from "../wal-store.ts";
 
 export class PostgresWal implements WalStore {
   readonly kind = "postgres";
   readonly inFlightMax: number;
+  readonly replicas: WalReplicas = {
+    connectionChanges: () => this.#table.connectionChanges,
+    listSegments: (registration, above) => withStorageErrors(this.#table.list(registration, above, { skipsTombstones: true })),
+  };
   readonly #table: PostgresSegmentTable;
   readonly #location: string;
   #identity: string | null = null;

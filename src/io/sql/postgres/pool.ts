@@ -31,12 +31,18 @@ export class PostgresPool {
   readonly #waiting = new Set<Grant>();
   /** Sessions that are idle, in use, or being opened. */
   #count = 0;
+  #connectionChanges = 0;
   #isClosed = false;
   /** Resolves when a closed pool has no session left. */
   readonly #drained = Promise.withResolvers<void>();
 
   constructor(options: PostgresPoolOptions) {
     this.#options = options;
+  }
+
+  /** Counts the connections that were opened, or closed unexpectedly. After either, another server may be the primary. */
+  get connectionChanges(): number {
+    return this.#connectionChanges;
   }
 
   /**
@@ -103,8 +109,12 @@ export class PostgresPool {
   /** Opens a session in a slot that `#count` already includes. */
   async #open(untilMs: number): Promise<PostgresSession> {
     const { config, clock, onSession } = this.#options;
+    const noteChange = (): void => {
+      this.#connectionChanges += 1;
+    };
     try {
-      const session = await PostgresSession.open({ config, clock, untilMs });
+      const session = await PostgresSession.open({ config, clock, untilMs, onClosed: noteChange });
+      noteChange();
       onSession?.(session);
       return session;
     } catch (error) {

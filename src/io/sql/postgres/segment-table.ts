@@ -99,6 +99,11 @@ export class PostgresSegmentTable {
     this.#pool = new PostgresPool({ config, clock });
   }
 
+  /** See `PostgresPool.connectionChanges`. */
+  get connectionChanges(): number {
+    return this.#pool.connectionChanges;
+  }
+
   /** Describes the server that currently accepts our connections. */
   describeServer(): Promise<SegmentServer> {
     const operation = { name: "connecting", mayCommit: false };
@@ -167,11 +172,12 @@ export class PostgresSegmentTable {
   }
 
   /** Returns the segment numbers greater than `above`, in ascending order. */
-  async list(registration: RegistrationName, above: number): Promise<readonly number[]> {
+  async list(registration: RegistrationName, above: number, { skipsTombstones = false } = {}): Promise<readonly number[]> {
+    const kindFilter = skipsTombstones ? "AND NOT is_tombstone" : "";
     const rows = await this.#run<{ number: number }>(
       "listSegments",
       false,
-      `SELECT number FROM pico.wal_segments WHERE ${REGISTRATION_FILTER} AND number > $4 ORDER BY number`,
+      `SELECT number FROM pico.wal_segments WHERE ${REGISTRATION_FILTER} AND number > $4 ${kindFilter} ORDER BY number`,
       [...this.#keyOf(registration), integer(above)],
     );
     return rows.map(({ number }) => number);

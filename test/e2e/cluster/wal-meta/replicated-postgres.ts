@@ -1,4 +1,4 @@
-/** A real Postgres primary with a synchronous standby. */
+/** A real Postgres primary with a standby. */
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type PostgresServer, startPostgres } from "../../../../scripts/postgres.ts";
@@ -8,11 +8,13 @@ import { eventually } from "../eventually.ts";
 export interface ReplicatedPostgres extends AsyncDisposable {
   /** Lists both servers. */
   readonly url: string;
+  /** Lets the standby catch up, and then stops the replication, so that it lacks all later commits. */
+  detachStandby(): Promise<void>;
   /** Kills the primary, and promotes the standby. */
   failOver(): Promise<void>;
 }
 
-export async function startReplicatedPostgres(): Promise<ReplicatedPostgres> {
+export async function startReplicatedPostgres(mode: "sync" | "async" = "sync"): Promise<ReplicatedPostgres> {
   await using cleanup = new AsyncDisposableStack();
   const stop = (server: PostgresServer): Promise<void> => server.stop();
   const directory = cleanup.adopt(makeReachableDirectory("pico-standby-"), (path) => rmSync(path, { recursive: true }));
@@ -23,18 +25,26 @@ export async function startReplicatedPostgres(): Promise<ReplicatedPostgres> {
   await Bun.$`cp -a ${primary.dataPath} ${data}`;
   writeFileSync(join(data, "standby.signal"), "");
   giveToUnprivilegedUser(join(data, "standby.signal"));
-  writeFileSync(join(primary.dataPath, "postgresql.auto.conf"), "synchronous_standby_names = 'db2'\n");
+  if (mode === "sync") writeFileSync(join(primary.dataPath, "postgresql.auto.conf"), "synchronous_standby_names = 'db2'\n");
   await primary.resume();
   const standby = cleanup.adopt(await startPostgres(data, [`primary_conninfo=${primary.url()}?application_name=db2`]), stop);
   await eventually(
-    "the standby is synchronous",
-    async () => (await countRows(primary, "SELECT FROM pg_stat_replication WHERE sync_state = 'sync'")) > 0,
+    "the standby is attached",
+    async () => (await countRows(primary, `SELECT FROM pg_stat_replication WHERE sync_state = '${mode}'`)) > 0,
   );
+  let isDetached = false;
   const owned = cleanup.move();
   return {
     url: primary.url().replace(`:${primary.port}/`, `:${primary.port},127.0.0.1:${standby.port}/`),
+    async detachStandby() {
+      const caughtUp = "SELECT FROM pg_stat_replication WHERE flush_lsn >= pg_current_wal_flush_lsn()";
+      await eventually("the standby has caught up", async () => (await countRows(primary, caughtUp)) > 0);
+      await standby.halt("SIGINT");
+      isDetached = true;
+    },
     async failOver() {
       await primary.halt("SIGKILL");
+      if (isDetached) await standby.resume();
       if ((await countRows(standby, "SELECT WHERE pg_promote()")) === 0) throw new Error("the standby was not promoted");
     },
     [Symbol.asyncDispose]: () => owned.disposeAsync(),

@@ -1,0 +1,62 @@
+/** A node with `--wal meta` whose database loses acknowledged WAL segments. */
+import { expect, test } from "bun:test";
+import { describeOnPostgres } from "../../../support/postgres.ts";
+import { eventually } from "../eventually.ts";
+import { TestNode } from "../test-node.ts";
+import { startReplicatedPostgres } from "./replicated-postgres.ts";
+
+const TEST_MS = 120_000;
+
+function flagsFor(url: string): string[] {
+  return ["--meta-url", url, "--wal", "meta?allowUnsafe=true", "--wal-upload-interval-ms", "0", "--failover-timeout-ms", "3000"];
+}
+
+/** A 503 means that the request did nothing, so it is repeated. */
+async function append(node: TestNode, name: string, body: string): Promise<void> {
+  await eventually(`${body} is appended`, async () => {
+    const { status } = await node.append(name, body);
+    expect(status).toBeOneOf([200, 503]);
+    return status === 200;
+  });
+}
+
+describeOnPostgres("a hole in the WAL", (server) => {
+  test(
+    "is filled after a lagging standby is promoted, before more is acknowledged",
+    async () => {
+      await using postgres = await startReplicatedPostgres("async");
+      await using node = await TestNode.create();
+      await node.start(...flagsFor(postgres.url));
+      await node.create("/s");
+      await append(node, "/s", "replicated;");
+      await postgres.detachStandby();
+      await append(node, "/s", "unreplicated;");
+      await postgres.failOver();
+      const later = Array.from({ length: 20 }, (_, index) => `${index};`);
+      for (const body of later) await append(node, "/s", body);
+      await node.restart(...flagsFor(postgres.url));
+      expect((await node.read("/s")).body.toString()).toBe(`replicated;unreplicated;${later.join("")}`);
+    },
+    TEST_MS,
+  );
+
+  test(
+    "is filled by a node that gets no more appends",
+    async () => {
+      const database = await server().makeDatabase();
+      await using cleanup = new AsyncDisposableStack();
+      const admin = cleanup.adopt(server().client(database), (client) => client.end());
+      await using node = await TestNode.create();
+      await node.start(...flagsFor(server().url(database)));
+      await node.create("/s");
+      await append(node, "/s", "one;");
+      const [lost] = await admin`DELETE FROM pico.wal_segments WHERE position('one;'::bytea IN bytes) > 0 RETURNING number, bytes`;
+      await admin`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = ${database} AND pid <> pg_backend_pid()`;
+      const readBack = async (): Promise<unknown> =>
+        (await admin`SELECT number, bytes FROM pico.wal_segments WHERE number = ${lost?.number}`)[0];
+      await eventually("the segment is back", async () => (await readBack()) !== undefined);
+      expect(await readBack()).toEqual(lost);
+    },
+    TEST_MS,
+  );
+});
