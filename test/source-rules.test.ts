@@ -18,6 +18,7 @@ const FOLDER_ORDER: readonly string[] = [
   "io/storage/file",
   "io/storage/s3/transport",
   "io/storage/s3",
+  "io/disk",
   "io/tls",
   "io/sql",
   "io/sql/sqlite",

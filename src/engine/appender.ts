@@ -1,7 +1,8 @@
 /**
  * The engine's write path: puts appends into the WAL and the log cache, completes them once they are durable, and rejects
- * them while the WAL is stalled or the upload backlog is full.
+ * them while the WAL is stalled, or the upload backlog or a disk is full.
  */
+import type { DiskSpace } from "../io/disk/disk-space.ts";
 import type { Clock } from "../lib/clock.ts";
 import { messageOf, PicoError } from "../lib/errors.ts";
 import { STORE_QUIET_PERIOD_MS } from "../lib/limits.ts";
@@ -15,9 +16,10 @@ import { type EntryCompletion, PendingAppends } from "./log-cache/pending-append
 import type { StreamLog } from "./log-cache/stream-log.ts";
 import type { TailFold } from "./records/tail-fold.ts";
 import type { UploadLoop } from "./upload/loop.ts";
-import { type EncodedEntry, encodeAppend, type StreamAppend, segmentVersionOf } from "./wal/append-entries.ts";
+import { type EncodedEntry, encodeAppend, estimateAppendBytes, type StreamAppend, segmentVersionOf } from "./wal/append-entries.ts";
 import { WAL_STALL_MS } from "./wal/limits.ts";
 import type { WalSegment } from "./wal/segment.ts";
+import { WAL_PAGE_BYTES } from "./wal/stores/local-file-format.ts";
 import type { WalWriter } from "./wal/writer.ts";
 
 export interface AppenderDeps {
@@ -28,6 +30,7 @@ export interface AppenderDeps {
   readonly writer: WalWriter;
   readonly cache: LogCache;
   readonly backlog: Backlog;
+  readonly space: DiskSpace;
   readonly uploads: UploadLoop;
   readonly memory: TrafficMeter | undefined;
   /** Called if an invariant is broken, so that nothing more may be written. */
@@ -38,6 +41,8 @@ export class Appender {
   readonly #deps: AppenderDeps;
   readonly #pending: PendingAppends;
   #newest: CachedSegment | null = null;
+  /** Whether the last failed write to the WAL lacked space. */
+  #isWalFull = false;
   /** Logs WAL outages. */
   readonly #outage: OutageLog;
   /** Logs periods in which the backlog is full. */
@@ -98,17 +103,29 @@ export class Appender {
     this.#pending.settle(number);
     this.#deps.uploads.noteDurable(number);
     this.#deps.memory?.noteTraffic(length);
+    this.#isWalFull &&= this.#deps.writer.isStalled;
+    this.#deps.space.noteWritten("wal", WAL_PAGE_BYTES);
+    this.uploadIfSpaceIsShort();
+  }
+
+  /** Keeps the backlog in proportion to the free space. In a local WAL, even the smallest segment takes a page. */
+  uploadIfSpaceIsShort(): void {
+    const { writer, backlog, uploads, space } = this.#deps;
+    const walBytes = backlog.uncutBytes + Math.max(0, writer.durableNumber - uploads.cutNumber) * WAL_PAGE_BYTES;
+    if (walBytes >= space.objectBytesMax("wal") || backlog.uncutBytes >= space.objectBytesMax("objects")) uploads.request();
   }
 
   /** Call when a segment write failed and will be retried. */
   noteRetry(error: PicoError): void {
     this.#outage.failed(error);
+    this.#isWalFull = error.code === "storage_full";
   }
 
   /** Call when the segments' entries are in committed data objects. */
   noteUploaded(segments: readonly CachedSegment[]): void {
     const { backlog } = this.#deps;
     backlog.remove(segments);
+    void this.#deps.space.refresh();
     if (!backlog.isFull) this.#backlogOutage.succeeded();
   }
 
@@ -135,9 +152,23 @@ export class Appender {
     this.#backlogOutage.stop();
   }
 
-  #checkCapacity({ mayUseReserve = false }: StreamAppend): void {
-    const { writer, backlog } = this.#deps;
-    if (writer.isStalled) throw unavailable("the write-ahead log is not accepting writes");
+  #checkCapacity(append: StreamAppend): void {
+    const { writer, space } = this.#deps;
+    const { purpose = "data", records } = append;
+    if (writer.isStalled) {
+      const diskFull = this.#isWalFull ? space.rejection("wal") : null;
+      throw diskFull ?? unavailable("the write-ahead log is not accepting writes");
+    }
+    // A close or a transaction's marker adds no data, and readers wait for it.
+    const diskPurpose = records.length === 0 ? "state" : purpose;
+    const bytes = estimateAppendBytes(append);
+    space.checkAppend(diskPurpose, bytes);
+    this.#checkBacklog(purpose === "state");
+    space.noteAppend(bytes);
+  }
+
+  #checkBacklog(mayUseReserve: boolean): void {
+    const { backlog } = this.#deps;
     if (!backlog.isFull || (mayUseReserve && backlog.hasReserve)) return;
     const { costBytes, costBytesMax } = backlog;
     const rejection = unavailable(`the upload backlog is full: it uses ${costBytes} bytes of memory, the limit is ${costBytesMax}`);

@@ -12,8 +12,9 @@
  * - Completions succeed in order, and only once the entry's segment and all earlier segments are durable.
  * - A stream's first entry after each upload cut carries the stream's full tail state.
  * - The WAL is trimmed up to the applied commit, never further.
- * - The upload backlog is bounded. Appends are rejected while it is full or the WAL is stalled.
+ * - The upload backlog is bounded. Appends are rejected while it or a disk is full, or the WAL is stalled.
  */
+import type { DiskSpace } from "../io/disk/disk-space.ts";
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type ClockReading, NEVER_SENT } from "../lib/clock-reading.ts";
@@ -85,6 +86,7 @@ export interface EngineDeps {
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly wal: WalStore;
+  readonly space: DiskSpace;
   readonly readers: ObjectReader;
   readonly uploader: Uploader;
   readonly deleteGuard: DeleteGuard;
@@ -105,7 +107,7 @@ export interface EngineStats {
   readonly backlogBytesMax: number;
   /** Age of the oldest entry after the last upload cut, or null if there is none. */
   readonly oldestPendingAgeMs: number | null;
-  /** True while appends are rejected because the WAL is stalled or the backlog is full. */
+  /** True while appends are rejected because the WAL is stalled or the backlog or a disk is full. */
   readonly isStalled: boolean;
   readonly wal: WalStats;
   readonly uploads: UploadStats;
@@ -117,6 +119,7 @@ const NO_WAL: WalStats = { segmentCount: 0, segmentBytes: 0, inFlightCount: 0, u
 export class Engine {
   readonly cache: LogCache;
   readonly pageCache = new PageCache();
+  readonly space: DiskSpace;
   readonly trimmer: WalTrimmer;
   readonly sizes: StreamSizes;
   readonly #reader: StreamReader;
@@ -135,6 +138,7 @@ export class Engine {
 
   constructor(deps: EngineDeps) {
     this.#deps = deps;
+    this.space = deps.space;
     this.cache = new LogCache(deps.settings.logCacheBytes);
     this.#reader = this.#readerOf(deps.readers);
     // Most of these blocks are evicted young, so they need none of the governor's blocking collections.
@@ -182,7 +186,7 @@ export class Engine {
       backlogBytesMax: this.#backlog.costBytesMax,
       backlogCostBytes: this.#backlog.costBytes,
       oldestPendingAgeMs: oldestPendingMs === null ? null : clock.monotonicMs() - oldestPendingMs,
-      isStalled: this.isStarted && (this.isStalled || this.#backlog.isFull),
+      isStalled: this.isStarted && (this.isStalled || this.#backlog.isFull || this.space.isRejectingAppends),
       wal: this.#writer?.stats ?? NO_WAL,
       uploads: uploader.stats,
     };
@@ -280,6 +284,7 @@ export class Engine {
       writer,
       cache: this.cache,
       backlog: this.#backlog,
+      space: this.space,
       uploads,
       memory: this.#deps.memory,
       onFailed: (error) => this.#fail(error),
@@ -464,6 +469,11 @@ export class Engine {
   /** Starts an upload as soon as none is in progress. */
   requestUpload(): void {
     this.#uploads?.request();
+  }
+
+  /** Call regularly, because another program may take the free space. */
+  uploadIfSpaceIsShort(): void {
+    this.#appender?.uploadIfSpaceIsShort();
   }
 
   /** Uploads the WAL's current contents and resolves once they are committed. */

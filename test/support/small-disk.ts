@@ -1,6 +1,9 @@
-import { mkdtemp, rmdir } from "node:fs/promises";
+import { closeSync, openSync, rmSync, writeSync } from "node:fs";
+import { mkdtemp, rm, rmdir } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+
+export type FileSystem = "tmpfs" | "ext4";
 
 export interface SmallDisk {
   readonly path: string;
@@ -14,12 +17,13 @@ export async function run(...command: string[]): Promise<string> {
   return (await child.exited) === 0 ? "" : stderr.trim() || "failed";
 }
 
-/** Mounts a tmpfs of `sizeKib`. If that is not possible, returns the reason as a string. */
-export async function mountSmallDisk(sizeKib: number): Promise<SmallDisk | string> {
-  if (process.platform !== "linux") return `no tmpfs on ${process.platform}`;
-  if (process.getuid?.() !== 0) return "mounting a tmpfs needs root";
+/** Mounts a file system of `sizeKib`. If that is not possible, returns the reason as a string. */
+export async function mountSmallDisk(sizeKib: number, fileSystem: FileSystem = "tmpfs"): Promise<SmallDisk | string> {
+  if (process.platform !== "linux") return `no ${fileSystem} on ${process.platform}`;
+  if (process.getuid?.() !== 0) return `mounting ${fileSystem} needs root`;
   const path = await mkdtemp(join(tmpdir(), "pico-disk-"));
-  const stderr = await run("mount", "-t", "tmpfs", "-o", `size=${sizeKib}k`, "tmpfs", path);
+  const stderr =
+    fileSystem === "ext4" ? await mountExt4(sizeKib, path) : await run("mount", "-t", "tmpfs", "-o", `size=${sizeKib}k`, "tmpfs", path);
   if (stderr !== "") {
     await rmdir(path);
     return `mount failed: ${stderr}`;
@@ -32,4 +36,35 @@ export async function mountSmallDisk(sizeKib: number): Promise<SmallDisk | strin
       await rmdir(path);
     },
   };
+}
+
+/** The loop device keeps the image alive until it is unmounted. */
+async function mountExt4(sizeKib: number, path: string): Promise<string> {
+  if (Bun.which("mkfs.ext4") === null) return "mkfs.ext4 is not installed";
+  const image = `${path}.img`;
+  // No blocks are kept for root, so that the tests get only what an ordinary user would.
+  const stderr = (await run("mkfs.ext4", "-q", "-m", "0", image, `${sizeKib}k`)) || (await run("mount", "-o", "loop", image, path));
+  await rm(image, { force: true });
+  return stderr;
+}
+
+export async function requireSmallDisk(sizeKib: number, fileSystem?: FileSystem): Promise<SmallDisk> {
+  const disk = await mountSmallDisk(sizeKib, fileSystem);
+  if (typeof disk === "string") throw new Error(disk);
+  return disk;
+}
+
+/** Uses up all free space on the disk, as another program would. `free` releases it. */
+export function fillDisk(disk: SmallDisk): { free(): void } {
+  const path = join(disk.path, "filler");
+  const file = openSync(path, "a");
+  for (let size = 1024 * 1024; size >= 1; size = Math.floor(size / 16)) {
+    try {
+      for (;;) if (writeSync(file, Buffer.alloc(size)) < size) break;
+    } catch {
+      // This size does not fit, but a smaller one may.
+    }
+  }
+  closeSync(file);
+  return { free: () => rmSync(path) };
 }

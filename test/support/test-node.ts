@@ -12,6 +12,7 @@ import { SelfRecovery } from "../../src/engine/recovery/self-recovery.ts";
 import { Uploader } from "../../src/engine/upload/uploader.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../src/engine/wal/wal-store.ts";
+import { DiskSpace } from "../../src/io/disk/disk-space.ts";
 import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import type { ObjectStore } from "../../src/io/storage/object-store.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
@@ -73,6 +74,7 @@ export class TestNode {
     this.wal = options.wal?.(wal) ?? wal;
     this.uploader = new Uploader({ clusterId: "c", clock, random, log, metadata, store });
     this.engine = new Engine({
+      space: new DiskSpace({ disks: [], clock, log }),
       clock,
       random,
       log,

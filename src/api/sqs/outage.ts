@@ -1,4 +1,5 @@
 /** By default, SDKs give up within a second or two, which is shorter than a failover. So the listener does the waiting for them. */
+import { isDiskFull } from "../../io/disk/disk-space.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { isTransientError } from "../../lib/transient-error.ts";
@@ -22,6 +23,7 @@ export async function rideOutOutage<Result>(
     try {
       return await run();
     } catch (error) {
+      if (isDiskFull(error)) throw error;
       if (!(isTransientError(error) || isPicoError(error, "durability")) || clock.monotonicMs() >= giveUpAtMs) throw error;
       await sleep(clock, pauseMs, stopping);
       if (stopping.aborted || !isWanted()) throw error;

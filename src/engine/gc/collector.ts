@@ -2,13 +2,14 @@
  * Garbage collection: deletes destroyed objects from the store and then from the metadata. Runs on the lease holder.
  *
  * Invariants:
- * - An object is deleted only if the metadata lists it as destroyed, every live node has applied that, a minute has passed,
- *   and the delete guard allows it.
+ * - An object is deleted only if the metadata lists it as destroyed, every live node has applied that, a minute has passed
+ *   or the disk is nearly full, and the delete guard allows it.
  * - An object leaves the metadata only after the store has confirmed the delete of its key. A key that was rejected, or is
  *   missing from the response, stays listed and is retried with backoff.
  * - The first error ends a round. No further delete is sent in it.
  */
 
+import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { DeleteOutcome, ObjectStore } from "../../io/storage/object-store.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -34,6 +35,8 @@ export interface GarbageCollectorDeps {
   readonly store: ObjectStore;
   readonly metadata: Metadata;
   readonly guard: DeleteGuard;
+  /** @default no limit */
+  readonly space?: DiskSpace | undefined;
   /** Whether this node may collect garbage. Checked before each step, because the lease can be lost at any time. */
   readonly isAllowed: () => boolean;
   /** The lowest index that any live node has applied. */
@@ -121,6 +124,7 @@ export class GarbageCollector {
       monotonicMs: clock.monotonicMs(),
       attempts: this.#attempts,
       keysMax: OBJECT_DELETE_KEYS_MAX,
+      isSpaceLow: this.#options.space?.isLow("objects") ?? false,
     });
   }
 

@@ -32,6 +32,8 @@ export interface GcPlanInput {
   readonly monotonicMs: number;
   readonly attempts: ReadonlyMap<number, DeleteAttempt>;
   readonly keysMax: number;
+  /** Skips the delay. A reader that misses an object searches again, which costs less than rejected appends. @default false */
+  readonly isSpaceLow?: boolean;
 }
 
 export interface GcPlan {
@@ -43,7 +45,15 @@ export interface GcPlan {
   readonly index: number;
 }
 
-export function planGc({ destroyed, appliedByAll, databaseNowMs, monotonicMs, attempts, keysMax }: GcPlanInput): GcPlan {
+export function planGc({
+  destroyed,
+  appliedByAll,
+  databaseNowMs,
+  monotonicMs,
+  attempts,
+  keysMax,
+  isSpaceLow = false,
+}: GcPlanInput): GcPlan {
   const objects: ObjectEntry[] = [];
   const finalIds = new Set<number>();
   let index = 0;
@@ -55,7 +65,7 @@ export function planGc({ destroyed, appliedByAll, databaseNowMs, monotonicMs, at
     const ageMs = databaseNowMs - destroyedAtMs;
     // A time far in the future means that the database's clock has moved back, so the age is unknown. Deleting is safe, because a reader
     // that misses the object searches again.
-    if (Math.abs(ageMs) < GC_DELAY_MS) continue;
+    if (Math.abs(ageMs) < GC_DELAY_MS && !isSpaceLow) continue;
     const isLast = ageMs >= LATE_WRITE_MS;
     const before = attempts.get(objectId);
     if (before !== undefined && (monotonicMs < before.notBeforeMs || (before.isDeletedOnce && !isLast))) continue;

@@ -29,6 +29,11 @@ export class Backlog {
     return this.#costBytes;
   }
 
+  /** Entry bytes that no upload has taken yet. */
+  get uncutBytes(): number {
+    return this.#uncutBytes;
+  }
+
   get isFull(): boolean {
     return this.#costBytes >= this.costBytesMax;
   }

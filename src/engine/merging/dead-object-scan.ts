@@ -33,16 +33,15 @@ import type { ScanDeps } from "../objects/scan-source.ts";
 import type { OffsetRange } from "../objects/writer.ts";
 import { type DeadBytes, estimateDeadBytes } from "./dead-bytes.ts";
 import { isWhollyRetained, reviewDedicated } from "./dedicated-objects.ts";
+import type { MergeSettings } from "./settings.ts";
 
 export interface DeadObjectScanOptions {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly metadata: Pick<Metadata, "view">;
   readonly scanDeps: (pace: TimeSlicer) => ScanDeps;
   readonly windowBytes: number;
-  readonly deadShareMin: number;
-  readonly recheckAfterMs: number;
-  /** The minimum time between two checks of an object, however many of its streams die. */
-  readonly checkIntervalMsMin: number;
+  /** They change with the free disk space. */
+  readonly thresholds: () => Pick<MergeSettings, "deadShareMin" | "recheckAfterMs" | "checkIntervalMsMin">;
   readonly isUsable: (entry: ObjectEntry) => boolean;
 }
 
@@ -120,7 +119,8 @@ export class DeadObjectScan {
 
   /** Returns up to `countMax` dedicated objects that are wholly dead. They are returned again until they are destroyed. */
   deadDedicated(countMax: number): ObjectEntry[] {
-    const { metadata, deadShareMin } = this.#options;
+    const { metadata, thresholds } = this.#options;
+    const { deadShareMin } = thresholds();
     const found: ObjectEntry[] = [];
     for (const streamId of this.#unreviewed) {
       const objects = metadata.view.dedicatedObjectsOf(streamId);
@@ -168,7 +168,7 @@ export class DeadObjectScan {
       try {
         const { deadBytes, bytes, isWhollyDead } = await this.#check(entry, pace);
         const overestimate = this.#overestimates.get(entry.objectId) ?? 0;
-        const isWorthIt = deadBytes - overestimate >= (bytes - overestimate) * this.#options.deadShareMin;
+        const isWorthIt = deadBytes - overestimate >= (bytes - overestimate) * this.#options.thresholds().deadShareMin;
         if (isWhollyDead || isWorthIt) return { entry, deadBytes, isWhollyDead };
       } catch (error) {
         this.requeue(entry.objectId);
@@ -222,9 +222,10 @@ export class DeadObjectScan {
   #isDue(entry: ObjectEntry, { count, checkedAtMs }: DeathCount): boolean {
     const { summary } = entry;
     if (count === 0 || summary === null) return false;
-    if (this.#options.clock.monotonicMs() - checkedAtMs < this.#options.checkIntervalMsMin) return false;
-    if (count >= summary.streamCount * this.#options.deadShareMin) return true;
-    return this.#options.clock.monotonicMs() - checkedAtMs >= this.#options.recheckAfterMs;
+    const { checkIntervalMsMin, deadShareMin, recheckAfterMs } = this.#options.thresholds();
+    if (this.#options.clock.monotonicMs() - checkedAtMs < checkIntervalMsMin) return false;
+    if (count >= summary.streamCount * deadShareMin) return true;
+    return this.#options.clock.monotonicMs() - checkedAtMs >= recheckAfterMs;
   }
 
   #markChecked(objectId: number): void {

@@ -3,7 +3,7 @@
  * checks a few objects for dead bytes. Rounds never overlap, and a round that did some work is followed immediately by another.
  *
  * Every few rounds the check for dead bytes comes first. Uploads may keep a merge permanently due, and a full store may make
- * every merge fail, whereas destroying dead objects frees space at almost no cost.
+ * every merge fail, whereas destroying dead objects frees space at almost no cost. On a nearly full disk it always comes first.
  *
  * Invariants:
  * - An error ends only its own round. Inputs that cannot be read are logged and skipped, so that the others are still
@@ -23,8 +23,9 @@ import { MissingObject } from "../objects/scan-source.ts";
 import { type DeadFinding, DeadObjectScan } from "./dead-object-scan.ts";
 import { planGathering, UNDEDICATED_LEVEL } from "./dedicated-objects.ts";
 import { MergeShare } from "./merge-share.ts";
-import { Merger, type MergerDeps, type MergeStats, MergeTooSlow, toUnusable, UnusableInputs } from "./merger.ts";
+import { bytesOf, Merger, type MergerDeps, type MergeStats, MergeTooSlow, toUnusable, UnusableInputs } from "./merger.ts";
 import { type MergePlan, type PlanHints, planMerge } from "./plan.ts";
+import { fitToSpace, type MergeSettings } from "./settings.ts";
 
 /** One in this many rounds checks for dead bytes before it merges. */
 const MERGE_ROUNDS_PER_DEAD_SCAN = 4;
@@ -32,6 +33,7 @@ const MERGE_ROUNDS_PER_DEAD_SCAN = 4;
 const DESTROYED_OBJECTS_MAX = 256;
 /** The maximum backoff after failed rounds. */
 const MERGE_RETRY_MS_MAX = 60_000;
+const LOW_SPACE_RETRY_MS_MAX = 5000;
 /** After this many failed reads, an object is skipped for `recheckAfterMs`. */
 const MERGE_READ_FAILURES_MAX = 3;
 /** How long a corrupt or missing input is skipped. */
@@ -56,6 +58,8 @@ export class MergeLoop {
   readonly #dense = new Set<number>();
   /** The number of failed reads, by object id. */
   readonly #failedReads = new Map<number, number>();
+  /** The settings as fitted to the free space when the round began. */
+  #settings: MergeSettings;
   #roundCount = 0;
   /** Consecutive failed rounds. */
   #failedRounds = 0;
@@ -72,6 +76,7 @@ export class MergeLoop {
   constructor(deps: MergeLoopDeps) {
     const { clock, metadata, settings, log, onFatal } = deps;
     this.#deps = deps;
+    this.#settings = settings;
     this.#inputBytesMax = settings.inputBytesMax;
     this.#merger = new Merger({
       ...deps,
@@ -85,9 +90,7 @@ export class MergeLoop {
       metadata,
       scanDeps: (pace) => this.#merger.scanDeps(pace),
       windowBytes: settings.windowBytesMax,
-      deadShareMin: settings.deadShareMin,
-      recheckAfterMs: settings.recheckAfterMs,
-      checkIntervalMsMin: settings.checkIntervalMsMin,
+      thresholds: () => this.#settings,
       isUsable: (entry) => this.#isUsable(entry),
     });
     this.#unsubscribe = metadata.onApplied((commands, outcomes) => this.#note(commands, outcomes));
@@ -148,12 +151,18 @@ export class MergeLoop {
     return !this.#stopping.signal.aborted && (this.#hasLease ? this.#deps.isAllowed() : this.#deps.isServing());
   }
 
+  get #isSpaceLow(): boolean {
+    return this.#deps.space?.isLow("objects") ?? false;
+  }
+
   async #round(): Promise<void> {
     const { clock, random, settings } = this.#deps;
     // Back off, so that a full or unreachable store does not make this node reread the same inputs every second.
     if (this.#failedRounds > 0) {
-      await sleep(clock, backoffMs(random, this.#failedRounds, settings.intervalMs, MERGE_RETRY_MS_MAX), this.#stopping.signal);
+      const retryMsMax = this.#isSpaceLow ? LOW_SPACE_RETRY_MS_MAX : MERGE_RETRY_MS_MAX;
+      await sleep(clock, backoffMs(random, this.#failedRounds, settings.intervalMs, retryMsMax), this.#stopping.signal);
     }
+    this.#settings = fitToSpace(settings, this.#deps.space);
     const hadLease = this.#hasLease;
     this.#hasLease = this.#deps.isAllowed();
     if (!this.#mayContinue()) return;
@@ -181,7 +190,7 @@ export class MergeLoop {
   /** Returns false if there was nothing to do. */
   async #workUnderLease(): Promise<boolean> {
     this.#roundCount += 1;
-    const isScanFirst = this.#roundCount % MERGE_ROUNDS_PER_DEAD_SCAN === 0;
+    const isScanFirst = this.#isSpaceLow || this.#roundCount % MERGE_ROUNDS_PER_DEAD_SCAN === 0;
     const didDestroy = await this.#destroyDeadDedicated();
     return (isScanFirst && (await this.#scanForDead())) || (await this.#mergeOne()) || (await this.#scanForDead()) || didDestroy;
   }
@@ -196,13 +205,16 @@ export class MergeLoop {
   /** Executes the next plan. Returns false if there is none. */
   async #mergeOne(): Promise<boolean> {
     if (!this.#isPlanDue) return false;
-    const { metadata, settings } = this.#deps;
+    const { metadata, space } = this.#deps;
+    const settings = this.#settings;
     // Any command that is applied from here on sets the flag again.
     this.#isPlanDue = false;
     this.#forgetGone();
-    const limits = { ...settings, inputBytesMax: this.#inputBytesMax };
+    const limits = { ...settings, inputBytesMax: Math.min(settings.inputBytesMax, this.#inputBytesMax) };
+    // A plan takes at least two inputs, whatever its limit. Objects that are too large for that wait for more space.
+    const objectBytesMax = 2 * (space?.objectBytesMax("objects") ?? Number.POSITIVE_INFINITY);
     const hints: PlanHints = {
-      isUnusable: (entry) => !this.#isUsable(entry),
+      isUnusable: (entry) => !this.#isUsable(entry) || bytesOf([entry]) > objectBytesMax,
       isDense: ({ objectId }) => this.#dense.has(objectId),
     };
     const { view } = metadata;
@@ -210,15 +222,26 @@ export class MergeLoop {
     const plan = planMerge(share.sharedObjects(), limits, hints) ?? planGathering(view, share.streamIds(), limits, hints);
     if (plan === null) return false;
     this.#isPlanDue = true;
+    if (!this.#hasSpaceFor(bytesOf(plan.inputs))) return false;
     if (!(await this.#run(plan))) for (const { objectId } of plan.inputs) this.#dense.add(objectId);
     return true;
   }
 
+  #hasSpaceFor(bytes: number): boolean {
+    const { space } = this.#deps;
+    return space === undefined || bytes <= space.allowedBytes("objects", "rewrite");
+  }
+
   async #scanForDead(): Promise<boolean> {
-    const { clock, settings } = this.#deps;
+    const { clock } = this.#deps;
     const pace = new TimeSlicer(clock, { signal: this.#stopping.signal });
-    const finding = await this.#scan.next(settings.checksPerRound, pace);
+    const finding = await this.#scan.next(this.#settings.checksPerRound, pace);
     if (finding === null) return false;
+    if (!finding.isWhollyDead && !this.#hasSpaceFor(bytesOf([finding.entry]) - finding.deadBytes)) {
+      // Smaller objects go first, and the space that they free may be enough.
+      this.#scan.requeue(finding.entry.objectId);
+      return false;
+    }
     try {
       if (finding.isWhollyDead) await this.#destroy([finding.entry]);
       else await this.#rewrite(finding);

@@ -8,6 +8,7 @@
  *   longer than its outputs may stay prepared.
  * - Merging uses the event loop for at most half of the time.
  */
+import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
@@ -28,7 +29,7 @@ import { MissingObject, type ScanDeps } from "../objects/scan-source.ts";
 import { DataObjectWriter } from "../objects/writer.ts";
 import { InconsistentInputs, mergeObjects } from "./merge.ts";
 import type { MergePlan } from "./plan.ts";
-import type { MergeSettings } from "./settings.ts";
+import { fitToSpace, type MergeSettings } from "./settings.ts";
 
 /** How many inputs have their index read concurrently. */
 const OPENING_SCANS_MAX = 8;
@@ -40,6 +41,8 @@ export interface MergerDeps {
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly store: ObjectStore;
+  /** @default no limit */
+  readonly space?: DiskSpace | undefined;
   readonly settings: MergeSettings;
   /** @default inlineCodec */
   readonly codec?: BlockCodec | undefined;
@@ -157,7 +160,8 @@ export class Merger {
   }
 
   async #merge(plan: MergePlan, objects: ObjectBatch, signal: AbortSignal): Promise<void> {
-    const { clusterId, clock, metadata, settings, codec } = this.#deps;
+    const { clusterId, clock, metadata, space, codec } = this.#deps;
+    const settings = fitToSpace(this.#deps.settings, space);
     const { objectBytesTarget, blockBytesTarget, leafBytes } = settings;
     const pace = new TimeSlicer(clock, { signal });
     const check = () => {
@@ -237,7 +241,7 @@ export function toUnusable(error: unknown): unknown {
   return typeof objectId === "number" ? new UnusableInputs([objectId], error) : error;
 }
 
-function bytesOf(inputs: readonly ObjectEntry[]): number {
+export function bytesOf(inputs: readonly ObjectEntry[]): number {
   return inputs.reduce((sum, { summary }) => sum + (summary?.sizeBytes ?? 0), 0);
 }
 

@@ -1,4 +1,5 @@
 /** Thresholds and resource limits of merging. Simulations and tests use smaller values. */
+import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import { MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
 import { BLOCK_BYTES_TARGET, DEDICATED_BYTES_MIN, INDEX_LEAF_BYTES } from "../objects/limits.ts";
 import type { GatherLimits } from "./dedicated-objects.ts";
@@ -46,6 +47,35 @@ export interface MergeSettings extends MergeLimits, GatherLimits {
   readonly recheckAfterMs: number;
   /** The minimum time between two checks of an object, however many of its streams die. */
   readonly checkIntervalMsMin: number;
+}
+
+/** On a nearly full disk, dead bytes are looked for this soon and this quickly. */
+const LOW_SPACE_CHECK_INTERVAL_MS = 2000;
+const LOW_SPACE_CHECKS_PER_ROUND = 64;
+/** While appends are rejected, even a small gain is worth a rewrite. */
+const FULL_DISK_DEAD_SHARE_MIN = 0.05;
+/** A merge's inputs stay until its outputs are complete. This many objects are a quarter of the available space. */
+const INPUT_OBJECTS_MAX = 4;
+
+/** Returns the settings that suit the free space now. */
+export function fitToSpace(settings: MergeSettings, space: DiskSpace | undefined): MergeSettings {
+  if (space === undefined) return settings;
+  const objectBytesMax = space.objectBytesMax("objects");
+  const sized = {
+    ...settings,
+    objectBytesTarget: Math.min(settings.objectBytesTarget, objectBytesMax),
+    smallBytes: Math.min(settings.smallBytes, Math.floor(objectBytesMax / settings.depthMax)),
+    inputBytesMax: Math.min(settings.inputBytesMax, objectBytesMax * INPUT_OBJECTS_MAX),
+  };
+  if (!space.isLow("objects")) return sized;
+  const checkIntervalMsMin = Math.min(settings.checkIntervalMsMin, LOW_SPACE_CHECK_INTERVAL_MS);
+  return {
+    ...sized,
+    checkIntervalMsMin,
+    recheckAfterMs: checkIntervalMsMin,
+    checksPerRound: LOW_SPACE_CHECKS_PER_ROUND,
+    deadShareMin: space.isRejectingAppends ? Math.min(settings.deadShareMin, FULL_DISK_DEAD_SHARE_MIN) : settings.deadShareMin,
+  };
 }
 
 export const MERGE_SETTINGS: MergeSettings = {

@@ -9,6 +9,7 @@
  *   if the commit's result was lost.
  */
 
+import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
@@ -44,6 +45,8 @@ export interface ObjectStorerDeps {
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly store: ObjectStore;
+  /** If given, each object must fit into the space for rewrites. */
+  readonly space?: DiskSpace | undefined;
 }
 
 export class ObjectStorer {
@@ -125,7 +128,9 @@ export class ObjectBatch {
   async add(draft: DataObjectDraft): Promise<void> {
     if (this.#failure !== null) throw this.#failure.error;
     const { byteLength } = draft;
-    const storing = this.#store(draft)
+    const store = () => this.#store(draft);
+    const stored = this.storer.deps.space?.write({ content: "objects", purpose: "rewrite", bytes: byteLength }, store) ?? store();
+    const storing = stored
       .catch((error: unknown) => {
         this.#failure ??= { error };
       })

@@ -13,6 +13,7 @@
  * - A large object is stored before building continues, so that few bytes are in memory twice.
  * - The objects of a failed attempt are abandoned, unless its commit may have been applied.
  */
+import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
@@ -61,6 +62,8 @@ export interface UploaderDeps {
   readonly log: Logger;
   readonly metadata: Metadata;
   readonly store: ObjectStore;
+  /** @default no limit */
+  readonly space?: DiskSpace | undefined;
   /** @default inlineCodec */
   readonly codec?: BlockCodec | undefined;
   /** @default DEDICATED_BYTES_MIN */
@@ -108,7 +111,8 @@ export class Uploader {
 
   constructor(deps: UploaderDeps) {
     this.#deps = deps;
-    this.#storer = new ObjectStorer(deps);
+    // The space for an upload was set aside when its appends were accepted.
+    this.#storer = new ObjectStorer({ ...deps, space: undefined });
     this.loopStats = new LoopStatsRecorder("upload", UPLOAD_POLL_MS, deps.clock);
   }
 
@@ -220,7 +224,9 @@ export class Uploader {
     const { streams } = source;
     const sourceBytes = bytesOf(source);
     const compressor = await compressorFor(metadata, sourceBytes, codec);
-    const objectBytesTarget = this.isStoreSlow ? SLOW_STORE_OBJECT_BYTES : OBJECT_BYTES_TARGET;
+    // An upload is due at the size that suits the disk, so one that is a little late should still make a single object.
+    const fittingBytes = 2 * (this.#deps.space?.objectBytesMax("objects") ?? OBJECT_BYTES_TARGET);
+    const objectBytesTarget = Math.min(fittingBytes, this.isStoreSlow ? SLOW_STORE_OBJECT_BYTES : OBJECT_BYTES_TARGET);
     const writerOf = (level: number, bytesExpected: number): DataObjectWriter =>
       new DataObjectWriter({ clusterId, level, bytesExpected, objectBytesTarget, allocate: this.#storer.allocate, compressor });
     // Appends and reads run between slices.

@@ -4,6 +4,7 @@
  * `Stream-Seq` and the close.
  */
 
+import type { WritePurpose } from "../../io/disk/budget.ts";
 import type { ByteWriter } from "../../lib/bytes.ts";
 import type { KafkaStamp } from "../records/kafka-producers.ts";
 import {
@@ -34,8 +35,8 @@ export interface StreamAppend {
   readonly closes: boolean;
   /** Must be true if any record is a payload reference. @default false */
   readonly hasReferences?: boolean;
-  /** For a coordinator's state: consumers must be able to settle and commit while producers keep the backlog full. @default false */
-  readonly mayUseReserve?: boolean;
+  /** Consumers must be able to settle and commit while producers keep the backlog or the disk full. @default "data" */
+  readonly purpose?: WritePurpose;
   readonly kafkaStamp?: KafkaStamp | undefined;
   readonly transaction?: TransactionChange | undefined;
 }
@@ -49,6 +50,20 @@ export function segmentVersionOf(append: StreamAppend, tail: TailFold): number {
   if (hasCreateTimes || append.kafkaStamp !== undefined || tail.maxCreateTimeMs > append.timestampMs) return 4;
   if (append.hasReferences === true) return 3;
   return append.producer?.partitionCount === undefined ? 1 : 2;
+}
+
+/** Estimates the size of the append's entries, without a tail state. */
+export function estimateAppendBytes({ records }: StreamAppend): number {
+  if (records instanceof PackedRecords) return ENTRY_HEADER_BYTES + records.metaBytes + records.bodyBytes;
+  let bytes = ENTRY_HEADER_BYTES;
+  for (const record of records) bytes += estimateRecordBytes(record);
+  return bytes;
+}
+
+function estimateRecordBytes({ key, headers, body }: NewRecord): number {
+  let bytes = RECORD_FRAMING_BYTES + (key?.length ?? 0) + (body?.length ?? 0);
+  for (const { name, value } of headers) bytes += 2 + name.length + (value?.length ?? 0);
+  return bytes;
 }
 
 /** Positions count from the start of the append's first entry. */
@@ -106,9 +121,7 @@ function splitRecords(records: readonly NewRecord[]): (readonly NewRecord[])[] {
   let start = 0;
   let bytes = 0;
   for (let at = 0; at < records.length - 1; at++) {
-    const { key, headers, body } = records[at] as NewRecord;
-    bytes += RECORD_FRAMING_BYTES + (key?.length ?? 0) + (body?.length ?? 0);
-    for (const { name, value } of headers) bytes += 2 + name.length + (value?.length ?? 0);
+    bytes += estimateRecordBytes(records[at] as NewRecord);
     if (bytes < BATCH_BYTES_TARGET) continue;
     batches.push(records.slice(start, at + 1));
     start = at + 1;

@@ -1,8 +1,10 @@
 /** Opens the backends that the settings describe, and closes them in reverse order. */
+
 import { join } from "node:path";
 import { LocalDiskWal } from "../../engine/wal/stores/local.ts";
 import { ObjectWal } from "../../engine/wal/stores/object.ts";
 import type { WalStore } from "../../engine/wal/wal-store.ts";
+import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import { openPostgresStore } from "../../io/sql/postgres/open.ts";
 import type { PostgresStore } from "../../io/sql/postgres/postgres-store.ts";
 import type { SqlStore } from "../../io/sql/sql-store.ts";
@@ -23,6 +25,7 @@ import type { FileStore } from "../../services/export/file-service.ts";
 import type { MetadataSettings, Settings, StorageSettings } from "../config/settings.ts";
 import { awaitDatabase } from "./await-database.ts";
 import { checkBucket } from "./bucket-check.ts";
+import { openDiskSpace } from "./disks.ts";
 import { defaultFilesRoot, LazyFileStore } from "./file-store.ts";
 import { EXCLUSIVE_INCARNATION_LOCK, type IncarnationLock, NO_INCARNATION_LOCK } from "./incarnation-lock.ts";
 import { assertDatabaseNotMissing } from "./missing-database.ts";
@@ -41,13 +44,14 @@ export interface Backends {
 
 export interface OpenedBackends extends Backends {
   readonly fileStore: FileStore;
+  readonly space: DiskSpace;
   /** Counts the calls to buckets and to the data object directory. A local WAL is not an object store and is not counted. */
   readonly storeStats: StoreStats;
   close(): Promise<void>;
 }
 
 /**
- * Acquires the lock before touching anything else, because it proves that no other process with this node id runs on this host.
+ * Acquires the lock before touching any data, because it proves that no other process with this node id runs on this host.
  * Opens the database last, so that a missing one is not created if the stores already contain data.
  *
  * Throws `locked`, `storage_failed`, `storage_full`, and the errors of `checkBucket`, `awaitDatabase` and
@@ -63,6 +67,8 @@ export async function openBackends(
   const close = closerOf(opened);
   let lock: NodeIdLock | null = null;
   try {
+    const space = await openDiskSpace(settings, log);
+    opened.push(space);
     if (settings.metadata.kind === "sqlite-file" && settings.wal.kind !== "local") {
       const directory = new FsWalDirectory(join(`${settings.metadata.path}.nodes`, String(settings.nodeId)));
       // An in-memory WAL cannot be taken over, so the lock is required.
@@ -71,7 +77,7 @@ export async function openBackends(
     }
     const fileStore = new LazyFileStore(settings.files ?? defaultFilesRoot(settings), log);
     opened.push(fileStore);
-    const stores = { ...(await openStores(settings, log, stopping, opened)), fileStore };
+    const stores = { ...(await openStores(settings, log, stopping, opened, space)), fileStore, space };
     const { clusterId, isMirrored, metadata, wal } = settings;
     const existing = { ...stores, clusterId, isMirrored };
     const deps = { clock: systemClock, random: systemRandom, log, stopping };
@@ -84,7 +90,7 @@ export async function openBackends(
       );
     }
     onStoresOpen();
-    const sql = await openSql(metadata, log);
+    const sql = await openSql(metadata, log, space);
     opened.push(sql);
     if (!(sql instanceof SqliteStore)) {
       const isMissing = () => awaitDatabase("--meta-url", async () => (await sql.schemaVersion()) === null, deps);
@@ -127,6 +133,7 @@ async function openStores(
   log: Logger,
   stopping: AbortSignal,
   opened: { close(): Promise<void> }[],
+  space?: DiskSpace,
 ): Promise<Stores> {
   const counts = new StoreMetrics(systemClock);
   const openBucket = async (config: S3Config): Promise<ObjectStore> => {
@@ -140,7 +147,7 @@ async function openStores(
     const store = await openBucket(storage.config);
     return { store, wal: new ObjectWal(store, settings.clusterId, walSettings.parameters.inFlightMax), storeStats: counts.stats };
   }
-  const wal = await openWal(settings, openBucket, { clock: systemClock, random: systemRandom, log, stopping });
+  const wal = await openWal(settings, openBucket, { clock: systemClock, random: systemRandom, log, stopping }, space);
   opened.push(wal);
   const store = storage.kind === "s3" ? await openBucket(storage.config) : new MeteredObjectStore(await openStore(storage), counts, log);
   opened.push(store);
@@ -149,11 +156,11 @@ async function openStores(
 
 type OpenBucket = (config: S3Config) => Promise<ObjectStore>;
 
-async function openWal({ wal, clusterId }: StoreSettings, openBucket: OpenBucket, deps: RetryDeps): Promise<WalStore> {
+async function openWal({ wal, clusterId }: StoreSettings, openBucket: OpenBucket, deps: RetryDeps, space?: DiskSpace): Promise<WalStore> {
   if (wal.kind === "postgres") return openPostgresWal(wal, clusterId, deps);
   if (wal.kind === "s3") return new ObjectWal(await openBucket(wal.config), clusterId, wal.parameters.inFlightMax);
   if (wal.kind === "memory") return new ObjectWal(new MemoryObjectStore(systemClock), clusterId, wal.parameters.inFlightMax);
-  return LocalDiskWal.open({ directory: new FsWalDirectory(wal.directory), random: systemRandom });
+  return LocalDiskWal.open({ directory: new FsWalDirectory(wal.directory), random: systemRandom, space });
 }
 
 function prepareWal(wal: WalStore, deps: RetryDeps): Promise<void> {
@@ -165,13 +172,13 @@ async function openStore(storage: Exclude<StorageSettings, { kind: "s3" }>): Pro
   return FileObjectStore.open({ path: storage.directory, clock: systemClock, random: systemRandom });
 }
 
-async function openSql(metadata: MetadataSettings, log: Logger): Promise<SqliteStore | PostgresStore> {
+async function openSql(metadata: MetadataSettings, log: Logger, space: DiskSpace): Promise<SqliteStore | PostgresStore> {
   const onWarning = (message: string) => log.warn(message);
   if (metadata.kind === "postgres") {
     return openPostgresStore({ config: metadata.config, clock: systemClock, random: systemRandom, onWarning });
   }
   const path = metadata.kind === "sqlite-memory" ? SQLITE_MEMORY_PATH : metadata.path;
-  return new SqliteStore({ path, clock: systemClock, onWarning });
+  return new SqliteStore({ path, clock: systemClock, onWarning, onFull: () => space.refresh() });
 }
 
 /** Returns an idempotent function that closes the resources in reverse order, so that locks are released last. */

@@ -8,6 +8,7 @@ import { DeleteGuard } from "../../engine/gc/delete-guard.ts";
 import { BlockCache } from "../../engine/read/block-cache.ts";
 import { ObjectReader } from "../../engine/read/object-reader.ts";
 import { Uploader } from "../../engine/upload/uploader.ts";
+import { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { MetadataLog } from "../../metadata/metadata-log.ts";
 import { Mirror } from "../../metadata/mirror/mirror.ts";
 import { CountedStore } from "../../services/ownership/step-down/counted-store.ts";
@@ -25,6 +26,7 @@ export interface NodeComponents {
   readonly deleteGuard: DeleteGuard;
   /** The object store as uploads and reads of streams use it. */
   readonly countedStore: CountedStore;
+  readonly space: DiskSpace;
   readonly uploader: Uploader;
   readonly blockCache: BlockCache;
   readonly engine: Engine;
@@ -43,7 +45,7 @@ export function createComponents(
   deps: NodeDeps,
   { metadata, stopping, onFatal }: Pick<NodeComponents, "metadata" | "stopping" | "onFatal">,
 ): NodeComponents {
-  const { clock, random, log, sql, store, wal, codec } = deps;
+  const { clock, random, log, sql, store, wal, codec, space = new DiskSpace({ disks: [], clock, log }) } = deps;
   const settings = deps.settings.isNodeIdAutomatic === true ? { ...deps.settings, nodeId: lowestFreeNodeId(metadata.view) } : deps.settings;
   const { clusterId, isMirrored, mirrorSnapshotLogBytes: snapshotLogBytes } = settings;
   const common = { clusterId, clock, random, log, store, metadata, onFatal };
@@ -55,10 +57,10 @@ export function createComponents(
   });
   const countedStore = new CountedStore(store);
   const blockCache = new BlockCache(settings.blockCacheBytes, deps.memory);
-  const uploader = new Uploader({ ...common, store: countedStore, codec, dedicatedBytesMin: settings.merging?.dedicatedBytesMin });
+  const uploader = new Uploader({ ...common, store: countedStore, space, codec, dedicatedBytesMin: settings.merging?.dedicatedBytesMin });
   const readers = new ObjectReader(countedStore, blockCache, clusterId, clock, { codec });
   const isCleaner = () => metadata.isLeaseHeld;
-  const engine = new Engine({ ...common, wal, readers, uploader, deleteGuard, isCleaner, settings, memory: deps.memory });
+  const engine = new Engine({ ...common, wal, space, readers, uploader, deleteGuard, isCleaner, settings, memory: deps.memory });
   const ids = new StreamIdAllocator(metadata);
-  return { settings, metadata, mirror, deleteGuard, countedStore, uploader, blockCache, engine, ids, stopping, onFatal };
+  return { settings, metadata, mirror, deleteGuard, countedStore, space, uploader, blockCache, engine, ids, stopping, onFatal };
 }

@@ -12,10 +12,12 @@
  * would, and leaves recovery to the next incarnation. A node that alone loses the store steps down: it abandons its streams and
  * fences itself.
  */
+
 import { CLEANING_LIMITS } from "../../engine/cleaning/base-writer.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { BlockCache } from "../../engine/read/block-cache.ts";
 import type { RecoveryProgress } from "../../engine/recovery/self-recovery.ts";
+import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import { MemoryObjectStore } from "../../io/storage/memory-object-store.ts";
 import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
@@ -36,6 +38,7 @@ import { ClusterStreams } from "../../services/cluster/cluster-streams.ts";
 import { Exporter } from "../../services/export/exporter.ts";
 import { Files } from "../../services/export/files.ts";
 import { openLocalBuilder } from "../../services/export/formats/file-builder.ts";
+import { withSpaceChecks } from "../../services/export/space-checked-store.ts";
 import { TableCommitter } from "../../services/export/table-committer.ts";
 import { GroupExpiry } from "../../services/groups/expiry.ts";
 import { Groups } from "../../services/groups/groups.ts";
@@ -87,6 +90,7 @@ export class NodeCore {
   /** The copy of the command log in the object store, or null if mirroring is off. */
   readonly mirror: Mirror | null;
   readonly engine: Engine;
+  readonly space: DiskSpace;
   readonly blockCache: BlockCache;
   readonly streams: Streams;
   readonly topics: Topics;
@@ -172,6 +176,7 @@ export class NodeCore {
     this.metadata = metadata;
     this.mirror = mirror;
     this.engine = engine;
+    this.space = context.space;
     this.blockCache = blockCache;
     this.maintenance = new StoreMaintenance(
       context,
@@ -287,7 +292,8 @@ export class NodeCore {
       secret: context.secret,
     });
     this.queues = new Queues({ ...shared, router, peers, isOwn, onFatal });
-    const { fileStore: store = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
+    const { fileStore = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
+    const store = withSpaceChecks(fileStore, context.space);
     const { clusterId, fileBytes, tableUpkeep } = settings;
     this.files = new Files({ ...shared, store });
     this.schemas = new Schemas({ ...shared, schemaRegistry: context.schemaRegistry });

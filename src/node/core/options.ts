@@ -4,6 +4,7 @@ import type { CleaningLimits } from "../../engine/cleaning/base-writer.ts";
 import type { EngineSettings } from "../../engine/engine.ts";
 import type { MergeSettings } from "../../engine/merging/settings.ts";
 import type { BlockCodec } from "../../engine/objects/block-codec.ts";
+import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { RegistryConnection } from "../../io/registry-connection.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -79,6 +80,8 @@ export interface NodeDeps extends Backends {
   readonly codec?: BlockCodec;
   /** Reaches the owners of topic segments. @default no other node can be reached */
   readonly peers?: PeerTransport;
+  /** The local disks among the backends. @default none */
+  readonly space?: DiskSpace;
   /** Where exported files go. @default into memory */
   readonly fileStore?: FileStore;
   /** Encodes them. @default on this thread */

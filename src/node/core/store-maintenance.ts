@@ -12,6 +12,7 @@ import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { References, type ReferencesDeps } from "../../services/payloads/references.ts";
 import { PayloadSweeper, SWEEP_INTERVAL_MS } from "../../services/payloads/sweeper.ts";
 import type { NodeContext } from "./components.ts";
+import { createDiskWatch } from "./disk-watch.ts";
 
 /** Interval between checks of whether a scrub is due. */
 const SCRUB_POLL_MS = 60_000;
@@ -25,6 +26,7 @@ type MaintenanceDeps = Pick<
   | "log"
   | "store"
   | "wal"
+  | "space"
   | "settings"
   | "metadata"
   | "deleteGuard"
@@ -43,10 +45,10 @@ export class StoreMaintenance {
   readonly loops: readonly Pick<BackgroundLoop, "start" | "stop" | "loopStats">[];
 
   constructor(deps: MaintenanceDeps, isServing: () => boolean, scan: ReferencesDeps["scan"]) {
-    const { clock, random, log, store, wal, metadata, deleteGuard: guard, settings, onFatal } = deps;
+    const { clock, random, log, store, wal, space, metadata, deleteGuard: guard, settings, onFatal } = deps;
     const { clusterId, scrubIntervalMs: intervalMs, merging = MERGE_SETTINGS } = settings;
     const isAllowed = () => metadata.isLeaseHeld && isServing();
-    const common = { clusterId, clock, random, log, metadata, store, guard };
+    const common = { clusterId, clock, random, log, metadata, store, space, guard };
     this.gc = new GarbageCollector({
       ...common,
       isAllowed: () => isAllowed() && metadata.isDatabaseClockSteady,
@@ -58,16 +60,18 @@ export class StoreMaintenance {
     this.scrubber = new Scrubber({ ...common, walStore, referencesOf: (scopeId) => references.of(scopeId, null) });
     const scrubs = new ScrubSchedule({ scrubber: this.scrubber, intervalMs, isLeaseHeld: () => metadata.isLeaseHeld, clock });
     this.merging = new MergeLoop({ ...common, settings: merging, memory: deps.memory, codec: deps.codec, isAllowed, isServing, onFatal });
+    const removal = new BackgroundLoop({
+      name: "removal",
+      task: "deleting destroyed objects",
+      intervalMs: GC_INTERVAL_MS,
+      clock,
+      logger: log,
+      round: () => this.gc.round(),
+      onFatal,
+    });
     this.loops = [
-      new BackgroundLoop({
-        name: "removal",
-        task: "deleting destroyed objects",
-        intervalMs: GC_INTERVAL_MS,
-        clock,
-        logger: log,
-        round: () => this.gc.round(),
-        onFatal,
-      }),
+      ...(space.hasDisks ? [createDiskWatch(deps, () => removal.wake())] : []),
+      removal,
       new BackgroundLoop({
         name: "scrub",
         task: "checking whether a scrub is due",

@@ -76,7 +76,14 @@ interface Append {
   readonly producer: Producer | null;
   readonly payloads: PayloadTerms | undefined;
   /** As in an `AppendRequest`. Only for a plain stream. */
-  readonly terms?: { readonly close: boolean; readonly streamSeq: string | null; readonly matchTail: number | null } | undefined;
+  readonly terms?: AppendTerms | undefined;
+}
+
+interface AppendTerms {
+  readonly close?: boolean;
+  readonly streamSeq?: string | null;
+  readonly matchTail?: number | null;
+  readonly isSettlement?: boolean;
 }
 
 export class ClusterStreams {
@@ -249,21 +256,27 @@ export class ClusterStreams {
   async #appendHere({ name, segment }: StreamEntry, { items, producer, payloads, terms }: Append): Promise<Sent | "partitioned"> {
     if (segment !== undefined) return "partitioned";
     const records = items.map(({ record }) => record);
-    const { close = false, streamSeq = null, matchTail = null } = terms ?? {};
-    const request = { name, records, close, producer: stampOf(producer), streamSeq, mimeType: null, payloads };
+    const { close = false, streamSeq = null, matchTail = null, isSettlement } = terms ?? {};
+    const request = { name, records, close, producer: stampOf(producer), streamSeq, mimeType: null, payloads, isSettlement };
     return sentOf(await this.deps.streams.append({ ...request, matchTail: matchTail === null ? null : BigInt(matchTail) }));
   }
 
   /** Appends records that were read from `source`. A payload belongs to its stream, so it is copied. Creates the stream if needed. */
-  async appendCopies(name: string, source: string, records: readonly NewRecord[], producer: Producer | null): Promise<void> {
+  async appendCopies(
+    name: string,
+    source: string,
+    records: readonly NewRecord[],
+    producer: Producer | null,
+    terms?: AppendTerms,
+  ): Promise<void> {
     const { metadata, payloads, stopping } = this.deps;
     await this.ensure(name, streamsOf(metadata.view, source)[0]?.settings.contentType);
-    if (!records.some(({ isReference }) => isReference)) return void (await this.append(name, records, producer));
+    if (!records.some(({ isReference }) => isReference)) return void (await this.append(name, records, producer, undefined, terms));
     const sent: SentRecord[] = [];
     for (const record of records) sent.push(await this.#withCopiedPayload(name, record));
     const checked = await payloads.check(sent, stopping);
     if (checked.payloads.error !== null) throw checked.payloads.error;
-    await this.append(name, checked.records, producer, checked.payloads);
+    await this.append(name, checked.records, producer, checked.payloads, terms);
   }
 
   async #withCopiedPayload(name: string, { key, headers, body, isReference }: NewRecord): Promise<SentRecord> {

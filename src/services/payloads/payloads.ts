@@ -1,5 +1,7 @@
 /** Implements `PayloadService` for one node, on top of the object store and the command log. */
+
 import type { NewRecord } from "../../engine/records/record.ts";
+import type { DiskSpace, PlannedWrite } from "../../io/disk/disk-space.ts";
 import { CLUSTER_SECRET_BYTES, type SqlStore } from "../../io/sql/sql-store.ts";
 import { readChunks, wrongSize } from "../../io/storage/chunks.ts";
 import type { ObjectStore, Presigner } from "../../io/storage/object-store.ts";
@@ -40,6 +42,7 @@ export interface PayloadsDeps {
   readonly metadata: Metadata;
   readonly sql: Pick<SqlStore, "clusterSecret">;
   readonly store: ObjectStore;
+  readonly space: DiskSpace;
   /** The store's origin for clients, `node` to send all payloads through the nodes, or null for the origin that the node uses. */
   readonly endpoint: string | null;
 }
@@ -75,6 +78,7 @@ export class Payloads implements PayloadService {
     const key = await this.#loadTicketKey();
     await refreshView(metadata);
     const scopeId = this.#scopeIdOf(name);
+    this.#deps.space.check(writeOf(sizeBytes));
     const nowMs = Math.floor(metadata.databaseNowMs());
     const period = periodAt(nowMs);
     await this.#note(name, scopeId, period);
@@ -113,7 +117,7 @@ export class Payloads implements PayloadService {
   }
 
   async upload({ path, ticket: text, sizeBytes, chunks }: PayloadUpload): Promise<void> {
-    const { clusterId, store } = this.#deps;
+    const { clusterId, store, space } = this.#deps;
     const ticket = openTicket(await this.#loadTicketKey(), text);
     if (payloadPath(ticket) !== path) {
       throw new PicoError("invalid_ticket", "the payload ticket belongs to another upload URL; use the URL and headers of one reservation");
@@ -121,10 +125,10 @@ export class Payloads implements PayloadService {
     if (this.#isExpired(ticket)) throw expiredTicket(ticket.expiresAtMs);
     if (sizeBytes !== null && sizeBytes !== ticket.sizeBytes) throw wrongSize(String(sizeBytes), ticket);
     const key = payloadKey(clusterId, ticket);
+    const create = (onWritten: (bytes: number) => void) => store.createStreamed(key, this.#received(chunks, ticket, onWritten), ticket);
     const endTransfer = this.#beginTransfer();
     try {
-      if ((await store.size(key)) === null && (await store.createStreamed(key, this.#received(chunks, ticket), ticket)) === "created")
-        return;
+      if ((await store.size(key)) === null && (await space.write(writeOf(ticket.sizeBytes), create)) === "created") return;
     } finally {
       endTransfer();
     }
@@ -132,11 +136,12 @@ export class Payloads implements PayloadService {
   }
 
   /** An upload that outlasts its ticket could never be appended, and might arrive after its period was swept. */
-  async *#received(chunks: AsyncIterable<Uint8Array>, ticket: Ticket): AsyncGenerator<Uint8Array> {
+  async *#received(chunks: AsyncIterable<Uint8Array>, ticket: Ticket, onWritten: (bytes: number) => void): AsyncGenerator<Uint8Array> {
     for await (const chunk of chunks) {
       if (this.#isExpired(ticket)) throw expiredTicket(ticket.expiresAtMs);
       this.#counts.uploadedBytes += chunk.length;
       yield chunk;
+      onWritten(chunk.length);
     }
   }
 
@@ -268,6 +273,10 @@ export class Payloads implements PayloadService {
       throw unavailable("the key for payload tickets cannot be read from the database", { cause: error });
     }
   }
+}
+
+function writeOf(bytes: number): PlannedWrite {
+  return { content: "objects", purpose: "data", bytes };
 }
 
 function noSuchPayload(): PicoError {

@@ -14,8 +14,10 @@
  * - A sweep counts as done only if the store confirmed every delete. Otherwise it is repeated, with backoff.
  * - A scope in which nothing is due costs no request to the store.
  */
+
 import type { DeleteFailure } from "../../engine/gc/collector.ts";
 import type { DeleteGuard } from "../../engine/gc/delete-guard.ts";
+import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import { listAll, type ObjectStore } from "../../io/storage/object-store.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
@@ -54,6 +56,7 @@ export interface PayloadSweeperDeps {
   readonly metadata: Metadata;
   readonly store: Pick<ObjectStore, "list" | "delete">;
   readonly guard: Pick<DeleteGuard, "allow">;
+  readonly space: Pick<DiskSpace, "isLow">;
   readonly references: References;
   /** Whether this node may sweep. Checked before each delete, because the lease can be lost at any time. */
   readonly isAllowed: () => boolean;
@@ -136,12 +139,12 @@ export class PayloadSweeper {
   }
 
   async #sweepLive(scope: PayloadScopeEntry, progress: Progress): Promise<void> {
-    const { clock, metadata, references } = this.deps;
+    const { clock, metadata, references, space } = this.deps;
     const { scopeId, sweptBelow } = scope;
     if (metadata.view.topics.byId(scopeId)?.status === "deleting") return;
     const belowPeriod = Math.max(scope.closedBelow, Math.min(scope.lastPeriod + 1, firstOpenPeriod(metadata.databaseNowMs())));
     const extent = references.extentOf(scopeId);
-    const hasShrunk = extent !== progress.extent && clock.monotonicMs() >= progress.resweepAtMs;
+    const hasShrunk = extent !== progress.extent && (clock.monotonicMs() >= progress.resweepAtMs || space.isLow("objects"));
     if (!hasShrunk && belowPeriod <= sweptBelow) return;
     await this.#close(scope, belowPeriod);
     const intactAfterMs = hasShrunk ? await references.intactAfterMs(scopeId) : 0;

@@ -102,6 +102,8 @@ export interface AppendRequest {
   readonly payloads?: PayloadTerms | undefined;
   /** Set instead of `producer` for an idempotent Kafka producer. Checked first. */
   readonly kafka?: KafkaTerms;
+  /** A job's output or a dead letter. Workers depend on these, so a full disk takes them for longer than other records. */
+  readonly isSettlement?: boolean | undefined;
 }
 
 export interface KafkaTerms {

@@ -1,7 +1,10 @@
 /**
  * Makes Produce requests wait while the node can take no appends. The connection is not read meanwhile, which slows the producer down. A
  * rejection would instead lose the records of a producer with `acks=0`, and use up the retries of the others.
+ *
+ * A full disk may stay full, so only a request with `acks=0` waits for it. The others get the error, which tells their user what to do.
  */
+import { isDiskFull } from "../../../io/disk/disk-space.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
@@ -10,6 +13,7 @@ import { IDLE_MS_MAX, PRODUCE_WAIT_MS_MAX } from "../limits.ts";
 import type { RequestBody } from "../wire/frames.ts";
 
 const POLL_MS = 10;
+const FULL_DISK_POLL_MS = 250;
 
 /** Whether a request may go on waiting. */
 export type MayWait = () => boolean;
@@ -42,10 +46,12 @@ export class Backpressure {
   }
 
   /** Calls `submit` again whenever it has failed because the node was busy. */
-  retry<Result>(submit: () => MaybePromise<Result>, mayWait: MayWait): MaybePromise<Result> {
+  retry<Result>(submit: () => MaybePromise<Result>, mayWait: MayWait, waitsForDisk: boolean): MaybePromise<Result> {
     const again = (error: unknown): Promise<Result> => {
+      const resubmit = () => this.retry(submit, mayWait, waitsForDisk);
+      if (waitsForDisk && isDiskFull(error) && mayWait()) return sleep(this.context.clock, FULL_DISK_POLL_MS).then(resubmit);
       if (!isPicoError(error, "unavailable") || !this.context.engine.isBusy) throw error;
-      return this.waitForCapacity(mayWait).then((hasCapacity) => (hasCapacity ? this.retry(submit, mayWait) : Promise.reject(error)));
+      return this.waitForCapacity(mayWait).then((hasCapacity) => (hasCapacity ? resubmit() : Promise.reject(error)));
     };
     try {
       const result = submit();

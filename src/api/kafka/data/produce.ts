@@ -271,7 +271,7 @@ export class Producing {
       if (earlier !== undefined) await earlier;
       const transaction = producer !== null && isTransactional(part.bytes) ? this.#transactionOf(progress, producer) : undefined;
       const append = () => this.#append(entry, batch, sent, progress.request.version, transaction);
-      const appended = this.#backpressure.retry(append, progress.mayWait);
+      const appended = this.#backpressure.retry(append, progress.mayWait, progress.request.body.acks === 0);
       const accept = this.#acceptor(entry, topic, partition, sent, batch.storage);
       if (!(appended instanceof Promise)) return accept(appended);
       const later = appended.then(accept, refuse);

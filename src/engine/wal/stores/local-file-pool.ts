@@ -32,8 +32,8 @@ export interface WalFilePoolOptions {
   readonly directory: WalDirectory;
   readonly random: Random;
   readonly registration: RegistrationName;
-  /** Size of spare files. Files of any other size are not recycled. */
-  readonly fileBytes: number;
+  /** Returns the size of spare files, which follows the free space. Files of any other size are not recycled. */
+  readonly fileBytes: () => number;
   /** Maximum number of spare and retired files together. */
   readonly sparesMax: number;
   /** Stops the store permanently and returns the error for its callers. */
@@ -66,16 +66,19 @@ export class WalFilePool {
     this.#isOutOfSpace = false;
   }
 
-  /** Returns an empty full-size file: a spare, the one being prepared, or a new one. */
-  async next(): Promise<FrameFile> {
+  /** Returns an empty file of at least `bytesMin`: a spare, the one being prepared, or a new one. */
+  async next(bytesMin: number): Promise<FrameFile> {
     if (this.#spares.length === 0 && this.#preparing !== null) await this.#preparing;
-    return this.#spares.pop() ?? (await this.make(this.#options.fileBytes));
+    if (this.#spares.some(({ file }) => file.sizeBytes < bytesMin)) await this.removeUnused();
+    const spare = this.#spares.find(({ file }) => file.sizeBytes >= bytesMin);
+    this.#spares = this.#spares.filter((other) => other !== spare);
+    return spare ?? (await this.make(Math.max(bytesMin, this.#options.fileBytes())));
   }
 
   /** Starts preparing a spare in the background if fewer than `count` are ready. Prepares one at a time, and none on a full disk. */
   prepareAhead(count: number): void {
     if (this.#isOutOfSpace || this.#preparing !== null || this.#spares.length >= count) return;
-    this.#preparing = this.make(this.#options.fileBytes).then(
+    this.#preparing = this.make(this.#options.fileBytes()).then(
       (spare) => {
         this.#spares.push(spare);
         this.#preparing = null;
@@ -90,7 +93,7 @@ export class WalFilePool {
   /** Keeps a fully trimmed file for reuse. Returns false if it has the wrong size or the pool is full. */
   retire(file: WalFile): boolean {
     const { fileBytes, sparesMax } = this.#options;
-    if (file.sizeBytes !== fileBytes || this.#spares.length + this.#retired.length >= sparesMax) return false;
+    if (file.sizeBytes !== fileBytes() || this.#spares.length + this.#retired.length >= sparesMax) return false;
     this.#retired.push(file);
     this.#isOutOfSpace = false;
     return true;
@@ -98,8 +101,10 @@ export class WalFilePool {
 
   /** Returns an empty file of `sizeBytes` with a synced header. */
   async make(sizeBytes: number): Promise<FrameFile> {
-    const { directory, random, registration, fileBytes } = this.#options;
-    const retired = sizeBytes === fileBytes ? this.#retired.pop() : undefined;
+    const { directory, random, registration } = this.#options;
+    const fileBytes = this.#options.fileBytes();
+    if (this.#retired.some((file) => file.sizeBytes !== fileBytes)) await this.#discard(this.#retired.splice(0));
+    const retired = sizeBytes === this.#retired.at(-1)?.sizeBytes ? this.#retired.pop() : undefined;
     const name = retired?.name ?? formatWalFileName({ kind: "frames", registration, fileNumber: this.#nextFileNumber++ });
     let file = retired;
     try {
@@ -115,8 +120,7 @@ export class WalFilePool {
       if (!isPicoError(error, "storage_full") && !isOutOfDescriptors(error)) throw this.#options.fail(error);
       this.#isOutOfSpace = true;
       this.#leftovers.add(name);
-      if (sizeBytes > fileBytes) await this.#discardUnused();
-      await this.#removeLeftovers();
+      await (sizeBytes > fileBytes ? this.removeUnused() : this.#removeLeftovers());
       throw error;
     }
   }
@@ -138,9 +142,13 @@ export class WalFilePool {
     for (const file of this.#retired) await file.close();
   }
 
-  /** Discards the spare and retired files, to free space for a file that is larger than they are. */
-  async #discardUnused(): Promise<void> {
-    const unused = [...this.#spares.splice(0).map(({ file }) => file), ...this.#retired.splice(0)];
+  /** Deletes the spare and retired files, to free their space. */
+  async removeUnused(): Promise<void> {
+    await this.#discard([...this.#spares.splice(0).map(({ file }) => file), ...this.#retired.splice(0)]);
+    await this.#removeLeftovers();
+  }
+
+  async #discard(unused: readonly WalFile[]): Promise<void> {
     for (const file of unused) {
       this.#leftovers.add(file.name);
       await closeQuietly(file);

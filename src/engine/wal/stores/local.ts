@@ -4,8 +4,9 @@
  *
  * Each of two *lanes* writes one frame at a time to its own file and syncs it, so a lane's file holds acknowledged frames
  * followed by at most one unacknowledged frame. A lane whose file is full takes the next file from the pool, which is
- * prepared once the current one is half used. A segment larger than a file gets its own file. While no file can be
- * created, a trim also reclaims all but one of the lanes' files, and small files replace them.
+ * prepared once the current one is half used. A segment larger than a file gets its own file. Files get smaller as
+ * the disk fills. While no file can be created, or the lanes' files are far too large for the free space, a trim also reclaims
+ * all but one of them, and small files replace them.
  *
  * Invariants:
  * - Opening the directory and reading another incarnation's segments changes no bytes. Files are synced before they are
@@ -20,6 +21,7 @@
  * Known limit: a corrupt file that an ended registration left behind stops the node that tries to delete it.
  */
 
+import type { DiskSpace } from "../../../io/disk/disk-space.ts";
 import { isOutOfDescriptors } from "../../../io/storage/file/errors.ts";
 import type { WalDirectory, WalFile } from "../../../io/storage/file/wal-directory.ts";
 import { assert } from "../../../lib/assert.ts";
@@ -44,6 +46,9 @@ import { closeQuietly, type FrameFile, WalFilePool } from "./local-file-pool.ts"
 /** Size of the first files of a local WAL. */
 const WAL_FIRST_FILE_BYTES = 4 * MIB;
 
+/** A file of more than this many times the size that suits the disk is given up before it is full. */
+const OVERSIZE_FACTOR = 4;
+
 export interface LocalDiskWalOptions {
   readonly directory: WalDirectory;
   readonly random: Random;
@@ -51,6 +56,8 @@ export interface LocalDiskWalOptions {
   readonly firstFileBytes?: number;
   /** Size of later files. */
   readonly fileBytes?: number;
+  /** Makes the files smaller as their disk fills. @default no limit */
+  readonly space?: DiskSpace | undefined;
 }
 
 /** `file` is null until there is space for one. */
@@ -75,6 +82,7 @@ export class LocalDiskWal implements WalStore {
   readonly #random: Random;
   readonly #firstFileBytes: number;
   readonly #fileBytes: number;
+  readonly #space: DiskSpace | undefined;
   /** Keyed by registration and loaded on first use. */
   readonly #epochs = new Map<string, Promise<EpochFiles>>();
   #own: OwnEpoch | null = null;
@@ -93,6 +101,7 @@ export class LocalDiskWal implements WalStore {
     this.#random = options.random;
     this.#firstFileBytes = options.firstFileBytes ?? WAL_FIRST_FILE_BYTES;
     this.#fileBytes = options.fileBytes ?? WAL_FILE_BYTES;
+    this.#space = options.space;
     this.description = `local disk at ${options.directory.path}`;
     for (const size of [this.#firstFileBytes, this.#fileBytes]) {
       assert(size >= 2 * WAL_PAGE_BYTES && size % WAL_PAGE_BYTES === 0, "a WAL file consists of whole pages and fits a header and a frame");
@@ -114,7 +123,7 @@ export class LocalDiskWal implements WalStore {
     const made = await Promise.allSettled(
       this.#lanes.map(async (lane) => {
         if (lane.file !== null) return;
-        lane.file = await pool.make(this.#firstFileBytes);
+        lane.file = await pool.make(this.#fitted(this.#firstFileBytes));
         // Track the file even while it is empty: an oversized first frame leaves it unused.
         epoch.files.push(lane.file);
       }),
@@ -187,6 +196,10 @@ export class LocalDiskWal implements WalStore {
     const isEnded = upTo === ALL_NUMBERS && this.#inFlight.size === 0;
     if (pool !== null && isEnded) await this.#releaseAllFiles(epoch, pool);
     else if (pool?.isOutOfSpace) this.#releaseTrimmedFiles(upTo);
+    else if (pool !== null && this.#hasOversizedFile) {
+      this.#releaseTrimmedFiles(upTo);
+      await pool.removeUnused();
+    }
     const failures: { number: number; reason: string }[] = [];
     for (const file of [...epoch.files]) {
       // Check each file at its turn: while an earlier one was being deleted, it may have received a segment and been left by its lane.
@@ -250,6 +263,17 @@ export class LocalDiskWal implements WalStore {
     for (const lane of idle.slice(idle.length === held.length ? 1 : 0)) lane.file = null;
   }
 
+  /** Reduces a file size to what suits the disk. Powers of two change seldom, so that files can still be recycled. */
+  #fitted(fileBytes: number): number {
+    const bytesMax = (this.#space?.objectBytesMax("wal") ?? Number.POSITIVE_INFINITY) / this.#lanes.length;
+    return bytesMax >= fileBytes ? fileBytes : Math.max(2 * WAL_PAGE_BYTES, 2 ** Math.floor(Math.log2(bytesMax)));
+  }
+
+  get #hasOversizedFile(): boolean {
+    const fileBytes = this.#fitted(this.#fileBytes);
+    return fileBytes < this.#fileBytes && this.#lanes.some((lane) => sizeOf(lane) > fileBytes * OVERSIZE_FACTOR);
+  }
+
   #assertAlive(): void {
     if (this.#failure !== null) throw this.#failure;
     assert(!this.#isClosed, "a closed WAL store is not used");
@@ -279,7 +303,7 @@ export class LocalDiskWal implements WalStore {
       directory: this.#directory,
       random: this.#random,
       registration,
-      fileBytes: this.#fileBytes,
+      fileBytes: () => this.#fitted(this.#fileBytes),
       sparesMax: this.#lanes.length,
       fail: this.#die,
     });
@@ -320,6 +344,10 @@ export class LocalDiskWal implements WalStore {
       if (this.#failure !== null) throw this.#failure;
       target.frames.set(number, { number, position: position + FRAME_HEADER_BYTES, length: bytes.length });
       return "created";
+    } catch (error) {
+      // This releases a part of the reserve for the next attempt.
+      if (isPicoError(error, "storage_full")) await this.#space?.refresh();
+      throw error;
     } finally {
       this.#releaseLane(lane);
     }
@@ -350,16 +378,16 @@ export class LocalDiskWal implements WalStore {
   async #fileFor({ epoch, pool }: OwnEpoch, lane: Lane, number: number, size: number): Promise<FrameFile> {
     if (lane.file !== null && size <= freeBytesOf(lane)) return lane.file;
     const fittingBytes = WAL_PAGE_BYTES + size;
-    if (fittingBytes > this.#fileBytes) return pool.make(fittingBytes);
+    if (fittingBytes > this.#fitted(this.#fileBytes)) return pool.make(fittingBytes);
     try {
-      lane.file = await pool.next();
+      lane.file = await pool.next(fittingBytes);
     } catch (error) {
       // Small files only replace trimmed ones, because an upload may need the rest of the disk. The exception is when the files already
       // hold later segments, which cannot be trimmed until this one is written.
       const usedCount = epoch.files.filter(({ lastNumber }) => lastNumber > this.#trimmedTo).length;
       const isOvertaken = epoch.files.some(({ lastNumber }) => lastNumber > number);
       if (!isPicoError(error, "storage_full") || (usedCount >= this.#lanes.length && !isOvertaken)) throw error;
-      lane.file = await pool.make(Math.max(fittingBytes, this.#firstFileBytes));
+      lane.file = await pool.make(Math.max(fittingBytes, this.#fitted(this.#firstFileBytes)));
     }
     return lane.file;
   }

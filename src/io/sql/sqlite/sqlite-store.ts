@@ -9,7 +9,7 @@
  */
 import { InvariantError } from "../../../lib/assert.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
-import { PicoError } from "../../../lib/errors.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import type {
   BatchInsert,
@@ -34,6 +34,8 @@ export interface SqliteStoreOptions {
   readonly clock: Clock;
   /** Called once on open if the file system may be unsafe for SQLite. */
   readonly onWarning?: (message: string) => void;
+  /** Awaited before a call rejects with `storage_full`, so that it can free space for the caller's next attempt. */
+  readonly onFull?: () => Promise<void>;
 }
 
 interface PendingCall {
@@ -49,6 +51,7 @@ export class SqliteStore implements SqlStore {
   readonly #path: string;
   readonly #clock: Clock;
   readonly #onWarning: (message: string) => void;
+  readonly #onFull: SqliteStoreOptions["onFull"];
   readonly #pending = new Map<number, PendingCall>();
   readonly #subscribers = new Set<() => void>();
   #lastId = 0;
@@ -64,6 +67,7 @@ export class SqliteStore implements SqlStore {
     this.#path = options.path;
     this.#clock = options.clock;
     this.#onWarning = options.onWarning ?? (() => undefined);
+    this.#onFull = options.onFull;
     this.description = `sqlite:${options.path}`;
   }
 
@@ -191,7 +195,12 @@ export class SqliteStore implements SqlStore {
       );
     }
     this.#worker ??= this.#startWorker();
-    return this.#send(await this.#worker, call);
+    try {
+      return await this.#send(await this.#worker, call);
+    } catch (error) {
+      if (isPicoError(error, "storage_full")) await this.#onFull?.();
+      throw error;
+    }
   }
 
   async #startWorker(): Promise<Worker> {

@@ -138,7 +138,8 @@ export class DeadLetters {
     // It may have been deleted during the write.
     checkDeadLetterQueue(this.context);
     try {
-      if (letters.length > 0) await this.context.cluster.appendCopies(name, source, letters, { id: deadLetterProducerId(queueId), epoch });
+      const producer = { id: deadLetterProducerId(queueId), epoch };
+      if (letters.length > 0) await this.context.cluster.appendCopies(name, source, letters, producer, { isSettlement: true });
     } catch (error) {
       // After a restore, the stream may know a higher number. A coordinator that has been replaced cannot store the next one.
       if (isPicoError(error, "fenced")) for (const entry of batch.keys()) state.entries.assignBatch(entry, 0);

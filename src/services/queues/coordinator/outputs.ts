@@ -180,7 +180,7 @@ export class Outputs {
     const records = events.map((event) => ({ key: null, headers: [], body: utf8Encoder.encode(JSON.stringify(event)) }));
     const close = events.some(({ type }) => type === "result" || type === "removed");
     try {
-      await this.context.cluster.append(name, records, null, undefined, { close, streamSeq, matchTail });
+      await this.context.cluster.append(name, records, null, undefined, { close, streamSeq, matchTail, isSettlement: true });
     } catch (error) {
       if (isPicoError(error, "closed")) return false;
       if (!isPicoError(error, "stream_seq_conflict") && !isPicoError(error, "match_failed")) throw error;

@@ -92,6 +92,8 @@ export class StreamCreator {
     if (existing !== null) return existing;
     await this.#ids.whenStocked(this.#clock);
     this.#table.assertMayOwn();
+    // A group's first commit creates a hidden stream. Other streams must not use up the space that deletes need.
+    if (request.name.startsWith("/")) this.#engine.space.check({ content: "metadata", purpose: "progress", bytes: request.name.length });
     const plan = await this.#plan(request, records);
     return { info: infoOf(plan), outcome: this.#execute(plan) };
   }
@@ -230,7 +232,7 @@ export class StreamCreator {
     if (plan.records.length === 0 && !isClosed) return awaitOutcome(this.#clock, propose(), name);
     if (this.#metadata.isProposalOverdue) throw unavailable("the database is not responding");
     // The upload of this entry waits until the create is decided, even if the request is gone.
-    const sent = writeFirstEntry(this.#engine, plan).then(propose);
+    const sent = writeFirstEntry(this.#engine, { ...plan, purpose: plan.name.startsWith("/") ? "data" : "state" }).then(propose);
     this.#engine.holdUpload(
       streamId,
       sent.then((proposal) => proposal.outcome),

@@ -23,11 +23,12 @@ import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../../lib/limits.ts";
 import { mimeOf, OCTET_STREAM } from "../../../lib/mime.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
-import { isHiddenStream, type StreamEntry } from "../../../metadata/state/entries.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import { isSincePosition } from "../read-position.ts";
 import type { AppendRequest, AppendResult, ReadPage, ReadRequest, StreamInfo, Waiter, WaitOutcome } from "../stream-service.ts";
 import { decideAppend } from "./append-decision.ts";
+import { appendPurposeOf } from "./append-purpose.ts";
 import { deadlineAfter } from "./expiry.ts";
 import { checkPayloads } from "./payload-rule.ts";
 import type { AppendState } from "./producer-rule.ts";
@@ -302,8 +303,8 @@ export class StreamSession implements AppendState {
     };
     const ack = Promise.withResolvers<AppendResult>();
     const kafkaStamp = request.kafka?.stamp;
-    const mayUseReserve = isHiddenStream(this.entry);
-    const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp, transaction, mayUseReserve };
+    const purpose = appendPurposeOf(this.entry, request);
+    const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp, transaction, purpose };
     this.engine.append(this.log, this.tail, append, this.#completionOf(result, ack, onWritten));
     return ack.promise;
   }
