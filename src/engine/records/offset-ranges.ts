@@ -22,7 +22,7 @@ export function rangesFrom(ranges: OffsetRanges, offset: number): OffsetRanges {
   return rest;
 }
 
-/** The union of two sets that have no offset in common. */
+/** The union of two sets. */
 export function mergeRanges(left: OffsetRanges, right: OffsetRanges): OffsetRanges {
   // An abort usually adds to the end of a long list.
   const merged = left.slice(0, firstRangeAbove(left, right[0] ?? 0));
@@ -30,7 +30,8 @@ export function mergeRanges(left: OffsetRanges, right: OffsetRanges): OffsetRang
     const isLeft = (left[leftAt] ?? Number.POSITIVE_INFINITY) < (right[rightAt] ?? Number.POSITIVE_INFINITY);
     const from = (isLeft ? left[leftAt++] : right[rightAt++]) ?? 0;
     const to = (isLeft ? left[leftAt++] : right[rightAt++]) ?? 0;
-    if (merged.at(-1) === from) merged[merged.length - 1] = to;
+    const end = merged.at(-1);
+    if (end !== undefined && end >= from) merged[merged.length - 1] = Math.max(end, to);
     else merged.push(from, to);
   }
   return merged;

@@ -18,12 +18,24 @@ import {
   BATCH_TIME_FLAGS,
   RecordBatchView,
   type RecordCursor,
+  type RecordTimes,
   TIME_PREFIX_BYTES,
 } from "./record-batch-view.ts";
 
 /** A longer gap takes several batches, because a batch counts its offsets in a u32. */
 const BATCH_OFFSETS_MAX = 2 ** 30;
 const RECORD_COUNT_BYTES_MAX = 5;
+
+/** Returns a batch that covers `[fromOffset, toOffset)` and has no records. */
+export function gapBatch(fromOffset: number, toOffset: number, { timestampMs, maxCreateTimeMs }: RecordTimes): RecordBatchView {
+  const out = new ByteWriter();
+  const start = startBatch(out, BATCH_FLAG_SPARSE | BATCH_FLAG_RUNNING_MAX, fromOffset, toOffset - fromOffset, timestampMs);
+  out.varint(0);
+  out.varint(maxCreateTimeMs);
+  endMeta(out, start);
+  endBatch(out, start);
+  return new RecordBatchView(out.written());
+}
 
 export class SparseBatchWriter {
   readonly #items = new ByteWriter(BATCH_BYTES_TARGET);

@@ -8,6 +8,7 @@
  * are, and the upload starts at the current committed position.
  */
 
+import { assert } from "../../lib/assert.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -24,6 +25,7 @@ import type { Uploader } from "../upload/uploader.ts";
 import { decodeWalEntry, type WalEntry } from "../wal/entry.ts";
 import { WalSegment } from "../wal/segment.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";
+import type { HoleBridge } from "./hole-bridge.ts";
 import type { ReplayedSegment, TakenWal } from "./wal-takeover.ts";
 
 /** Bytes of a failed node's WAL that are uploaded together, on top of the recovering node's own backlog. */
@@ -41,6 +43,8 @@ export interface BatchReplayOptions {
   readonly signal: AbortSignal;
   /** Called with the size of each segment that was replayed. */
   readonly onReplayed: (bytes: number) => void;
+  /** Required if the WAL has holes. */
+  readonly bridge?: HoleBridge | undefined;
 }
 
 export interface ReplayedWal {
@@ -57,13 +61,14 @@ export async function replayInBatches(
   deps: BatchReplayDeps,
   registration: RegistrationName,
   taken: TakenWal,
-  { signal, onReplayed }: BatchReplayOptions,
+  { signal, onReplayed, bridge }: BatchReplayOptions,
 ): Promise<ReplayedWal> {
+  assert(taken.holes.length === 0 || bridge !== undefined, "a WAL with holes is replayed through a bridge");
   const replay = new BatchReplay(deps, registration, signal);
   try {
     for await (const segment of taken.segments()) {
       if (signal.aborted) throw stopping();
-      await replay.take(segment);
+      await (bridge === undefined ? replay.take(segment) : replay.takeBridged(segment, bridge));
       onReplayed(segment.bytes.length);
     }
     await replay.finish(taken.lastNumber);
@@ -123,8 +128,28 @@ class BatchReplay {
       at = entry.end;
       if (pause !== null) await pause;
     }
-    if (isCommitted) return;
-    this.#batchBytes += bytes.length;
+    if (!isCommitted) await this.#endSegment(number, bytes.length);
+  }
+
+  /** Like `take`, for a WAL with holes. */
+  async takeBridged(segment: ReplayedSegment, bridge: HoleBridge): Promise<void> {
+    const { number } = segment;
+    this.segmentCount += 1;
+    this.byteCount += segment.bytes.length;
+    if (number <= this.uploadedNumber) return;
+    const { bytes, entries } = await bridge.bridge(segment);
+    this.#cache.addSegment(this.#batch, WalSegment.stored(number, bytes));
+    const what = describeSegment(this.#registration, number);
+    for (const entry of entries) {
+      if (entry.base !== null) this.#folds.delete(entry.streamId);
+      this.#add(this.#foldBefore(entry, what), entry);
+      await this.#slices.step(entry.end - entry.start);
+    }
+    await this.#endSegment(number, bytes.length);
+  }
+
+  async #endSegment(number: number, sizeBytes: number): Promise<void> {
+    this.#batchBytes += sizeBytes;
     if (this.#batchBytes >= this.#deps.batchBytes || this.#batchCloses >= CLOSES_PER_COMMIT_MAX) await this.#upload(number);
   }
 

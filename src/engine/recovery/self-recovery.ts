@@ -3,13 +3,14 @@
  * cache, uploads them, and ends the registration with the recovering node as the successor for its streams.
  *
  * A WAL larger than a node's backlog limit is uploaded in batches instead and is not cached. This happens if the database
- * is older than the WAL, for example after a restore from backup.
+ * is older than the WAL, for example after a restore from backup. So is a WAL with holes (`hole-bridge.ts`).
  *
  * Recovery can be retried from any point, by any node. The replay always starts at the position of the fence. The upload
  * starts at the current committed position, and the `end` command is rejected until that position is the WAL's last
  * number.
  */
 
+import { assert } from "../../lib/assert.ts";
 import { sleep } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
@@ -28,6 +29,7 @@ import { WalSegment } from "../wal/segment.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";
 import { ALL_NUMBERS, type WalStore } from "../wal/wal-store.ts";
 import { type BatchReplayDeps, replayInBatches } from "./batch-replay.ts";
+import { HoleBridge, type HoleBridgeDeps, logLostSegments } from "./hole-bridge.ts";
 import { inspectWal, type ReplayedSegment, type TakenWal, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
 
 export interface SelfRecoveryDeps extends BatchReplayDeps {
@@ -42,6 +44,8 @@ export interface SelfRecoveryDeps extends BatchReplayDeps {
   readonly reportedNumber: (victim: RegistrationName) => Promise<number | null>;
   /** See `TakeoverOptions`. */
   readonly onRaceLost?: TakeoverOptions["onRaceLost"];
+  /** Required with `--accept-missing`. */
+  readonly uploadedTail?: HoleBridgeDeps["uploadedTail"];
   /** Aborts when the node stops. */
   readonly signal: AbortSignal;
   /** Called after each failed upload attempt. The replayed entries stay in the log cache meanwhile. */
@@ -122,7 +126,9 @@ export class SelfRecovery {
     const options: TakeoverOptions = { store: wal, clock, random, registration, position, reportedNumber, onScanned, onRaceLost, signal };
     const taken = await takeOverWal({ ...options, log, takenBy: self });
     this.#tombstoneMs ??= clock.monotonicMs();
-    const lastNumber = this.#exceedsBacklog(taken) ? await this.#uploadInBatches(taken) : await this.#uploadThroughCache(taken);
+    const bridge = this.#acceptHoles(taken, position);
+    const isBatched = bridge !== undefined || this.#exceedsBacklog(taken);
+    const lastNumber = isBatched ? await this.#uploadInBatches(taken, bridge) : await this.#uploadThroughCache(taken);
     this.#report({ step: "end" });
     if (endMs > 0) await sleep(clock, this.#tombstoneMs + endMs - clock.monotonicMs(), signal);
     await this.#end(lastNumber, self);
@@ -154,10 +160,20 @@ export class SelfRecovery {
     return cacheCostBytes > this.#deps.backlogBytesMax * (1 + BACKLOG_RESERVE_SHARE);
   }
 
+  /** Logs the holes above `position`, and returns the bridge across them if there are any. */
+  #acceptHoles({ holes }: TakenWal, position: number): HoleBridge | undefined {
+    if (holes.length === 0) return undefined;
+    const { log, metadata, uploadedTail } = this.#deps;
+    assert(uploadedTail !== undefined, "a recovery that accepts holes can read tail states");
+    for (const hole of holes) logLostSegments(log, this.#victim, hole);
+    const inner = holes.find(({ firstNumber }) => firstNumber > position + 1);
+    return new HoleBridge({ log, metadata, uploadedTail }, this.#victim, inner?.firstNumber ?? Number.POSITIVE_INFINITY);
+  }
+
   /** Returns the number up to which everything is committed. */
-  async #uploadInBatches(taken: TakenWal): Promise<number> {
+  async #uploadInBatches(taken: TakenWal, bridge: HoleBridge | undefined): Promise<number> {
     const { signal } = this.#deps;
-    const replayed = await replayInBatches(this.#deps, this.#victim, taken, { signal, onReplayed: this.#beginStep("upload") });
+    const replayed = await replayInBatches(this.#deps, this.#victim, taken, { signal, bridge, onReplayed: this.#beginStep("upload") });
     return replayed.lastNumber;
   }
 

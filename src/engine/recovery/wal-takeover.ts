@@ -4,7 +4,8 @@
  *
  * 1. *Scan.* List and read everything above the position *p* of the fence.
  * 2. *Check.* If a readable segment or the writer's last heartbeat reports a number as durable, and that segment is
- *    missing or corrupt, fail with an error that names it, before writing anything.
+ *    missing or corrupt, fail with an error that names it, before writing anything. With `--accept-missing`, such
+ *    numbers are *holes* instead, which the later steps pass over.
  * 3. *End.* If there is no tombstone, the log ends before the first missing or corrupt number above *p* (a torn tail).
  *    Write a tombstone that records this end at the first missing number. The old writer's numbers have no gaps, so it
  *    hits the tombstone before it can acknowledge anything later. If another write wins the number, scan again.
@@ -77,7 +78,15 @@ export interface ReplayedSegment {
   readonly segment: DecodedSegment;
 }
 
+/** Consecutive segments that were durable, and are missing or unreadable. */
+export interface WalHole {
+  readonly firstNumber: number;
+  lastNumber: number;
+}
+
 export interface TakenWal {
+  /** In ascending order. There are none without `--accept-missing`. */
+  readonly holes: readonly WalHole[];
   /** The last number to replay; equal to `position` if there is nothing to replay. */
   readonly lastNumber: number;
   /** True if the log has a tombstone that its writer cannot pass. Only `inspectWal` can return false. */
@@ -159,12 +168,10 @@ class WalScan {
   #largestBytes = 0;
   /** Highest mark among the segments read so far. */
   #highestMark = 0;
-  /** The replay starts above this number: `position`, or the end of the gap that `--accept-missing` skips. */
-  #start: number;
+  #holes: readonly WalHole[] = [];
 
   constructor(options: TakeoverOptions) {
     this.#options = options;
-    this.#start = options.position;
   }
 
   /**
@@ -189,28 +196,26 @@ class WalScan {
       await this.scan();
       break;
     }
-    if (this.#options.reportedNumber === null) this.#skipMissing();
-    this.#assertComplete();
+    this.#holes = this.#findHoles();
+    const [first] = this.#holes;
+    if (first !== undefined && this.#options.reportedNumber !== null) throw this.#holeError(first.firstNumber);
   }
 
-  /**
-   * Skips missing segments for `--accept-missing`. Uploaded segments get trimmed, and a database restored to before the
-   * upload does not know that. The replay can start after the gap, where each stream carries its tail state again, or
-   * there may be nothing left to replay. But if a segment exists below the gap and no trim point covers the gap, that
-   * segment was not uploaded. Skipping would lose it too, so the gap still counts as corruption.
-   */
-  #skipMissing(): void {
+  #findHoles(): WalHole[] {
     const { mark } = this.#knownDurable();
-    let missing = 0;
-    for (let number = this.#options.position + 1; number <= mark; number++) if (!this.#found.has(number)) missing = number;
-    if (missing === 0) return;
-    let trimPoint = 0;
-    let isTrimmed = true;
-    for (const [number, found] of this.#found) {
-      if ("checksum" in found) trimPoint = Math.max(trimPoint, found.trimPoint);
-      if ("corruption" in found || !found.isTombstone) isTrimmed &&= number > missing;
+    const holes: WalHole[] = [];
+    for (let number = this.#options.position + 1; number <= mark; number++) {
+      if (this.#isIntact(number)) continue;
+      const previous = holes.at(-1);
+      if (previous?.lastNumber === number - 1) previous.lastNumber = number;
+      else holes.push({ firstNumber: number, lastNumber: number });
     }
-    if (missing <= trimPoint || isTrimmed) this.#start = Math.max(missing, trimPoint);
+    return holes;
+  }
+
+  #isIntact(number: number): boolean {
+    const found = this.#found.get(number);
+    return found !== undefined && "checksum" in found && !found.isTombstone;
   }
 
   /** Lists the WAL and reads the segments not seen before. */
@@ -303,39 +308,37 @@ class WalScan {
     return { mark, attestedBy };
   }
 
-  /** Throws `corrupt` for the first number that is known to be durable but is missing, corrupt or a tombstone. */
-  #assertComplete(): void {
+  /** The error for a number that is known to be durable but is missing, corrupt or a tombstone. */
+  #holeError(number: number): PicoError {
     const { registration, position } = this.#options;
     const { mark, attestedBy } = this.#knownDurable();
-    for (let number = this.#start + 1; number <= mark; number++) {
-      const found = this.#found.get(number);
-      if (found !== undefined && "checksum" in found && !found.isTombstone) continue;
-      const where = describeSegment(registration, number);
-      const what = found === undefined ? "is missing" : "corruption" in found ? `cannot be read (${found.corruption})` : "is a tombstone";
-      const why =
-        attestedBy === null
-          ? `its writer's last heartbeat reports everything up to ${mark} as durable. The WAL is corrupt or older than the database. Restore it from an intact copy, or start once with --accept-missing to discard the missing segments`
-          : `segment ${attestedBy} reports everything up to ${mark} as durable. The WAL is corrupt or newer than the database. If no intact copy exists, start once with --accept-missing. If that also fails, move the WAL aside first; uploaded data is kept`;
-      throw new PicoError("corrupt", `${where} in ${this.#options.store.description} ${what}, but ${why}`, {
-        where,
-        number,
-        witness: attestedBy,
-        mark,
-        position,
-      });
-    }
+    const found = this.#found.get(number);
+    const where = describeSegment(registration, number);
+    const what = found === undefined ? "is missing" : "corruption" in found ? `cannot be read (${found.corruption})` : "is a tombstone";
+    const why =
+      attestedBy === null
+        ? `its writer's last heartbeat reports everything up to ${mark} as durable. The WAL is corrupt or older than the database. Restore it from an intact copy, or start once with --accept-missing to discard the missing segments`
+        : `segment ${attestedBy} reports everything up to ${mark} as durable. The WAL is corrupt or newer than the database. If no intact copy exists, start once with --accept-missing and --node-id ${registration.nodeId}, which keeps the other segments and logs what is lost`;
+    return new PicoError("corrupt", `${where} in ${this.#options.store.description} ${what}, but ${why}`, {
+      where,
+      number,
+      witness: attestedBy,
+      mark,
+      position,
+    });
   }
 
   /** Finds the log's last number, and the number at which to write a tombstone (null if one already exists). */
   findEnd(): { readonly lastNumber: number; readonly tombstoneGoesTo: number | null } {
-    let number = this.#start + 1;
+    const start = this.#holes.at(-1)?.lastNumber ?? this.#options.position;
+    let number = start + 1;
     let firstBad: number | null = null;
     for (; ; number++) {
       const found = this.#found.get(number);
       if (found === undefined) break;
       if ("corruption" in found) firstBad ??= number;
       else if (found.isTombstone) {
-        const recordedEnd = Math.max(this.#start, found.durableNumber);
+        const recordedEnd = Math.max(start, found.durableNumber);
         return {
           lastNumber: firstBad !== null && this.#isLocal ? Math.min(recordedEnd, firstBad - 1) : recordedEnd,
           tombstoneGoesTo: null,
@@ -372,26 +375,30 @@ class WalScan {
       sum += found.cacheCostBytes;
       largest = Math.max(largest, found.cacheCostBytes);
     }
-    return { lastNumber, isFenced, cacheCostBytes: sum - largest, segments: () => this.#replay(lastNumber) };
+    return { holes: this.#holes, lastNumber, isFenced, cacheCostBytes: sum - largest, segments: () => this.#replay(lastNumber) };
   }
 
   async *#replay(lastNumber: number): AsyncGenerator<ReplayedSegment> {
     const ahead: Promise<ReplayedSegment>[] = [];
-    let next = this.#start + 1;
+    const numbers = [...this.#found.keys()].filter((number) => number <= lastNumber && this.#isIntact(number));
+    numbers.sort((left, right) => left - right);
+    const unread = numbers.values();
+    let next = unread.next().value;
     let prefetchBytes = 0;
     const sizeOf = (number: number) => {
       const found = this.#found.get(number);
       assert(found !== undefined && !("corruption" in found), "every number to replay was scanned");
       return found.sizeBytes;
     };
-    for (let number = next; number <= lastNumber; number++) {
+    for (const number of numbers) {
       // One read is always in flight; more start only while the prefetched bytes are few.
       while (
-        next <= lastNumber &&
+        next !== undefined &&
         (ahead.length === 0 || (ahead.length < TAKEOVER_READS_MAX && prefetchBytes < TAKEOVER_CACHE_BYTES / 2))
       ) {
         prefetchBytes += sizeOf(next);
-        const reading = this.#readAgain(next++);
+        const reading = this.#readAgain(next);
+        next = unread.next().value;
         // A failure surfaces when this read is awaited, or never if the caller stops first.
         reading.catch(() => {});
         ahead.push(reading);

@@ -83,8 +83,8 @@ export interface WalEntry extends WalEntryHead {
   readonly batch: RecordBatchView | null;
 }
 
-/** At least one record, or the body of the only record if that needs no flag but "plain", or null. */
-export type EntryRecords = readonly NewRecord[] | PackedBatch | Uint8Array | null;
+/** At least one record, or the body of the only record if that needs no flag but "plain", or an encoded batch, or null. */
+export type EntryRecords = readonly NewRecord[] | PackedBatch | Uint8Array | RecordBatchView | null;
 
 /**
  * Writes one entry. `earlierMaxMs` is the highest create time of the stream's earlier records. Returns where the record batch
@@ -124,6 +124,7 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
   if (records instanceof Uint8Array) encodeSingleBody(out, nextOffset - 1, timestampMs, records);
   else if (records instanceof WrappedBatch) wrapBatch(out, nextOffset - records.length, timestampMs, records, earlierMaxMs);
   else if (records instanceof PackedBatch) encodePackedBatch(out, nextOffset - records.length, timestampMs, records, earlierMaxMs);
+  else if (records instanceof RecordBatchView) out.bytesOf(records.bytes, records.start, records.end);
   else if (records !== null) encodeRecordBatch(out, nextOffset - records.length, timestampMs, records, earlierMaxMs);
   out.patchU32(start, out.length - start);
   return batchStart;

@@ -6,12 +6,17 @@
  * start.
  */
 
+import type { TailState } from "../../engine/records/tail-state.ts";
 import { RECOVERY_BATCH_BYTES } from "../../engine/recovery/batch-replay.ts";
+import { logLostSegments } from "../../engine/recovery/hole-bridge.ts";
 import { type RecoveryProgress, SelfRecovery } from "../../engine/recovery/self-recovery.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import { HEARTBEAT_POLL_MS, RECOVERY_END_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../lib/limits.ts";
+import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { initialTailState } from "../../services/streams/sessions/session-table.ts";
 import type { NodeContext } from "./components.ts";
 import { createFenceNotifier } from "./fence-notice.ts";
 import { lastReportedSegment } from "./takeover.ts";
@@ -57,11 +62,14 @@ export class PreviousIncarnations {
 
   /** Ends `victim` with `self` as its successor. A peer may be recovering it too; the first to finish wins. */
   async recover(victim: RegistrationName, self: RegistrationName): Promise<void> {
-    const { metadata, incarnationLock } = this.#deps;
+    const { metadata, incarnationLock, settings, sql } = this.#deps;
+    // The heartbeat is deleted once the registration has ended.
+    const reportedNumber = settings.acceptsMissing === true ? await lastReportedDurableNumber(sql, victim) : 0;
     const endMs = incarnationLock.provesDeathOf(victim.nodeEpoch) ? 0 : RECOVERY_END_MS;
     metadata.reportRecovering([victim]);
     try {
       await this.#recoveryOf(victim).run(self, endMs);
+      this.#logLostTail(victim, reportedNumber);
     } catch (error) {
       const isAtHead = await this.#catchUp();
       const hasLostRace = isPicoError(error, "fenced_node") && metadata.view.registration(self)?.state === "live";
@@ -99,6 +107,12 @@ export class PreviousIncarnations {
     this.#recoveries.clear();
   }
 
+  #logLostTail(victim: RegistrationName, reportedNumber: number): void {
+    const { metadata, log } = this.#deps;
+    const recoveredNumber = metadata.view.registration(victim)?.committedNumber ?? reportedNumber;
+    if (recoveredNumber < reportedNumber) logLostSegments(log, victim, { firstNumber: recoveredNumber + 1, lastNumber: reportedNumber });
+  }
+
   #recoveryOf(victim: RegistrationName): SelfRecovery {
     const key = formatRegistration(victim);
     const known = this.#recoveries.get(key);
@@ -112,7 +126,9 @@ export class PreviousIncarnations {
     };
     const limits = { backlogBytesMax, batchBytes, signal: this.#deps.stopping };
     const onRaceLost = createFenceNotifier(this.#deps, victim);
-    const own = { cache, trimmer, reportedNumber, onRaceLost, ...limits, onUploadFailed: this.#onUploadFailed, report };
+    const uploadedTail = async (stream: StreamEntry): Promise<TailState> =>
+      (await engine.committedTailState(stream.streamId)) ?? initialTailState(engine, stream);
+    const own = { uploadedTail, cache, trimmer, reportedNumber, onRaceLost, ...limits, onUploadFailed: this.#onUploadFailed, report };
     const recovery = new SelfRecovery({ ...this.#deps, ...own }, victim);
     this.#recoveries.set(key, recovery);
     return recovery;

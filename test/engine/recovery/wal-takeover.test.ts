@@ -148,13 +148,13 @@ test("a log that ends below the number in its writer's last heartbeat is corrupt
   for (const reportedNumber of [1, 2, 3, 4]) expect((await takeOverWith(reportedNumber)).lastNumber).toBe(4);
 });
 
-test("with --accept-missing, the replay skips a trimmed gap, but other gaps are still corruption", async () => {
+test("with --accept-missing, the replay passes over holes and keeps the segments on both sides", async () => {
   const acceptMissing = (store: MemoryWal) => takeOverWal({ ...takeover(store, 1), reportedNumber: null });
   const trimmed = filled([4, 6, 7], { trim: (number) => (number === 4 ? 0 : 5), durable: (number) => number - 1 });
   expect(await codeOf(takeOverWal(takeover(trimmed, 1)))).toBe("corrupt");
   for (let times = 0; times < 2; times++) {
     const taken = await acceptMissing(trimmed);
-    expect([taken.lastNumber, await bodies(taken)]).toEqual([7, ["6:b6", "7:b7"]]);
+    expect([taken.lastNumber, await bodies(taken)]).toEqual([7, ["4:b4", "6:b6", "7:b7"]]);
   }
   // A recovery that the database does not know about left only its tombstone.
   const ended = new MemoryWal();
@@ -162,11 +162,17 @@ test("with --accept-missing, the replay skips a trimmed gap, but other gaps are 
   expect(await codeOf(takeOverWal(takeover(ended, 1)))).toBe("corrupt");
   const taken = await acceptMissing(ended);
   expect([taken.lastNumber, await bodies(taken), tombstones(ended)]).toEqual([8, [], [9]]);
-  expect(await codeOf(acceptMissing(filled([2, 4, 5], { durable: (number) => number - 1 })))).toBe("corrupt");
+  for (const third of [null, new Uint8Array(100), tombstoneBytes(3)]) {
+    const store = filled([2, 5, 6], { durable: (number) => number - 1 });
+    if (third !== null) store.of(OWNER).set(3, third);
+    expect(await codeOf(takeOverWal(takeover(store, 1)))).toBe("corrupt");
+    const bridged = await acceptMissing(store);
+    expect([bridged.holes, await bodies(bridged)]).toEqual([[{ firstNumber: 3, lastNumber: 4 }], ["2:b2", "5:b5", "6:b6"]]);
+  }
   // Intact segments below the gap must not be discarded with it.
   const withGap = filled([2, 3]);
   withGap.of(OWNER).set(5, tombstoneBytes(5, { durableNumber: 4 }));
-  expect(await codeOf(acceptMissing(withGap))).toBe("corrupt");
+  expect(await bodies(await acceptMissing(withGap))).toEqual(["2:b2", "3:b3"]);
   expect([...withGap.of(OWNER).keys()]).toEqual([2, 3, 5]);
   // This segment was written while the earlier ones were being uploaded, so it has the old trim point.
   expect(await bodies(await acceptMissing(filled([6], { trim: () => 0, durable: () => 5 })))).toEqual(["6:b6"]);

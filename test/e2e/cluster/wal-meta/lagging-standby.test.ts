@@ -8,7 +8,7 @@ import { startReplicatedPostgres } from "./replicated-postgres.ts";
 const TEST_MS = 120_000;
 
 function flagsFor(url: string): string[] {
-  return ["--meta-url", url, "--wal", "meta?allowUnsafe=true", "--wal-upload-interval-ms", "0", "--failover-timeout-ms", "3000"];
+  return ["--meta-url", url, "--wal", "meta?allowUnsafe=true", "--wal-upload-interval-ms", "0", "--failover-timeout-ms", "2000"];
 }
 
 /** A 503 means that the request did nothing, so it is repeated. */
@@ -36,6 +36,31 @@ describeOnPostgres("a hole in the WAL", (server) => {
       for (const body of later) await append(node, "/s", body);
       await node.restart(...flagsFor(postgres.url));
       expect((await node.read("/s")).body.toString()).toBe(`replicated;unreplicated;${later.join("")}`);
+    },
+    TEST_MS,
+  );
+
+  test(
+    "that remains stops a start, until --accept-missing keeps the records on both sides at their offsets",
+    async () => {
+      const database = await server().makeDatabase();
+      const flags = flagsFor(server().url(database));
+      await using cleanup = new AsyncDisposableStack();
+      const admin = cleanup.adopt(server().client(database), (client) => client.end());
+      await using node = await TestNode.create();
+      await node.start(...flags);
+      await node.create("/s");
+      for (const body of ["zero;", "lost;", "two;"]) await append(node, "/s", body);
+      await node.process.kill();
+      await admin`DELETE FROM pico.wal_segments WHERE position('lost;'::bytea IN bytes) > 0`;
+      expect((await node.failToStart({ flags })).errors).toContain("--accept-missing");
+
+      await node.start(...flags, "--accept-missing");
+      expect(await Bun.file(node.logPath).text()).toContain('"stream":"/s","lostChanges":1,"lostRecords":1,"firstLostOffset":1');
+      await append(node, "/s", "three;");
+      expect((await node.read("/s")).body.toString()).toBe("zero;two;three;");
+      expect((await node.read("/s", "&seq=2")).body.toString()).toBe("two;three;");
+      expect((await node.readDurableStream("/s?offset=-1")).body.toString()).toBe("zero;two;three;");
     },
     TEST_MS,
   );
