@@ -20,7 +20,7 @@ import type { WalTrimmer } from "../gc/wal-trimmer.ts";
 import { stopping } from "../objects/put.ts";
 import { ALL_NUMBERS, type WalStore } from "../wal/wal-store.ts";
 import { type BatchReplayDeps, replayInBatches } from "./batch-replay.ts";
-import { type PrefetchedWal, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
+import { type PrefetchedWal, takeOverWal } from "./wal-takeover.ts";
 
 /** A larger WAL does not warm the block cache, since that could evict blocks that the successor's own readers need. */
 const RECOVERY_WARM_BYTES_MAX = 32 * MIB;
@@ -32,8 +32,6 @@ export interface PeerRecoveryDeps extends BatchReplayDeps {
   readonly trimmer: WalTrimmer;
   /** See `TakeoverOptions`. */
   readonly reportedNumber: number | null;
-  /** See `TakeoverOptions`. */
-  readonly onRaceLost?: TakeoverOptions["onRaceLost"];
   /** Called with the streams of a small WAL once it is uploaded, while there is still time to prepare for their clients. */
   readonly warm?: (streamIds: readonly number[]) => void;
 }
@@ -65,7 +63,7 @@ export async function recoverPeer(
   self: RegistrationName,
   { signal, onProgress = () => {}, prefetched = null }: RecoveryAttempt,
 ): Promise<RecoveredWal> {
-  const { wal: store, clock, random, log, metadata, trimmer, reportedNumber, onRaceLost } = deps;
+  const { wal: store, clock, random, log, metadata, trimmer, reportedNumber } = deps;
   const position = metadata.view.registration(victim)?.fencedNumber ?? null;
   if (position === null) throw new PicoError("internal", `cannot recover registration ${formatRegistration(victim)}: it is not fenced`);
   const startedMs = clock.monotonicMs();
@@ -78,7 +76,6 @@ export async function recoverPeer(
     position,
     reportedNumber,
     prefetched,
-    onRaceLost,
     takenBy: self,
     signal,
     onScanned: onProgress,

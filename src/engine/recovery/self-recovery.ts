@@ -42,8 +42,6 @@ export interface SelfRecoveryDeps extends BatchReplayDeps {
   readonly trimmer: WalTrimmer;
   /** See `TakeoverOptions`. */
   readonly reportedNumber: (victim: RegistrationName) => Promise<number | null>;
-  /** See `TakeoverOptions`. */
-  readonly onRaceLost?: TakeoverOptions["onRaceLost"];
   /** Required with `--accept-missing`. */
   readonly uploadedTail?: HoleBridgeDeps["uploadedTail"];
   /** Aborts when the node stops. */
@@ -116,14 +114,14 @@ export class SelfRecovery {
    * waits until `endMs` after the tombstone. Pass 0 if the old process is certainly dead and cannot respond to clients.
    */
   async run(self: RegistrationName, endMs = 0): Promise<void> {
-    const { wal, clock, random, trimmer, log, signal, onRaceLost } = this.#deps;
+    const { wal, clock, random, trimmer, log, signal } = this.#deps;
     const registration = this.#victim;
     const position = this.#entry().fencedNumber;
     if (position === null)
       throw new PicoError("internal", `cannot recover registration ${formatRegistration(registration)}: it is not fenced`);
     const reportedNumber = await this.#deps.reportedNumber(registration);
     const onScanned = this.#beginStep("survey");
-    const options: TakeoverOptions = { store: wal, clock, random, registration, position, reportedNumber, onScanned, onRaceLost, signal };
+    const options: TakeoverOptions = { store: wal, clock, random, registration, position, reportedNumber, onScanned, signal };
     const taken = await takeOverWal({ ...options, log, takenBy: self });
     this.#tombstoneMs ??= clock.monotonicMs();
     const bridge = this.#acceptHoles(taken, position);

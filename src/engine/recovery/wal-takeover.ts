@@ -43,8 +43,6 @@ const TAKEOVER_CACHE_BYTES = 64 * MIB;
 const TAKEOVER_ATTEMPTS_MAX = 20;
 /** How many times a takeover may lose the race to a writer that does not know yet that it is fenced. */
 const TAKEOVER_ROUNDS_MAX = 1000;
-/** Lost races between fence notices to the writer. A dead writer's last creates account for one or two. */
-const TAKEOVER_ROUNDS_PER_NOTICE = 3;
 
 /** Reads per concurrent slot before the concurrency is recomputed from the segment sizes seen. */
 const READS_PER_SIZE = 4;
@@ -63,8 +61,6 @@ export interface TakeoverOptions {
   readonly prefetched?: PrefetchedWal | null;
   /** Called with the size of each segment scanned. */
   readonly onScanned?: (bytes: number) => void;
-  /** Called repeatedly while the writer keeps winning the race, so that it can be notified of its fence another way. */
-  readonly onRaceLost?: (() => void) | undefined;
   /** Gets a warning if a takeover discards segments after the end. */
   readonly log?: Logger;
   /** Once it aborts, no further store requests are made and the takeover rejects with `unavailable`. */
@@ -114,7 +110,6 @@ export async function takeOverWal(options: TakeoverOptions & { readonly takenBy:
       scan.logDiscardedTail(end.lastNumber);
       return scan.result(end.lastNumber, true);
     }
-    if (round > 0 && round % TAKEOVER_ROUNDS_PER_NOTICE === 0) options.onRaceLost?.();
     await putTombstone(options, end.lastNumber, end.tombstoneGoesTo);
   }
   const { registration, store } = options;

@@ -18,7 +18,7 @@ import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-p
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { initialTailState } from "../../services/streams/sessions/session-table.ts";
 import type { NodeContext } from "./components.ts";
-import { createFenceNotifier } from "./fence-notice.ts";
+import { sendFenceNotice } from "./fence-notice.ts";
 import { lastReportedSegment } from "./takeover.ts";
 
 type PreviousIncarnationsDeps = Pick<
@@ -65,7 +65,9 @@ export class PreviousIncarnations {
     const { metadata, incarnationLock, settings, sql } = this.#deps;
     // The heartbeat is deleted once the registration has ended.
     const reportedNumber = settings.acceptsMissing === true ? await lastReportedDurableNumber(sql, victim) : 0;
-    const endMs = incarnationLock.provesDeathOf(victim.nodeEpoch) ? 0 : RECOVERY_END_MS;
+    const isDead = incarnationLock.provesDeathOf(victim.nodeEpoch);
+    if (!isDead) sendFenceNotice(this.#deps, victim);
+    const endMs = isDead ? 0 : RECOVERY_END_MS;
     metadata.reportRecovering([victim]);
     try {
       await this.#recoveryOf(victim).run(self, endMs);
@@ -125,10 +127,9 @@ export class PreviousIncarnations {
       this.#progress = progress;
     };
     const limits = { backlogBytesMax, batchBytes, signal: this.#deps.stopping };
-    const onRaceLost = createFenceNotifier(this.#deps, victim);
     const uploadedTail = async (stream: StreamEntry): Promise<TailState> =>
       (await engine.committedTailState(stream.streamId)) ?? initialTailState(engine, stream);
-    const own = { uploadedTail, cache, trimmer, reportedNumber, onRaceLost, ...limits, onUploadFailed: this.#onUploadFailed, report };
+    const own = { uploadedTail, cache, trimmer, reportedNumber, ...limits, onUploadFailed: this.#onUploadFailed, report };
     const recovery = new SelfRecovery({ ...this.#deps, ...own }, victim);
     this.#recoveries.set(key, recovery);
     return recovery;

@@ -1,5 +1,6 @@
 /** Wires up the watch that detects that this node alone has lost the store, and hands over its streams if it has. */
 
+import { ALL_NUMBERS } from "../../engine/wal/wal-store.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
@@ -23,6 +24,9 @@ export function createStoreWatch(context: StoreWatchContext): StoreWatch {
     const { inFlightCount, segmentCount } = engine.stats.wal;
     return { pendingCount: inFlightCount, successCount: segmentCount, failureCount: 0 };
   };
+  const probeWal = async (): Promise<void> => {
+    if (metadata.registration !== null) await wal.list(metadata.registration, ALL_NUMBERS);
+  };
   const canSucceed = (name: RegistrationName) => {
     const { view, registration } = metadata;
     const [peer, self] = [view.registration(name), registration === null ? null : view.registration(registration)];
@@ -35,6 +39,7 @@ export function createStoreWatch(context: StoreWatchContext): StoreWatch {
     clusterId: settings.clusterId,
     stores: [...new Set([store, wal.objects ?? store])],
     calls: [() => countedStore.reads, () => countedStore.creates, ...(wal.objects === undefined ? [] : [walWrites])],
+    wal: wal.kind === "postgres" ? { description: wal.description, writes: walWrites, probe: probeWal } : undefined,
     peers: () => metadata.heartbeatMonitor?.nodes() ?? [],
     canSucceed,
     onFatal,

@@ -25,7 +25,7 @@ import { isStepDown } from "../../services/ownership/step-down/store-watch.ts";
 import { OPEN_GATE, type OwnershipGate } from "../../services/streams/ownership-gate.ts";
 import type { Streams } from "../../services/streams/service/streams.ts";
 import type { NodeContext } from "./components.ts";
-import { createFenceNotifier } from "./fence-notice.ts";
+import { sendFenceNotice } from "./fence-notice.ts";
 import { canBeTakenOver, type NodeDeps } from "./options.ts";
 
 type TakeoverDeps = Pick<
@@ -124,8 +124,8 @@ async function recoverFenced(
   const warm = (streamIds: readonly number[]) =>
     void warmCache({ clock, view: metadata.view, engine }, streamIds, attempt.signal).catch(onFatal);
   const { trimmer } = engine;
-  const onRaceLost = createFenceNotifier(deps, victim);
-  const recoveryDeps = { clock, random, log, metadata, wal, reportedNumber, onRaceLost, uploader, trimmer, batchBytes, warm };
+  sendFenceNotice(deps, victim);
+  const recoveryDeps = { clock, random, log, metadata, wal, reportedNumber, uploader, trimmer, batchBytes, warm };
   return recoverPeer(recoveryDeps, victim, self, attempt);
 }
 

@@ -374,6 +374,17 @@ test.each([
   expect((await settled(bodies(successor.core, "/busy"))).slice(0, acknowledged.length)).toEqual(acknowledged);
 });
 
+test("an idle owner without its database stops once it is fenced, even if the store rejects the first notices", async () => {
+  const { owner } = await cutOffBusyOwner(2, () => false);
+  const create = cluster.store.create.bind(cluster.store);
+  let rejectionsLeft = 2;
+  cluster.store.create = (key, bytes) =>
+    key.includes("/fence/") && rejectionsLeft-- > 0 ? Promise.reject(new PicoError("storage_failed", "slow down")) : create(key, bytes);
+  await cluster.clock.advance(FAILOVER_MS + 3000);
+  expect(owner.core.phase).toBe("stopped");
+  expect(await settled(owner.core.failed)).toMatchObject({ code: "fenced_node", message: expect.stringContaining("/fence/1/") });
+});
+
 test("failing to store the fence notice does not block the tombstone", async () => {
   let isBusy = true;
   const { owner, successor } = await cutOffBusyOwner(2, () => isBusy);

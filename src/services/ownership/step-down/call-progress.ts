@@ -15,13 +15,13 @@ export class CallProgress {
   /** The last sample that showed a success, or before which no call was pending. */
   #progressMs = 0;
 
-  constructor(private readonly counts: () => CallCounts) {}
+  constructor(private readonly counts: () => CallCounts, private readonly hangMs = HANG_MS) {}
 
   /** Takes a sample. Returns true if a call has failed since the previous one, or if the calls hang. */
   hasTrouble(nowMs: number): boolean {
     const [last, current] = [this.#last, { ...this.counts() }];
     this.#last = current;
     if (last.pendingCount === 0 || current.successCount > last.successCount) this.#progressMs = nowMs;
-    return current.failureCount > last.failureCount || (current.pendingCount > 0 && nowMs - this.#progressMs >= HANG_MS);
+    return current.failureCount > last.failureCount || (current.pendingCount > 0 && nowMs - this.#progressMs >= this.hangMs);
   }
 }

@@ -27,6 +27,8 @@ const CUT_OFF_MS = 2000;
 const STEP_DOWN_MS = 7000;
 /** A report of trouble is ignored once its heartbeat is this old, because a dead node's last heartbeat may stay for days. */
 const REPORT_VALID_MS = 4000;
+/** Longer than a query may hang, so that a node which is only slower to find a new primary does not step down. */
+const DATABASE_WAL_HANG_MS = 12_000;
 
 const REMEDY = "check this node's network path to the store, its credentials and its permissions; `pico doctor` tests them";
 
@@ -47,7 +49,7 @@ export function isStepDown(error: unknown): boolean {
 export class StoreWatch {
   readonly loop: BackgroundLoop;
   readonly #deps: StoreWatchDeps;
-  readonly #calls: readonly CallProgress[];
+  readonly #calls: CallProgress[];
   readonly #probe: WriteProbe;
   /** Keyed by `formatRegistration`. Empty unless this node is failing. */
   #peerWrites = new Map<string, PeerWrites>();
@@ -57,6 +59,7 @@ export class StoreWatch {
     const { clock, log: logger, onFatal } = deps;
     this.#deps = deps;
     this.#calls = deps.calls.map((counts) => new CallProgress(counts));
+    if (deps.wal !== undefined) this.#calls.push(new CallProgress(deps.wal.writes, DATABASE_WAL_HANG_MS));
     this.#probe = new WriteProbe(deps);
     this.loop = new BackgroundLoop({
       name: "store_watch",
@@ -128,7 +131,7 @@ export class StoreWatch {
 
   get #problem(): string {
     const { lastError } = this.#probe;
-    const stores = this.#deps.stores.map(({ description }) => description).join(" and ");
+    const stores = [...this.#deps.stores, this.#deps.wal].flatMap((store) => store?.description ?? []).join(" and ");
     return `cannot write to ${stores}: ${lastError === null ? "there is no response" : messageOf(lastError)}`;
   }
 

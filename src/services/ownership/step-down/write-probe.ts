@@ -13,6 +13,7 @@ import { isPicoError } from "../../../lib/errors.ts";
 import { OBJECT_DELETE_KEYS_MAX } from "../../../lib/limits.ts";
 import { type Random, randomHex } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
+import type { CallCounts } from "./call-progress.ts";
 
 const PROBE_INTERVAL_MS = 1000;
 /** Enough for one probe per interval until the first times out, and half of the writes that an S3 store sends concurrently. */
@@ -27,12 +28,21 @@ const PROMPT_MS_MAX = 3000;
 /** The content is for operators who come across the object; no program reads it. */
 const PROBE_BYTES = utf8Encoder.encode("A PicoMQ node has tested that it can write. This object may be deleted.\n");
 
+/** A WAL in a database. It has its own connections, so it can be lost while the heartbeats continue. */
+export interface WatchedWal {
+  readonly description: string;
+  readonly writes: () => CallCounts;
+  /** Rejects unless the database responds on one of those connections. */
+  readonly probe: () => Promise<unknown>;
+}
+
 export interface WriteProbeDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
   readonly clusterId: string;
   readonly stores: readonly ObjectStore[];
+  readonly wal?: WatchedWal | undefined;
 }
 
 export class WriteProbe {
@@ -85,10 +95,10 @@ export class WriteProbe {
 
   /** Never rejects. */
   async #probe(sentMs: number): Promise<void> {
-    const { clock, random, clusterId, stores } = this.#deps;
+    const { clock, random, clusterId, stores, wal } = this.#deps;
     const key = `${clusterId}/probe/write-${randomHex(random, 16)}`;
     this.#inFlightCount += 1;
-    const results = await Promise.allSettled(stores.map(async (store) => store.create(key, PROBE_BYTES)));
+    const results = await Promise.allSettled([...stores.map(async (store) => store.create(key, PROBE_BYTES)), wal?.probe()]);
     this.#inFlightCount -= 1;
     const errors = results.flatMap((result) => (result.status === "rejected" ? [result.reason as unknown] : []));
     if (errors.length === 0) {
