@@ -436,9 +436,8 @@ export class Engine {
   }
 
   /** Returns the timestamp, in Unix ms, of the record at `offset`, which must be readable. For a gap, see `RecordBatchView.timesAt`. */
-  async timestampAt(entry: StreamEntry, offset: number): Promise<number> {
-    const { batch } = await this.#reader.locate(entry, offset);
-    return batch.wrapped === null ? batch.timesAt(offset).timestampMs : batch.baseTimestampMs;
+  timestampAt(entry: StreamEntry, offset: number): Promise<number> {
+    return this.#reader.timestampAt(entry, offset);
   }
 
   async timesAt(entry: StreamEntry, offset: number): Promise<RecordTimes> {

@@ -1,92 +1,106 @@
-/** `pico backup`: copies a running node or cluster. Prints a report on stdout, and progress on stderr if it is a terminal. */
-import { resolve } from "node:path";
-import { utf8Encoder } from "../../lib/bytes.ts";
+/** `pico backup`: copies a running node or cluster. Prints a report on stdout, and progress on stderr. */
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
-import { createLogger } from "../../lib/telemetry/log.ts";
-import type { StateLocations } from "../../node/config/settings.ts";
-import { type BackupReport, backUp } from "../../node/ops/backup/backup.ts";
+import type { StorageSettings } from "../../node/config/settings.ts";
+import { holdsArchive } from "../../node/ops/backup/place.ts";
+import { isOnFiles, type Setup } from "../../node/ops/backup/setup.ts";
+import { type ArchiveOptions, backUpToArchive } from "../../node/ops/backup/to-archive.ts";
+import { backUpToDirectory, type Total } from "../../node/ops/restore/copy-setup.ts";
+import type { FillOptions } from "../../node/ops/restore/empty-setup.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
-import type { FlagDefinition } from "../framework/flag-definition.ts";
-import { invalidFlagAddress } from "../framework/flag-values.ts";
-import { ProgressLine } from "../framework/progress-line.ts";
-import { toOutputLines } from "../framework/terminal-text.ts";
-import { runClusterCopy } from "./cluster-copy.ts";
+import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
+import { printNote } from "../framework/print-note.ts";
+import type { ProgramProcess } from "../framework/program-process.ts";
+import { shellQuote } from "../framework/shell-quote.ts";
+import { listBackups } from "./backup-list.ts";
+import { abridged, describeCopy, printLines, printWarnings, readSetup, withProgress } from "./copy-command.ts";
 import { LOCATION_FLAGS } from "./serve-flags.ts";
-import { readStorageLocations } from "./serve-settings.ts";
+import { readStoreRoot } from "./serve-settings.ts";
 
-const TO_FLAG: FlagDefinition = {
-  flag: "--to",
-  value: "DIR|URI",
-  help: "destination: a new or empty directory; for a cluster on Postgres, any directory or s3://BUCKET/PREFIX",
-  defaultText: null,
-};
+const GENERATIONS_MAX = 10_000;
 
 export const BACKUP_COMMAND: CommandDefinition = {
   name: "backup",
-  summary: "back up a running node or cluster",
+  summary: "back up a running node or cluster, or check its backups",
   description: [
-    "Reads the stored data directly, without contacting a node. Run it as the same user, with the same storage flags as pico " +
-      "serve. The backup contains every record acknowledged before the command began, whether uploaded or still in the write-ahead " +
-      "log, as if the power had failed at that moment. It may also contain some later records.",
-    "The node can keep working: data that it uploads or deletes during the backup is copied from its new location. If the node writes " +
-      "faster than the backup can copy, the backup fails. In that case, run pico admin gc hold before it and pico admin gc release " +
-      "after it.",
-    "A backup of a node on files is a data directory. The last line of output is the command that starts a node on it; that node recovers as it would " +
-      "after a crash.",
-    "A backup of a cluster on Postgres has the database, the WALs, the data objects, the payloads and the tables. Another backup to " +
-      "the same destination copies only what is new, and then replaces the previous one. Restore it with pico restore --from.",
+    "Reads the stored data directly, while the nodes keep working. Run it as the same user, with the same storage flags as pico serve. " +
+      "The backup contains every record acknowledged before the command began, with the payloads and tables. If it is interrupted, run " +
+      "it again.",
+    "The destination becomes an archive, which pico restore --from restores into any setup. Each backup adds a generation, copies only " +
+      "what is new, and then deletes the generations beyond --keep. If the cluster has lost data, it deletes nothing and exits with 1.",
+    "There is one exception. A node on files, given a new directory and no --keep, gets a data directory. The last line of output is " +
+      "then the command that starts a node on it.",
   ],
   operands: [],
-  flags: [TO_FLAG, ...LOCATION_FLAGS],
+  flags: [
+    defineFlag("--to", "DIR|URI", "destination: a directory or s3://BUCKET/PREFIX", null),
+    defineCallFlag("--keep", "NUMBER", "generations to keep; the archive remembers the number", "as before, or 1"),
+    defineCallFlag("--verify", null, "also read every copy, and replace damaged ones; with --list, only report them", null),
+    defineCallFlag("--force", null, "accept that the cluster has lost data, and back up the rest", null),
+    defineCallFlag("--list", null, "only list the generations; exits with 1 if the newest lacks data. Needs no database", null),
+    defineCallFlag("--max-age", "DURATION", "with --list, also exit with 1 if the newest generation is older, such as 26h", null),
+    ...LOCATION_FLAGS,
+  ],
   isClient: false,
   examples: [
-    { line: "pico backup --data-dir ./data --to ./backup-monday", description: "back up the node that uses ./data" },
-    { line: "pico backup --to s3://backups/monday", description: "back up the cluster of PICO_META_URL and PICO_STORAGE" },
+    { line: "pico backup --data-dir ./data --to ./backup-monday", description: "copy the node that uses ./data to a new data directory" },
+    { line: "pico backup --to s3://backups/pico --keep 7", description: "add a generation to an archive, and keep the last seven" },
+    { line: "pico backup --to s3://backups/pico --list --max-age 26h", description: "check that last night's backup is there" },
   ],
   run: backup,
 };
 
-/** Throws `settings`, and any error of `backUp`. */
 async function backup(call: CommandCall): Promise<number> {
   const { values, self } = call;
-  const given = values.text("--to");
-  if (given === null) throw new PicoError("settings", "--to is required; pass the destination directory", { flag: "--to" });
-  const target = resolve(self.workingDirectory, given.text);
-  const locations = readStorageLocations(values, self.workingDirectory);
-  if (locations.metadata.kind === "postgres") return runClusterCopy(call, "--to");
-  if (given.text.includes("://"))
-    throw invalidFlagAddress(given, "is not a directory; only a cluster on Postgres is backed up to a bucket");
-  const log = createLogger({ level: "warn", format: self.isErrorsTerminal ? "text" : "json", destination: self.errors, clock: self.clock });
-  const progress = new ProgressLine(self);
-  try {
-    const report = await backUp({
-      locations,
-      target,
-      clock: self.clock,
-      random: self.random,
-      log,
-      onProgress: ({ step, done, total }) => progress.show(() => `copying ${step}${total > 0 ? `: ${done} of ${total}` : ""}`),
-    });
-    progress.clear();
-    const text = describe(report, locations, target).join("\n");
-    await self.output.write(toOutputLines(utf8Encoder.encode(`${text}\n`), self.isOutputTerminal));
-    return 0;
-  } finally {
-    progress.clear();
+  const place = readStoreRoot(values, "--to", self.workingDirectory);
+  if (place === undefined) throw new PicoError("settings", "--to is required; pass a directory or s3://BUCKET/PREFIX", { flag: "--to" });
+  if (values.isOn("--list")) return listBackups(call, place);
+  if (values.isGiven("--max-age")) {
+    throw new PicoError("settings", "--max-age needs --list; to delete old generations, use --keep", { flag: "--max-age" });
   }
+  const setup = readSetup(call);
+  const keep = values.number("--keep", 1, GENERATIONS_MAX);
+  const options = { isVerifying: values.isOn("--verify"), isForced: values.isOn("--force") };
+  if (keep === null && isOnFiles(setup) && place.kind === "file" && !(await holdsArchive(place.directory, setup.clusterId))) {
+    return writeDataDirectory(self, setup, place.directory, options);
+  }
+  return writeArchive(self, setup, place, { ...options, keep });
 }
 
-function describe(report: BackupReport, locations: StateLocations, target: string): string[] {
-  const { nodeId, streams, objects, objectBytes, segments, segmentBytes, payloads, payloadBytes, appliedIndex, stateHash } = report;
+async function writeArchive(self: ProgramProcess, setup: Setup, place: StorageSettings, options: ArchiveOptions): Promise<number> {
+  const report = await withProgress(self, setup.clusterId, (deps) => backUpToArchive(deps, setup, place, options));
+  const { keep, generations, repairedCount, losses, faults } = report;
+  const lines = describeCopy("backed up", report);
+  if (keep > 1 || options.keep !== null) lines.push(`the archive has ${formatCount(generations, "generation")}, and keeps ${keep}`);
+  if (repairedCount > 0) lines.push(`repaired ${formatCount(repairedCount, "object")} in the archive`);
+  if (options.isVerifying && faults.length === 0) lines.push("verified the copies of every generation");
+  printWarnings(self, report.warnings);
+  await printLines(self, lines);
+  for (const problem of abridged([...faults, ...losses])) printNote(self, problem);
+  if (losses.length > 0) {
+    printNote(self, "the cluster lacks data, so nothing was deleted from the archive; repair that, or accept the loss once with --force");
+  }
+  return faults.length + losses.length === 0 ? 0 : 1;
+}
+
+async function writeDataDirectory(self: ProgramProcess, setup: Setup, directory: string, options: FillOptions): Promise<number> {
+  const { clusterId } = setup;
+  const { report, summary } = await withProgress(self, clusterId, (deps) => backUpToDirectory(deps, setup, directory, options));
+  const { nodeId, appliedIndex, stateHash, dataObjects, segments, payloads, tableFiles } = summary;
+  const describe = ({ count, bytes }: Total, noun: string): string => `${formatCount(count, noun)} (${formatBytes(bytes)})`;
   const node = nodeId === 1 ? "" : ` --node-id ${nodeId}`;
-  const cluster = locations.clusterId === "picomq" ? "" : ` --cluster-id ${locations.clusterId}`;
-  return [
-    `backed up to ${target}`,
-    `metadata: ${formatCount(streams, "stream")}, at index ${appliedIndex}, state hash ${stateHash}`,
-    `records: ${formatCount(objects, "data object")} (${formatBytes(objectBytes)}), ${formatCount(segments, "WAL segment")} (${formatBytes(segmentBytes)})`,
-    ...(payloads === 0 ? [] : [`payloads: ${formatCount(payloads, "payload")} (${formatBytes(payloadBytes)})`]),
-    "the backup contains everything acknowledged before the command started",
-    `start a node on it: pico serve --data-dir ${target}${node}${cluster}`,
-  ];
+  const cluster = clusterId === "picomq" ? "" : ` --cluster-id ${clusterId}`;
+  printWarnings(self, report.warnings);
+  await printLines(self, [
+    `backed up to ${directory}`,
+    `metadata: ${formatCount(report.streams, "stream")}, at index ${appliedIndex}, state hash ${stateHash}`,
+    `records: ${describe(dataObjects, "data object")}, ${describe(segments, "WAL segment")}`,
+    ...(payloads.count === 0 ? [] : [`payloads: ${describe(payloads, "payload")}`]),
+    ...(tableFiles.count === 0 ? [] : [`tables: ${describe(tableFiles, "file")}`]),
+    report.warnings.length === 0
+      ? "the backup contains everything acknowledged before the command started"
+      : "the backup is incomplete: it lacks what the warnings name",
+    `start a node on it: pico serve --data-dir ${shellQuote(directory)}${node}${cluster}`,
+  ]);
+  return 0;
 }

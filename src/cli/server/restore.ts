@@ -1,23 +1,25 @@
-/** `pico restore`. Prints a report on stdout, and progress on stderr if it is a terminal. */
-import { utf8Encoder } from "../../lib/bytes.ts";
+/** `pico restore`. Prints a report on stdout, and progress on stderr. */
+import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
-import { createLogger } from "../../lib/telemetry/log.ts";
+import type { StorageSettings } from "../../node/config/settings.ts";
+import { restoreFromBackup } from "../../node/ops/restore/from-backup.ts";
 import type { RestoreProgress } from "../../node/ops/restore/options.ts";
 import type { RestoreReport } from "../../node/ops/restore/restore.ts";
 import { restoreToFile } from "../../node/ops/restore/to-file.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
-import { toOutputLines } from "../framework/terminal-text.ts";
-import { runClusterCopy } from "./cluster-copy.ts";
+import { parseTime } from "../streams/read-flags.ts";
+import { describeCopy, logToStderr, printLines, printWarnings, readSetup, withProgress } from "./copy-command.ts";
 import { LOCATION_FLAGS, NODE_ID_FLAG } from "./serve-flags.ts";
-import { readNodeId, readStorageLocations } from "./serve-settings.ts";
+import { readNodeId, readStorageLocations, readStoreRoot } from "./serve-settings.ts";
 
 export const RESTORE_COMMAND: CommandDefinition = {
   name: "restore",
-  summary: "restore a cluster's backup, or rebuild a node's database",
+  summary: "restore a backup, or rebuild a node's database",
   description: [
-    "With --from, restores a backup that pico backup made of a cluster on Postgres. The database and the storage must be empty. " +
+    "With --from, fills an empty setup from an archive or a data directory. The setup may be of any kind, so this also moves a node " +
+      "on files to Postgres and a bucket, or back. Name it with the flags of pico serve. If the command is interrupted, run it again. " +
       "Afterwards, nodes and clients can start in any order. If --files still has the tables, --force takes them back to the backup.",
     "Without --from, rebuilds a lost SQLite file. Reads the newest snapshot and the command log after it from the mirror in the node's " +
       "bucket, verifies them against the object store, and writes a new database. Then run pico serve with the same flags, which " +
@@ -32,7 +34,8 @@ export const RESTORE_COMMAND: CommandDefinition = {
   ],
   operands: [],
   flags: [
-    defineCallFlag("--from", "DIR|URI", "the backup of a cluster: a directory or s3://BUCKET/PREFIX", null),
+    defineCallFlag("--from", "DIR|URI", "an archive or a data directory: a path, or s3://BUCKET/PREFIX", null),
+    defineCallFlag("--at", "TIME", "with --from, the last generation up to this time, such as 2030-01-31T09:00:00Z or 2d", "the newest"),
     NODE_ID_FLAG,
     ...LOCATION_FLAGS,
     defineCallFlag("--force", null, "restore what is available, even if some data is permanently missing", null),
@@ -40,7 +43,11 @@ export const RESTORE_COMMAND: CommandDefinition = {
   ],
   isClient: false,
   examples: [
-    { line: "pico restore --from s3://backups/monday", description: "restore a cluster into PICO_META_URL and PICO_STORAGE" },
+    { line: "pico restore --from s3://backups/pico", description: "restore the newest generation into PICO_META_URL and PICO_STORAGE" },
+    {
+      line: "pico restore --from s3://backups/pico --at 2d --data-dir ./old",
+      description: "restore that of two days ago into a directory",
+    },
     { line: "pico restore --storage 's3://bucket'", description: "rebuild ./data/meta.db from the bucket" },
     {
       line: "pico restore --storage 's3://bucket' --data-dir /var/lib/pico --json",
@@ -50,13 +57,38 @@ export const RESTORE_COMMAND: CommandDefinition = {
   run: restore,
 };
 
-/** Throws `settings`, and any error of `restoreToFile`. */
 async function restore(call: CommandCall): Promise<number> {
   const { values, self } = call;
-  if (values.text("--from") !== null) return runClusterCopy(call, "--from");
+  const place = readStoreRoot(values, "--from", self.workingDirectory);
+  if (place !== undefined) return restoreBackup(call, place);
+  if (values.isGiven("--at")) throw new PicoError("settings", "--at needs --from; a mirror has only the newest state", { flag: "--at" });
+  return rebuildDatabase(call);
+}
+
+async function restoreBackup(call: CommandCall, place: StorageSettings): Promise<number> {
+  const { values, self } = call;
+  const setup = readSetup(call);
+  const options = { atMs: readMoment(call), isForced: values.isOn("--force") };
+  const report = await withProgress(self, setup.clusterId, (deps) => restoreFromBackup(deps, place, setup, options));
+  const nextSteps = "start nodes and clients in any order; signed tokens and SQS keys must be issued again";
+  printWarnings(self, report.warnings);
+  await printLines(self, values.isOn("--json") ? [JSON.stringify(report, null, 2)] : [...describeCopy("restored", report), nextSteps]);
+  return 0;
+}
+
+/** A time without a fraction includes its whole second, so that 02:00:07Z selects the generation of 02:00:07.250Z. */
+function readMoment({ values, self }: CommandCall): number | null {
+  const given = values.text("--at");
+  if (given === null) return null;
+  const hasWholeSeconds = given.text.includes(":") && !given.text.includes(".");
+  return parseTime(given, self.clock.nowMs()) + (hasWholeSeconds ? 999 : 0);
+}
+
+/** Throws `settings`, and any error of `restoreToFile`. */
+async function rebuildDatabase({ values, self }: CommandCall): Promise<number> {
   const nodeId = readNodeId(values);
   const locations = readStorageLocations(values, self.workingDirectory);
-  const log = createLogger({ level: "warn", format: self.isErrorsTerminal ? "text" : "json", destination: self.errors, clock: self.clock });
+  const log = logToStderr(self);
   const progress = new ProgressLine(self);
   try {
     const report = await restoreToFile({
@@ -69,8 +101,7 @@ async function restore(call: CommandCall): Promise<number> {
       onProgress: (step) => progress.show(() => describeProgress(step)),
     });
     progress.clear();
-    const text = values.isOn("--json") ? JSON.stringify(report, null, 2) : describeReport(report).join("\n");
-    await self.output.write(toOutputLines(utf8Encoder.encode(`${text}\n`), self.isOutputTerminal));
+    await printLines(self, values.isOn("--json") ? [JSON.stringify(report, null, 2)] : describeReport(report));
     return 0;
   } finally {
     progress.clear();

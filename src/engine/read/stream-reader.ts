@@ -113,6 +113,11 @@ export class StreamReader {
     this.#aborted = new AbortedOffsets({ cache, metadata, readTailState: (streamId) => this.readTailState(streamId), readFirstBody });
   }
 
+  async timestampAt(entry: StreamEntry, offset: number): Promise<number> {
+    const { batch } = await this.locate(entry, offset);
+    return batch.wrapped === null ? batch.timesAt(offset).timestampMs : batch.baseTimestampMs;
+  }
+
   /** Reads one page. Synchronous if the whole page is in the log cache and little has to be unwrapped. */
   read(entry: StreamEntry, bounds: PageBounds): PageBuilder | Promise<PageBuilder> {
     const page = new PageBuilder(bounds.from, bounds.end, bounds.recordsMax, bounds.bytesMax, bounds.wrappedCodecs);

@@ -12,12 +12,7 @@ export async function readStoredSecret(metadata: MetadataSettings, clock: Clock,
   if (metadata.kind === "sqlite-memory") return null;
   if (metadata.kind === "sqlite-file") {
     if (!existsSync(metadata.path)) return null;
-    const source = new ReadOnlySqliteSource(metadata.path);
-    try {
-      return source.readSecret();
-    } finally {
-      source.close();
-    }
+    return new ReadOnlySqliteSource(metadata.path).readSecret();
   }
   const store = await openPostgresStore({ config: metadata.config, clock, random, onWarning: () => {} });
   try {

@@ -20,18 +20,10 @@ export interface ReferencesDeps {
 export class References {
   constructor(private readonly deps: ReferencesDeps) {}
 
-  /** The plain stream, or all segments of the topic. Forks have scopes of their own. Empty if the scope is gone. */
-  streamsOf(scopeId: number): readonly StreamEntry[] {
-    const { view } = this.deps;
-    if (view.topics.byId(scopeId) !== null) return [...view.topics.segmentsOf(scopeId)];
-    const entry = view.streamById(scopeId);
-    return entry === null ? [] : [entry];
-  }
-
   /** Yields every needed reference to a closed period, and possibly others. With null, yields all needed references. */
   async *of(scopeId: number, period: number | null): AsyncGenerator<ClaimCheck> {
     const { scan, stopping } = this.deps;
-    for (const { streamId, name } of this.streamsOf(scopeId)) {
+    for (const { streamId, name } of streamsOfScope(this.deps.view, scopeId)) {
       let from: number | null = null;
       do {
         if (stopping.aborted) throw unavailable("this node is stopping");
@@ -44,7 +36,7 @@ export class References {
 
   /** Returns a text that changes whenever the scope stops needing a record. */
   extentOf(scopeId: number): string {
-    const ranges = this.streamsOf(scopeId).map((entry) => ({
+    const ranges = streamsOfScope(this.deps.view, scopeId).map((entry) => ({
       generation: entry.base?.streamId ?? entry.streamId,
       ...ownRetainedRange(this.deps.view, entry),
     }));
@@ -54,7 +46,8 @@ export class References {
   /** Returns a time after which the scope still needs all of its records. That is 0 if it needs all of them anyway. */
   async intactAfterMs(scopeId: number): Promise<number> {
     let latestMs = 0;
-    for (const entry of this.streamsOf(scopeId)) latestMs = Math.max(latestMs, await reading(entry.name, this.#intactAfterMs(entry)));
+    for (const entry of streamsOfScope(this.deps.view, scopeId))
+      latestMs = Math.max(latestMs, await reading(entry.name, this.#intactAfterMs(entry)));
     return latestMs;
   }
 
@@ -72,6 +65,13 @@ export class References {
     if (committed === null || committed.nextOffset < start) return Number.POSITIVE_INFINITY;
     return committed.nextOffset === start ? committed.lastTimestampMs : engine.timestampAt(entry, start);
   }
+}
+
+/** The plain stream, or all segments of the topic. Forks have scopes of their own. Empty if the scope is gone. */
+export function streamsOfScope(view: View, scopeId: number): readonly StreamEntry[] {
+  if (view.topics.byId(scopeId) !== null) return [...view.topics.segmentsOf(scopeId)];
+  const entry = view.streamById(scopeId);
+  return entry === null ? [] : [entry];
 }
 
 async function reading<T>(name: string, read: Promise<T>): Promise<T> {

@@ -80,7 +80,7 @@ function createDirectory(directory: string): void {
 }
 
 /** Returns a warning if the directory may be shared with other hosts. Throws `settings` if it certainly is. */
-function checkFileSystem(directory: string): string | null {
+export function checkFileSystem(directory: string): string | null {
   let table: string;
   try {
     table = fs.readFileSync(MOUNT_TABLE_PATH, "utf8");

@@ -1,91 +1,78 @@
-/** Read-only access, for backups, to a database file that another process may be writing. Reads never block the writer. */
-import { Database } from "bun:sqlite";
+/**
+ * Read-only access, for backups, to a database file that another process may be writing. Reads never block the writer.
+ *
+ * Each call has its own connection, because a node may start or stop between two calls. While no node has the file open, a call creates
+ * nothing next to it: the volume may be read-only, and files of another user would lock the node out.
+ */
+import type { Database } from "bun:sqlite";
 import fs from "node:fs";
-import { PicoError } from "../../../lib/errors.ts";
+import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { LOG_PAGE_ROWS } from "../../../lib/limits.ts";
-import type { LogRow } from "../sql-store.ts";
-import { openSqliteReader } from "./open.ts";
-import { readSqliteSecret } from "./schema.ts";
+import type { DatabaseDump, LogPage, LogRow, SnapshotRow } from "../sql-store.ts";
+import { openSqliteImmutable, openSqliteReader } from "./open.ts";
+import { readSqliteIdentity, readSqliteSecret } from "./schema.ts";
 import { SqliteStatements } from "./statements.ts";
 import { databaseError } from "./transaction.ts";
 
+const DUMP_ATTEMPTS_MAX = 5;
+
+/** Its methods throw `database_failed`, or `settings` if the file is not a PicoMQ database. */
 export class ReadOnlySqliteSource {
-  readonly #path: string;
-  readonly #database: Database;
-  readonly #statements: SqliteStatements;
+  constructor(private readonly path: string) {}
 
-  /** Throws `database_failed`, or `settings` if the file is not a PicoMQ database. */
-  constructor(path: string) {
-    this.#path = path;
-    this.#database = openSqliteReader(path);
-    this.#statements = new SqliteStatements(this.#database, () => Date.now());
-    try {
-      this.#checkIsPicoDatabase();
-    } catch (error) {
-      this.#database.close();
-      throw error;
-    }
+  /** Whether a process has the file open, or had it open when it crashed. */
+  get isInUse(): boolean {
+    return fs.existsSync(`${this.path}-wal`);
   }
 
-  /**
-   * Copies the committed state, without the cluster secret, to a new file. Syncs the file, but not its directory entry. Blocks until
-   * done. Throws `database_failed` or `storage_full`.
-   */
-  copyTo(path: string): void {
-    try {
-      this.#database.query("VACUUM INTO ?").run(path);
-      eraseSecret(path);
-      // Windows syncs only files that are open for writing.
-      const file = fs.openSync(path, "r+");
-      try {
-        fs.fsyncSync(file);
-      } finally {
-        fs.closeSync(file);
+  /** Returns the snapshot and the log from there on, without the cluster secret. Blocks until done. */
+  dump(): DatabaseDump {
+    return this.#read((statements, database) => {
+      const clusterIdentity = readSqliteIdentity(database);
+      for (let attempt = 1; attempt <= DUMP_ATTEMPTS_MAX; attempt++) {
+        const snapshotRows: SnapshotRow[] = [];
+        const snapshotHead = statements.readSnapshot((rows) => void snapshotRows.push(...rows));
+        const logRows = readLogFrom(statements, Math.max(1, snapshotHead.index));
+        if (logRows !== null) return { clusterIdentity, snapshotHead, snapshotRows, logRows };
       }
-    } catch (error) {
-      throw databaseError(`copying ${this.#path} to ${path}`, error, this.#path);
-    }
+      throw unavailable(`the command log in ${this.path} was truncated during every attempt to read it; try again`);
+    });
   }
 
-  /** Returns the log rows above `after`, or null if some of them have been truncated. */
-  readLogAbove(after: number): readonly LogRow[] | null {
-    const rows: LogRow[] = [];
-    for (let at = after; ; ) {
-      const page = this.#statements.readLog(at, LOG_PAGE_ROWS);
-      if (page.first > at + 1) return null;
-      rows.push(...page.rows);
-      const last = page.rows.at(-1);
-      if (last === undefined || last.index >= page.head) return rows;
-      at = last.index;
-    }
+  async readLog(after: number, limit: number): Promise<LogPage> {
+    return this.#read((statements) => statements.readLog(after, limit));
   }
 
   /** Returns null if no node has stored one. */
   readSecret(): string | null {
-    return readSqliteSecret(this.#database);
+    return this.#read((_, database) => readSqliteSecret(database));
   }
 
-  close(): void {
-    this.#database.close();
-  }
-
-  #checkIsPicoDatabase(): void {
-    let table: unknown;
+  #read<Result>(read: (statements: SqliteStatements, database: Database) => Result): Result {
+    const { path } = this;
+    let database: Database | null = null;
     try {
-      table = this.#database.query("SELECT 1 FROM sqlite_schema WHERE name = 'pico_schema'").get();
+      database = this.isInUse ? openSqliteReader(path) : openSqliteImmutable(path);
+      if (database.query("SELECT 1 FROM sqlite_schema WHERE name = 'pico_schema'").get() === null) {
+        throw new PicoError("settings", `${path} is not a pico database; specify the node's metadata database`, { path, isStartup: true });
+      }
+      return read(new SqliteStatements(database, () => Date.now()), database);
     } catch (error) {
-      throw databaseError(`opening ${this.#path}`, error, this.#path);
+      throw databaseError(`reading ${path}`, error, path);
+    } finally {
+      database?.close();
     }
-    if (table !== null) return;
-    throw new PicoError("settings", `${this.#path} is not a pico database; specify the node's metadata database`, {
-      path: this.#path,
-      isStartup: true,
-    });
   }
 }
 
-/** Without these settings, the bytes would stay in a free page and pass through a journal file. */
-function eraseSecret(path: string): void {
-  using copy = new Database(path);
-  copy.run("PRAGMA secure_delete = ON; PRAGMA journal_mode = MEMORY; DROP TABLE IF EXISTS cluster_secret");
+/** Returns null if some of the rows have been truncated. */
+function readLogFrom(statements: SqliteStatements, first: number): LogRow[] | null {
+  const rows: LogRow[] = [];
+  for (;;) {
+    const next = first + rows.length;
+    const page = statements.readLog(next - 1, LOG_PAGE_ROWS);
+    if (page.first > next) return null;
+    rows.push(...page.rows);
+    if (page.rows.length === 0 || first + rows.length > page.head) return rows;
+  }
 }

@@ -6,8 +6,8 @@ import { isPicoError } from "../../../lib/errors.ts";
 import type { Snapshot } from "../../../services/export/iceberg/table-metadata.ts";
 import { keyOfUrl, metadataKey, versionHintKey } from "../../../services/export/iceberg/table-paths.ts";
 import type { Table } from "../../../services/export/table-lookup.ts";
-import type { Item } from "./cluster-format.ts";
-import { CONCURRENT_COPIES } from "./cluster-stores.ts";
+import type { Item } from "./archive-format.ts";
+import { CONCURRENT_COPIES } from "./item-copy.ts";
 
 export interface TableFiles {
   /** Those of the current snapshot, and those that wait for a commit. */

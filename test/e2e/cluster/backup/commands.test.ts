@@ -58,7 +58,7 @@ describeOnPostgres("the backup of a cluster", (server) => {
     expect(await pico("backup", "--to", path, ...own)).toMatch(/, 0 \w+ copied/);
     expect(filesIn(path, "**/manifest")).toHaveLength(1);
     const locations = await newLocations();
-    expect(await pico("restore", "--from", path, ...locations)).toMatch(/^0 restored.*query engines need them there/s);
+    expect(await pico("restore", "--from", path, ...locations)).toStartWith("0 restored");
     await using restored = await TestNode.create();
     await restored.start(...locations);
     expect((await restored.read("/s")).body.toString()).toBe("uploaded;in the WAL");
@@ -92,7 +92,6 @@ describeOnPostgres("the backup of a cluster", (server) => {
     expect(await restore({ storage: ownPath("objects") })).toMatch(/^1 .*give --storage an empty location/);
     expect(await restore({ files: ownPath("files") })).toMatch(/^1 .*choose another --files/);
     expect(await pico("restore", "--from", newPath(), ...own)).toMatch(/^1 .*has no complete backup/);
-    expect(await pico("restore", "--from", path)).toMatch(/^2 .*needs the cluster's Postgres/);
   });
 
   test("a damaged one leaves the database empty, and the restore can be repeated", async () => {

@@ -8,6 +8,10 @@ import { ReadOnlySqliteSource } from "../../../../src/io/sql/sqlite/read-only-so
 import { SqliteStatements } from "../../../../src/io/sql/sqlite/statements.ts";
 import { DurableDirectories } from "../../../../src/io/storage/file/durable-mkdir.ts";
 import { FsWalDirectory } from "../../../../src/io/storage/file/fs-wal-directory.ts";
+import { systemClock } from "../../../../src/lib/clock.ts";
+import { importDump } from "../../../../src/node/ops/backup/dump.ts";
+import { NewDatabaseFile } from "../../../../src/node/ops/restore/database-file.ts";
+import { silentLog } from "../../../support/silent-log.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 
 const { platform } = process;
@@ -64,9 +68,11 @@ test("on Windows, a database is created in a new directory and copied for a back
   const [path, copy] = [join(folder.path, "new/meta.db"), join(folder.path, "copy.db")];
   const { database } = openSqliteFile(path);
   new SqliteStatements(database, () => 0).open("0".repeat(32));
-  const source = new ReadOnlySqliteSource(path);
-  source.copyTo(copy);
-  source.close();
+  await using file = await NewDatabaseFile.lock(copy);
+  const sql = await file.open({ clock: systemClock, log: silentLog });
+  await importDump(sql, new ReadOnlySqliteSource(path).dump());
+  await sql.close();
+  await file.publish();
   database.close();
   expect(fs.statSync(copy).size).toBeGreaterThan(0);
 });

@@ -176,7 +176,7 @@ test(
     fs.rmSync(object);
     const rejected = await runCommand(["backup", "--to", join(temporary.path, "second"), ...locationFlags]);
     expect(rejected.exitCode).toBe(1);
-    expect(rejected.errors).toContain(`references the data object ${key}`);
+    expect(rejected.errors).toContain(`the data object ${key} is missing`);
     expect(fs.existsSync(join(temporary.path, "second/meta.db"))).toBe(false);
   },
   TIMEOUT_MS,

@@ -2,52 +2,14 @@
 import { expect, spyOn, test } from "bun:test";
 import fs from "node:fs";
 import { join } from "node:path";
-import { openSqliteFile } from "../../../../src/io/sql/sqlite/open.ts";
-import { SqliteStatements } from "../../../../src/io/sql/sqlite/statements.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { systemRandom } from "../../../../src/lib/random.ts";
-import type { Command } from "../../../../src/metadata/commands/command.ts";
-import { decodeBatch, encodeBatch, encodeCommand } from "../../../../src/metadata/commands/command-format.ts";
-import { type StateLocations, walFromUri } from "../../../../src/node/config/settings.ts";
-import { type BackupOptions, type BackupProgress, backUp } from "../../../../src/node/ops/backup/backup.ts";
-import { WalSource } from "../../../../src/node/ops/backup/wal-copy.ts";
+import type { CopyProgress } from "../../../../src/node/ops/backup/setup.ts";
+import { WalSource } from "../../../../src/node/ops/backup/wal-source.ts";
 import { runCommand, serveNode } from "../../../support/command.ts";
-import { silentLog } from "../../../support/silent-log.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
+import { appendCommands, backUp } from "./races.ts";
 
 const TIMEOUT_MS = 60_000;
-
-/** Appends commands to the log on behalf of the last registration that wrote to it, as if that node were still running. */
-function appendCommands(path: string, commandsOf: (existing: readonly Command[]) => readonly Command[]): void {
-  const { database } = openSqliteFile(path);
-  try {
-    const statements = new SqliteStatements(database, () => systemClock.nowMs());
-    const { rows } = statements.readLog(0, 1000);
-    const last = rows.at(-1);
-    if (last === undefined) throw new Error("expected the log to have rows");
-    const commands = commandsOf(rows.flatMap(({ payload }) => decodeBatch(payload, "test row").commands));
-    const insert = {
-      rowId: "f".repeat(32),
-      proposer: last.proposer,
-      batch: last.batch + 1,
-      payload: encodeBatch(commands.map(encodeCommand)),
-      fences: [],
-    };
-    expect(statements.insertBatch(insert)).toMatchObject({ inserted: true });
-  } finally {
-    database.close();
-  }
-}
-
-function locationsIn(data: string): StateLocations {
-  return {
-    clusterId: "picomq",
-    dataDirectory: data,
-    metadata: { kind: "sqlite-file", path: join(data, "meta.db") },
-    storage: { kind: "file", id: 1, directory: join(data, "objects") },
-    wal: walFromUri({ id: 2, scheme: "file", path: join(data, "wal"), parameters: new Map() }, (path) => path, "--wal"),
-  };
-}
 
 /** Starts a process that appends consecutive numbers from `first` to a stream until it is killed. */
 function startWriter(url: string, first: number): Bun.Subprocess {
@@ -81,13 +43,13 @@ test(
     const writer = startWriter(url, ackedCount);
     try {
       let waits = 0;
-      const onProgress = ({ step, done }: BackupProgress) => {
-        if (step !== "wal" || done > 0) return;
+      const onProgress = ({ step }: CopyProgress) => {
+        if (step !== "wal") return;
         waits += 1;
         // Long enough for several uploads.
         Bun.sleepSync(500);
       };
-      await backUp({ locations: locationsIn(data), target, clock: systemClock, random: systemRandom, log: silentLog, onProgress });
+      await backUp(data, target, onProgress);
       expect(waits).toBeGreaterThan(0);
     } finally {
       writer.kill();
@@ -127,20 +89,13 @@ test(
       }
       return false;
     });
-    let rounds = 0;
-    const onProgress = ({ step }: BackupProgress) => {
-      if (step === "metadata") rounds += 1;
-    };
-    const options: Omit<BackupOptions, "onProgress"> = {
-      locations: locationsIn(data),
-      target: join(temporary.path, "copy"),
-      clock: systemClock,
-      random: systemRandom,
-      log: silentLog,
+    let attempts = 0;
+    const onProgress = ({ step }: CopyProgress) => {
+      if (step === "wal") attempts += 1;
     };
     try {
-      await expect(backUp({ ...options, onProgress })).rejects.toMatchObject({ code: "corrupt" });
-      expect(rounds).toBe(2);
+      await expect(backUp(data, join(temporary.path, "copy"), onProgress)).rejects.toMatchObject({ code: "corrupt" });
+      expect(attempts).toBe(2);
     } finally {
       check.mockRestore();
     }
@@ -168,9 +123,9 @@ test(
     }
     await node.kill();
     let rounds = 0;
-    const onProgress = ({ step, done }: BackupProgress) => {
+    const onProgress = ({ step }: CopyProgress) => {
       if (step === "metadata") rounds += 1;
-      if (step !== "objects" || done > 0 || rounds > 1) return;
+      if (step !== "copying" || objects().length === 0) return;
       appendCommands(join(data, "meta.db"), (existing) => {
         const streamIds = existing.flatMap((command) => (command.type === "create_stream" ? command.streamId : []));
         const objectIds = existing.flatMap((command) => (command.type === "commit" ? command.objects.map(({ objectId }) => objectId) : []));
@@ -181,14 +136,7 @@ test(
       });
       for (const path of objects()) fs.rmSync(join(data, "objects", path));
     };
-    const report = await backUp({
-      locations: locationsIn(data),
-      target,
-      clock: systemClock,
-      random: systemRandom,
-      log: silentLog,
-      onProgress,
-    });
+    const { report } = await backUp(data, target, onProgress);
     expect([rounds, report.objects, report.streams]).toEqual([2, 0, 0]);
     const restored = await serveNode(target);
     expect((await fetch(`${restored.picoUrl}/s`)).status).toBe(404);

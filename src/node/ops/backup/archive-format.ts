@@ -1,14 +1,14 @@
 /**
- * The format of a cluster's backup. All its keys are below `<cluster>.backup/`:
+ * The format of an archive. All its keys are below `<cluster>.backup/`:
  *
  * | key | content |
  * | --- | --- |
  * | `objects/<key>` | a data object or a payload |
  * | `files/<SHA-256 of the key>` | a data file or a manifest of a table. Its own key may have characters that cannot be listed |
- * | `mirror/snapshot/<time>/…` | the image, as rows in the format of a mirrored snapshot, whose manifest is written last |
+ * | `mirror/snapshot/<time>/…` | a generation's image, as rows in the format of a mirrored snapshot, whose manifest is written last |
  *
  * The image has the rows `info` (JSON), `log` (a mirrored chunk), `state/<key>`, `wal/<node id>/<epoch>/<number>`, `table/<key>`, and
- * `objects/<key>` or `files/<key>` with the size of each copy.
+ * `objects/<key>` or `files/<key>` with the size of each copy. The members `keep` and `losses` of `info` are optional, and 0.4.0 ignores them.
  */
 import type { DatabaseDump, SnapshotRow } from "../../../io/sql/sql-store.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
@@ -39,8 +39,17 @@ export interface CopiedSegment {
   readonly bytes: Uint8Array;
 }
 
+/** Something that the cluster needed, but did not have intact. The image still lists it as an item if the archive has its copy. */
+export interface Loss {
+  /** Of the item, or of a table's directory. */
+  readonly key: string;
+  /** `absent` is a table that no generation has had either, and `accepted` is a loss that the operator has confirmed. */
+  readonly state: "lost" | "absent" | "accepted";
+  readonly message: string;
+}
+
 /** The state of a cluster at one moment. */
-export interface ClusterImage {
+export interface Image {
   readonly atMs: number;
   readonly database: DatabaseDump;
   readonly segments: readonly CopiedSegment[];
@@ -49,6 +58,15 @@ export interface ClusterImage {
   readonly tableFiles: readonly SnapshotRow[];
   /** The root in the URLs of the tables' files. */
   readonly filesRoot: string;
+  /** How many generations the archive keeps. @default 1 */
+  readonly keep?: number | undefined;
+  /** @default none */
+  readonly losses?: readonly Loss[] | undefined;
+}
+
+/** An image without its large parts. */
+export interface ImageOutline extends Pick<Image, "atMs" | "items" | "keep" | "losses"> {
+  readonly clusterIdentity: string;
 }
 
 export function backupRoot(clusterId: string): string {
@@ -59,18 +77,17 @@ export function backupKey(clusterId: string, { store, key }: Item): string {
   return `${backupRoot(clusterId)}/${store}/${store === "files" ? Bun.CryptoHasher.hash("sha256", key, "hex") : key}`;
 }
 
-/** Returns the manifest of the newest complete image, or null if there is none. */
-export async function findImage(store: ObjectStore, clusterId: string): ReturnType<typeof readSnapshotManifest> {
-  const [newest] = (await findMirror(store, backupRoot(clusterId))).snapshots;
-  return newest === undefined ? null : readSnapshotManifest(store, backupRoot(clusterId), newest);
+/** Returns the indexes of the complete images, newest first. */
+export async function listImages(store: ObjectStore, clusterId: string): Promise<readonly number[]> {
+  return (await findMirror(store, backupRoot(clusterId))).snapshots;
 }
 
 /** Resolves once the image has been read back. `index` must be above that of every earlier image. */
-export async function writeImage(store: ObjectStore, clusterId: string, index: number, image: ClusterImage): Promise<void> {
-  const { atMs, filesRoot, database } = image;
+export async function writeImage(store: ObjectStore, clusterId: string, index: number, image: Image): Promise<void> {
+  const { atMs, filesRoot, database, keep, losses } = image;
   const { clusterIdentity, snapshotHead, logRows } = database;
   const cluster = { clusterId: backupRoot(clusterId), clusterIdentity };
-  const info = { version: VERSION, atMs, filesRoot, snapshotHead: { ...snapshotHead, rowSum: String(snapshotHead.rowSum) } };
+  const info = { version: VERSION, atMs, filesRoot, snapshotHead: { ...snapshotHead, rowSum: String(snapshotHead.rowSum) }, keep, losses };
   const rows: SnapshotRow[] = [
     { key: "info", value: utf8Encoder.encode(JSON.stringify(info)) },
     { key: "log", value: encodeLogChunk(cluster, { rows: logRows, contiguousFrom: Math.max(1, snapshotHead.index) }) },
@@ -81,7 +98,8 @@ export async function writeImage(store: ObjectStore, clusterId: string, index: n
   ];
   const sum = new RowSum();
   const parts: SnapshotManifest["parts"][number][] = [];
-  let [start, sizeBytes] = [0, 0];
+  let start = 0;
+  let sizeBytes = 0;
   for (const [at, { key, value }] of rows.entries()) {
     sum.add(key, value);
     sizeBytes += key.length + value.length;
@@ -89,26 +107,27 @@ export async function writeImage(store: ObjectStore, clusterId: string, index: n
     const bytes = encodeSnapshotPart(cluster, index, parts.length, rows.slice(start, at + 1));
     await store.create(partKey(cluster.clusterId, index, parts.length), bytes);
     parts.push({ bytes: bytes.length, checksum: checksumOf(bytes) });
-    [start, sizeBytes] = [at + 1, 0];
+    start = at + 1;
+    sizeBytes = 0;
   }
   const manifest = { head: { index, rowId: clusterIdentity, rowCount: sum.rowCount, rowSum: sum.rowSum }, parts };
   await store.create(manifestKey(cluster.clusterId, index), encodeSnapshotManifest(cluster, manifest));
   await verifyMirroredSnapshot(store, cluster.clusterId, manifest);
 }
 
-/** Throws `settings` if there is no complete backup, and `corrupt` or `incompatible` if it cannot be read. */
-export async function readImage(store: ObjectStore, clusterId: string): Promise<ClusterImage> {
+/** Throws `corrupt` or `incompatible` if the image cannot be read. */
+export async function readImage(store: ObjectStore, clusterId: string, index: number): Promise<Image> {
   const root = backupRoot(clusterId);
-  const manifest = await findImage(store, clusterId);
+  const manifest = await readSnapshotManifest(store, root, index);
   if (manifest === null) {
-    const message = `${store.description} has no complete backup below ${root}/; check --from and --cluster-id`;
-    throw new PicoError("settings", message, { isStartup: true });
+    const where = manifestKey(root, index);
+    throw new PicoError("corrupt", `${where} has just been deleted from ${store.description}`, { where });
   }
   const byKind = Map.groupBy((await Array.fromAsync(mirroredRows(store, root, manifest))).flat(), ({ key }) => key.split("/", 1)[0]);
   const rowsOf = (kind: string): SnapshotRow[] =>
     (byKind.get(kind) ?? []).map(({ key, value }) => ({ key: key.slice(kind.length + 1), value }));
   const only = (kind: string): Uint8Array => rowsOf(kind)[0]?.value ?? new Uint8Array();
-  const { version, atMs, filesRoot, snapshotHead: head } = JSON.parse(Buffer.from(only("info")).toString());
+  const { version, atMs, filesRoot, snapshotHead: head, keep, losses } = JSON.parse(Buffer.from(only("info")).toString());
   if (version !== VERSION) {
     throw new PicoError("incompatible", `the backup has version ${version}, but this program reads ${VERSION}; upgrade PicoMQ`, {
       version,
@@ -123,5 +142,14 @@ export async function readImage(store: ObjectStore, clusterId: string): Promise<
   const items = (["objects", "files"] as const).flatMap((kind) =>
     rowsOf(kind).map(({ key, value }) => ({ store: kind, key, sizeBytes: Number(Buffer.from(value).toString()) })),
   );
-  return { atMs, database, segments, items, tableFiles: rowsOf("table"), filesRoot };
+  return { atMs, database, segments, items, tableFiles: rowsOf("table"), filesRoot, keep, losses };
+}
+
+/** Verifies the whole image, and throws as `readImage` does. */
+export async function readOutline(store: ObjectStore, clusterId: string, index: number): Promise<ImageOutline> {
+  return outlineOf(await readImage(store, clusterId, index));
+}
+
+export function outlineOf({ atMs, items, keep, losses, database }: Image): ImageOutline {
+  return { atMs, items, keep, losses, clusterIdentity: database.clusterIdentity };
 }

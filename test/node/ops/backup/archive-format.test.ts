@@ -2,12 +2,14 @@ import { expect, test } from "bun:test";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
 import { listAll } from "../../../../src/io/storage/object-store.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
-import { backupKey, type ClusterImage, readImage, writeImage } from "../../../../src/node/ops/backup/cluster-format.ts";
+import { partKey } from "../../../../src/metadata/mirror/object-format.ts";
+import { decodeSnapshotPart } from "../../../../src/metadata/mirror/snapshot-format.ts";
+import { backupKey, type Image, listImages, readImage, writeImage } from "../../../../src/node/ops/backup/archive-format.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
 const name = { nodeId: -1, nodeEpoch: 7 };
 const rowId = "1".repeat(32);
-const IMAGE: ClusterImage = {
+const IMAGE: Image = {
   atMs: 1000,
   database: {
     clusterIdentity: "a".repeat(32),
@@ -36,15 +38,25 @@ test("the keys and bytes of version 1 do not change", async () => {
       "c.backup/files/ee32ace89a54bbec5d9dec27130269d2b6285d8027440941d7414f318da0188a",
     ]
   `);
-  expect(await readImage(store, "c")).toEqual(IMAGE);
+  expect(await readImage(store, "c", 1000)).toEqual(IMAGE);
 });
 
-test("an image of several parts replaces the previous one only once its manifest is there", async () => {
+test("the number of generations and the losses keep their stored names", async () => {
+  const store = new MemoryObjectStore(new ManualClock());
+  const image: Image = { ...IMAGE, keep: 7, losses: [{ key: "k", state: "accepted", message: "m" }] };
+  await writeImage(store, "c", 1, image);
+  const part = decodeSnapshotPart((await store.read(partKey("c.backup", 1, 0))) ?? new Uint8Array(), "c.backup", 1, 0);
+  expect(Buffer.from(part[0]?.value ?? []).toString()).toEndWith('"keep":7,"losses":[{"key":"k","state":"accepted","message":"m"}]}');
+  expect(await readImage(store, "c", 1)).toEqual(image);
+});
+
+test("an image of several parts counts only once its manifest is there", async () => {
   const store = new MemoryObjectStore(new ManualClock());
   const large = { ...IMAGE, segments: [1, 2, 3].map((number) => ({ name, number, bytes: new Uint8Array(5 * MIB).fill(number) })) };
   await writeImage(store, "c", 1, IMAGE);
   await writeImage(store, "c", 2, large);
-  expect(await readImage(store, "c")).toEqual(large);
+  expect(await readImage(store, "c", 2)).toEqual(large);
+  expect(await listImages(store, "c")).toEqual([2, 1]);
   await store.delete(["c.backup/mirror/snapshot/0000000000000002/manifest"]);
-  expect(await readImage(store, "c")).toEqual(IMAGE);
+  expect(await listImages(store, "c")).toEqual([1]);
 });

@@ -1,7 +1,8 @@
-/** Both ends of copying a local WAL: reading one that its node may be writing, and writing one that is not in use yet. */
+/** Reads a local WAL that its node may be writing, or that is on a read-only volume. */
 import { decodeSegment, describeSegment } from "../../../engine/wal/segment-format.ts";
 import { LocalDiskWal } from "../../../engine/wal/stores/local.ts";
 import { FsWalDirectory } from "../../../io/storage/file/fs-wal-directory.ts";
+import { statPath } from "../../../io/storage/file/path-info.ts";
 import type { WalDirectory, WalFile } from "../../../io/storage/file/wal-directory.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
@@ -45,11 +46,6 @@ export class WalSource {
   async isPresent(): Promise<boolean> {
     const registrations = await this.#wal.registrations();
     return registrations.some((name) => sameRegistration(name, this.#registration));
-  }
-
-  /** How many segments were found. */
-  get count(): number {
-    return this.#numbers.size;
   }
 
   /** Returns the segment, or null if it is missing or corrupt. */
@@ -115,44 +111,26 @@ export class WalSource {
   }
 }
 
-/**
- * Wraps a directory so that files are synced only when closed. A copy promises nothing until it is complete, and a sync per segment
- * would make the copy slower than the node's upload.
- */
-export function lateSyncDirectory(directory: WalDirectory): WalDirectory {
-  const late = (file: WalFile): WalFile => ({
-    name: file.name,
-    sizeBytes: file.sizeBytes,
-    write: (parts, position) => file.write(parts, position),
-    sync: async () => {},
-    read: (position, length) => file.read(position, length),
-    close: async () => {
-      await file.sync();
-      await file.close();
-    },
-  });
-  return {
-    path: directory.path,
-    lock: () => directory.lock(),
-    unlock: () => directory.unlock(),
-    list: () => directory.list(),
-    open: async (name) => late(await directory.open(name)),
-    create: async (name, sizeBytes) => late(await directory.create(name, sizeBytes)),
-    remove: (name) => directory.remove(name),
-  };
-}
-
 /** A read-only view of a directory that another process may have locked. */
-function readOnlyDirectory(directory: WalDirectory): WalDirectory {
-  const rejectWrite = async (): Promise<never> => {
+function readOnlyDirectory(directory: FsWalDirectory): WalDirectory {
+  const rejectWrite = (): never => {
     throw new PicoError("storage_failed", `${directory.path} is opened read-only`, { path: directory.path });
   };
+  const readOnlyFile = (file: WalFile): WalFile => ({
+    name: file.name,
+    sizeBytes: file.sizeBytes,
+    write: rejectWrite,
+    // Only the copy of what is read has to be durable.
+    sync: async () => {},
+    read: (position, length, buffer) => file.read(position, length, buffer),
+    close: () => file.close(),
+  });
   return {
     path: directory.path,
     lock: async () => {},
     unlock: async () => {},
-    list: () => directory.list(),
-    open: (name) => directory.open(name),
+    list: async () => ((await statPath(directory.path)) === null ? [] : directory.list()),
+    open: async (name) => readOnlyFile(await directory.open(name, "r")),
     create: rejectWrite,
     remove: rejectWrite,
   };

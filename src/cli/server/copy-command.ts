@@ -1,0 +1,77 @@
+/** What `pico backup` and `pico restore --from` share: their locations, their progress and their report. */
+import { utf8Encoder } from "../../lib/bytes.ts";
+import { formatBytes, formatCount } from "../../lib/format-count.ts";
+import { createLogger, type Logger } from "../../lib/telemetry/log.ts";
+import { type CopyReport, formatMoment } from "../../node/ops/backup/report.ts";
+import type { CopyDeps, CopyProgress, Setup } from "../../node/ops/backup/setup.ts";
+import type { CommandCall } from "../framework/command-definition.ts";
+import type { ProgramProcess } from "../framework/program-process.ts";
+import { ProgressLine } from "../framework/progress-line.ts";
+import { toOutputLines } from "../framework/terminal-text.ts";
+import { readStorageLocations, readStoreRoot } from "./serve-settings.ts";
+
+/** How often the progress is logged if stderr is not a terminal, as in a nightly job. */
+const LOGGED_PROGRESS_INTERVAL_MS = 10_000;
+const PROBLEMS_SHOWN_MAX = 100;
+const STEP_TEXTS = { metadata: "copying the metadata", wal: "copying the WAL", database: "writing the database" } as const;
+
+export function readSetup({ values, self }: CommandCall): Setup {
+  return { ...readStorageLocations(values, self.workingDirectory), files: readStoreRoot(values, "--files", self.workingDirectory) };
+}
+
+export function logToStderr(self: ProgramProcess, level: "info" | "warn" = "warn"): Logger {
+  return createLogger({ level, format: self.isErrorsTerminal ? "text" : "json", destination: self.errors, clock: self.clock });
+}
+
+export async function withProgress<Result>(
+  self: ProgramProcess,
+  clusterId: string,
+  run: (deps: CopyDeps) => Promise<Result>,
+): Promise<Result> {
+  const { clock, random } = self;
+  const line = new ProgressLine(self);
+  const progressLog = logToStderr(self, "info");
+  let quietSinceMs = clock.monotonicMs();
+  const onProgress = (progress: CopyProgress): void => {
+    line.show(() => describeProgress(progress));
+    const nowMs = clock.monotonicMs();
+    const isPartlyDone = "doneBytes" in progress && progress.doneBytes > 0 && progress.doneBytes < progress.totalBytes;
+    if (isPartlyDone && nowMs - quietSinceMs < LOGGED_PROGRESS_INTERVAL_MS) return;
+    quietSinceMs = nowMs;
+    if (isPartlyDone && !self.isErrorsTerminal) progressLog.info(describeProgress(progress));
+  };
+  try {
+    return await run({ clusterId, clock, random, log: logToStderr(self), onProgress });
+  } finally {
+    line.clear();
+  }
+}
+
+function describeProgress(progress: CopyProgress): string {
+  if (!("doneBytes" in progress)) return STEP_TEXTS[progress.step];
+  return `${progress.step} objects: ${formatBytes(progress.doneBytes)} of ${formatBytes(progress.totalBytes)}`;
+}
+
+export function describeCopy(verb: "backed up" | "restored", report: CopyReport): string[] {
+  const { atMs, streams, walSegments, objects, objectBytes, copiedBytes } = report;
+  const sizes = `${formatBytes(objectBytes)}, ${formatBytes(copiedBytes)} copied`;
+  return [
+    `${verb} the cluster as of ${formatMoment(atMs)}`,
+    `${formatCount(streams, "stream")}, ${formatCount(walSegments, "WAL segment")}, ${formatCount(objects, "object")} (${sizes})`,
+  ];
+}
+
+export function printLines(self: ProgramProcess, lines: readonly string[]): Promise<void> {
+  return self.output.write(toOutputLines(utf8Encoder.encode(`${lines.join("\n")}\n`), self.isOutputTerminal));
+}
+
+export function printWarnings(self: ProgramProcess, warnings: readonly string[]): void {
+  const log = logToStderr(self);
+  for (const warning of abridged(warnings)) log.warn(warning);
+}
+
+/** A bucket that was emptied by mistake has a problem for each of its objects. */
+export function abridged(problems: readonly string[]): readonly string[] {
+  const hiddenCount = problems.length - PROBLEMS_SHOWN_MAX;
+  return hiddenCount > 0 ? [...problems.slice(0, PROBLEMS_SHOWN_MAX), `and ${hiddenCount} more`] : problems;
+}

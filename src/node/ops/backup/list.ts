@@ -1,0 +1,42 @@
+/** Describes the generations of an archive. It needs nothing but the archive. */
+import type { StorageSettings } from "../../config/settings.ts";
+import { Archive, type Generation, isReadable, itemsOf, type UnreadableGeneration } from "./archive.ts";
+import { bytesOf, forEachItem } from "./item-copy.ts";
+import { dataDirectoryAt, noBackup } from "./place.ts";
+import { type CopyDeps, openStore, unusableLocation } from "./setup.ts";
+
+export interface GenerationStatus {
+  readonly atMs: number;
+  readonly objects: number;
+  readonly objectBytes: number;
+  /** What is missing or damaged in the archive. */
+  readonly faults: readonly string[];
+  /** What the cluster lacked at that time, unless `--force` accepted it. */
+  readonly losses: readonly string[];
+}
+
+/** Returns at least one generation, newest first. With `isVerifying` it reads every copy; otherwise it compares their sizes. */
+export async function listGenerations(deps: CopyDeps, place: StorageSettings, isVerifying: boolean): Promise<GenerationStatus[]> {
+  const directory = await dataDirectoryAt(place, deps.clusterId);
+  if (directory !== null) {
+    const remedy = "check it by restoring it with pico restore --from, or back up to another place with --keep";
+    throw unusableLocation(`${directory} is a data directory, which has no generations; ${remedy}`);
+  }
+  await using opened = new AsyncDisposableStack();
+  const archive = await Archive.open(await openStore(deps, place, { isReadOnly: true }, opened), deps.clusterId);
+  if (archive.generations.length === 0) throw noBackup(archive.store, deps.clusterId, "--to");
+  if (isVerifying) await forEachItem(deps, "verifying", itemsOf(archive.generations), (task) => archive.verify(task));
+  return archive.generations.map((generation) => statusOf(archive, generation));
+}
+
+export function statusOf(archive: Archive, generation: Generation | UnreadableGeneration): GenerationStatus {
+  if (!isReadable(generation)) return { atMs: generation.index, objects: 0, objectBytes: 0, faults: [generation.error], losses: [] };
+  const { atMs, items, losses = [] } = generation;
+  return {
+    atMs,
+    objects: items.length,
+    objectBytes: bytesOf(items),
+    faults: items.flatMap((item) => archive.faultOf(item)?.message ?? []),
+    losses: losses.filter(({ state }) => state !== "accepted").map(({ message }) => message),
+  };
+}

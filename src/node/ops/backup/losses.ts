@@ -1,0 +1,52 @@
+/** Finds what a cluster has lost, by comparing it with the generations in its archive. */
+import { type Archive, isReadable } from "./archive.ts";
+import type { Item, Loss } from "./archive-format.ts";
+import { findLostPayloads } from "./lost-payloads.ts";
+import type { CopiedSetup } from "./rounds.ts";
+import type { CopyDeps } from "./setup.ts";
+import type { Source } from "./source.ts";
+
+export interface Losses {
+  readonly losses: readonly Loss[];
+  /** Payloads that only the archive still has, and that the new generation may need. */
+  readonly keptPayloads: readonly Item[];
+}
+
+/** With `isForced`, every loss is accepted. It stays so in later generations, until it is repaired. */
+export async function findLosses(
+  deps: CopyDeps,
+  source: Source,
+  archive: Archive,
+  copied: CopiedSetup,
+  isForced: boolean,
+): Promise<Losses> {
+  const generations = archive.generations.filter(isReadable);
+  const [previous] = generations;
+  const previousLosses = new Map(previous?.losses?.map((loss) => [loss.key, loss]));
+  const losses: Loss[] = [];
+  const add = (key: string, state: Loss["state"], message: string): void => {
+    const isAccepted = isForced || previousLosses.get(key)?.state === "accepted";
+    losses.push({ key, state: isAccepted ? "accepted" : state, message });
+  };
+  const hasCopy = (item: Item): boolean => archive.faultOf(item) === null;
+  const addItem = (item: Item, problem: string): void => {
+    const { store, key } = archive.addressOf(item);
+    add(item.key, "lost", hasCopy(item) ? `${problem}; put back its copy, ${store.description}/${key}` : problem);
+  };
+
+  for (const { item, fault } of copied.faultyItems) addItem(item, fault.message);
+  for (const { key, isAbsent, message } of copied.unreadableTables) {
+    const isInTable = (other: string): boolean => other.startsWith(`${key}/`);
+    const wasBackedUp = archive.recordedItems.keys().some(isInTable);
+    add(key, isAbsent && !wasBackedUp ? "absent" : "lost", message);
+  }
+
+  const vanishedKeys = new Set([...(previous?.items ?? []).map(({ key }) => key), ...previousLosses.keys()]);
+  for (const { key } of [...copied.image.items, ...losses]) vanishedKeys.delete(key);
+  const { lost, undecided } = await findLostPayloads(deps, source.objects, copied, vanishedKeys);
+  for (const item of lost) addItem(item, `the payload ${item.key} is missing from ${source.objects.description}`);
+  // The next backup decides about these. Until then they keep their copies, and any earlier result.
+  for (const loss of undecided.flatMap((key) => previousLosses.get(key) ?? [])) add(loss.key, loss.state, loss.message);
+  const undecidedItems = undecided.flatMap((key) => archive.recordedItems.get(key) ?? []);
+  return { losses, keptPayloads: [...lost, ...undecidedItems].filter(hasCopy) };
+}

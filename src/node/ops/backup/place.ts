@@ -1,0 +1,21 @@
+/** Finds out what the directory or bucket of `--to` or `--from` holds. */
+import { listDirectory } from "../../../io/storage/file/path-info.ts";
+import type { ObjectStore } from "../../../io/storage/object-store.ts";
+import type { StorageSettings } from "../../config/settings.ts";
+import { backupRoot } from "./archive-format.ts";
+import { DATABASE_FILE_NAME, unusableLocation } from "./setup.ts";
+
+/** An interrupted first backup counts too. */
+export async function holdsArchive(directory: string, clusterId: string): Promise<boolean> {
+  return (await listDirectory(directory)).includes(backupRoot(clusterId));
+}
+
+/** Returns the path if the place is a data directory, and otherwise null. */
+export async function dataDirectoryAt(place: StorageSettings, clusterId: string): Promise<string | null> {
+  if (place.kind !== "file" || (await holdsArchive(place.directory, clusterId))) return null;
+  return (await listDirectory(place.directory)).includes(DATABASE_FILE_NAME) ? place.directory : null;
+}
+
+export function noBackup({ description }: Pick<ObjectStore, "description">, clusterId: string, flag: string): Error {
+  return unusableLocation(`${description} has no complete backup below ${backupRoot(clusterId)}/; check ${flag} and --cluster-id`);
+}

@@ -1,0 +1,34 @@
+/** What a backup or a restore reports. */
+import type { View } from "../../../metadata/state/view.ts";
+import type { Image } from "./archive-format.ts";
+import { bytesOf } from "./item-copy.ts";
+
+/** `pico restore --json` prints these fields. */
+export interface CopyReport {
+  /** The moment of the backup, by the database's clock. */
+  readonly atMs: number;
+  readonly streams: number;
+  readonly walSegments: number;
+  /** Data objects, payloads and files of tables. */
+  readonly objects: number;
+  readonly objectBytes: number;
+  /** The part that the destination did not have yet. */
+  readonly copiedBytes: number;
+  readonly warnings: readonly string[];
+}
+
+export function reportOf({ atMs, segments, items }: Image, view: View, copiedBytes: number, warnings: readonly string[]): CopyReport {
+  const counts = { streams: view.streamCount, walSegments: segments.length, objects: items.length };
+  return { atMs, ...counts, objectBytes: bytesOf(items), copiedBytes, warnings };
+}
+
+/** Gives the first of several problems, and the number of the others. */
+export function summarize(problems: readonly string[]): string {
+  const [first = ""] = problems;
+  return problems.length > 1 ? `${first} (and ${problems.length - 1} more)` : first;
+}
+
+/** The form that `pico restore --at` takes. */
+export function formatMoment(atMs: number): string {
+  return new Date(atMs).toISOString();
+}

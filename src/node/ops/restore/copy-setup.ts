@@ -1,0 +1,104 @@
+/** Copies one setup straight into an empty one. That is both a backup to a data directory and a restore from one. */
+import { join } from "node:path";
+import { isTombstone } from "../../../engine/wal/segment-format.ts";
+import { durableMkdir } from "../../../io/storage/file/durable-mkdir.ts";
+import { withFileErrors } from "../../../io/storage/file/errors.ts";
+import { listDirectory } from "../../../io/storage/file/path-info.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { objectPrefix } from "../../../metadata/state/entries.ts";
+import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
+import type { Item } from "../backup/archive-format.ts";
+import { bytesOf } from "../backup/item-copy.ts";
+import { type CopyReport, reportOf, summarize } from "../backup/report.ts";
+import { type CopiedSetup, copyInRounds, originalOf } from "../backup/rounds.ts";
+import { type CopyDeps, DATABASE_FILE_NAME, type Setup, setupIn, unusableLocation } from "../backup/setup.ts";
+import { openSource } from "../backup/source.ts";
+import { lockPathOf } from "./database-file.ts";
+import { EmptySetup, type FillOptions } from "./empty-setup.ts";
+
+export interface Total {
+  readonly count: number;
+  readonly bytes: number;
+}
+
+/** Describes the source at the moment of the copy. */
+export interface SourceSummary {
+  /** The node that was running, or 1. */
+  readonly nodeId: number;
+  /** The index of the command log, the time of that row, and the state hash there (16 hex digits). */
+  readonly appliedIndex: number;
+  readonly appliedAtMs: number;
+  readonly stateHash: string;
+  readonly dataObjects: Total;
+  readonly segments: Total;
+  readonly payloads: Total;
+  readonly tableFiles: Total;
+}
+
+export interface SetupCopy {
+  /** Each of its warnings names something that the copy lacks. */
+  readonly report: CopyReport;
+  readonly summary: SourceSummary;
+}
+
+/** A file system, a file manager or a failed backup may leave these in a directory that is otherwise empty. */
+const IGNORED_NAMES = ["lost+found", ".DS_Store", "~temporary"];
+
+/** `directory` must be missing or empty, or hold an interrupted backup. Throws as `copySetup` does. */
+export async function backUpToDirectory(deps: CopyDeps, setup: Setup, directory: string, options: FillOptions): Promise<SetupCopy> {
+  const names = await listDirectory(directory);
+  const isInterrupted = names.includes(lockPathOf(DATABASE_FILE_NAME)) && !names.includes(DATABASE_FILE_NAME);
+  if (!isInterrupted && names.some((name) => !IGNORED_NAMES.includes(name))) {
+    const hint = names.includes(DATABASE_FILE_NAME) ? ". To back up to one place repeatedly, start there with --keep" : "";
+    throw unusableLocation(`--to ${directory} is not empty; choose a new or empty directory${hint}`);
+  }
+  const copy = await copySetup(deps, setup, setupIn(directory, deps.clusterId), options);
+  // Earlier releases recognize a data directory by all three of its parts.
+  await withFileErrors("create", directory, () => durableMkdir(join(directory, "wal")));
+  return copy;
+}
+
+/** Throws `corrupt` if the source lacks data, unless `isForced`. Also throws as `copyInRounds` and `EmptySetup.open` do. */
+export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options: FillOptions): Promise<SetupCopy> {
+  await using opened = new AsyncDisposableStack();
+  const source = await openSource(deps, from, opened);
+  const destination = await EmptySetup.open(deps, to, options, opened);
+  const copied = await copyInRounds(deps, source, destination, opened);
+  const { image, copy, faultyItems, unreadableTables } = copied;
+
+  const uncopied = faultyItems.filter(({ hasCopy }) => !hasCopy);
+  const brokenTables = unreadableTables.filter(({ isAbsent }) => !isAbsent);
+  const problems = [...uncopied.map(({ fault }) => fault.message), ...brokenTables.map(({ message }) => message)];
+  if (problems.length > 0 && !options.isForced) {
+    const message = `the copy is unfinished: ${summarize(problems)}; repair that and repeat the command, or add --force to copy the rest`;
+    throw new PicoError("corrupt", message, { where: source.objects.description });
+  }
+  for (const { item } of uncopied) await destination.salvage(item, originalOf(source, item));
+
+  // The data directories that 0.4.0 and earlier releases wrote have no tables.
+  const warnings = [...problems, ...unreadableTables.filter(({ isAbsent }) => isAbsent).map(({ message }) => message)];
+  const report = reportOf(image, copy.metadata.view, destination.copiedBytes, warnings);
+  const summary = summaryOf(deps.clusterId, copied);
+  await destination.finish(image, copy);
+  return { report, summary };
+}
+
+function summaryOf(clusterId: string, { image, copy: { metadata } }: CopiedSetup): SourceSummary {
+  const totalOf = (isCounted: (item: Item) => boolean): Total => {
+    const items = image.items.filter(isCounted);
+    return { count: items.length, bytes: bytesOf(items) };
+  };
+  const [running] = metadata.view.unendedRegistrations();
+  const { index, rowSum } = metadata.stateHash();
+  const segments = image.segments.filter(({ bytes }) => !isTombstone(bytes));
+  return {
+    nodeId: running?.name.nodeId ?? 1,
+    appliedIndex: index,
+    appliedAtMs: image.database.logRows.at(-1)?.atMs ?? image.atMs,
+    stateHash: rowSum.toString(16).padStart(16, "0"),
+    dataObjects: totalOf(({ key }) => key.startsWith(objectPrefix(clusterId))),
+    segments: { count: segments.length, bytes: segments.reduce((sum, { bytes }) => sum + bytes.length, 0) },
+    payloads: totalOf(({ key }) => key.startsWith(payloadsPrefix(clusterId))),
+    tableFiles: totalOf(({ store }) => store === "files"),
+  };
+}

@@ -1,0 +1,179 @@
+/**
+ * Fills an empty setup. Two clusters on one store, WAL or table would delete each other's data, so it refuses any that is in use.
+ *
+ * The database is written last, and atomically. Until then no node starts on the copied objects, and an interrupted copy can be
+ * repeated. A *claim* in the object store shows that the objects there are those of such a copy, and so may be reused or deleted.
+ */
+import { parseWalFileName } from "../../../engine/wal/stores/local-file-format.ts";
+import type { DatabaseDump } from "../../../io/sql/sql-store.ts";
+import { listDirectory } from "../../../io/storage/file/path-info.ts";
+import { deleteAll, type ReplacingStore } from "../../../io/storage/object-store.ts";
+import { assert } from "../../../lib/assert.ts";
+import { decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
+import { messageOf } from "../../../lib/errors.ts";
+import { objectPrefix } from "../../../metadata/state/entries.ts";
+import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
+import type { FileStore } from "../../../services/export/file-service.ts";
+import { LazyFileStore } from "../../backends/file-store.ts";
+import type { Image, Item } from "../backup/archive-format.ts";
+import { listSizes } from "../backup/contents.ts";
+import { importDump, type LoadedDump } from "../backup/dump.ts";
+import { type Address, copyItem, type Fault, forEachItem, type ItemTask } from "../backup/item-copy.ts";
+import type { Destination } from "../backup/rounds.ts";
+import { type CopyDeps, filesRootOf, inMemory, openRemoteWal, openStore, type Setup, unusableLocation } from "../backup/setup.ts";
+import { NewDatabaseFile } from "./database-file.ts";
+import { recoverNodes } from "./recover-nodes.ts";
+
+export interface FillOptions {
+  /** Goes on without data that is missing, and takes tables that `--files` already has back to the backup. */
+  readonly isForced: boolean;
+  /** Reads each copy again. */
+  readonly isVerifying: boolean;
+}
+
+interface Stores {
+  readonly objects: ReplacingStore;
+  readonly files: FileStore;
+  readonly writeDatabase: (dump: DatabaseDump) => Promise<void>;
+}
+
+export class EmptySetup implements Destination {
+  copiedBytes = 0;
+  /** The files of tables that this process has added. Any others may be in use. */
+  readonly #addedFiles = new Set<string>();
+  readonly #salvagedKeys = new Set<string>();
+
+  private constructor(
+    private readonly deps: CopyDeps,
+    private readonly setup: Setup,
+    private readonly options: FillOptions,
+    private readonly stores: Stores,
+    /** The size of everything in the object store, and of the files of tables that `has` found, by key. */
+    private readonly sizes: Readonly<Record<Item["store"], Map<string, number>>>,
+  ) {}
+
+  /** `opened` closes the setup. Throws `settings` if a part of it is in use, and `locked` while another process fills its SQLite file. */
+  static async open(deps: CopyDeps, setup: Setup, options: FillOptions, opened: AsyncDisposableStack): Promise<EmptySetup> {
+    const writeDatabase = await openEmptyDatabase(deps, setup, opened);
+    const objects = await openStore(deps, setup.storage, { isReadOnly: false }, opened);
+    const sizes = await listSizes(objects, `${deps.clusterId}/`);
+    assertStoreUnused(deps.clusterId, objects, sizes);
+    await assertWalUnused(deps, setup, opened);
+    const files = opened.adopt(new LazyFileStore(filesRootOf(setup), deps.log), (store) => store.close());
+    return new EmptySetup(deps, setup, options, { objects, files, writeDatabase }, { objects: sizes, files: new Map() });
+  }
+
+  async begin({ tableFiles }: Pick<Image, "tableFiles">): Promise<void> {
+    const { objects, files } = this.stores;
+    const key = claimKey(this.deps.clusterId);
+    const claim = `A restore is filling this store, with its tables in ${files.description}\n`;
+    const isRepeated = decodeUtf8((await objects.read(key)) ?? new Uint8Array()) === claim;
+    // The default root belongs to the object store, which is not in use.
+    if (!isRepeated && !this.options.isForced && this.setup.files !== undefined) await assertTablesAbsent(files, tableFiles);
+    await objects.replace(key, utf8Encoder.encode(claim));
+  }
+
+  async has({ store, key, sizeBytes }: Item): Promise<boolean> {
+    // The keys of tables may have characters that cannot be listed.
+    const foundBytes = store === "files" ? await this.stores.files.size(key) : null;
+    if (foundBytes !== null) this.sizes.files.set(key, foundBytes);
+    return this.sizes[store].get(key) === sizeBytes && !this.options.isVerifying;
+  }
+
+  async copy(task: ItemTask, from: Address): Promise<Fault | null> {
+    const { store, key, sizeBytes } = task.item;
+    const replaces = this.sizes[store].has(key);
+    const fault = await copyItem(task, from, { store: this.stores[store], key }, { replaces, isVerifying: this.options.isVerifying });
+    if (fault !== null) return fault;
+    this.sizes[store].set(key, sizeBytes);
+    if (store === "files" && !replaces) this.#addedFiles.add(key);
+    this.copiedBytes += sizeBytes;
+    return null;
+  }
+
+  /** Copies a damaged data object as it is. Each of its blocks has a checksum, so nodes can still serve the intact ones. */
+  async salvage({ key }: Item, from: Address): Promise<void> {
+    const bytes = key.startsWith(objectPrefix(this.deps.clusterId)) ? await from.store.read(from.key) : null;
+    if (bytes === null) return;
+    await this.stores.objects.replace(key, bytes);
+    this.#salvagedKeys.add(key);
+  }
+
+  /** Call this once the image's items are copied. `copy` is the image's database, and is changed. Nodes can start afterwards. */
+  async finish(image: Image, copy: LoadedDump): Promise<void> {
+    const { deps, stores, options } = this;
+    for (const { key, value } of image.tableFiles) {
+      // A later hint stays, because the committer finds the versions to discard by it.
+      if (key.endsWith(".json")) await stores.files.replace(key, value);
+      else await stores.files.create(key, value);
+    }
+    const recovered = await recoverNodes(deps, copy.metadata, image.segments);
+    const recoveredItems = Array.from(await listSizes(recovered, ""), ([key, sizeBytes]): Item => ({ store: "objects", key, sizeBytes }));
+    await forEachItem(deps, "copying", recoveredItems, async (task) => {
+      const { key } = task.item;
+      const fault = await copyItem(task, { store: recovered, key }, { store: stores.objects, key }, { ...options, replaces: false });
+      assert(fault === null, "a data object that was just built is intact");
+    });
+    deps.onProgress({ step: "database" });
+    await stores.writeDatabase(await copy.toDump());
+    await this.#deleteUnused([...image.items, ...recoveredItems]).catch((error: unknown) => {
+      deps.log.warn(`the copy is complete, but has unused objects: ${messageOf(error)}`);
+    });
+  }
+
+  /** These come from an interrupted copy, or were replaced in the source during this one. */
+  async #deleteUnused(items: readonly Item[]): Promise<void> {
+    const used = new Set(items.map(({ key }) => key)).union(this.#salvagedKeys);
+    const objectKeys = new Set([claimKey(this.deps.clusterId), ...this.sizes.objects.keys()]);
+    await deleteAll(this.stores.objects, [...objectKeys.difference(used)]);
+    await deleteAll(this.stores.files, [...this.#addedFiles.difference(used)]);
+  }
+}
+
+/** Nodes of every release ignore the keys below `probe/`. */
+function claimKey(clusterId: string): string {
+  return `${clusterId}/probe/restore`;
+}
+
+async function openEmptyDatabase(deps: CopyDeps, { metadata }: Setup, opened: AsyncDisposableStack): Promise<Stores["writeDatabase"]> {
+  if (metadata.kind === "sqlite-memory") throw inMemory("the metadata");
+  if (metadata.kind === "postgres") {
+    const { restorePostgres } = await import("../../../io/sql/postgres/dump.ts");
+    await restorePostgres(metadata.config, deps.clock, null);
+    return (dump) => restorePostgres(metadata.config, deps.clock, dump);
+  }
+  const file = opened.use(await NewDatabaseFile.lock(metadata.path));
+  return async (dump) => {
+    const sql = await file.open(deps);
+    await importDump(sql, dump).finally(() => sql.close());
+    await file.publish();
+  };
+}
+
+function assertStoreUnused(clusterId: string, objects: ReplacingStore, sizes: ReadonlyMap<string, number>): void {
+  const allowed = [`${clusterId}/probe/`];
+  if (sizes.has(claimKey(clusterId))) allowed.push(objectPrefix(clusterId), payloadsPrefix(clusterId));
+  const other = sizes.keys().find((key) => !allowed.some((prefix) => key.startsWith(prefix)));
+  if (other !== undefined) throw inUse(`${objects.description}, which holds ${other}`, "--storage");
+}
+
+async function assertWalUnused(deps: CopyDeps, setup: Setup, opened: AsyncDisposableStack): Promise<void> {
+  const { wal } = setup;
+  if (wal.kind === "local" && (await listDirectory(wal.directory)).some((name) => parseWalFileName(name) !== null)) {
+    throw inUse(wal.directory, "--wal");
+  }
+  const remote = await openRemoteWal(deps, setup, opened);
+  if (remote !== null && (await remote.registrations()).length > 0) throw inUse(remote.description, "--wal");
+}
+
+async function assertTablesAbsent(files: FileStore, tableFiles: Image["tableFiles"]): Promise<void> {
+  for (const { key } of tableFiles) {
+    if ((await files.size(key)) === null) continue;
+    const remedy = "choose another --files. If no cluster writes there any more, --force takes its tables back to the backup";
+    throw unusableLocation(`${files.description} already holds ${key}; ${remedy}`);
+  }
+}
+
+function inUse(location: string, flag: string): Error {
+  return unusableLocation(`a cluster has used ${location}; give ${flag} an empty location`);
+}

@@ -1,0 +1,115 @@
+/** Restores a generation of an archive, or a data directory, into an empty setup. It changes nothing in the backup. */
+import { join } from "node:path";
+import { ReadOnlySqliteSource } from "../../../io/sql/sqlite/read-only-source.ts";
+import type { ObjectStore } from "../../../io/storage/object-store.ts";
+import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
+import type { StorageSettings } from "../../config/settings.ts";
+import { backupKey, type Image, listImages, readImage, readOutline } from "../backup/archive-format.ts";
+import { LoadedDump } from "../backup/dump.ts";
+import { forEachItem } from "../backup/item-copy.ts";
+import { dataDirectoryAt, noBackup } from "../backup/place.ts";
+import { type CopyReport, formatMoment, reportOf, summarize } from "../backup/report.ts";
+import { type CopyDeps, DATABASE_FILE_NAME, openStore, type Setup, setupIn, unusableLocation } from "../backup/setup.ts";
+import { copySetup } from "./copy-setup.ts";
+import { EmptySetup } from "./empty-setup.ts";
+
+const OTHER_GENERATION = "choose another generation with --at (pico backup --list shows them)";
+
+export interface FromBackupOptions {
+  /** Selects the newest generation that is not later than this. Null for the newest of all. */
+  readonly atMs: number | null;
+  readonly isForced: boolean;
+}
+
+/** Throws `settings` if there is no backup or if the setup is in use, and `corrupt` if the backup lacks data, unless `isForced`. */
+export async function restoreFromBackup(
+  deps: CopyDeps,
+  place: StorageSettings,
+  setup: Setup,
+  options: FromBackupOptions,
+): Promise<CopyReport> {
+  const directory = await dataDirectoryAt(place, deps.clusterId);
+  return directory === null ? restoreArchive(deps, place, setup, options) : restoreDirectory(deps, directory, setup, options);
+}
+
+async function restoreDirectory(
+  deps: CopyDeps,
+  directory: string,
+  setup: Setup,
+  { atMs, isForced }: FromBackupOptions,
+): Promise<CopyReport> {
+  if (atMs !== null) throw unusableLocation(`${directory} is a data directory, which has no generations; leave out --at`);
+  const { report, summary } = await copySetup(deps, setupIn(directory, deps.clusterId), setup, { isForced, isVerifying: false });
+  const warnings = [...report.warnings];
+  if (new ReadOnlySqliteSource(join(directory, DATABASE_FILE_NAME)).isInUse) {
+    warnings.push(`a node may still be running on ${directory}; what it acknowledges from now on is not in the copy`);
+  }
+  return { ...report, atMs: summary.appliedAtMs, warnings };
+}
+
+async function restoreArchive(
+  deps: CopyDeps,
+  place: StorageSettings,
+  setup: Setup,
+  { atMs, isForced }: FromBackupOptions,
+): Promise<CopyReport> {
+  const { clusterId } = deps;
+  await using opened = new AsyncDisposableStack();
+  const store = await openStore(deps, place, { isReadOnly: true }, opened);
+  deps.onProgress({ step: "metadata" });
+  const image = await readGeneration(store, clusterId, atMs);
+  const assertComplete = (problems: readonly string[]): void => {
+    if (problems.length === 0 || isForced) return;
+    const problem = `data is missing from the backup of ${formatMoment(image.atMs)}: ${summarize(problems)}`;
+    const message = `not restored: ${problem}. Either ${OTHER_GENERATION}, or pass --force to restore the rest`;
+    throw new PicoError("corrupt", message, { where: store.description });
+  };
+  const copiedKeys = new Set(image.items.map(({ key }) => key));
+  const losses = (image.losses ?? []).filter(({ key }) => !copiedKeys.has(key));
+  assertComplete(losses.filter(({ state }) => state === "lost").map(({ message }) => message));
+
+  const copy = opened.use(await LoadedDump.open(deps, image.database));
+  const destination = await EmptySetup.open(deps, setup, { isForced, isVerifying: false }, opened);
+  await destination.begin(image);
+  const faults: string[] = [];
+  await forEachItem(deps, "copying", image.items, async (task) => {
+    if (await destination.has(task.item)) return;
+    const from = { store, key: backupKey(clusterId, task.item) };
+    const fault = await destination.copy(task, from);
+    if (fault === null) return;
+    faults.push(fault.message);
+    if (isForced) await destination.salvage(task.item, from);
+  });
+  assertComplete(faults);
+
+  const report = reportOf(image, copy.metadata.view, destination.copiedBytes, [...losses.map(({ message }) => message), ...faults]);
+  await destination.finish(image, copy);
+  return report;
+}
+
+/** Never falls back to an earlier generation: only the operator can decide to lose more. */
+async function readGeneration(store: ObjectStore, clusterId: string, atMs: number | null): Promise<Image> {
+  const indexes = await listImages(store, clusterId);
+  const oldest = indexes.at(-1);
+  if (oldest === undefined) throw noBackup(store, clusterId, "--from");
+  for (const index of indexes) {
+    if (atMs !== null && index > atMs && (await timeOf(store, clusterId, index)) > atMs) continue;
+    try {
+      return await readImage(store, clusterId, index);
+    } catch (error) {
+      if (!isPicoError(error, "corrupt")) throw error;
+      throw new PicoError("corrupt", `not restored: ${messageOf(error)}; ${OTHER_GENERATION}`, { where: store.description }, error);
+    }
+  }
+  throw unusableLocation(`every generation in ${store.description} is later than --at; the oldest is that of ${formatMoment(oldest)}`);
+}
+
+/** An index is later than its generation's time if the clock was once set back. */
+async function timeOf(store: ObjectStore, clusterId: string, index: number): Promise<number> {
+  try {
+    return (await readOutline(store, clusterId, index)).atMs;
+  } catch (error) {
+    if (isPicoError(error, "corrupt")) return index;
+    throw error;
+  }
+}

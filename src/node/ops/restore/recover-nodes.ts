@@ -1,0 +1,37 @@
+/**
+ * Does the nodes' recovery for them, on a copy of the metadata in memory: it turns every WAL into data objects, and ends every
+ * registration. The result looks like a cluster that has stopped. So any nodes can start on it, in any order, with any ids and any WAL.
+ */
+import { RECOVERY_BATCH_BYTES, replayInBatches } from "../../../engine/recovery/batch-replay.ts";
+import { Uploader } from "../../../engine/upload/uploader.ts";
+import { MemoryObjectStore } from "../../../io/storage/memory-object-store.ts";
+import { assert } from "../../../lib/assert.ts";
+import { RESTORE_WAL } from "../../../lib/identity/wal-identity.ts";
+import type { MetadataLog } from "../../../metadata/metadata-log.ts";
+import type { CopiedSegment } from "../backup/archive-format.ts";
+import { loadWal } from "../backup/dump.ts";
+import type { CopyDeps } from "../backup/setup.ts";
+import { fenceAll, propose, raiseIds } from "./registrations.ts";
+
+/** Returns the new data objects in memory, because an uploader would retry a store that is full or unreachable without end. */
+export async function recoverNodes(deps: CopyDeps, metadata: MetadataLog, segments: readonly CopiedSegment[]): Promise<MemoryObjectStore> {
+  const { clusterId, clock, random, log } = deps;
+  const { view } = metadata;
+  const running = [...view.unendedRegistrations()];
+  // A new id would stay in the list of nodes.
+  const nodeId = [...view.nodes()].find(({ isRemoved }) => !isRemoved)?.nodeId ?? 1;
+  await fenceAll({ nodeId, clock, wal: { kind: "object", description: RESTORE_WAL } }, metadata);
+  // Clients may hold positions in streams that were created after the backup.
+  await propose(metadata, raiseIds(metadata, { streamIdMax: 0, objectIdMax: 0 }));
+  const store = new MemoryObjectStore(clock);
+  const uploader = new Uploader({ clusterId, clock, random, log, metadata, store });
+  const replayDeps = { clock, metadata, uploader, batchBytes: RECOVERY_BATCH_BYTES };
+  const options = { signal: new AbortController().signal, onReplayed: () => {} };
+  for (const entry of running) {
+    const { lastNumber } = await replayInBatches(replayDeps, entry.name, await loadWal(deps, entry, segments), options);
+    await propose(metadata, { type: "end", victim: entry.name, lastNumber, successor: null });
+  }
+  await propose(metadata, { type: "hold_removal", untilMs: null });
+  assert((await metadata.end(0)).applied, "the restore ends its own registration");
+  return store;
+}

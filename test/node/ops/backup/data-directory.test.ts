@@ -1,0 +1,96 @@
+/** Backups to a data directory, and restores from one. */
+import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import fs from "node:fs";
+import { join } from "node:path";
+import { FileObjectStore } from "../../../../src/io/storage/file/file-object-store.ts";
+import { PicoError } from "../../../../src/lib/errors.ts";
+import { NewDatabaseFile } from "../../../../src/node/ops/restore/database-file.ts";
+import { FileNode, filesIn, makeFilledSite, makeSite, onlyFile, pico } from "./site.ts";
+
+setDefaultTimeout(120_000);
+
+/** A directory's time also changes if a file is created in it and removed again. */
+function stateOf(directory: string): string[] {
+  const names = ["", ...fs.readdirSync(directory, { recursive: true, encoding: "utf8" })];
+  return names.sort().map((name) => `${name} ${fs.statSync(join(directory, name)).mtimeMs}`);
+}
+
+test("the copy has the rows that only a table holds, and goes on without the original", async () => {
+  await using site = await makeSite();
+  await site.run(async (node) => {
+    await node.makeTable("/t");
+    expect(await site.backUp()).toMatch(/^0 .*\ntables: .*contains everything/s);
+  });
+  const rows = fs.readFileSync(onlyFile(site.data, "**/*.parquet"));
+  fs.rmSync(site.data, { recursive: true });
+  expect(fs.readFileSync(onlyFile(site.archive, "**/*.parquet"))).toEqual(rows);
+  await using node = await FileNode.start(site.archive);
+  await node.write("/t", "third row");
+  await node.flush("/t");
+  expect(filesIn(site.archive, "**/*.parquet")).toHaveLength(2);
+});
+
+test("a copy without a table does not claim to have everything, and the rest of it restores", async () => {
+  await using site = await makeFilledSite();
+  await site.run((node) => node.makeTable("/t"));
+  expect(await site.backUp("--files", site.newPath())).toMatch(/^0 .*is incomplete.*table of \/t/s);
+  expect(await site.restore(site.newPath())).toMatch(/^0 .*table of \/t is not in the backup/s);
+  expect(await site.readRestored((node) => node.bodies("/s"))).toEqual(["one"]);
+});
+
+test.each([[[]], [["--keep", "1"]]])("with %j, neither command changes what it reads", async (flags) => {
+  await using site = await makeFilledSite();
+  const data = stateOf(site.data);
+  await site.backUp(...flags);
+  expect(stateOf(site.data)).toEqual(data);
+  const backup = stateOf(site.archive);
+  expect(await site.readRestored((node) => node.contents("/p"))).toEqual(["payload"]);
+  expect(stateOf(site.archive)).toEqual(backup);
+});
+
+test("the backup of a node without any records restores", async () => {
+  await using site = await makeSite();
+  await site.run(() => site.backUp());
+  fs.rmSync(join(site.archive, "objects"), { recursive: true });
+  expect(await site.restore(site.newPath())).toMatch(/^0 .*0 streams/s);
+});
+
+test("a wrong --wal fails the backup even before the node's first upload", async () => {
+  await using site = await makeFilledSite();
+  await using node = await FileNode.start(site.data);
+  await node.write("/s", "only in the WAL");
+  const empty = site.newPath();
+  fs.mkdirSync(empty);
+  expect(await site.backUp(`--wal=2@file://${empty}`)).toMatch(/^1 .*may hold acknowledged records/);
+});
+
+test("a command that fails at its last step can be repeated, and leaves nothing of the first attempt", async () => {
+  await using site = await makeSite();
+  await using node = await FileNode.start(site.data);
+  await node.makeTable("/t");
+  await node.write("/t", "in the WAL");
+  const restored = site.newPath();
+  const commands = [
+    { to: site.archive, words: ["backup", "--data-dir", site.data, "--to", site.archive] },
+    { to: restored, words: ["restore", "--from", site.data, "--data-dir", restored, "--files", site.newPath()] },
+  ];
+  for (const { to, words } of commands) {
+    const publish = spyOn(NewDatabaseFile.prototype, "publish").mockImplementation(() => Promise.reject(new Error("interrupted")));
+    const first = await pico(...words).finally(() => publish.mockRestore());
+    expect(first).toMatch(/^1 .*interrupted/);
+    const objectCount = filesIn(to, "objects/picomq/data/**").length;
+    await expect(FileNode.start(to)).rejects.toThrow("there is no database");
+    expect(await pico(...words)).toStartWith("0 ");
+    expect(filesIn(to, "objects/picomq/**")).toHaveLength(objectCount);
+    expect(filesIn(to, "meta.db*")).toEqual([join(to, "meta.db")]);
+  }
+});
+
+test("a destination that is too full for the WAL's records fails the backup", async () => {
+  await using site = await makeSite();
+  await using node = await FileNode.start(site.data);
+  await node.create("/s");
+  await node.write("/s", "in the WAL");
+  using _ = spyOn(FileObjectStore.prototype, "create").mockImplementation(() => Promise.reject(new PicoError("storage_full", "no space")));
+  expect(await site.backUp()).toMatch(/^1 .*no space/);
+});

@@ -1,0 +1,97 @@
+/** A backup of a cluster that has lost data keeps the last copy. */
+import { expect, setDefaultTimeout, test } from "bun:test";
+import fs from "node:fs";
+import { FileNode, filesIn, makeFilledSite, makeSite, onlyFile } from "./site.ts";
+
+setDefaultTimeout(120_000);
+
+function removePayload(directory: string, content: string): void {
+  fs.rmSync(onlyFile(directory, `**/*-${Bun.CryptoHasher.hash("sha256", content, "hex")}`));
+}
+
+test.each(["**/payloads/**", "**/picomq/data/**"])(
+  "without %s, every backup fails and keeps the copy until it is put back",
+  async (pattern) => {
+    await using site = await makeFilledSite();
+    await site.backUp("--keep", "1");
+    const original = onlyFile(site.data, pattern);
+    fs.rmSync(original);
+    expect(await site.backUp()).toMatch(/^1 .*is missing from.*nothing was deleted/s);
+    const second = await site.backUp();
+    expect(second).toStartWith("1 ");
+    expect(await site.times()).toHaveLength(3);
+    expect(await site.list()).toMatch(/^1 .*data missing/);
+    expect(await site.readRestored((node) => node.contents("/p"))).toEqual(["payload"]);
+
+    fs.copyFileSync(/put back its copy, file:\/\/(.*)/.exec(second)?.[1] ?? "", original);
+    expect(await site.backUp()).toStartWith("0 ");
+    expect(await site.times()).toHaveLength(1);
+  },
+);
+
+test.each(["the WAL", "a data object"])("a vanished payload is lost only if a retained record in %s refers to it", async (where) => {
+  await using site = await makeSite();
+  await using node = await FileNode.start(site.data);
+  await node.create("/p");
+  await node.create("/topic", { "pico-partitions": "2" });
+  await node.store("/p", "trimmed", "needed");
+  await node.store("/topic", "in a topic");
+  await node.prepare("/p", "abandoned");
+  await site.backUp("--keep", "1");
+  await node.trim("/p", 1);
+  if (where !== "the WAL") await node[Symbol.asyncDispose]();
+
+  for (const content of ["trimmed", "abandoned"]) removePayload(site.data, content);
+  expect(await site.backUp()).toStartWith("0 ");
+  expect(filesIn(site.archive, "**/payloads/**")).toHaveLength(2);
+
+  for (const content of ["needed", "in a topic"]) removePayload(site.data, content);
+  expect((await site.backUp()).match(/^1 |is missing from/g)).toHaveLength(3);
+  expect(await site.backUp("--force")).toStartWith("0 ");
+  expect(await site.backUp()).toStartWith("0 ");
+  expect(filesIn(site.archive, "**/payloads/**")).toHaveLength(2);
+});
+
+test("a payload that both sides have lost is reported by every backup", async () => {
+  await using site = await makeFilledSite();
+  await site.backUp("--keep", "1");
+  for (const directory of [site.data, site.archive]) removePayload(directory, "payload");
+  expect(await site.backUp()).toStartWith("1 ");
+  expect(await site.backUp()).toStartWith("1 ");
+  expect(await site.restore(site.newPath())).toMatch(/^1 .*the payload .* is missing/);
+});
+
+test("a wrong --files deletes no table, until --force accepts the loss", async () => {
+  await using site = await makeSite();
+  await site.run((node) => node.makeTable("/t"));
+  await site.backUp("--keep", "1");
+  const [whole = ""] = await site.times();
+  const wrongFiles = ["--files", site.newPath()];
+  for (let night = 0; night < 2; night++) expect(await site.backUp(...wrongFiles)).toMatch(/^1 .*table of \/t is not in the backup/s);
+  const directory = site.newPath();
+  expect(await site.restore(directory)).toMatch(/^1 .*table of \/t.*--at/);
+  expect(await site.restore(directory, "--at", whole)).toStartWith("0 ");
+  expect(filesIn(directory, "**/*.parquet")).toHaveLength(1);
+
+  expect(await site.backUp(...wrongFiles, "--force", "--keep", "9")).toStartWith("0 ");
+  expect(await site.backUp(...wrongFiles)).toStartWith("0 ");
+  expect(await site.list()).toStartWith("0 ");
+  expect(await site.backUp()).toStartWith("0 ");
+  expect(await site.backUp(...wrongFiles)).toStartWith("1 ");
+});
+
+test("a missing data file of a table is noticed, although the archive has it", async () => {
+  await using site = await makeSite();
+  await site.run((node) => node.makeTable("/t"));
+  await site.backUp("--keep", "1");
+  fs.rmSync(onlyFile(site.data, "**/*.parquet"));
+  expect(await site.backUp()).toMatch(/^1 .*\.parquet is missing.*put back its copy/s);
+});
+
+test("a table that no generation has had gives a warning, and fails --list", async () => {
+  await using site = await makeSite();
+  await site.run((node) => node.makeTable("/t"));
+  expect(await site.backUp("--keep", "1", "--files", site.newPath())).toMatch(/^0 .*table of \/t is not in the backup/s);
+  expect(await site.list()).toMatch(/^1 .*table of \/t/);
+  expect(await site.restore(site.newPath())).toMatch(/^0 .*table of \/t/s);
+});
