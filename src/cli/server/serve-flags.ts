@@ -200,6 +200,12 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
       "start even if a previous run's WAL, the newest data objects or the database's newest commands are missing; data stored only there is lost",
       null,
     ),
+    defineFlag(
+      "--database-moved-from",
+      "ADDRESS",
+      "with --wal meta, confirms that the database has moved from this address and is not a copy, so that the WALs written there are recovered",
+      null,
+    ),
     defineFlag("--pause-retention", null, "remove nothing by retention or compaction, for example to read an old backup", null),
   ]),
 ];

@@ -46,6 +46,7 @@ import {
   type WalSettings,
   walFromUri,
 } from "../../node/config/settings.ts";
+import { isWalInMetadata } from "../../node/core-settings.ts";
 import { ROUTING_MODES } from "../../services/ownership/router.ts";
 import { readClusterId } from "../connection/cluster-id.ts";
 import { readZone } from "../connection/zone.ts";
@@ -119,6 +120,18 @@ function parseWebhookTarget(given: RawValue): string {
   throw invalidFlagValue(given, "is not a host name, an address or a range such as 10.0.0.0/8; omit the scheme and port");
 }
 
+/** The errors leave out the value, which may be a whole URL with its password. */
+function readMovedFrom(values: FlagValues, locations: Pick<Settings, "wal" | "metadata">): string | undefined {
+  const flag = "--database-moved-from";
+  const address = values.text(flag)?.text;
+  if (address === undefined) return undefined;
+  if (!isWalInMetadata(locations)) throw new PicoError("settings", `${flag} applies only to --wal meta; remove it`, { flag });
+  if (/^postgres:\/\/[^@/]+:\d+\/[^?]+$/.test(address)) return address;
+  throw new PicoError("settings", `invalid ${flag}: expected postgres://HOST:PORT/DATABASE, without a user, password or parameters`, {
+    flag,
+  });
+}
+
 function readGivenSettings(values: FlagValues, workingDirectory: string): Settings {
   const auth = readAuthSettings(values, workingDirectory);
   const listeners = readListeners(values, values.isOn("--insecure-allow-remote") || auth.isRequired);
@@ -139,6 +152,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     schemaRegistry: readRegistryConfig(values),
     isMirrored: readMirrored(values, locations),
     acceptsMissing: values.isOn("--accept-missing"),
+    databaseMovedFrom: readMovedFrom(values, locations),
     isRetentionPaused: values.isOn("--pause-retention"),
     kafkaOffsetsRetentionMs: readOffsetsRetention(values),
     payloadEndpoint: readPayloadEndpoint(values),

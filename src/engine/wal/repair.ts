@@ -12,10 +12,9 @@
  */
 import { equalBytes } from "../../lib/bytes.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import { fencedError } from "../../lib/identity/fenced-error.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { decodeSegment, describeSegment } from "./segment-format.ts";
+import { describeSegment } from "./segment-format.ts";
 import type { WalReplicas, WalStore } from "./wal-store.ts";
 
 export interface WalRepairDeps {
@@ -125,8 +124,10 @@ export class WalRepair {
     const where = describeSegment(registration, number);
     if (stored === null) throw new PicoError("unknown_outcome", `${where} exists and reads back absent`, { number });
     if (equalBytes(stored, bytes)) return;
-    const { tombstoneBy } = decodeSegment(stored, registration, number);
-    const reason = `the database lost ${where}, and another process has ended the WAL there, so the appends from that segment on are lost`;
-    throw fencedError(registration, tombstoneBy, reason, { where, number });
+    throw new PicoError(
+      "fenced_node",
+      `the database lost ${where}, and another node has taken over without it, so acknowledged appends from that segment on are lost. Restart this node, and use a synchronous standby`,
+      { where, number },
+    );
   }
 }

@@ -25,7 +25,7 @@ import type { WalStore } from "../../engine/wal/wal-store.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { isSameWal } from "../../lib/identity/wal-identity.ts";
+import { followMove, isSameWal, otherAddressOf } from "../../lib/identity/wal-identity.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type ObjectEntry, objectKey, type RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
@@ -49,6 +49,8 @@ export interface ConsistencyCheckDeps {
   readonly assertDead: (entry: RegistrationEntry) => Promise<unknown>;
   /** Accept the loss of a previous incarnation's WAL, the newest data objects or part of the command log. @default false */
   readonly acceptsMissing?: boolean;
+  /** A WAL that was written at this database address is now in `wal`. @default none */
+  readonly databaseMovedFrom?: string | undefined;
 }
 
 /**
@@ -86,8 +88,9 @@ export async function assertDatabaseFitsStores(cluster: ConsistencyCheckDeps): P
 }
 
 /** Returns the latest registration of each node, unless `walElsewhere` needs to know whether one of the known WALs is here. */
-function registrationsToSkip({ metadata: { view }, nodeId, wal }: ConsistencyCheckDeps): RegistrationName[] {
-  if (walElsewhere(view, nodeId, wal, []) !== null) return [];
+function registrationsToSkip(cluster: ConsistencyCheckDeps): RegistrationName[] {
+  const { view } = cluster.metadata;
+  if (walElsewhere(cluster, []) !== null) return [];
   return [...view.registrations()].map(({ name }) => name).filter((name) => name.nodeEpoch === view.node(name.nodeId)?.lastEpoch);
 }
 
@@ -121,10 +124,9 @@ function newestObjects(view: View): ObjectEntry[] {
 }
 
 async function assertWalPresent(cluster: ConsistencyCheckDeps, present: readonly RegistrationName[]): Promise<void> {
-  const { nodeId, wal, assertDead } = cluster;
-  const { view } = cluster.metadata;
+  const { wal, assertDead } = cluster;
   const absent = wal.kind === "local" ? await walWithoutFiles(cluster, present) : null;
-  const elsewhere = walElsewhere(view, nodeId, wal, present);
+  const elsewhere = walElsewhere(cluster, present);
   const missing = absent ?? elsewhere;
   if (missing !== null) await assertDead(missing);
   if (absent !== null) throw missingWal(absent, wal.description, "; if the records are permanently lost, start once with --accept-missing");
@@ -154,11 +156,12 @@ async function checkMarkers(cluster: ConsistencyCheckDeps): Promise<string | nul
  * Finds an unended registration of the node that wrote its WAL to another location and has nothing in `wal`. From here it would
  * appear to have written nothing. A WAL that was moved as a whole is not reported, because its segments are here.
  */
-function walElsewhere(view: View, nodeId: number, wal: WalStore, present: readonly RegistrationName[]): RegistrationEntry | null {
-  for (const entry of view.registrations()) {
+function walElsewhere(cluster: ConsistencyCheckDeps, present: readonly RegistrationName[]): RegistrationEntry | null {
+  const { metadata, nodeId, wal, databaseMovedFrom } = cluster;
+  for (const entry of metadata.view.registrations()) {
     const { name, state } = entry;
     if (name.nodeId !== nodeId || state === "ended" || present.some((other) => sameRegistration(other, name))) continue;
-    if (!hasWalLocation(entry, wal)) return entry;
+    if (!hasWalLocation(followMove(entry, wal.description, databaseMovedFrom), wal)) return entry;
   }
   return null;
 }
@@ -204,9 +207,11 @@ export function missingWal({ name, wal }: RegistrationEntry, location: string, r
 
 function walLocationChanged({ name, wal }: RegistrationEntry, { description }: WalStore): PicoError {
   const where = `WAL ${formatRegistration(name)}`;
+  const previous = otherAddressOf(wal.description, description);
+  const ifMoved = previous === null ? "" : ` If the database of --wal meta has only moved, add --database-moved-from '${previous}'.`;
   return new PicoError(
     "corrupt",
-    `${where} may hold acknowledged records, but it is missing from ${description}: the previous incarnation of this node wrote it to ${wal.description} and did not shut down cleanly. Start once with the previous --wal and --storage and stop the node with SIGTERM; then change them. If that location is gone, or this one is a complete copy of it, start once with --accept-missing`,
+    `${where} may hold acknowledged records, but it is missing from ${description}: the previous incarnation of this node wrote it to ${wal.description} and did not shut down cleanly. Start once with the previous --wal and --storage and stop the node with SIGTERM; then change them.${ifMoved} If that location is gone, or this one is a complete copy of it, start once with --accept-missing`,
     { where },
   );
 }

@@ -122,6 +122,8 @@ export interface Settings {
    * existed only there are lost. Meant for a single start, when the data cannot be recovered. @default false
    */
   readonly acceptsMissing: boolean;
+  /** `--database-moved-from`, in the form of `formatPostgresLocation`. @default none */
+  readonly databaseMovedFrom?: string | undefined;
   /** `--pause-retention`. @default false */
   readonly isRetentionPaused?: boolean;
   /** `--kafka-offsets-retention`. It also applies without a Kafka listener, because any node may own a group. @default never */

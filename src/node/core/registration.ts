@@ -18,11 +18,24 @@ import { recreateRegistrations } from "../ops/restore/registrations.ts";
 import { assertNodeIdFree, NodeIdTakenError } from "./automatic-id.ts";
 import type { NodeContext } from "./components.ts";
 import { skipPossiblyUsedIds } from "./lost-history.ts";
+import { assertNotClone } from "./moved-database.ts";
 import { assertStoresShared, writeNodeMarkers } from "./shared-store-check.ts";
 
 type RegistrationDeps = Pick<
   NodeContext,
-  "clock" | "random" | "log" | "sql" | "store" | "wal" | "incarnationLock" | "settings" | "metadata" | "mirror" | "ids" | "stopping"
+  | "clock"
+  | "random"
+  | "log"
+  | "sql"
+  | "store"
+  | "wal"
+  | "incarnationLock"
+  | "settings"
+  | "metadata"
+  | "mirror"
+  | "ids"
+  | "peers"
+  | "stopping"
 >;
 
 /**
@@ -78,10 +91,11 @@ function isNameTaken(outcome: Outcome, { nodeEpoch }: RegistrationName): boolean
   return !outcome.applied && outcome.code === "epoch_conflict" && outcome.details.lastEpoch === nodeEpoch;
 }
 
-/** Call before registering. Returns the result of `assertDatabaseFitsStores`, and throws its errors and those of `assertStoresShared`. */
+/** Call before registering. Returns the result of `assertDatabaseFitsStores`, and throws its errors and those of the other checks. */
 export async function assertStoresFit(deps: RegistrationDeps): Promise<string | null> {
   const { metadata, mirror, sql, settings } = deps;
   await mirror?.check();
+  await assertNotClone(deps);
   const { clusterId, nodeId, acceptsMissing = false } = settings;
   const lostHistory = await assertDatabaseFitsStores({
     ...deps,
@@ -91,6 +105,7 @@ export async function assertStoresFit(deps: RegistrationDeps): Promise<string | 
     lastReportedSegment: (name) => lastReportedDurableNumber(sql, name),
     assertDead: (entry) => awaitPredecessor(entry, deps),
     acceptsMissing,
+    databaseMovedFrom: settings.databaseMovedFrom,
   });
   await assertStoresShared(deps);
   return lostHistory;

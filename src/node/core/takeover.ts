@@ -13,6 +13,7 @@ import { WalPrefetcher } from "../../engine/recovery/wal-prefetch.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
+import { followMove } from "../../lib/identity/wal-identity.ts";
 import { OWNERSHIP_CHECK_VALID_MS } from "../../lib/limits.ts";
 import { isTransientError } from "../../lib/transient-error.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
@@ -144,7 +145,8 @@ export async function recoverAllFenced(deps: TakeoverDeps, self: RegistrationNam
   for (const { name } of others) {
     // A node that started in the meantime may have ended it.
     const victim = metadata.view.registration(name);
-    if (victim?.state === "fenced" && canTakeOver(own, victim)) await recoverBeforeServing(deps, name, self);
+    if (victim?.state !== "fenced") continue;
+    if (canTakeOver(own, followMove(victim, own.wal.description, settings.databaseMovedFrom))) await recoverBeforeServing(deps, name, self);
   }
 }
 
@@ -189,6 +191,7 @@ export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean
     clock,
     log,
     view: metadata.view,
+    databaseMovedFrom: settings.databaseMovedFrom,
     // A node with a private WAL cannot read the WAL of any peer.
     self: () => (isWalPrivate ? null : metadata.registration),
     monitor: () => metadata.heartbeatMonitor,

@@ -12,6 +12,7 @@ import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
+import { followMove } from "../../lib/identity/wal-identity.ts";
 import { HEARTBEAT_POLL_MS } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
@@ -26,6 +27,8 @@ export interface FailoverOptions {
   readonly clock: Clock;
   readonly log: Logger;
   readonly view: View;
+  /** The previous address of the database that holds the WALs, if the operator has confirmed a move. */
+  readonly databaseMovedFrom?: string | undefined;
   /** Null before this node is registered. */
   readonly self: () => RegistrationName | null;
   readonly monitor: () => Pick<HeartbeatMonitor, "node" | "recovery"> | null;
@@ -113,11 +116,11 @@ export class Failover {
   }
 
   #round(): void {
-    const { view, clock } = this.#options;
+    const { view, clock, databaseMovedFrom } = this.#options;
     const name = this.#options.self();
     const self = name === null ? null : view.registration(name);
     if (self?.state !== "live" || this.#stopping.signal.aborted) return;
-    const registrations = [...view.unendedRegistrations()];
+    const registrations = Array.from(view.unendedRegistrations(), (entry) => followMove(entry, self.wal.description, databaseMovedFrom));
     this.#noteFenced(registrations);
     const monitor = this.#options.monitor();
     const plan = planFailover({

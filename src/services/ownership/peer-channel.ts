@@ -29,6 +29,11 @@ const BARE_JSON: typeof FORMAT = {
   decode: (bytes) => JSON.parse(utf8Decoder.decode(bytes)),
 };
 
+/** A request about no segments, to which a serving node of any version replies without doing anything. */
+export function emptyPeerMessage(): Uint8Array {
+  return FORMAT.encode({ type: UNNAMED_TYPE, operation: "peek", request: { parts: [] }, listener: "pico", index: 0 });
+}
+
 /** Carries a message to another node's `PeerChannel.serve`, once. */
 export interface PeerTransport {
   /**

@@ -15,7 +15,10 @@ export class CallProgress {
   /** The last sample that showed a success, or before which no call was pending. */
   #progressMs = 0;
 
-  constructor(private readonly counts: () => CallCounts, private readonly hangMs = HANG_MS) {}
+  constructor(
+    private readonly counts: () => CallCounts,
+    private readonly hangMs = HANG_MS,
+  ) {}
 
   /** Takes a sample. Returns true if a call has failed since the previous one, or if the calls hang. */
   hasTrouble(nowMs: number): boolean {

@@ -1,0 +1,82 @@
+/**
+ * Decides whether a node with `--wal meta` may start on a database that unended registrations knew at another address.
+ *
+ * A clone has the identity of its original, and agrees with the store's markers until the original's next upload. Nodes on a clone
+ * would drop the records appended since it was made, and delete objects that the original needs. That the original's nodes do not
+ * respond proves nothing either: they may have crashed, or be behind a firewall. So the operator must confirm a move with
+ * `--database-moved-from`, and even then the node refuses while one of those nodes responds.
+ */
+import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { otherAddressOf } from "../../lib/identity/wal-identity.ts";
+import { awaitHeartbeatStall } from "../../metadata/membership/predecessor-monitor.ts";
+import type { RegistrationEntry } from "../../metadata/state/entries.ts";
+import { emptyPeerMessage } from "../../services/ownership/peer-channel.ts";
+import type { NodeContext } from "./components.ts";
+
+/** How long a recorded node has to respond. */
+const RESPONSE_WAIT_MS = 5000;
+const FLAG = "--database-moved-from";
+
+type MovedDatabaseDeps = Pick<NodeContext, "clock" | "log" | "sql" | "wal" | "settings" | "metadata" | "peers" | "stopping">;
+
+/** Call before registering. Throws `settings` if the database may be a clone. */
+export async function assertNotClone(deps: MovedDatabaseDeps): Promise<void> {
+  const { log, sql, wal, settings, metadata } = deps;
+  if (settings.isWalInMetadata !== true) return;
+  const unended = [...metadata.view.unendedRegistrations()];
+  const previous = unended.flatMap((entry) => otherAddressOf(entry.wal.description, wal.description) ?? []);
+  const from = previous.find((address) => address === settings.databaseMovedFrom) ?? previous[0];
+  if (from === undefined) return;
+  const isConfirmed = from === settings.databaseMovedFrom || settings.acceptsMissing === true;
+  const responses = await Promise.all(unended.map((entry) => respondingAddress(deps, entry)));
+  const running = responses.find((address) => address !== null);
+  // Heartbeats show that the cluster runs on this very database, as when its nodes change the address one by one.
+  const isSafe = (isConfirmed && running === undefined) || (await hasHeartbeats(deps));
+  if (isSafe) {
+    log.warn("the database has a new address", { from, to: sql.description });
+    return;
+  }
+  const problem =
+    running === undefined
+      ? `its nodes did not shut down cleanly, and a copy would lack their latest records. If the database has moved, and no node uses the old address any more, start with ${FLAG} '${from}'`
+      : `the node at ${running} is still running without it. If the database has moved, stop all nodes that use the old address, and start with ${FLAG} '${from}'`;
+  throw new PicoError(
+    "settings",
+    `${sql.description} is the database ${from} or a copy of it, but ${problem}. To run a copy of a cluster, use pico backup and pico restore`,
+    { flag: FLAG, isStartup: true },
+  );
+}
+
+/** Returns the registration's address if a node of this cluster serves there. It may be a later run, which a clone does not know. */
+async function respondingAddress({ clock, peers }: MovedDatabaseDeps, entry: RegistrationEntry): Promise<string | null> {
+  const address = entry.addresses.pico ?? entry.addresses.durableStreams;
+  if (peers === undefined || address === null) return null;
+  const timeout = new AbortController();
+  const timer = clock.schedule(RESPONSE_WAIT_MS, () => timeout.abort());
+  try {
+    await peers.send({ kind: "elsewhere", address, node: entry.name }, emptyPeerMessage(), timeout.signal);
+    return address;
+  } catch (error) {
+    if (!isPicoError(error)) throw error;
+    return null;
+  } finally {
+    timer.cancel();
+  }
+}
+
+/** Whether any node sends heartbeats to this database. Takes a failover timeout if none does. */
+async function hasHeartbeats({ sql, clock, log, metadata, stopping }: MovedDatabaseDeps): Promise<boolean> {
+  await metadata.catchUp();
+  const live = [...metadata.view.unendedRegistrations()].filter(({ state }) => state === "live");
+  const decided = new AbortController();
+  const signal = AbortSignal.any([stopping, decided.signal]);
+  try {
+    await Promise.all(live.map((entry) => awaitHeartbeatStall(entry, { sql, clock, log, signal })));
+    return false;
+  } catch (error) {
+    if (isPicoError(error, "locked")) return true;
+    throw error;
+  } finally {
+    decided.abort();
+  }
+}
