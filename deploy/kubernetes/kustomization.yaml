@@ -4,6 +4,8 @@ kind: Kustomization
 namespace: pico
 resources:
   - pico.yaml
+  # For a nightly backup:
+  # - backup.yaml
 images:
   # PicoMQ is in no registry. Name the image that you built and pushed.
   - name: picomq

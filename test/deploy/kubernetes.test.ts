@@ -8,8 +8,12 @@ import { SeededRandom } from "../support/seeded-random.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 import { readShipped, run } from "./deploy-files.ts";
 import { IMAGE_VARIABLES, imageInstruction, settingsOf, stopSecondsMax, type Variables, variablesFrom } from "./launch.ts";
+import { expectGenerationPerRun } from "./nightly-backup.ts";
 
 interface Container {
+  readonly image: string;
+  readonly envFrom: readonly object[];
+  readonly securityContext: object;
   readonly command: readonly string[];
   readonly args: readonly string[];
   readonly env: readonly { name: string; value?: string; valueFrom?: { fieldRef: { fieldPath: string } } }[];
@@ -33,6 +37,10 @@ interface StatefulSet extends Resource {
   readonly spec: { template: { metadata: { labels: Variables }; spec: Pod } };
 }
 
+interface CronJob extends Resource {
+  readonly spec: { concurrencyPolicy: string; jobTemplate: Pick<StatefulSet, "spec"> };
+}
+
 const POD_FIELDS: Variables = {
   "status.podIP": "10.1.2.3",
   "metadata.namespace": "pico",
@@ -53,6 +61,8 @@ const readPod = (file: string): Pod => readResources(file)[0].spec.template.spec
 const pod = readPod("pico.yaml");
 const [container] = pod.containers;
 const [tlsPatch] = readPod("tls.yaml").containers;
+const cronJob = Bun.YAML.parse(readShipped("deploy/kubernetes/backup.yaml")) as CronJob;
+const backupPod = cronJob.spec.jobTemplate.spec.template;
 
 /** Builds the environment as the kubelet does: `$(NAME)` refers to an earlier variable. */
 function environmentOf(entries: Container["env"]): Variables {
@@ -133,3 +143,15 @@ test("a pod knows its zone, and has its WAL in Postgres only with the guide's st
   const documented = variablesFrom(readShipped("docs/operate/deploy.md").match(/(?<=^ {3})PICO_\w+=.*/gm) ?? []);
   expect((await readSettings(container.args, { ...environment, ...documented })).wal.kind).toBe("postgres");
 });
+
+test("one backup runs at a time, with the nodes' image, storage and confinement, and is not taken for a node", () => {
+  const { image, envFrom, securityContext } = container;
+  expect(cronJob.spec.concurrencyPolicy).toBe("Forbid");
+  expect(backupPod.spec.containers).toMatchObject([{ image, envFrom, securityContext, env: [{ name: "BACKUP_TO" }] }]);
+  expect(pod.securityContext).toMatchObject(backupPod.spec.securityContext);
+  expect(backupPod.metadata.labels).not.toMatchObject(readResources("pico.yaml")[0].spec.template.metadata.labels);
+});
+
+test("each run of the CronJob's command adds a generation", async () => {
+  await expectGenerationPerRun(backupPod.spec.containers[0].args, /\$\(BACKUP_TO\)/, IMAGE_VARIABLES);
+}, 120_000);
