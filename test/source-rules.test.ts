@@ -123,6 +123,7 @@ const FOLDER_ORDER: readonly string[] = [
   "node/core",
   "node/admin/schemas",
   "node/admin/metrics",
+  "node/admin/space",
   "node/admin/service",
   "node/admin/http",
   "node/admin/openapi/streams",

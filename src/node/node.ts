@@ -300,6 +300,8 @@ class Node implements RunningNode {
       },
       clock: systemClock,
       core: () => this.#core,
+      log: this.#log,
+      stores: () => this.#backends,
       isServing: () => this.#isServing,
       collector: this.#metrics,
       accounts: () => this.#access?.authenticator.accounts ?? null,

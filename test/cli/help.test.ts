@@ -18,7 +18,7 @@ const QUEUE_COMMANDS =
   );
 const AUTH_COMMANDS = ["init", "login", "logout", "status", "generate", "sign"];
 const CONFIG_COMMANDS = ["set", "get", "ls", "use", "rm", "path"];
-const ADMIN_COMMANDS = "cluster nodes stream transfer set-slots remove-node scrub gc transactions tokens".split(" ");
+const ADMIN_COMMANDS = "cluster nodes stream space transfer set-slots remove-node scrub gc transactions tokens".split(" ");
 const TOKENS_COMMANDS = ["ls", "issue", "revoke", "usage"];
 
 async function run(words: string, options: FakeProcessOptions = {}) {

@@ -22,7 +22,7 @@ export function makeBusiestStreams() {
 }
 
 /** A client's stream begins with a slash. Of the hidden ones, only a group's and a queue's have a page. */
-function hrefOf(name) {
+export function hrefOf(name) {
   if (name.startsWith(GROUP_PREFIX)) return groupHref(name.slice(GROUP_PREFIX.length));
   if (name.startsWith(QUEUE_PREFIX)) return queueHref(name.slice(QUEUE_PREFIX.length));
   return name.startsWith("/") ? streamHref(name) : null;

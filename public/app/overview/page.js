@@ -8,6 +8,7 @@ import { makeBacklogs } from "./backlogs.js";
 import { makeBusiestStreams } from "./busiest-streams.js";
 import { makeHistory, makeNodes, makeTransfers } from "./cluster-tables.js";
 import { makeErrors } from "./errors.js";
+import { makeLargestStreams } from "./largest-streams.js";
 import { makeLoops } from "./loops.js";
 import { makeSubscriptions } from "./subscriptions.js";
 import { makeThisNode } from "./this-node.js";
@@ -50,6 +51,7 @@ export function showOverview(root, _route, { feed, signal }) {
     element("div", { class: "panels" }, history.node, transfers.node),
     element("h2", { class: "section-title" }, "Storage and internals"),
     element("section", { class: "tiles storage-tiles", "aria-label": "Storage" }, storage.nodes),
+    makeLargestStreams(signal),
     element("section", { class: "tiles small-tiles fact-tiles", "aria-label": "Statistics" }, stats.nodes),
     element("div", { class: "panels" }, thisNode.node, loops.node),
   ];

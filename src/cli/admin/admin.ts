@@ -8,6 +8,7 @@ import { ADMIN_NODES_COMMAND } from "./nodes.ts";
 import { ADMIN_REMOVE_NODE_COMMAND } from "./remove-node.ts";
 import { ADMIN_SCRUB_COMMAND } from "./scrub.ts";
 import { ADMIN_SET_SLOTS_COMMAND } from "./set-slots.ts";
+import { ADMIN_SPACE_COMMAND } from "./space.ts";
 import { ADMIN_STREAM_COMMAND } from "./stream.ts";
 import { ADMIN_TOKENS_GROUP } from "./tokens.ts";
 import { ADMIN_TRANSACTIONS_COMMAND } from "./transactions.ts";
@@ -24,6 +25,7 @@ export const ADMIN_GROUP: CommandGroup = {
     ADMIN_CLUSTER_COMMAND,
     ADMIN_NODES_COMMAND,
     ADMIN_STREAM_COMMAND,
+    ADMIN_SPACE_COMMAND,
     ADMIN_TRANSFER_COMMAND,
     ADMIN_SET_SLOTS_COMMAND,
     ADMIN_REMOVE_NODE_COMMAND,

@@ -16,6 +16,7 @@ import { PicoError } from "../../lib/errors.ts";
 import { ClusterResponse, NodeResponse, NodesResponse, StreamResponse } from "../../node/admin/schemas/cluster.ts";
 import { type GcRequest, GcResponse } from "../../node/admin/schemas/gc.ts";
 import { ScrubResponse, type StartScrubRequest } from "../../node/admin/schemas/scrub.ts";
+import { type Space, SpaceResponse } from "../../node/admin/schemas/space.ts";
 import { IssuedTokenResponse, TokensResponse } from "../../node/admin/schemas/tokens.ts";
 import { TransactionsResponse } from "../../node/admin/schemas/transactions.ts";
 import { RemovedNodeResponse, type TransferRequest, TransferResponse } from "../../node/admin/schemas/transfer.ts";
@@ -84,6 +85,10 @@ export class AdminClient {
   stream(name: string, segment: number | null): Promise<AdminReply<Static<typeof StreamResponse>>> {
     const query = segment === null ? "" : `?segment=${segment}`;
     return this.#call(StreamResponse, { method: "GET", path: `/admin/streams${streamPath(name)}${query}` });
+  }
+
+  space(prefix: string, limit: number): Promise<AdminReply<Space>> {
+    return this.#call(SpaceResponse, { method: "GET", path: `/admin/space?prefix=${encodeURIComponent(prefix)}&limit=${limit}` });
   }
 
   transactions(): Promise<AdminReply<Static<typeof TransactionsResponse>>> {

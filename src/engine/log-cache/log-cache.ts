@@ -111,12 +111,24 @@ export class LogCache {
     return changes === null || changes.last.isUploaded ? null : changes.tail.state();
   }
 
+  /** The streams with entries that are not uploaded yet. */
+  pendingStreamIds(): readonly number[] {
+    const streamIds: number[] = [];
+    for (const log of this.#logs.values()) if (!log.isUploaded) streamIds.push(log.streamId);
+    return streamIds;
+  }
+
+  /** Scans the uploaded segments, so a caller that measures many streams in one turn passes the result to `pendingBytes`. */
+  firstPendingPosition(): number {
+    const [firstPending] = this.pendingSegments();
+    return firstPending?.position ?? 0;
+  }
+
   /** Returns the size of the stream's batches that end above `from` and are not uploaded yet. Of very many, it measures a sample. */
-  pendingBytes(streamId: number, from: number): number {
+  pendingBytes(streamId: number, from: number, firstPosition?: number): number {
     const log = this.#logs.get(streamId);
     if (log === undefined || log.isUploaded) return 0;
-    const [firstPending] = this.pendingSegments();
-    const positions = log.positionsBetween(firstPending?.position ?? 0, Number.POSITIVE_INFINITY);
+    const positions = log.positionsBetween(firstPosition ?? this.firstPendingPosition(), Number.POSITIVE_INFINITY);
     const stride = Math.ceil(positions.length / MEASURED_BATCHES_MAX);
     let bytes = 0;
     for (let at = 0; at < positions.length; at += stride) {

@@ -160,6 +160,20 @@ export class ObjectReader {
     });
   }
 
+  /** Lists the record blocks of all streams, in order. Reads only the index. */
+  recordBlocks(object: ReadableObject): Promise<readonly IndexEntry[] | "object_missing"> {
+    return orMissing(async () => {
+      const target = this.#loader.target(object);
+      const { recordLeaves, footer } = await this.#loader.head(target);
+      const entries: IndexEntry[] = [];
+      for (let leafAt = 0; leafAt < recordLeaves.count; leafAt++) {
+        const leaf = IndexEntries.ofLeaf(await this.#loader.block(target, recordLeaves.at(leafAt)), footer.version);
+        for (let at = 0; at < leaf.count; at++) entries.push(leaf.at(at));
+      }
+      return entries;
+    });
+  }
+
   /** Returns the bytes of the object that hold the stream's records from `from` on. Reads only the first and the last of their blocks. */
   measure(object: ReadableObject, streamId: number, from: number): Promise<number | "object_missing"> {
     return orMissing(async () => {

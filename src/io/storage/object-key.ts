@@ -7,24 +7,24 @@ import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX } from "../../lib/limits.
 
 const OBJECT_KEY_BYTES_MAX = 512;
 
-const SEGMENT = /^[A-Za-z0-9._-]+$/;
+const SEGMENT: Readonly<Record<KeyRule, RegExp>> = { object: /^[A-Za-z0-9._-]+$/, file: /^[A-Za-z0-9._=~-]+$/ };
 const PREFIX = /^[A-Za-z0-9._/-]*$/;
 
 /** Whether `text` is a valid segment of a key. */
-export function isKeySegment(text: string): boolean {
-  return text !== "." && text !== ".." && SEGMENT.test(text);
+export function isKeySegment(text: string, rule: KeyRule = "object"): boolean {
+  return text !== "." && text !== ".." && SEGMENT[rule].test(text);
 }
 
-export function isObjectKey(key: string): boolean {
-  return key.length <= OBJECT_KEY_BYTES_MAX && key.split("/").every(isKeySegment);
+export function isObjectKey(key: string, rule: KeyRule = "object"): boolean {
+  return key.length <= OBJECT_KEY_BYTES_MAX && key.split("/").every((segment) => isKeySegment(segment, rule));
 }
 
-/** The keys of exported files may also contain `=` and `~`. A store with that rule cannot list them. */
+/** The keys of exported files may also contain `=` and `~`. The prefix of a list may not. */
 export type KeyRule = "object" | "file";
 
 /** Throws `storage_failed` if `key` is invalid. */
 export function checkObjectKey(operation: string, key: string, rule: KeyRule = "object"): void {
-  if (isObjectKey(rule === "file" ? key.replace(/[=~]/g, "_") : key)) return;
+  if (isObjectKey(key, rule)) return;
   throw new PicoError(
     "storage_failed",
     `${operation} rejected: ${JSON.stringify(key)} is not an object key (segments of A-Z a-z 0-9 . _ - separated by /, at most ${OBJECT_KEY_BYTES_MAX} bytes)`,

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { FileObjectStore } from "../../io/storage/file/file-object-store.ts";
 import { MemoryObjectStore } from "../../io/storage/memory-object-store.ts";
-import type { DeleteOutcome, Digest, ReplacingStore } from "../../io/storage/object-store.ts";
+import type { DeleteOutcome, Digest, ListPage, ReplacingStore } from "../../io/storage/object-store.ts";
 import { openS3ObjectStore } from "../../io/storage/s3/open.ts";
 import { formatS3Location } from "../../io/storage/s3/transport/config.ts";
 import { systemClock } from "../../lib/clock.ts";
@@ -10,6 +10,8 @@ import { systemRandom } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { FileStore } from "../../services/export/file-service.ts";
 import type { Settings, StorageSettings } from "../config/settings.ts";
+
+const STORE_OPTIONS = { clock: systemClock, random: systemRandom, keyRule: "file" } as const;
 
 /** `files` in the data directory if the objects are there too. Otherwise in the storage, which all nodes share. */
 export function defaultFilesRoot({
@@ -58,6 +60,13 @@ export class LazyFileStore implements FileStore {
     return this.#use((store) => store.read(key, range));
   }
 
+  /** Creates and removes no directory, so it works on a full disk. */
+  async list(prefix: string, page: { readonly after: string | null; readonly limit: number }): Promise<ListPage> {
+    if (this.root.kind !== "file") return this.#use((store) => store.list(prefix, page));
+    const store = await FileObjectStore.open({ ...STORE_OPTIONS, path: this.root.directory, isReadOnly: true });
+    return store.list(prefix, page).finally(() => store.close());
+  }
+
   delete(keys: readonly string[]): Promise<readonly DeleteOutcome[]> {
     return this.#use((store) => store.delete(keys));
   }
@@ -83,10 +92,9 @@ export class LazyFileStore implements FileStore {
 
   async #open(): Promise<ReplacingStore> {
     const { root, log } = this;
-    const options = { clock: systemClock, random: systemRandom, keyRule: "file" } as const;
     if (root.kind === "memory") return new MemoryObjectStore(systemClock, "file");
     return root.kind === "file"
-      ? FileObjectStore.open({ ...options, path: root.directory })
-      : openS3ObjectStore({ ...options, config: root.config, log });
+      ? FileObjectStore.open({ ...STORE_OPTIONS, path: root.directory })
+      : openS3ObjectStore({ ...STORE_OPTIONS, config: root.config, log });
   }
 }

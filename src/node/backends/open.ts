@@ -21,7 +21,6 @@ import { type S3Config, sameS3Location } from "../../io/storage/s3/transport/con
 import { systemClock } from "../../lib/clock.ts";
 import { systemRandom } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import type { FileStore } from "../../services/export/file-service.ts";
 import type { MetadataSettings, Settings, StorageSettings } from "../config/settings.ts";
 import { awaitDatabase } from "./await-database.ts";
 import { checkBucket } from "./bucket-check.ts";
@@ -43,7 +42,7 @@ export interface Backends {
 }
 
 export interface OpenedBackends extends Backends {
-  readonly fileStore: FileStore;
+  readonly fileStore: LazyFileStore;
   readonly space: DiskSpace;
   /** Counts the calls to buckets and to the data object directory. A local WAL is not an object store and is not counted. */
   readonly storeStats: StoreStats;

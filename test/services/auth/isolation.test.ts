@@ -218,6 +218,7 @@ function generate(random: SeededRandom): RawRequest {
             "/admin/history?kind=group",
             "/admin/nodes",
             "/admin/scrub",
+            "/admin/space",
             "/metrics",
             "/admin/tokens",
             "/admin/streams/own/source",

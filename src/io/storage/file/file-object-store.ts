@@ -29,7 +29,7 @@ import { messageOf, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import { type Random, randomHex } from "../../../lib/random.ts";
 import { verifiedChunks } from "../chunks.ts";
-import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange, type KeyRule } from "../object-key.ts";
+import { checkDeleteKeys, checkListArguments, checkObjectKey, clipRange, isKeySegment, type KeyRule } from "../object-key.ts";
 import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from "../object-store.ts";
 import { DurableDirectories, directoryOf, durableMkdir, removeIfEmpty } from "./durable-mkdir.ts";
 import { errnoOf, fileError, isPathMissing, unknownFileOutcome } from "./errors.ts";
@@ -210,8 +210,10 @@ export class FileObjectStore implements ObjectStore {
     const onEmpty = (directory: string) => {
       if (!this.#isReadOnly && this.#emptyDirectories.size < EMPTY_DIRECTORIES_MAX) this.#emptyDirectories.add(directory);
     };
+    const isSegment = (name: string): boolean => name !== TEMPORARY_DIRECTORY && isKeySegment(name, this.#keyRule);
+    if (this.#isReadOnly && (await fs.stat(this.#root).then(() => false, isPathMissing))) return { objects: [], next: null };
     try {
-      return await this.#withTimeout("list", prefix, listFiles(this.#root, prefix, options.after, options.limit, onEmpty));
+      return await this.#withTimeout("list", prefix, listFiles(this.#root, prefix, options.after, options.limit, onEmpty, isSegment));
     } finally {
       void this.#sweep();
     }

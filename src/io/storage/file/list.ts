@@ -17,6 +17,13 @@ const STAT_CONCURRENCY = 32;
 /** Called for each empty directory that the walk finds. */
 type OnEmpty = (directory: string) => void;
 
+interface Tree {
+  readonly root: string;
+  readonly onEmpty: OnEmpty;
+  /** Whether a file or directory with this name can be part of a key. */
+  readonly isSegment: (name: string) => boolean;
+}
+
 /** Returns one page of keys that start with `prefix` and are greater than `after`. `root` is an absolute path. */
 export async function listFiles(
   root: string,
@@ -24,10 +31,11 @@ export async function listFiles(
   after: string | null,
   limit: number,
   onEmpty: OnEmpty = () => {},
+  isSegment: (name: string) => boolean = isKeySegment,
 ): Promise<ListPage> {
   const keys: string[] = [];
   const top = prefix.slice(0, prefix.lastIndexOf("/") + 1);
-  for await (const key of walk(root, top, prefix, after, onEmpty)) {
+  for await (const key of walk({ root, onEmpty, isSegment }, top, prefix, after)) {
     keys.push(key);
     if (keys.length > limit) break;
   }
@@ -41,24 +49,24 @@ export async function listFiles(
 }
 
 /** Yields the keys under `base` in order. `base` is empty or ends in `/`. */
-async function* walk(root: string, base: string, prefix: string, after: string | null, onEmpty: OnEmpty): AsyncGenerator<string> {
-  for (const entry of await readEntries(root, base, onEmpty)) {
+async function* walk(tree: Tree, base: string, prefix: string, after: string | null): AsyncGenerator<string> {
+  for (const entry of await readEntries(tree, base)) {
     const path = base + entry;
     const isDirectory = path.endsWith("/");
     if (!path.startsWith(prefix) && !(isDirectory && prefix.startsWith(path))) continue;
     if (after !== null && path <= after && !(isDirectory && after.startsWith(path))) continue;
-    if (isDirectory) yield* walk(root, path, prefix, after, onEmpty);
+    if (isDirectory) yield* walk(tree, path, prefix, after);
     else yield path;
   }
 }
 
 /** Returns a directory's entries in key order, with `/` appended to subdirectories. Returns none if the directory does not exist. */
-async function readEntries(root: string, base: string, onEmpty: OnEmpty): Promise<readonly string[]> {
+async function readEntries({ root, onEmpty, isSegment }: Tree, base: string): Promise<readonly string[]> {
   if (
     base
       .split("/")
       .slice(0, -1)
-      .some((segment) => !isKeySegment(segment))
+      .some((segment) => !isSegment(segment))
   )
     return [];
   const entries = await fs.readdir(join(root, base), { withFileTypes: true }).catch((error: unknown) => {
@@ -70,7 +78,7 @@ async function readEntries(root: string, base: string, onEmpty: OnEmpty): Promis
   const names: string[] = [];
   for (const entry of entries) {
     // Skip temporary and unrelated files, whose names are not valid key segments.
-    if (!isKeySegment(entry.name)) continue;
+    if (!isSegment(entry.name)) continue;
     if (entry.isFile()) names.push(entry.name);
     else if (entry.isDirectory()) names.push(`${entry.name}/`);
     else if (await isLinkToDirectory(join(root, base, entry.name))) names.push(`${entry.name}/`);

@@ -11,7 +11,7 @@ import { ListObjectsV2Command, type ListObjectsV2CommandOutput } from "@aws-sdk/
 import type { PicoError } from "../../../lib/errors.ts";
 import { OBJECT_LIST_LIMIT_MAX } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { isObjectKey } from "../object-key.ts";
+import { isObjectKey, type KeyRule } from "../object-key.ts";
 import type { ListedObject, ListPage } from "../object-store.ts";
 import type { S3Connection } from "./transport/connection.ts";
 import { badResponse, errorResponse, storeError } from "./transport/errors.ts";
@@ -41,13 +41,15 @@ export class S3Lister {
   readonly #calls: S3Retrier;
   readonly #connection: S3Connection;
   readonly #log: Logger;
+  readonly #keyRule: KeyRule;
   #isOrdered: boolean;
   #hasLoggedTruncation = false;
 
-  constructor(calls: S3Retrier, connection: S3Connection, log: Logger) {
+  constructor(calls: S3Retrier, connection: S3Connection, log: Logger, keyRule: KeyRule = "object") {
     this.#calls = calls;
     this.#connection = connection;
     this.#log = log;
+    this.#keyRule = keyRule;
     this.#isOrdered = !connection.config.isExpress;
   }
 
@@ -79,7 +81,7 @@ export class S3Lister {
       }
       const kept = page.objects.slice(0, limit);
       const hasMore = kept.length < page.objects.length || page.token !== null || (await this.#isSilentlyTruncated(request, page, last));
-      return { objects: kept.filter(({ key }) => isObjectKey(key)), next: hasMore ? (kept.at(-1)?.key ?? null) : null };
+      return { objects: kept.filter(({ key }) => isObjectKey(key, this.#keyRule)), next: hasMore ? (kept.at(-1)?.key ?? null) : null };
     }
     throw this.#endlessListError(prefix, "the store keeps returning empty pages");
   }
@@ -115,7 +117,9 @@ export class S3Lister {
     let token: string | null = null;
     for (let pages = 0; pages < S3_LIST_PAGES_MAX; pages++) {
       const page: RawPage = await this.#fetchPage({ prefix: directory, after: null, token, limit: OBJECT_LIST_LIMIT_MAX });
-      const wanted = page.objects.filter(({ key }) => key.startsWith(prefix) && (after === null || key > after) && isObjectKey(key));
+      const wanted = page.objects.filter(
+        ({ key }) => key.startsWith(prefix) && (after === null || key > after) && isObjectKey(key, this.#keyRule),
+      );
       smallest = [...smallest, ...wanted].sort(byKey).slice(0, limit + 1);
       if (page.token === null)
         return { objects: smallest.slice(0, limit), next: smallest.length > limit ? (smallest[limit - 1]?.key ?? null) : null };

@@ -57,7 +57,7 @@ export class S3ObjectStore implements ObjectStore {
     this.#random = random;
     this.#connection = connection;
     this.#calls = new S3Retrier({ ...config, endpoint: connection.origin }, clock, random);
-    this.#lister = new S3Lister(this.#calls, connection, log);
+    this.#lister = new S3Lister(this.#calls, connection, log, keyRule);
     this.#deleter = new S3Deleter(this.#calls, connection, clock, log);
     this.description = connection.description;
   }

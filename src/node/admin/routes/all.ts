@@ -14,6 +14,7 @@ import { nodeRoutes } from "./nodes.ts";
 import { documentRoutes } from "./openapi.ts";
 import { scrubRoutes } from "./scrub.ts";
 import { settingRoutes } from "./settings.ts";
+import { spaceRoutes } from "./space.ts";
 import { streamRoutes } from "./streams.ts";
 import { tokenRoutes } from "./tokens.ts";
 import { transactionRoutes } from "./transactions.ts";
@@ -28,6 +29,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(nodeRoutes(source))
     .use(transferRoutes(source))
     .use(catalogRoutes(source))
+    .use(spaceRoutes(source))
     .use(streamRoutes(source))
     .use(settingRoutes())
     .use(tokenRoutes(source))

@@ -3,6 +3,7 @@ import { takeTurn, type WorkQueue } from "../../../lib/async/work-queue.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { ADMIN_ITEMS_MAX, PROPOSAL_WAIT_MS } from "../../../lib/limits.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
 import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
 import type { TokenEntry } from "../../../metadata/state/entries.ts";
 import type { ObjectStats, View } from "../../../metadata/state/view.ts";
@@ -16,6 +17,8 @@ import type { ClusterResponse, ReadyResponse } from "../schemas/cluster.ts";
 import type { GcRequest, GcResponse } from "../schemas/gc.ts";
 import type { StartScrubRequest } from "../schemas/scrub.ts";
 import type { TransferRequest } from "../schemas/transfer.ts";
+import { LargestStreams, type SpaceRequest } from "../space/largest-streams.ts";
+import type { SurveyDeps } from "../space/survey.ts";
 import { describeBusiestStreams } from "./busiest-streams.ts";
 import { describeCatalog } from "./catalog.ts";
 import { describeNodes, statusLookupOf } from "./nodes.ts";
@@ -27,8 +30,11 @@ import { findStream } from "./topic-segments.ts";
 export interface AdminServiceDeps {
   readonly settings: Settings;
   readonly clock: Clock;
+  readonly log: Logger;
   /** Null while the metadata is being loaded. */
   readonly core: () => NodeCore | null;
+  /** Null while the stores are not open. */
+  readonly stores: () => Pick<SurveyDeps, "store" | "fileStore"> | null;
   readonly isServing: () => boolean;
   readonly collector: MetricsCollector;
   /** Null without auth. */
@@ -44,6 +50,7 @@ export type AdminService = ReturnType<typeof createAdminService>;
 
 export function createAdminService(deps: AdminServiceDeps) {
   const { settings, clock, core, advertisedAddress } = deps;
+  const largestStreams = new LargestStreams();
   return {
     /** The node, for a route that reads it. Throws `unavailable` until the metadata is loaded. */
     loadedNode: () => requireLoaded(core()),
@@ -87,6 +94,12 @@ export function createAdminService(deps: AdminServiceDeps) {
       return describeHold(node);
     },
     catalog: async (request: CatalogRequest) => describeCatalog(requireLoaded(core()), clock, request),
+    space: async (request: SpaceRequest) => {
+      const node = requireLoaded(core());
+      const stores = deps.stores();
+      if (stores === null) throw starting();
+      return largestStreams.list({ ...stores, node, clock, log: deps.log, clusterId: settings.clusterId }, request);
+    },
     /** Returns null if no stream has the name. A topic needs `segmentId`. */
     stream: async (name: string, segmentId: number | null) => {
       const node = requireLoaded(core());

@@ -16,6 +16,13 @@ export function tableDirectory(streamName: string, clusterIdentity: string, tabl
   return `${ROOT}/${streamDirectory(streamName)}/${clusterIdentity.slice(0, IDENTITY_DIGITS)}-${tableId}`;
 }
 
+/** Returns the `streamDirectory` in the key of a table's file or a plain file, or null if the key is neither. */
+export function streamDirectoryOfKey(key: string): string | null {
+  const [first = null, second = null] = key.split("/", 2);
+  if (first === ROOT) return second;
+  return second?.startsWith("date=") ? first : null;
+}
+
 /** The random part keeps a file from being taken for one that another attempt wrote, or one from before a restore. */
 export function dataFileKey(directory: string, timestampMs: number, label: string, random: Random): string {
   return `${directory}/data/${dateOf(timestampMs)}/${label}-${randomHex(random, NAME_RANDOM_BYTES)}.parquet`;

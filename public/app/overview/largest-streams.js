@@ -1,0 +1,52 @@
+/** The overview's table of the streams that take the most space. Measuring costs store requests, so it waits for a click. */
+import { element, setText } from "../dom.js";
+import { formatBytes, formatCount, NO_VALUE } from "../format.js";
+import { tablePanel } from "../pages/table-panel.js";
+import { errorMessage, sendForJson } from "../requests.js";
+import { hrefOf } from "./busiest-streams.js";
+
+/** Longer than the node takes before it responds with what it has. */
+const TIMEOUT_MS = 60_000;
+const TAGS = { topic: "topic", internal: "internal", deleted: "deleted, kept for its forks", files: "exported files without a stream" };
+
+export function makeLargestStreams(signal) {
+  const body = element("tbody");
+  const panel = tablePanel("Largest streams", ["Stream", "Size", "Records", "Payloads", "Files"], body, "busiest-table");
+  const button = element("button", { type: "button" }, "Measure");
+  const summary = element("p", { class: "subline", role: "status" });
+  panel.node.append(element("div", { class: "panel-action" }, button, summary));
+  panel.showEmpty("Measure to see which streams and topics take the most space.");
+
+  button.addEventListener("click", async () => {
+    button.disabled = true;
+    setText(summary, "Measuring…");
+    try {
+      const { value } = await sendForJson("/admin/space", { signal, timeoutMs: TIMEOUT_MS });
+      body.replaceChildren(...value.items.map(row));
+      panel.showEmpty(value.count === 0 ? "There are no streams." : null);
+      setText(summary, summaryOf(value));
+    } catch (error) {
+      setText(summary, errorMessage(error));
+    }
+    button.disabled = false;
+  });
+  return panel.node;
+}
+
+function summaryOf({ items, count, totalBytes, complete }) {
+  const total = `About ${formatBytes(totalBytes)} in total at ${new Date().toLocaleTimeString()}; ${items.length} of ${formatCount(count)} listed.`;
+  return complete ? total : `${total} The store failed or took too long, so sizes may be too low.`;
+}
+
+function row({ name, kind, bytes, recordBytes, payloadBytes, fileBytes }) {
+  const href = kind === "deleted" ? null : hrefOf(name);
+  const tag = kind in TAGS ? [" ", element("span", { class: "tag" }, TAGS[kind])] : [];
+  return element(
+    "tr",
+    {},
+    element("th", { scope: "row", class: "mono" }, href === null ? name : element("a", { href }, name), tag),
+    [bytes, recordBytes, payloadBytes, fileBytes].map((size) =>
+      element("td", { class: "number" }, size === 0 ? NO_VALUE : formatBytes(size)),
+    ),
+  );
+}

@@ -1,0 +1,59 @@
+/** `pico admin space`: the streams and topics that take the most space. */
+import { formatBytes } from "../../lib/format-count.ts";
+import { ADMIN_ITEMS_MAX } from "../../lib/limits.ts";
+import { SPACE_ITEMS_DEFAULT, type Space, type SpaceItem } from "../../node/admin/schemas/space.ts";
+import type { CommandDefinition } from "../framework/command-definition.ts";
+import { defineCallFlag } from "../framework/flag-definition.ts";
+import { AdminClient } from "./client.ts";
+import { printReply } from "./output.ts";
+
+const SIZE_WIDTH = "1023.9 MiB".length;
+const NOTES: Readonly<Record<SpaceItem["kind"], string>> = {
+  stream: "",
+  topic: " (topic)",
+  internal: " (internal)",
+  deleted: " (deleted, kept for its forks)",
+  files: " (exported files without a stream)",
+};
+
+export const ADMIN_SPACE_COMMAND: CommandDefinition = {
+  name: "space",
+  summary: "list the streams that take the most space",
+  description: [
+    "Estimates the records, payloads and exported files of each stream and topic, and prints the largest first. It works on a full disk. " +
+      "Exits with 1 if the store failed or took too long, so that sizes may be too low.",
+  ],
+  operands: [],
+  flags: [
+    defineCallFlag("--prefix", "PREFIX", "count only the names that begin with this", null),
+    defineCallFlag("--limit", "NUMBER", `how many to list, up to ${ADMIN_ITEMS_MAX}`, SPACE_ITEMS_DEFAULT),
+  ],
+  isClient: false,
+  examples: [
+    { line: "pico admin space", description: "find what fills the disk" },
+    { line: "pico admin space --prefix /chats/", description: "add up a folder of small streams" },
+  ],
+  async run(call) {
+    const limit = call.values.number("--limit", 1, ADMIN_ITEMS_MAX) ?? SPACE_ITEMS_DEFAULT;
+    const given = call.values.text("--prefix")?.text ?? "";
+    const prefix = given === "" || given.startsWith("/") ? given : `/${given}`;
+    const reply = await (await AdminClient.of(call)).space(prefix, limit);
+    await printReply(call, reply, toLines);
+    if (reply.body.complete) return 0;
+    call.self.errors.write("pico: the store failed or took too long, so sizes may be too low; see the node's log\n");
+    return 1;
+  },
+};
+
+function toLines({ items, count, totalBytes }: Space): readonly string[] {
+  const rows = items.map(({ name, kind, bytes, recordBytes, payloadBytes, fileBytes }) => {
+    const sizes = [bytes, recordBytes, payloadBytes, fileBytes].map((size) => (size === 0 ? "-" : formatBytes(size)));
+    return formatRow(sizes, name + NOTES[kind]);
+  });
+  const total = formatRow([formatBytes(totalBytes)], `in total; ${items.length} of ${count} listed`);
+  return [formatRow(["SIZE", "RECORDS", "PAYLOADS", "FILES"], "NAME"), ...rows, total];
+}
+
+function formatRow(sizes: readonly string[], name: string): string {
+  return [...sizes.map((size) => size.padStart(SIZE_WIDTH)), name].join("  ");
+}
