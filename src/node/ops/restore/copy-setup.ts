@@ -4,7 +4,7 @@ import { isTombstone } from "../../../engine/wal/segment-format.ts";
 import { durableMkdir } from "../../../io/storage/file/durable-mkdir.ts";
 import { withFileErrors } from "../../../io/storage/file/errors.ts";
 import { listDirectory } from "../../../io/storage/file/path-info.ts";
-import { PicoError } from "../../../lib/errors.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { objectPrefix } from "../../../metadata/state/entries.ts";
 import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
 import type { Item } from "../backup/archive-format.ts";
@@ -13,7 +13,7 @@ import { type CopyReport, reportOf, summarize } from "../backup/report.ts";
 import { type CopiedSetup, copyInRounds, originalOf } from "../backup/rounds.ts";
 import { type CopyDeps, DATABASE_FILE_NAME, type Setup, setupIn, unusableLocation } from "../backup/setup.ts";
 import { openSource } from "../backup/source.ts";
-import { lockPathOf } from "./database-file.ts";
+import { lockPathOf, unfinishedPath } from "./database-file.ts";
 import { EmptySetup, type FillOptions } from "./empty-setup.ts";
 
 export interface Total {
@@ -47,12 +47,18 @@ const IGNORED_NAMES = ["lost+found", ".DS_Store", "~temporary"];
 /** `directory` must be missing or empty, or hold an interrupted backup. Throws as `copySetup` does. */
 export async function backUpToDirectory(deps: CopyDeps, setup: Setup, directory: string, options: FillOptions): Promise<SetupCopy> {
   const names = await listDirectory(directory);
-  const isInterrupted = names.includes(lockPathOf(DATABASE_FILE_NAME)) && !names.includes(DATABASE_FILE_NAME);
-  if (!isInterrupted && names.some((name) => !IGNORED_NAMES.includes(name))) {
-    const hint = names.includes(DATABASE_FILE_NAME) ? ". To back up to one place repeatedly, start there with --keep" : "";
+  const isInterrupted = names.includes(lockPathOf(DATABASE_FILE_NAME));
+  const isLeftover = (name: string): boolean =>
+    ["objects", "files", "wal"].includes(name) || name.startsWith(unfinishedPath(DATABASE_FILE_NAME));
+  if (!names.every((name) => IGNORED_NAMES.includes(name) || (isInterrupted && isLeftover(name)))) {
+    const hint = names.includes(DATABASE_FILE_NAME) ? ", and add --keep if you will back up to that one repeatedly" : "";
     throw unusableLocation(`--to ${directory} is not empty; choose a new or empty directory${hint}`);
   }
-  const copy = await copySetup(deps, setup, setupIn(directory, deps.clusterId), options);
+  const copy = await copySetup(deps, setup, setupIn(directory, deps.clusterId), options).catch((error: unknown) => {
+    if (!isPicoError(error, "settings") || error.details.fileSystem === undefined) throw error;
+    const message = `--to ${directory} is on a network file system, where a data directory cannot be; add --keep 1 to write an archive`;
+    throw new PicoError("settings", message, error.details, error);
+  });
   // Earlier releases recognize a data directory by all three of its parts.
   await withFileErrors("create", directory, () => durableMkdir(join(directory, "wal")));
   return copy;

@@ -83,7 +83,7 @@ async function lockTarget(path: string): Promise<ProcessLock> {
   }
 }
 
-function unfinishedPath(path: string): string {
+export function unfinishedPath(path: string): string {
   return `${path}.unfinished`;
 }
 
