@@ -27,12 +27,10 @@ import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import { followMove, isSameWal, otherAddressOf } from "../../lib/identity/wal-identity.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
-import { type ObjectEntry, objectKey, type RegistrationEntry } from "../../metadata/state/entries.ts";
+import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { CLUSTER_ARTIFACTS } from "./cluster-artifacts.ts";
-
-/** How many of the newest data objects startup looks for in the bucket. */
-export const NEWEST_OBJECTS_CHECKED = 8;
+import { findMissingObjects } from "./missing-objects.ts";
 
 export interface ConsistencyCheckDeps {
   readonly metadata: Metadata;
@@ -59,7 +57,7 @@ export interface ConsistencyCheckDeps {
  * rethrown. Writes nothing.
  */
 export async function assertDatabaseFitsStores(cluster: ConsistencyCheckDeps): Promise<string | null> {
-  const { metadata, wal, store, clusterId } = cluster;
+  const { metadata, wal } = cluster;
   let lostHistory = await checkMarkers(cluster);
   // List before catching up, so that the view includes any node that registers in the meantime.
   const registrations = await wal.registrations(registrationsToSkip(cluster));
@@ -77,11 +75,7 @@ export async function assertDatabaseFitsStores(cluster: ConsistencyCheckDeps): P
   if (cluster.acceptsMissing !== true) await assertWalPresent(cluster, registrations);
   // List again: the cluster's first object may have been created in the meantime.
   if (object === null && hasLiveObject(view) && (await CLUSTER_ARTIFACTS.dataObject(cluster)) === null) {
-    throw new PicoError(
-      "corrupt",
-      `the database references data objects, but ${store.description} has none for cluster ${clusterId}; check --data-dir, --storage and --cluster-id, or restore a backup`,
-      { where: "the data objects" },
-    );
+    await assertEmptyStoreAccepted(cluster);
   }
   if (wal.kind !== "local" && cluster.acceptsMissing !== true) await assertNewestObjects(cluster);
   return lostHistory;
@@ -94,33 +88,27 @@ function registrationsToSkip(cluster: ConsistencyCheckDeps): RegistrationName[] 
   return [...view.registrations()].map(({ name }) => name).filter((name) => name.nodeEpoch === view.node(name.nodeId)?.lastEpoch);
 }
 
-async function assertNewestObjects({ metadata, store, clusterId }: ConsistencyCheckDeps): Promise<void> {
-  const newest = newestObjects(metadata.view);
-  const sizes = await Promise.all(newest.map((entry) => store.size(objectKey(clusterId, entry))));
-  const absent = newest.filter((_, at) => sizes[at] === null);
-  if (absent.length === 0) return;
-  // An object may have been replaced and deleted in the meantime.
-  await metadata.catchUp();
-  const missing = absent.filter(({ objectId }) => metadata.view.object(objectId)?.state === "live");
-  if (missing.length === 0) return;
-  const keys = missing.map((entry) => objectKey(clusterId, entry)).join(", ");
+/** A store without any data object is most likely the wrong one, so the loss can be accepted only if it has this database's marker. */
+async function assertEmptyStoreAccepted(cluster: ConsistencyCheckDeps): Promise<void> {
+  const { store, clusterId, acceptsMissing } = cluster;
+  const isOwnStore = (await highestMarker(store, clusterId)) !== null;
+  if (isOwnStore && (acceptsMissing === true || (await findMissingObjects(cluster)).length === 0)) return;
+  const remedy = isOwnStore ? "; if the objects are permanently lost, start once with --accept-missing" : "";
   throw new PicoError(
-    "unavailable",
-    `${store.description} is older than the database: of the ${newest.length} newest data objects it lacks ${keys}. Stop this node, copy the bucket again from a complete source, and restart; if the objects are permanently lost, start once with --accept-missing`,
-    { retryAfterSeconds: 60 },
+    "corrupt",
+    `the database references data objects, but ${store.description} has none for cluster ${clusterId}; check --data-dir, --storage and --cluster-id, or restore a backup${remedy}`,
+    { where: "the data objects" },
   );
 }
 
-/** Returns the objects that became live most recently. */
-function newestObjects(view: View): ObjectEntry[] {
-  const newest: ObjectEntry[] = [];
-  for (const entry of view.objects()) {
-    if (entry.state !== "live") continue;
-    const at = newest.findIndex((other) => (other.liveIndex ?? 0) < (entry.liveIndex ?? 0));
-    newest.splice(at < 0 ? newest.length : at, 0, entry);
-    if (newest.length > NEWEST_OBJECTS_CHECKED) newest.pop();
-  }
-  return newest;
+async function assertNewestObjects(cluster: ConsistencyCheckDeps): Promise<void> {
+  const missing = await findMissingObjects(cluster);
+  if (missing.length === 0) return;
+  throw new PicoError(
+    "unavailable",
+    `${cluster.store.description} is older than the database: of the newest data objects it lacks ${missing.join(", ")}. Stop this node, copy the bucket again from a complete source, and restart; if the objects are permanently lost, start once with --accept-missing`,
+    { retryAfterSeconds: 60 },
+  );
 }
 
 async function assertWalPresent(cluster: ConsistencyCheckDeps, present: readonly RegistrationName[]): Promise<void> {

@@ -14,6 +14,7 @@ import { awaitHeartbeatStall, predecessorAliveError } from "../../metadata/membe
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import { bootstrapCommands } from "../../services/auth/bootstrap.ts";
 import { assertDatabaseFitsStores } from "../backends/consistency-check.ts";
+import { acceptMissingObjects } from "../backends/missing-objects.ts";
 import { recreateRegistrations } from "../ops/restore/registrations.ts";
 import { assertNodeIdFree, NodeIdTakenError } from "./automatic-id.ts";
 import type { NodeContext } from "./components.ts";
@@ -91,7 +92,10 @@ function isNameTaken(outcome: Outcome, { nodeEpoch }: RegistrationName): boolean
   return !outcome.applied && outcome.code === "epoch_conflict" && outcome.details.lastEpoch === nodeEpoch;
 }
 
-/** Call before registering. Returns the result of `assertDatabaseFitsStores`, and throws its errors and those of the other checks. */
+/**
+ * Call before registering. Returns the result of `assertDatabaseFitsStores`, and throws its errors and those of the other checks. Once all
+ * have passed, it records a loss of data objects that the operator accepts.
+ */
 export async function assertStoresFit(deps: RegistrationDeps): Promise<string | null> {
   const { metadata, mirror, sql, settings } = deps;
   await mirror?.check();
@@ -108,6 +112,7 @@ export async function assertStoresFit(deps: RegistrationDeps): Promise<string | 
     databaseMovedFrom: settings.databaseMovedFrom,
   });
   await assertStoresShared(deps);
+  if (acceptsMissing) await acceptMissingObjects({ ...deps, clusterId }, deps.log);
   return lostHistory;
 }
 

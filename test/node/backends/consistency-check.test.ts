@@ -3,7 +3,8 @@ import { encodeMarker, markerKey, type StoreMarker } from "../../../src/engine/g
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
-import { assertDatabaseFitsStores, NEWEST_OBJECTS_CHECKED } from "../../../src/node/backends/consistency-check.ts";
+import { assertDatabaseFitsStores } from "../../../src/node/backends/consistency-check.ts";
+import { NEWEST_OBJECTS_CHECKED } from "../../../src/node/backends/missing-objects.ts";
 import { codeOf, MemoryWal, OWNER, segmentBytes } from "../../engine/wal/wal-fixtures.ts";
 import { PLAIN, summaryOf } from "../../metadata/state-fixture.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
