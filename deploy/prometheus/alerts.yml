@@ -127,6 +127,36 @@ groups:
 
   - name: picomq-space
     rules:
+      - alert: PicoDiskFull
+        expr: pico_disk_available_bytes{job="picomq"} == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.path }} on {{ $labels.instance }} is too full for new data."
+          remedy: pico admin space lists the largest streams. Delete or trim some, or add disk space. Writes then resume without a restart.
+
+      - alert: PicoDiskLow
+        expr: pico_disk_available_bytes{job="picomq"} / pico_disk_size_bytes{job="picomq"} < 0.1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.path }} on {{ $labels.instance }} is left for new data."
+          remedy: pico admin space lists the largest streams. Give them a retention, or add disk space.
+
+      # The second condition keeps an import into a mostly empty disk from raising it.
+      - alert: PicoDiskFillingUp
+        expr: >-
+          predict_linear(pico_disk_available_bytes{job="picomq"}[1h], 12 * 3600) < 0
+          and pico_disk_available_bytes{job="picomq"} / pico_disk_size_bytes{job="picomq"} < 0.5
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "At the last hour's rate, the disk of {{ $labels.path }} on {{ $labels.instance }} is full within 12 hours."
+          remedy: pico admin space lists the largest streams. Give them a retention, or add disk space. pico admin gc status shows whether deletes are on hold.
+
       # All nodes report the same table. Without pg_monitor, the node that has run longest has the best count.
       - alert: PicoWalTableBloated
         expr: >-

@@ -36,13 +36,20 @@ export function wireStatusBar(feed) {
 
 /** Describes the node's state as `{ state, short, long }`. */
 export function nodeState(feed) {
-  const { link, ready, lastDataAtMs } = feed;
+  const { link, ready, activity, lastDataAtMs } = feed;
   if (link === "stale") {
     const since = lastDataAtMs === null ? "" : ` since ${formatClock(lastDataAtMs)}`;
     return { state: "bad", short: "Unreachable", long: `The node has not responded${since}` };
   }
   if (session.isLocked) return { state: "quiet", short: "Locked", long: "This node requires a token" };
   if (ready === null) return { state: "quiet", short: "Connecting", long: "Waiting for the first response" };
+  if (ready.ready && ready.stalled && activity?.disks?.some((disk) => disk.isRejectingAppends)) {
+    return {
+      state: "bad",
+      short: "Disk full",
+      long: "This node is rejecting appends: delete or trim its largest streams, or add disk space",
+    };
+  }
   if (ready.ready && ready.stalled) {
     const long = "This node is rejecting appends: its write-ahead log is stalled or full. Reads continue while the database responds";
     return { state: "bad", short: "Stalled", long };

@@ -18,6 +18,8 @@ tests:
       - { series: 'pico_kafka_server_errors_total{job="picomq", instance="a", code="unknown_outcome"}', values: 0 0 0 200x20 }
       - { series: 'pico_kafka_errors_total{job="picomq", instance="a", api="Fetch", error="NOT_LEADER_OR_FOLLOWER"}', values: 0+600x20 }
       - { series: 'pico_failing_subscriptions{job="picomq", instance="a"}', values: 0 0 1 1 1 0x20 }
+      - { series: 'pico_disk_size_bytes{job="picomq", instance="a", path="/data"}', values: 1000x20 }
+      - { series: 'pico_disk_available_bytes{job="picomq", instance="a", path="/data"}', values: 900-5x20 }
       - { series: 'pico_wal_table_bytes{job="picomq", instance="a"}', values: 2000000000x20 }
       - { series: 'pico_wal_table_vacuum_blocked_seconds{job="picomq", instance="a"}', values: 0+60x10 0x10 }
       - { series: 'pico_wal_stalled{job="picomq", instance="a"}', values: 0 0 1 0x20 }
@@ -191,6 +193,31 @@ tests:
         exp_samples:
           - { labels: '{alertname="PicoAppendsSlow"}', value: 1 }
           - { labels: '{alertname="PicoEventLoopBusy"}', value: 1 }
+
+  - name: a disk fills steadily
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_disk_size_bytes{job="picomq", instance="a", path="/data"}', values: 1000x20 }
+      - { series: 'pico_disk_available_bytes{job="picomq", instance="a", path="/data"}', values: 400-2x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoDiskFillingUp"}', value: 1 }
+
+  - name: a disk is full
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_disk_size_bytes{job="picomq", instance="a", path="/data"}', values: 1000x20 }
+      - { series: 'pico_disk_available_bytes{job="picomq", instance="a", path="/data"}', values: 0x20 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoDiskFull"}', value: 1 }
+          - { labels: '{alertname="PicoDiskLow"}', value: 1 }
 
   - name: a transaction stays open in the WAL's database
     interval: 1m

@@ -1,6 +1,6 @@
 /** The overview's table of the streams that take the most space. Measuring costs store requests, so it waits for a click. */
 import { element, setText } from "../dom.js";
-import { formatBytes, formatCount, NO_VALUE } from "../format.js";
+import { formatBytes, formatClock, formatCount, NO_VALUE } from "../format.js";
 import { tablePanel } from "../pages/table-panel.js";
 import { errorMessage, sendForJson } from "../requests.js";
 import { hrefOf } from "./busiest-streams.js";
@@ -34,7 +34,7 @@ export function makeLargestStreams(signal) {
 }
 
 function summaryOf({ items, count, totalBytes, complete }) {
-  const total = `About ${formatBytes(totalBytes)} in total at ${new Date().toLocaleTimeString()}; ${items.length} of ${formatCount(count)} listed.`;
+  const total = `About ${formatBytes(totalBytes)} in total at ${formatClock(Date.now())}; ${items.length} of ${formatCount(count)} listed.`;
   return complete ? total : `${total} The store failed or took too long, so sizes may be too low.`;
 }
 
@@ -44,7 +44,7 @@ function row({ name, kind, bytes, recordBytes, payloadBytes, fileBytes }) {
   return element(
     "tr",
     {},
-    element("th", { scope: "row", class: "mono" }, href === null ? name : element("a", { href }, name), tag),
+    element("th", { scope: "row", class: "mono wrap" }, href === null ? name : element("a", { href }, name), tag),
     [bytes, recordBytes, payloadBytes, fileBytes].map((size) =>
       element("td", { class: "number" }, size === 0 ? NO_VALUE : formatBytes(size)),
     ),

@@ -4,6 +4,8 @@ import { formatAge, formatBytes, formatCompact, formatCount, formatDuration, for
 
 /** A rate is the average of this many samples. */
 const RATE_SAMPLES = 5;
+/** A disk is low once less than this share is left for new data, as in the alert `PicoDiskLow`. */
+const DISK_LOW_SHARE = 0.1;
 
 /** Each tile is a label and a function of the feed that returns `{ value, note, share?, state? }`, or null before data arrives. */
 export const SUMMARY = [
@@ -31,6 +33,7 @@ export const SUMMARY = [
 ];
 
 export const STORAGE = [
+  ["Disk space", ({ activity }) => activity && diskTile(activity.disks)],
   ["Stored", ({ cluster }) => cluster && storedTile(cluster)],
   ["Store requests", ({ activity }) => activity && storeTile(activity.samples)],
   [
@@ -62,6 +65,18 @@ export const STORAGE = [
     },
   ],
 ];
+
+/** Shows the disk with the least space left. A node of an older version reports no `disks`. */
+function diskTile(disks) {
+  const [disk] = (disks ?? []).toSorted((left, right) => left.availableBytes - right.availableBytes);
+  if (disk === undefined) return { value: NO_VALUE, note: "this node reports no local disk" };
+  const { path, availableBytes, totalBytes, isRejectingAppends } = disk;
+  if (availableBytes === 0)
+    return { value: "Full", note: isRejectingAppends ? `${path}: appends are rejected` : path, share: 1, state: "bad" };
+  const leftShare = availableBytes / totalBytes;
+  const state = leftShare < DISK_LOW_SHARE ? "warn" : "good";
+  return { value: formatBytes(availableBytes), note: `left of ${formatBytes(totalBytes)} at ${path}`, share: 1 - leftShare, state };
+}
 
 function usageTile(bytes, bytesMax) {
   if (bytesMax === 0) return { value: formatBytes(bytes), note: "not accepting appends yet" };

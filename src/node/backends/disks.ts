@@ -1,5 +1,6 @@
 /** Finds the local disks among a node's backends. */
 import { dirname } from "node:path";
+import type { Disk } from "../../io/disk/disk.ts";
 import { DiskSpace } from "../../io/disk/disk-space.ts";
 import { type DiskDirectory, findDisks } from "../../io/disk/fs-disk.ts";
 import { systemClock } from "../../lib/clock.ts";
@@ -8,8 +9,8 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Settings } from "../config/settings.ts";
 import { defaultFilesRoot } from "./file-store.ts";
 
-/** Creates nothing. On a nearly full disk it releases the reserve, because even a lock needs a free block. */
-export async function openDiskSpace(settings: Settings, log: Logger): Promise<DiskSpace> {
+/** Only reads. Throws `storage_failed`. */
+export function disksOf(settings: Settings): Promise<Disk[]> {
   const { wal, storage, metadata, files = defaultFilesRoot(settings) } = settings;
   // The WAL comes first, so that the reserve is in a directory that no other node shares.
   const directories: DiskDirectory[] = [];
@@ -17,7 +18,12 @@ export async function openDiskSpace(settings: Settings, log: Logger): Promise<Di
   if (storage.kind === "file") directories.push({ content: "objects", path: storage.directory });
   if (metadata.kind === "sqlite-file") directories.push({ content: "metadata", path: dirname(metadata.path) });
   if (files.kind === "file") directories.push({ content: "files", path: files.directory });
-  const disks = await findDisks(directories, settings.dataDirectory, systemRandom);
+  return findDisks(directories, settings.dataDirectory, systemRandom);
+}
+
+/** Creates nothing. On a nearly full disk it releases the reserve, because even a lock needs a free block. */
+export async function openDiskSpace(settings: Settings, log: Logger): Promise<DiskSpace> {
+  const disks = await disksOf(settings);
   const space = new DiskSpace({ disks, clock: systemClock, log });
   await space.refresh();
   return space;

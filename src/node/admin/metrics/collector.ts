@@ -149,6 +149,7 @@ function coreStats(core: NodeCore): CoreStats {
     reshapes: core.topics.worker.stats,
     appendRates: core.traffic,
     balance: core.balancer.stats,
+    disks: core.space.stats,
     engine: engine.stats,
     metadata: metadata.stats,
     objects: metadata.view.objectStats(),

@@ -7,6 +7,7 @@ import type { EngineStats } from "../../../engine/engine.ts";
 import type { GcStats } from "../../../engine/gc/collector.ts";
 import type { MergeStats } from "../../../engine/merging/merger.ts";
 import type { ScrubRun } from "../../../engine/scrub/report.ts";
+import type { DiskStats } from "../../../io/disk/disk-account.ts";
 import type { StoreStats } from "../../../io/storage/metered-object-store.ts";
 import type { DurationHistogram } from "../../../lib/telemetry/duration-histogram.ts";
 import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
@@ -59,6 +60,8 @@ export interface CoreStats {
   /** This node's recent append rates. */
   readonly appendRates: AppendRates;
   readonly balance: Readonly<BalanceStats>;
+  /** One for each file system that the node writes to. */
+  readonly disks: readonly DiskStats[];
   readonly engine: EngineStats;
   readonly metadata: MetadataStats;
   readonly objects: ObjectStats;

@@ -75,6 +75,16 @@ const ACTIVITY_EXAMPLE: Activity = {
   subscriptions: { count: 3, failingCount: 1, failing: [{ root: "", id: "indexer", error: "the webhook responded with status 500" }] },
   streams: { count: 40, open: 12 },
   caches: { log: CACHE_EXAMPLE, block: { ...CACHE_EXAMPLE, bytesMax: 104_857_600 } },
+  disks: [
+    {
+      path: "/var/lib/pico",
+      totalBytes: 10_737_418_240,
+      freeBytes: 8_589_934_592,
+      reserveBytes: 16_777_216,
+      availableBytes: 8_584_691_712,
+      isRejectingAppends: false,
+    },
+  ],
   memory: { residentBytes: 134_217_728 },
 };
 

@@ -113,6 +113,17 @@ export const ActivityResponse = t.Object(
       open: Count("Streams in use on this node"),
     }),
     caches: t.Object({ log: Cache, block: Cache }, { description: "`log` caches recent WAL entries, `block` blocks of data objects" }),
+    disks: t.Array(
+      t.Object({
+        path: t.String({ description: "The node's directory on it" }),
+        totalBytes: Count("Its size"),
+        freeBytes: Count("Its free space, without the reserve"),
+        reserveBytes: Count("Space that the node holds in a file, for deletes and restarts"),
+        availableBytes: Count("Space that new data may still use"),
+        isRejectingAppends: t.Boolean({ description: "Whether appends are rejected because it is full" }),
+      }),
+      { description: "The file systems that this node writes to" },
+    ),
     memory: t.Object({ residentBytes: Count("Resident memory of the process") }),
   },
   { $id: "Activity" },

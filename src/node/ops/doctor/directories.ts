@@ -1,18 +1,14 @@
 /** Checks that the node's directories exist or can be created, have free space, and whether a process has locked them. */
 import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
+import type { Disk, DiskContent } from "../../../io/disk/disk.ts";
 import { type MountKind, mountKindOf } from "../../../io/sql/sqlite/mount-table.ts";
 import { errnoOf, isPathMissing } from "../../../io/storage/file/errors.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import { formatBytes } from "../../../lib/format-count.ts";
-import { BACKLOG_BYTES_DEFAULT, OBJECT_BYTES_TARGET, WAL_FILE_BYTES } from "../../../lib/limits.ts";
+import { disksOf } from "../../backends/disks.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { Finding } from "./finding.ts";
-
-/** Space for the next WAL file and the next data object. With less, nothing can be written. */
-const FREE_BYTES_MIN = WAL_FILE_BYTES + OBJECT_BYTES_TARGET;
-/** Space for several full upload backlogs. */
-const FREE_BYTES_RECOMMENDED = 4 * BACKLOG_BYTES_DEFAULT;
+import { checkSpace } from "./space.ts";
 
 /** The process that last acquired a directory's lock. */
 export interface LockHolder {
@@ -52,15 +48,20 @@ function isRunning(processId: number): boolean {
 }
 
 export async function* checkDirectories(settings: Settings, holder: LockHolder | null): AsyncGenerator<Finding, void, undefined> {
-  for (const { what, directory, isDatabase, flags } of directoriesOf(settings)) {
+  const disks = await disksOf(settings);
+  const diskOf = (content: DiskContent): Disk | undefined => disks.find(({ contents }) => contents.has(content));
+  for (const { what, content, directory, isDatabase, flags } of directoriesOf(settings)) {
     if (directory === null) yield { level: "warn", what, detail: `in memory: lost when the node stops; set ${flags} to use a disk` };
-    else yield* checkDirectory(what, directory, isDatabase, flags);
+    else yield* checkDirectory(what, directory, isDatabase, flags, diskOf(content));
   }
+  const filesDisk = diskOf("files");
+  if (filesDisk?.contents.size === 1) yield await checkSpace("files space", filesDisk, "--files");
   if (settings.wal.kind === "local") yield describeHolder(settings.wal.directory, holder);
 }
 
 interface NodeDirectory {
   readonly what: string;
+  readonly content: DiskContent;
   /** Null if the data is in memory. */
   readonly directory: string | null;
   readonly isDatabase: boolean;
@@ -71,17 +72,25 @@ function directoriesOf({ metadata, storage, wal }: Settings): readonly NodeDirec
   const directories: readonly NodeDirectory[] = [
     {
       what: "metadata folder",
+      content: "metadata",
       directory: metadata.kind === "sqlite-file" ? dirname(metadata.path) : null,
       isDatabase: true,
       flags: "--data-dir or --meta-url",
     },
     {
       what: "objects folder",
+      content: "objects",
       directory: storage.kind === "file" ? storage.directory : null,
       isDatabase: false,
       flags: "--data-dir or --storage",
     },
-    { what: "WAL folder", directory: wal.kind === "local" ? wal.directory : null, isDatabase: true, flags: "--data-dir or --wal" },
+    {
+      what: "WAL folder",
+      content: "wal",
+      directory: wal.kind === "local" ? wal.directory : null,
+      isDatabase: true,
+      flags: "--data-dir or --wal",
+    },
   ];
   // Buckets and Postgres are checked in `buckets.ts` and `database.ts`.
   const isElsewhere: Readonly<Record<string, boolean>> = {
@@ -97,6 +106,7 @@ async function* checkDirectory(
   directory: string,
   isDatabase: boolean,
   flags: string,
+  disk: Disk | undefined,
 ): AsyncGenerator<Finding, void, undefined> {
   const found = await findExisting(directory);
   if (typeof found === "string") {
@@ -121,7 +131,7 @@ async function* checkDirectory(
     what,
     detail: path === directory ? `${directory} exists and is writable` : `${directory} does not exist yet and can be created`,
   };
-  yield* checkFreeSpace(what, path, flags);
+  if (disk !== undefined) yield await checkSpace(what.replace("folder", "space"), disk, flags);
   yield* checkMount(what, path, isDatabase, flags);
 }
 
@@ -135,19 +145,6 @@ async function findExisting(directory: string): Promise<{ readonly path: string 
       if (!isPathMissing(error) || path === dirname(path)) return messageOf(error);
     }
   }
-}
-
-async function* checkFreeSpace(what: string, path: string, flags: string): AsyncGenerator<Finding, void, undefined> {
-  const { bavail, bsize } = await fs.statfs(path);
-  const freeBytes = bavail * bsize;
-  const free = `${formatBytes(freeBytes)} free`;
-  const remedy = `free up space, or choose another directory with ${flags}`;
-  const at = `${what.replace(" folder", "")} space`;
-  if (freeBytes < FREE_BYTES_MIN)
-    yield { level: "fail", what: at, detail: `${free}, appends need ${formatBytes(FREE_BYTES_MIN)}; ${remedy}` };
-  else if (freeBytes < FREE_BYTES_RECOMMENDED)
-    yield { level: "warn", what: at, detail: `${free}, less than ${formatBytes(FREE_BYTES_RECOMMENDED)}; ${remedy}` };
-  else yield { level: "ok", what: at, detail: free };
 }
 
 async function* checkMount(what: string, path: string, isDatabase: boolean, flags: string): AsyncGenerator<Finding, void, undefined> {

@@ -3,7 +3,8 @@
  * it creates no files, takes no locks and sends the node only read-only requests. The exception is a bucket, where it creates and
  * deletes a small object, because nothing else shows whether writes work.
  *
- * - `directories.ts`: directories, free space, file systems, and whether a node is running on them.
+ * - `directories.ts`: directories, file systems, and whether a node is running on them.
+ * - `space.ts`: their free space.
  * - `buckets.ts`: buckets, credentials, and the store's clock.
  * - `database.ts`: the database.
  * - `metadata.ts`: the snapshot and the command log in it.
