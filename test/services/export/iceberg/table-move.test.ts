@@ -1,11 +1,12 @@
 /** That a table names only the files of its new root after a move, and keeps its rows. */
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { findTableFiles } from "../../../../src/node/ops/backup/table-files.ts";
+import { Files } from "../../../../src/services/export/files.ts";
 import { writeNextVersion } from "../../../../src/services/export/iceberg/next-version.ts";
 import { decodeTableMetadata, type Snapshot } from "../../../../src/services/export/iceberg/table-metadata.ts";
 import { metadataKey } from "../../../../src/services/export/iceberg/table-paths.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
-import { startTableStage } from "../table-stage.ts";
+import { startTableStage, TestFileStore } from "../table-stage.ts";
 
 setDefaultTimeout(120_000);
 const VALUE = 7;
@@ -164,11 +165,12 @@ test("a table to which 0.4.0 has committed at its new location is repaired", asy
   await expectTable(stage, NEW, "ab");
 });
 
-test("the catalog gives up with a remedy if the committer does not move the table", async () => {
+test("a catalog that has another path than the committer gives up with a remedy", async () => {
   using stage = await startWithRows("a");
-  // The running committer does not look again, like one that is older or has another path.
-  stage.store.description = NEW;
-  expect(await loadSnapshots(stage).catch(String)).toContain("give every node the same path in --files");
+  const store = Object.assign(new TestFileStore(NEW), { read: stage.store.read, size: stage.store.size });
+  const cluster = { knownTails: async () => new Map<number, number>() };
+  const catalog = new Files({ clock: stage.clock, metadata: stage.core.metadata, cluster, store });
+  expect(await stage.wait(catalog.loadTable("/s", signal)).catch(String)).toContain("give every node the same path in --files");
 });
 
 test("a restored table that lacks an earlier snapshot moves, and leaves no file that a backup would omit", async () => {
