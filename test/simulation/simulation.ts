@@ -24,6 +24,7 @@ import { createActors, drawPlans } from "./scenario/cast.ts";
 import { CompactionScenario } from "./scenario/compaction-scenario.ts";
 import { loseDatabase } from "./scenario/database-loss.ts";
 import { FileScenario } from "./scenario/file-scenario.ts";
+import { FullVolume } from "./scenario/full-volume.ts";
 import { GroupScenario } from "./scenario/group-scenario.ts";
 import { KafkaScenario } from "./scenario/kafka-scenario.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
@@ -150,6 +151,7 @@ class Run {
     const history = new TopicHistory(world, topicNames);
     const topicModel = new TopicModel(world, history);
     this.#checker = new LogChecker(world, cluster.database, cluster.bucket, CLUSTER_ID, cluster.databaseService, history);
+    if (cluster.volume !== null) this.#checker.store.promptDeleterId = cluster.nodes[0]?.nodeId ?? null;
     // Any node serves a list from its own view, which can be very stale if the node is cut off from the database.
     const listLagMs = (): number => {
       if (options.cluster === null) return 0;
@@ -261,6 +263,8 @@ class Run {
     this.#drain(this.#payloads, "the sweeps of payloads");
     if (this.#options.settling === "early") this.#settleStore();
     this.#stopLaggingPeer();
+    const { volume } = this.#cluster;
+    if (volume !== null) this.#drain(new FullVolume(this.#stage, this.#cluster, volume), "the node on a full volume");
     if (this.#options.isMirrored && world.failure === null) {
       loseDatabase({ stage: this.#stage, cluster: this.#cluster, checker: this.#checker, options: this.#options, topics: this.#topics });
       this.#files?.moveFilesAway();

@@ -34,15 +34,20 @@ export const RECOVERY_BATCH_BYTES = 32 * MIB;
 export interface BatchReplayDeps {
   readonly clock: Clock;
   readonly metadata: Metadata;
-  readonly uploader: Uploader;
+  readonly uploader: Pick<Uploader, "upload">;
   /** Segment bytes per upload. */
   readonly batchBytes: number;
 }
+
+/** Returns the tail state in the data objects, or null if they have none. */
+export type CommittedTail = (streamId: number) => Promise<TailState | null>;
 
 export interface BatchReplayOptions {
   readonly signal: AbortSignal;
   /** Called with the size of each segment that was replayed. */
   readonly onReplayed: (bytes: number) => void;
+  /** Required if the replay starts after the position of the fence, so that a stream's first entry may lack its tail state. */
+  readonly committedTail?: CommittedTail;
   /** Required if the WAL has holes. */
   readonly bridge?: HoleBridge | undefined;
 }
@@ -61,14 +66,14 @@ export async function replayInBatches(
   deps: BatchReplayDeps,
   registration: RegistrationName,
   taken: TakenWal,
-  { signal, onReplayed, bridge }: BatchReplayOptions,
+  { signal, onReplayed, bridge, committedTail }: BatchReplayOptions,
 ): Promise<ReplayedWal> {
   assert(taken.holes.length === 0 || bridge !== undefined, "a WAL with holes is replayed through a bridge");
   const replay = new BatchReplay(deps, registration, signal);
   try {
     for await (const segment of taken.segments()) {
       if (signal.aborted) throw stopping();
-      await (bridge === undefined ? replay.take(segment) : replay.takeBridged(segment, bridge));
+      await (bridge === undefined ? replay.take(segment, committedTail) : replay.takeBridged(segment, bridge));
       onReplayed(segment.bytes.length);
     }
     await replay.finish(taken.lastNumber);
@@ -113,7 +118,7 @@ class BatchReplay {
     return [...this.#folds.keys()];
   }
 
-  async take({ number, bytes }: ReplayedSegment): Promise<void> {
+  async take({ number, bytes }: ReplayedSegment, committedTail?: CommittedTail): Promise<void> {
     this.segmentCount += 1;
     this.byteCount += bytes.length;
     const isCommitted = number <= this.uploadedNumber;
@@ -121,6 +126,15 @@ class BatchReplay {
     const what = describeSegment(this.#registration, number);
     for (let at = SEGMENT_HEADER_BYTES; at < bytes.length; ) {
       const entry = decodeWalEntry(bytes, at, what);
+      if (committedTail !== undefined && entry.base === null && !this.#folds.has(entry.streamId)) {
+        // A deleted stream has no tail state, and the upload leaves it out.
+        if (this.#deps.metadata.view.streamById(entry.streamId) === null) {
+          at = entry.end;
+          continue;
+        }
+        const tail = await committedTail(entry.streamId);
+        if (tail !== null) this.#folds.set(entry.streamId, new TailFold(tail));
+      }
       const fold = this.#foldBefore(entry, what);
       if (isCommitted) fold.apply(entry);
       else this.#add(fold, entry);

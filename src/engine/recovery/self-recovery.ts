@@ -5,9 +5,9 @@
  * A WAL larger than a node's backlog limit is uploaded in batches instead and is not cached. This happens if the database
  * is older than the WAL, for example after a restore from backup. So is a WAL with holes (`hole-bridge.ts`).
  *
- * Recovery can be retried from any point, by any node. The replay always starts at the position of the fence. The upload
- * starts at the current committed position, and the `end` command is rejected until that position is the WAL's last
- * number.
+ * Recovery can be retried from any point, by any node. The replay starts at the position of the fence, unless the WAL
+ * is being drained for lack of space (`wal-drain.ts`). The upload starts at the current committed position, and the `end`
+ * command is rejected until that position is the WAL's last number.
  */
 
 import { assert } from "../../lib/assert.ts";
@@ -30,6 +30,7 @@ import { describeSegment, SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts"
 import { ALL_NUMBERS, type WalStore } from "../wal/wal-store.ts";
 import { type BatchReplayDeps, replayInBatches } from "./batch-replay.ts";
 import { HoleBridge, type HoleBridgeDeps, logLostSegments } from "./hole-bridge.ts";
+import type { WalDrain } from "./wal-drain.ts";
 import { inspectWal, type ReplayedSegment, type TakenWal, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
 
 export interface SelfRecoveryDeps extends BatchReplayDeps {
@@ -40,6 +41,8 @@ export interface SelfRecoveryDeps extends BatchReplayDeps {
   /** Memory limit for entries that are not uploaded yet. */
   readonly backlogBytesMax: number;
   readonly trimmer: WalTrimmer;
+  /** Without it, an upload that lacks disk space waits for more. */
+  readonly drain?: WalDrain;
   /** See `TakeoverOptions`. */
   readonly reportedNumber: (victim: RegistrationName) => Promise<number | null>;
   /** Required with `--accept-missing`. */
@@ -61,6 +64,9 @@ export interface RecoveryProgress {
   readonly segments: number;
   readonly bytes: number;
 }
+
+/** Ends an upload that will not fit on the disk. Always caught within this file. */
+class NeedsDrain extends Error {}
 
 export class SelfRecovery {
   readonly #deps: SelfRecoveryDeps;
@@ -100,6 +106,9 @@ export class SelfRecovery {
     // A late commit may have overtaken an interrupted replay. The tail states then come from the data objects.
     this.#noteCommitted(position);
     if (this.#lastNumber !== null) return;
+    if (await this.#deps.drain?.hasBegun()) {
+      throw unavailable(`the WAL of ${formatRegistration(this.#victim)} is partly deleted: its streams can be read once it is uploaded`);
+    }
     const onScanned = this.#beginStep("survey");
     const seen = await inspectWal({ store: wal, clock, random, registration: this.#victim, position, onScanned, signal });
     if (this.#exceedsBacklog(seen)) {
@@ -114,9 +123,19 @@ export class SelfRecovery {
    * waits until `endMs` after the tombstone. Pass 0 if the old process is certainly dead and cannot respond to clients.
    */
   async run(self: RegistrationName, endMs = 0): Promise<void> {
+    try {
+      await this.#run(self, endMs, (await this.#deps.drain?.hasBegun()) === true);
+    } catch (error) {
+      if (!(error instanceof NeedsDrain)) throw error;
+      // Its preparation has trimmed the WAL, so the WAL is read again from the committed position.
+      await this.#run(self, endMs, true);
+    }
+  }
+
+  async #run(self: RegistrationName, endMs: number, isDraining: boolean): Promise<void> {
     const { wal, clock, random, trimmer, log, signal } = this.#deps;
     const registration = this.#victim;
-    const position = this.#entry().fencedNumber;
+    const position = isDraining ? this.#entry().committedNumber : this.#entry().fencedNumber;
     if (position === null)
       throw new PicoError("internal", `cannot recover registration ${formatRegistration(registration)}: it is not fenced`);
     const reportedNumber = await this.#deps.reportedNumber(registration);
@@ -125,8 +144,7 @@ export class SelfRecovery {
     const taken = await takeOverWal({ ...options, log, takenBy: self });
     this.#tombstoneMs ??= clock.monotonicMs();
     const bridge = this.#acceptHoles(taken, position);
-    const isBatched = bridge !== undefined || this.#exceedsBacklog(taken);
-    const lastNumber = isBatched ? await this.#uploadInBatches(taken, bridge) : await this.#uploadThroughCache(taken);
+    const lastNumber = isDraining ? await this.#drain(taken, bridge) : await this.#upload(taken, bridge);
     this.#report({ step: "end" });
     if (endMs > 0) await sleep(clock, this.#tombstoneMs + endMs - clock.monotonicMs(), signal);
     await this.#end(lastNumber, self);
@@ -168,21 +186,38 @@ export class SelfRecovery {
     return new HoleBridge({ log, metadata, uploadedTail }, this.#victim, inner?.firstNumber ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Returns the number up to which everything is committed. */
+  /** Returns the number up to which everything is committed, as the next three methods do. */
+  #upload(taken: TakenWal, bridge: HoleBridge | undefined): Promise<number> {
+    const isBatched = bridge !== undefined || this.#exceedsBacklog(taken);
+    return isBatched ? this.#uploadInBatches(taken, bridge) : this.#uploadThroughCache(taken);
+  }
+
+  #drain(taken: TakenWal, bridge: HoleBridge | undefined): Promise<number> {
+    const { drain, signal } = this.#deps;
+    assert(drain !== undefined, "only a recovery that has a drain begins one");
+    return drain.run(taken, { signal, bridge, onReplayed: this.#beginStep("upload") });
+  }
+
   async #uploadInBatches(taken: TakenWal, bridge: HoleBridge | undefined): Promise<number> {
     const { signal } = this.#deps;
     const replayed = await replayInBatches(this.#deps, this.#victim, taken, { signal, bridge, onReplayed: this.#beginStep("upload") });
     return replayed.lastNumber;
   }
 
-  /** Replays the whole WAL into the log cache and uploads it. Returns the number up to which everything is committed. */
+  /** Replays the whole WAL into the log cache and uploads it. */
   async #uploadThroughCache(taken: TakenWal): Promise<number> {
-    const { uploader, onUploadFailed: onFailed, signal } = this.#deps;
+    const { uploader, onUploadFailed, drain, signal } = this.#deps;
+    const onFailed = async (): Promise<void> => {
+      await onUploadFailed?.();
+      if (await drain?.prepare(this.#replayedBytes)) throw new NeedsDrain();
+    };
     if (this.#lastNumber === null) await this.#replay(taken);
     this.#assertSame(taken);
     const from = this.#entry().committedNumber;
     this.#noteCommitted(from);
     this.#reportReplayed("upload");
+    // An attempt would fill the disk, and leave no space for the marker that allows its objects to be deleted.
+    if (await drain?.isNeeded(this.#replayedBytes)) await onFailed();
     // The WAL can end below the committed position if a power cut lost local segments that an earlier recovery had uploaded.
     const lastNumber = Math.max(taken.lastNumber, from);
     for (const interval of [...this.#fullIntervals, this.#interval]) {
@@ -191,7 +226,7 @@ export class SelfRecovery {
       if (to <= committedNumber) continue;
       const segments = interval.segments.filter(({ number }) => number > committedNumber);
       const source = { wal: this.#victim, from: committedNumber, to, segments, streams: interval.streams };
-      await uploader.upload(onFailed === undefined ? source : { ...source, onFailed }, signal);
+      await uploader.upload({ ...source, onFailed }, signal);
     }
     return lastNumber;
   }

@@ -81,6 +81,12 @@ export interface WalStore {
   persist(registration: RegistrationName): Promise<void>;
 
   /**
+   * For a store that frees space only in large units. Rearranges the segments above `above`, so that a trim frees them in units of about
+   * `pieceBytes`. The registration must have its tombstone, and nothing else may use its WAL meanwhile.
+   */
+  split?(registration: RegistrationName, above: number, pieceBytes: number): Promise<void>;
+
+  /**
    * Deletes the segments up to `upTo`, but no tombstones. It may leave some, which a later call deletes. Returns the
    * numbers that it failed to delete, with the store's reason. A trim that takes several requests calls `mayDelete` before
    * each one; by default it always proceeds.

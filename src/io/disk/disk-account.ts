@@ -65,6 +65,11 @@ export class DiskAccount {
     return this.appendCopies > 0 && this.allowedBytes("data") <= 0;
   }
 
+  /** A disk with only exported files has none: its directory belongs to the user, and the node works without it. */
+  get holdsReserve(): boolean {
+    return [...this.disk.contents].some((content) => content !== "files");
+  }
+
   get isLow(): boolean {
     return this.allowedBytes("data") < (this.#measured?.budget.reserveBytes ?? 0) * LOW_RESERVES;
   }
@@ -105,9 +110,16 @@ export class DiskAccount {
 
   /** The error for a write that does not fit. */
   rejection(): PicoError {
-    const { path, contents } = this.disk;
-    const remedy = contents.has("objects") ? "delete or trim streams, set a retention, or add disk space" : "free or add disk space";
-    return new PicoError("unavailable", `the disk of ${path} is too full for this write; ${remedy}`, { retryAfterSeconds: 1, disk: path });
+    const { path } = this.disk;
+    return new PicoError("unavailable", `the disk of ${path} is too full for this write; ${this.#remedy}`, {
+      retryAfterSeconds: 1,
+      disk: path,
+    });
+  }
+
+  get #remedy(): string {
+    if (!this.disk.contents.has("objects")) return "free or add disk space";
+    return "delete or trim streams (pico admin space lists the largest), set a retention, or add disk space";
   }
 
   /** Resolves after a measurement that began after this call, and after the change of the reserve that follows from it. */
@@ -153,8 +165,7 @@ export class DiskAccount {
     const budget = planBudget(disk.contents, usage, demand);
     this.#measured = { usage, budget };
     this.#noteFullness(budget);
-    // A directory of exported files belongs to the user, and the node works without it.
-    if (disk.contents.size === 1 && disk.contents.has("files")) return;
+    if (!this.holdsReserve) return;
     const neededBytes = this.#claimedBytes + demand.backlogBytes * this.appendCopies;
     const plannedBytes = limitReserve(usage, planReserve(budget, usage, neededBytes));
     const reserveBytes = Math.min(plannedBytes, usage.reserveBytes + RESERVE_STEP_BYTES);
@@ -169,7 +180,7 @@ export class DiskAccount {
     const isFull = allowedBytes.data <= (this.#isFull ? slackBytes : 0);
     if (isFull === this.#isFull) return;
     this.#isFull = isFull;
-    if (isFull) log.warn("the disk is full; delete or trim streams, set a retention, or add disk space", { disk: disk.path });
+    if (isFull) log.warn("the disk is full", { disk: disk.path, remedy: this.#remedy });
     else log.info("the disk is no longer full", { disk: disk.path });
   }
 }

@@ -3,7 +3,7 @@
  * Whatever is not on a local disk has no limit.
  */
 import type { Clock } from "../../lib/clock.ts";
-import { isPicoError, type PicoError } from "../../lib/errors.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { BACKLOG_BYTES_DEFAULT, MIB } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { NO_DEMAND, type SpaceDemand, type WritePurpose } from "./budget.ts";
@@ -11,7 +11,7 @@ import type { Disk, DiskContent, DiskUsage } from "./disk.ts";
 import { DiskAccount, type DiskStats } from "./disk-account.ts";
 
 /** With this much free space, the reserve is written only after the delay, so that a short-lived node never pays for it. */
-const AMPLE_BYTES = 4096 * MIB;
+const AMPLE_BYTES = 1024 * MIB;
 export const RESERVE_DELAY_MS = 30_000;
 /** With less free space than this, a starting node releases its whole reserve, because it may have a full backlog to upload. */
 const START_BYTES = 2 * BACKLOG_BYTES_DEFAULT;
@@ -67,6 +67,10 @@ export class DiskSpace {
     return this.#byContent[content]?.isLow ?? false;
   }
 
+  isOnOneDisk(content: DiskContent, other: DiskContent): boolean {
+    return this.#byContent[content]?.disk.contents.has(other) ?? false;
+  }
+
   allowedBytes(content: DiskContent, purpose: WritePurpose): number {
     return this.#byContent[content]?.allowedBytes(purpose) ?? Number.POSITIVE_INFINITY;
   }
@@ -114,6 +118,15 @@ export class DiskSpace {
     return this.#byContent[content]?.rejection() ?? null;
   }
 
+  /** Throws `unavailable` while the node is starting on a full disk. It owns no streams yet, so deleting them is no remedy. */
+  checkStart(): void {
+    if (this.#startedMs !== null) return;
+    const path = this.#accounts.find((account) => account.allowedBytes("data") <= 0 && account.holdsReserve)?.disk.path;
+    if (path === undefined) return;
+    const message = `this node is still starting, and the disk of ${path} is full; if this lasts, free or add disk space`;
+    throw new PicoError("unavailable", message, { retryAfterSeconds: 1, disk: path });
+  }
+
   /** Throws `unavailable` if the write would not fit now. */
   check({ content, purpose, bytes }: PlannedWrite): void {
     const account = this.#byContent[content];
@@ -147,7 +160,9 @@ export class DiskSpace {
   #limitReserve({ freeBytes, reserveBytes }: DiskUsage, plannedBytes: number): number {
     if (this.#isClosed) return reserveBytes;
     if (this.#startedMs === null) return freeBytes < START_BYTES ? 0 : reserveBytes;
+    if (freeBytes < AMPLE_BYTES) return plannedBytes;
     const isYoung = this.#clock.monotonicMs() - this.#startedMs < RESERVE_DELAY_MS;
-    return isYoung && freeBytes >= AMPLE_BYTES ? reserveBytes : plannedBytes;
+    // Shrinking would gain nothing here, and another node that shares the directory may want the larger size.
+    return isYoung ? reserveBytes : Math.max(reserveBytes, plannedBytes);
   }
 }

@@ -148,7 +148,8 @@ async function openStores(
   }
   const wal = await openWal(settings, openBucket, { clock: systemClock, random: systemRandom, log, stopping }, space);
   opened.push(wal);
-  const store = storage.kind === "s3" ? await openBucket(storage.config) : new MeteredObjectStore(await openStore(storage), counts, log);
+  const store =
+    storage.kind === "s3" ? await openBucket(storage.config) : new MeteredObjectStore(await openStore(storage, space), counts, log);
   opened.push(store);
   return { store, wal, storeStats: counts.stats };
 }
@@ -166,9 +167,10 @@ function prepareWal(wal: WalStore, deps: RetryDeps): Promise<void> {
   return awaitDatabase("--wal", async () => wal.prepare?.(), deps);
 }
 
-async function openStore(storage: Exclude<StorageSettings, { kind: "s3" }>): Promise<ObjectStore> {
+async function openStore(storage: Exclude<StorageSettings, { kind: "s3" }>, space?: DiskSpace): Promise<ObjectStore> {
   if (storage.kind === "memory") return new MemoryObjectStore(systemClock);
-  return FileObjectStore.open({ path: storage.directory, clock: systemClock, random: systemRandom });
+  const isSpaceLow = space?.isLow("objects") ?? false;
+  return FileObjectStore.open({ path: storage.directory, clock: systemClock, random: systemRandom, isSpaceLow });
 }
 
 async function openSql(metadata: MetadataSettings, log: Logger, space: DiskSpace): Promise<SqliteStore | PostgresStore> {

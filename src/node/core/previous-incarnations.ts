@@ -10,6 +10,7 @@ import type { TailState } from "../../engine/records/tail-state.ts";
 import { RECOVERY_BATCH_BYTES } from "../../engine/recovery/batch-replay.ts";
 import { logLostSegments } from "../../engine/recovery/hole-bridge.ts";
 import { type RecoveryProgress, SelfRecovery } from "../../engine/recovery/self-recovery.ts";
+import { WalDrain } from "../../engine/recovery/wal-drain.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
@@ -23,7 +24,20 @@ import { lastReportedSegment } from "./takeover.ts";
 
 type PreviousIncarnationsDeps = Pick<
   NodeContext,
-  "clock" | "random" | "log" | "sql" | "store" | "wal" | "incarnationLock" | "settings" | "metadata" | "engine" | "uploader" | "stopping"
+  | "clock"
+  | "random"
+  | "log"
+  | "sql"
+  | "store"
+  | "wal"
+  | "incarnationLock"
+  | "settings"
+  | "metadata"
+  | "engine"
+  | "uploader"
+  | "space"
+  | "deleteGuard"
+  | "stopping"
 >;
 
 export class PreviousIncarnations {
@@ -130,7 +144,9 @@ export class PreviousIncarnations {
     const uploadedTail = async (stream: StreamEntry): Promise<TailState> =>
       (await engine.committedTailState(stream.streamId)) ?? initialTailState(engine, stream);
     const own = { uploadedTail, cache, trimmer, reportedNumber, ...limits, onUploadFailed: this.#onUploadFailed, report };
-    const recovery = new SelfRecovery({ ...this.#deps, ...own }, victim);
+    const committedTail = (streamId: number) => engine.committedTailState(streamId);
+    const drain = new WalDrain({ ...this.#deps, clusterId: settings.clusterId, trimmer, committedTail }, victim);
+    const recovery = new SelfRecovery({ ...this.#deps, ...own, drain }, victim);
     this.#recoveries.set(key, recovery);
     return recovery;
   }

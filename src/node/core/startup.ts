@@ -13,6 +13,7 @@
  * work. Meanwhile reads are served from the replayed WAL, if its lock proves that no other process is writing to it.
  */
 
+import { deleteLeftoverObjects } from "../../engine/gc/leftovers.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import { sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -64,7 +65,7 @@ export class NodeStartup {
    */
   async run(addresses: Addresses, serve: (self: RegistrationName) => void, onDegraded: () => void): Promise<void> {
     this.#onDegraded = onDegraded;
-    const { clock, random, log, stopping } = this.#deps;
+    const { clock, random, log, space, stopping } = this.#deps;
     const outage = new OutageLog({ log, startMessage: "the node cannot start yet; retrying, and serving reads if possible" });
     const policy: RetryPolicy = {
       clock,
@@ -72,8 +73,9 @@ export class NodeStartup {
       signal: stopping,
       delayMs: [START_RETRY_MS_MIN, START_RETRY_MS_MAX],
       isRetryable: isTransientError,
-      onRetry: (error) => {
+      onRetry: async (error) => {
         outage.failed(error);
+        await space.refresh();
         return this.#serveReads();
       },
     };
@@ -83,7 +85,7 @@ export class NodeStartup {
   }
 
   async #tryOnce(addresses: Addresses, serve: (self: RegistrationName) => void): Promise<void> {
-    const { metadata, wal, engine } = this.#deps;
+    const { metadata, wal, engine, space, settings } = this.#deps;
     const self = metadata.registration ?? (await this.#register(addresses));
     this.#waitingFor = "the check that all nodes share the stores";
     await assertPeersFit(this.#deps);
@@ -92,6 +94,7 @@ export class NodeStartup {
     this.#waitingFor = "the mirror of the command log in the object store";
     await this.#mirrorRegistration();
     this.#phase = "recovering";
+    if (space.isLow("objects")) await deleteLeftoverObjects({ ...this.#deps, clusterId: settings.clusterId });
     for (const victim of this.previousIncarnations.names) {
       this.#waitingFor = `the recovery of the WAL of this node's previous run, ${formatRegistration(victim)}`;
       await this.previousIncarnations.recover(victim, self);
@@ -101,6 +104,7 @@ export class NodeStartup {
     await recoverAllFenced(this.#deps, self);
     this.#waitingFor = "the WAL to accept writes";
     if (wal.kind === "local") await this.#freeDiskSpace();
+    await space.refresh();
     await engine.start(self);
     serve(self);
   }

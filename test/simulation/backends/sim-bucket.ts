@@ -24,6 +24,8 @@ export class SimBucket {
   #sortedKeys: readonly string[] | null = null;
   /** While true, creates fail for lack of space. */
   isFull = false;
+  /** Set by a `SimVolume`. */
+  freeBytes = (): number => Number.POSITIVE_INFINITY;
   /** Called after a key is created. */
   onCreate: (key: string, bytes: Uint8Array) => void = () => {};
   /** Called when a create finds that the key already exists. */
@@ -54,7 +56,7 @@ export class SimBucket {
 
   create(key: string, bytes: Uint8Array): "created" | "exists" {
     checkObjectKey("create", key);
-    if (this.isFull) {
+    if (this.isFull || bytes.length > this.freeBytes()) {
       this.world.trace.count("fault store full");
       throw new PicoError("storage_full", `store: no space for ${key}`);
     }

@@ -49,6 +49,12 @@ export class SimInode {
     }
   }
 
+  truncate(sizeBytes: number): void {
+    this.cached = this.cached.slice(0, sizeBytes);
+    this.durable = this.durable.slice(0, sizeBytes);
+    for (const page of this.dirtyPages) if (page * PAGE_BYTES >= sizeBytes) this.dirtyPages.delete(page);
+  }
+
   /** Makes the whole file durable, including its size. */
   storeAll(): void {
     this.durable = this.cached.slice();
@@ -86,6 +92,8 @@ export class SimDisk {
   lockHolder: SimProcess | null = null;
   /** No space for new files while true. */
   isFull = false;
+  /** Set by a `SimVolume`. */
+  freeBytes = (): number => Number.POSITIVE_INFINITY;
 
   constructor(
     readonly name: string,

@@ -26,7 +26,7 @@ export class SimLocalDirectory implements WalDirectory {
   }
 
   lock(): Promise<void> {
-    return this.#call("lock", () => {
+    return this.call("lock", () => {
       const holder = this.disk.lockHolder;
       if (holder !== null && holder !== this.process && !holder.isDead) {
         throw new PicoError("locked", `${this.path} is locked by ${holder.name}`);
@@ -36,19 +36,19 @@ export class SimLocalDirectory implements WalDirectory {
   }
 
   unlock(): Promise<void> {
-    return this.#call("unlock", () => {
+    return this.call("unlock", () => {
       if (this.disk.lockHolder === this.process) this.disk.lockHolder = null;
     });
   }
 
   list(): Promise<readonly string[]> {
-    return this.#call("list", () => [...this.disk.entries.keys()].sort());
+    return this.call("list", () => [...this.disk.entries.keys()].sort());
   }
 
   async create(name: string, sizeBytes: number): Promise<WalFile> {
-    const inode = await this.#call(`create ${name}`, () => {
+    const inode = await this.call(`create ${name}`, () => {
       if (this.disk.entries.has(name)) throw new PicoError("storage_failed", `${this.path}/${name} exists`);
-      if (this.disk.isFull) {
+      if (this.disk.isFull || sizeBytes > this.disk.freeBytes()) {
         this.world.trace.count("fault disk full");
         throw new PicoError("storage_full", `${this.path}: no space for ${name}`);
       }
@@ -57,10 +57,10 @@ export class SimLocalDirectory implements WalDirectory {
       this.disk.entries.set(name, made);
       return made;
     });
-    await this.#call(`fill ${name}`, () => {
+    await this.call(`fill ${name}`, () => {
       inode.cached = new Uint8Array(sizeBytes);
     });
-    await this.#call(`sync ${name}`, () => {
+    await this.call(`sync ${name}`, () => {
       inode.storeAll();
       this.disk.durableEntries.set(name, inode);
     });
@@ -68,18 +68,27 @@ export class SimLocalDirectory implements WalDirectory {
   }
 
   open(name: string): Promise<WalFile> {
-    return this.#call(`open ${name}`, () => {
+    return this.call(`open ${name}`, () => {
       const inode = this.disk.entries.get(name);
       if (inode === undefined) throw new PicoError("storage_failed", `${this.path}/${name} does not exist`);
       return new SimFile(name, inode, this.#fileDeps());
     });
   }
 
+  truncate(name: string, sizeBytes: number): Promise<void> {
+    return this.call(`truncate ${name}`, () => {
+      const inode = this.disk.entries.get(name);
+      if (inode === undefined) throw new PicoError("storage_failed", `${this.path}/${name} does not exist`);
+      this.world.trace.count("WAL file truncated");
+      inode.truncate(sizeBytes);
+    });
+  }
+
   async remove(name: string): Promise<void> {
-    await this.#call(`remove ${name}`, () => {
+    await this.call(`remove ${name}`, () => {
       this.disk.entries.delete(name);
     });
-    await this.#call("sync directory", () => {
+    await this.call("sync directory", () => {
       this.disk.durableEntries.delete(name);
     });
   }
@@ -90,12 +99,12 @@ export class SimLocalDirectory implements WalDirectory {
       process: this.process,
       disk: this.disk,
       faults: () => this.#faults,
-      call: (what, operate) => this.#call(what, operate),
+      call: (what, operate) => this.call(what, operate),
     };
   }
 
   /** Local calls are never lost. They run after a delay, unless the process dies first. */
-  #call<T>(what: string, operate: () => T): Promise<T> {
+  call<T>(what: string, operate: () => T): Promise<T> {
     const { world, process, disk } = this;
     const label = `${process.name} disk ${what}`;
     if (process.isDead) return never();

@@ -48,6 +48,8 @@ interface CommitMark {
 export class StoreChecker {
   /** A live node whose view may still refer to objects that have since been destroyed. */
   laggard: Laggard | null = null;
+  /** A lone node that is short of space deletes objects before its own next heartbeat, which then says nothing about its view. */
+  promptDeleterId: number | null = null;
   /** Null in a run without payloads. */
   payloads: PayloadChecker | null = null;
   readonly #beats = new Map<string, Beats>();
@@ -251,7 +253,9 @@ export class StoreChecker {
 
   #checkObjectDelete(key: string, objectId: number): void {
     const entry = this.state.object(objectId);
-    const isAllowed = entry === null ? this.#gone.has(objectId) : entry.state === "destroyed";
+    // Only the registration that prepared an object can commit it.
+    const isOrphan = entry?.state === "prepared" && this.state.registration(entry.preparedBy)?.state !== "live";
+    const isAllowed = entry === null ? this.#gone.has(objectId) : entry.state === "destroyed" || isOrphan;
     this.world.check(isAllowed, () => `${key} was deleted, but no command destroyed it`);
     const index = entry?.destroyedIndex ?? 0;
     this.#checkMarked(key, index);
@@ -267,6 +271,7 @@ export class StoreChecker {
   #checkAppliedByBeating(key: string, index: number): void {
     const { nowMs } = this.world;
     for (const { name, state } of this.state.registrations()) {
+      if (name.nodeId === this.promptDeleterId) continue;
       const beats = this.#beats.get(formatRegistration(name));
       // Garbage collection may have polled during a heartbeat gap, long before its delete takes effect.
       const wasSilent = beats !== undefined && beats.sinceMs !== null && nowMs - beats.sinceMs < LATE_WRITE_MS * 2;

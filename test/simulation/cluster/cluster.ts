@@ -7,6 +7,7 @@ import { SimBucket } from "../backends/sim-bucket.ts";
 import { SimDatabase } from "../backends/sim-database.ts";
 import { SimDisk } from "../backends/sim-disk.ts";
 import { SimFileRoot } from "../backends/sim-file-store.ts";
+import { SimVolume } from "../backends/sim-volume.ts";
 import { WebhookNetwork } from "../backends/webhook-network.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
 import type { Entrance, Serving, Subject } from "../clients/client.ts";
@@ -50,6 +51,8 @@ export class Cluster implements Entrance {
   readonly peers: PeerNetwork;
   readonly webhooks: WebhookNetwork;
   readonly nodes: readonly SimNode[];
+  /** Null if space has no limit. */
+  readonly volume: SimVolume | null;
   /** Set before the nodes start if the run has topics. */
   segmentObservers: SegmentObservers | null = null;
   readonly #prng: Prng;
@@ -77,6 +80,9 @@ export class Cluster implements Entrance {
       const disk = new SimDisk(`host-${at + 1}`, prng.branch(`disk ${at + 1}`));
       return new SimNode(world, at + 1, host, disk, build, (chance) => this.#drawRestartMs(world, chance));
     });
+    const [first] = this.nodes;
+    const { volumeBytes } = options;
+    this.volume = volumeBytes === undefined || first === undefined ? null : new SimVolume(volumeBytes, first.disk, this.bucket);
   }
 
   get triesMax(): number {
@@ -130,6 +136,7 @@ export class Cluster implements Entrance {
     }
     this.peers.cutHosts.clear();
     this.bucket.isFull = false;
+    if (this.volume !== null) this.volume.takenBytes = 0;
     for (const node of this.nodes) {
       node.disk.isFull = false;
       node.process?.resume();

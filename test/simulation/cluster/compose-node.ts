@@ -4,6 +4,7 @@ import { RECOVERY_BATCH_BYTES } from "../../../src/engine/recovery/batch-replay.
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
+import { DiskSpace } from "../../../src/io/disk/disk-space.ts";
 import { type ErrorCode, isPicoError } from "../../../src/lib/errors.ts";
 import { sameRegistration } from "../../../src/lib/identity/registration.ts";
 import { removeNode, requestTransfer, setNodeSlots } from "../../../src/node/admin/service/operations.ts";
@@ -61,7 +62,10 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     const peers = cluster.peers.transportOf(process, nodeId);
     const webhooks = cluster.webhooks.transportOf(process);
     const secret = () => "the secret of a simulated cluster";
+    const disk = cluster.volume?.diskOf(new SimLocalDirectory(world, process, environment.disk, options.disk));
+    const space = new DiskSpace({ disks: disk === undefined ? [] : [disk], clock, log });
     const base = {
+      space,
       clock,
       random,
       log,
@@ -98,7 +102,8 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     };
 
     const start = async (): Promise<void> => {
-      const opened = await openWal(options, environment, store, random);
+      const opened = await openWal(options, environment, store, random, space);
+      await space.refresh();
       const components: NodeDeps = { ...base, wal: substitutes.wal?.(opened, base) ?? opened };
       core = await NodeCore.open(substitutes.components?.(components) ?? components);
       substitutes.core?.(core, components);
@@ -211,10 +216,11 @@ export async function openWal(
   environment: NodeEnvironment,
   store: SimObjectStore,
   random: NodeDeps["random"],
+  space?: DiskSpace,
 ): Promise<WalStore> {
   const directory = new SimLocalDirectory(environment.world, environment.process, environment.disk, options.disk);
   if (walKindOf(options, environment.nodeId) === "local") {
-    return LocalDiskWal.open({ directory, random, firstFileBytes: options.walFileBytes, fileBytes: options.walFileBytes * 2 });
+    return LocalDiskWal.open({ directory, random, space, firstFileBytes: options.walFileBytes, fileBytes: options.walFileBytes * 2 });
   }
   // Stands in for the node id lock that the server keeps next to a SQLite file.
   if (hasIncarnationLock(options, environment.nodeId)) await directory.lock();

@@ -1,4 +1,5 @@
 /** Creates the stream plans and the actors of a run from its options. */
+
 import { Appender } from "../actors/appender.ts";
 import { ClockStepper } from "../actors/clock-stepper.ts";
 import { Crasher } from "../actors/crasher.ts";
@@ -21,6 +22,7 @@ import { Resizer } from "../actors/resizer.ts";
 import { drawRetention, Retainer } from "../actors/retainer.ts";
 import { ScrubStarter } from "../actors/scrubber.ts";
 import { ServiceOutage } from "../actors/service-outage.ts";
+import { SpaceTaker } from "../actors/space-taker.ts";
 import { Stopper } from "../actors/stopper.ts";
 import { Toucher } from "../actors/toucher.ts";
 import { Trimmer } from "../actors/trimmer.ts";
@@ -95,6 +97,7 @@ export function createActors(stage: Stage, cluster: Cluster, checker: LogChecker
   if (databaseOutageEveryMs !== null)
     actors.push(new ServiceOutage(stage, "database outage", databaseOutageEveryMs, databaseService, nodes));
   if (fillEveryMs !== null) actors.push(new Filler(stage, "filler", fillEveryMs, nodes, bucket));
+  if (cluster.volume !== null) actors.push(new SpaceTaker(stage, cluster.volume));
   if (clockStepEveryMs !== null)
     actors.push(new ClockStepper(stage, "clock stepper", clockStepEveryMs, nodes, database, databaseStepMsMax));
   if (options.cluster !== null) {

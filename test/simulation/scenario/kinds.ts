@@ -144,6 +144,8 @@ const COMMON_KINDS: readonly string[] = [
 /** Kinds for single-node runs, which may lose their database. */
 const SINGLE_KINDS: readonly string[] = [
   "fault disk torn write",
+  "full volume survived",
+  "WAL file truncated",
   "stand-in peer registers",
   "stand-in peer dies",
   "command raise_ids",

@@ -44,6 +44,8 @@ export interface SimulationOptions {
   /** Null for a run that exports no files. */
   readonly files: FileOptions | null;
   readonly walKind: WalKind;
+  /** The size of the one file system that holds a lone node's WAL and objects. Absent if space has no limit. */
+  readonly volumeBytes?: number;
   /** The faults end after this many client requests and at least `crashesMin` crashes. */
   readonly operations: number;
   readonly crashesMin: number;

@@ -3,6 +3,7 @@
 import { drawClusterOptions } from "./cluster-options.ts";
 import { withCompaction } from "./compaction-options.ts";
 import { withFiles } from "./file-options.ts";
+import { withVolume } from "./full-volume.ts";
 import { withGroups } from "./group-options.ts";
 import { drawOptions, type SimulationOptions } from "./options.ts";
 import { withPayloads } from "./payload-options.ts";
@@ -13,7 +14,7 @@ import { withTopics } from "./topic-options.ts";
 import { withTransactions } from "./transaction-scenario.ts";
 
 /** What a run has besides plain streams. `groups` brings topics and subscriptions. In a cluster, `steady` has a load instead of faults. */
-type Feature = "plain" | "topics" | "steady" | "groups" | "queues" | "kafka" | "transactions" | "compaction" | "payloads";
+type Feature = "plain" | "volume" | "topics" | "steady" | "groups" | "queues" | "kafka" | "transactions" | "compaction" | "payloads";
 
 /** Consecutive seeds take these in turn. A run with topics takes about three times as long as a plain one, and with groups five times. */
 const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
@@ -27,7 +28,7 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
   ["groups", "files"],
   ["transactions"],
   ["steady"],
-  ["plain"],
+  ["volume"],
   ["topics", "files"],
   ["compaction"],
   ["payloads", "files"],
@@ -76,6 +77,8 @@ function drawWithFeature(seed: string, feature: Feature, isCluster: boolean, fix
   switch (feature) {
     case "plain":
       return options;
+    case "volume":
+      return isCluster ? options : withVolume(options);
     case "topics":
       return withTopics(options);
     case "steady":

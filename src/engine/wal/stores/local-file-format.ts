@@ -14,7 +14,7 @@
  *    16     4  node id, signed              16     4  node id, signed
  *    20     4  reserved, 0                  20     4  segment length in bytes
  *    24     8  node epoch                   24     8  node epoch
- *    32     8  file size in bytes           32     8  segment number
+ *    32     8  file size when created       32     8  segment number
  *    40     8  salt                         40     8  salt of the file
  *                                           48     …  the segment
  * ```

@@ -34,6 +34,8 @@ export interface WalFilePoolOptions {
   readonly registration: RegistrationName;
   /** Returns the size of spare files, which follows the free space. Files of any other size are not recycled. */
   readonly fileBytes: () => number;
+  /** @default 1 */
+  readonly firstFileNumber?: number;
   /** Maximum number of spare and retired files together. */
   readonly sparesMax: number;
   /** Stops the store permanently and returns the error for its callers. */
@@ -42,7 +44,7 @@ export interface WalFilePoolOptions {
 
 export class WalFilePool {
   readonly #options: WalFilePoolOptions;
-  #nextFileNumber = 1;
+  #nextFileNumber: number;
   /** Ready for use. */
   #spares: FrameFile[] = [];
   /** Fully trimmed files whose headers have not been replaced yet. */
@@ -55,6 +57,7 @@ export class WalFilePool {
 
   constructor(options: WalFilePoolOptions) {
     this.#options = options;
+    this.#nextFileNumber = options.firstFileNumber ?? 1;
   }
 
   get isOutOfSpace(): boolean {

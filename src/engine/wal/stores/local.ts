@@ -42,6 +42,7 @@ import {
   type WalFileName,
 } from "./local-file-format.ts";
 import { closeQuietly, type FrameFile, WalFilePool } from "./local-file-pool.ts";
+import { splitFiles } from "./local-file-split.ts";
 
 /** Size of the first files of a local WAL. */
 const WAL_FIRST_FILE_BYTES = 4 * MIB;
@@ -186,6 +187,13 @@ export class LocalDiskWal implements WalStore {
     const epoch = await this.#loadEpoch(registration);
     assert(epoch !== this.#own?.epoch, "the writing incarnation syncs its own writes");
     await persistEpochFiles(this.#directory, epoch);
+  }
+
+  async split(registration: RegistrationName, above: number, pieceBytes: number): Promise<void> {
+    this.#assertAlive();
+    const epoch = await this.#loadEpoch(registration);
+    assert(epoch.tombstones.size > 0, "only a WAL that has ended is split");
+    await splitFiles({ directory: this.#directory, random: this.#random, fail: this.#die, epoch, above, pieceBytes });
   }
 
   async trim(registration: RegistrationName, upTo: number): Promise<readonly { readonly number: number; readonly reason: string }[]> {

@@ -64,6 +64,8 @@ export interface FileObjectStoreOptions {
   readonly keyRule?: KeyRule;
   /** For a caller that only reads: opening and listing then create and remove nothing. A missing root is empty. @default false */
   readonly isReadOnly?: boolean;
+  /** Opening removes temporary files of any age. Another process that is writing one then has to repeat its create. @default false */
+  readonly isSpaceLow?: boolean;
 }
 
 /** Tracks a create's progress, so that a timeout can determine whether the object may exist. */
@@ -107,7 +109,7 @@ export class FileObjectStore implements ObjectStore {
   /** Creates the root if it is missing and removes abandoned temporary files. Throws `storage_failed` or `storage_full`. */
   static async open(options: FileObjectStoreOptions): Promise<FileObjectStore> {
     const store = new FileObjectStore(options);
-    if (!store.#isReadOnly) await store.#withTimeout("open", null, store.#prepare());
+    if (!store.#isReadOnly) await store.#withTimeout("open", null, store.#prepare(options.isSpaceLow ?? false));
     return store;
   }
 
@@ -231,7 +233,7 @@ export class FileObjectStore implements ObjectStore {
     this.#isClosed = true;
   }
 
-  async #prepare(): Promise<void> {
+  async #prepare(isSpaceLow: boolean): Promise<void> {
     await durableMkdir(this.#root);
     await this.#directories.make(TEMPORARY_DIRECTORY);
     const directory = join(this.#root, TEMPORARY_DIRECTORY);
@@ -241,7 +243,7 @@ export class FileObjectStore implements ObjectStore {
         (stats) => this.#clock.nowMs() - stats.mtimeMs,
         () => 0, // its writer has just removed it
       );
-      if (ageMs > TEMPORARY_FILE_KEEP_MS) await fs.rm(path, { force: true });
+      if (isSpaceLow || ageMs > TEMPORARY_FILE_KEEP_MS) await fs.rm(path, { force: true });
     }
   }
 

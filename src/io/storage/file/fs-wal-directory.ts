@@ -99,6 +99,19 @@ export class FsWalDirectory implements WalDirectory {
     });
   }
 
+  async truncate(name: string, sizeBytes: number): Promise<void> {
+    const path = this.#pathOf("truncate", name);
+    await withFileErrors("truncate", path, async () => {
+      const handle = await fsPromises.open(path, "r+");
+      try {
+        await handle.truncate(sizeBytes);
+        await handle.sync();
+      } finally {
+        await handle.close();
+      }
+    });
+  }
+
   async remove(name: string): Promise<void> {
     const path = this.#pathOf("remove", name);
     await withFileErrors("remove", path, async () => {

@@ -35,6 +35,8 @@ export interface WalDirectory {
   /** Creates a zero-filled file of `sizeBytes` and syncs it and its directory entry. Fails if the file exists. */
   create(name: string, sizeBytes: number): Promise<WalFile>;
   open(name: string): Promise<WalFile>;
+  /** Shortens a file durably. Its open handles keep their `sizeBytes`, and must not be used beyond the new end. */
+  truncate(name: string, sizeBytes: number): Promise<void>;
   /** Resolves when the file is deleted and the directory is synced. A missing file is not an error. */
   remove(name: string): Promise<void>;
 }

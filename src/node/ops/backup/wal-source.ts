@@ -132,6 +132,7 @@ function readOnlyDirectory(directory: FsWalDirectory): WalDirectory {
     list: async () => ((await statPath(directory.path)) === null ? [] : directory.list()),
     open: async (name) => readOnlyFile(await directory.open(name, "r")),
     create: rejectWrite,
+    truncate: rejectWrite,
     remove: rejectWrite,
   };
 }

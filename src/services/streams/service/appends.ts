@@ -70,6 +70,7 @@ export class StreamAppends {
     // A rejected append renews the TTL too.
     this.deps.deadlines.touch(session);
     // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
+    this.deps.engine.space.checkStart();
     if (!this.deps.engine.isStarted) throw unavailable("this node cannot accept appends yet");
     const scope = request.payloads === undefined ? null : this.deps.metadata.view.payloadScope(scopeIdOf(session.entry));
     const size = measureRecords(request.records);

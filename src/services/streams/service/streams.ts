@@ -334,6 +334,7 @@ export class Streams implements StreamService {
   }
 
   async trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }> {
+    this.#engine.space.checkStart();
     const { session, change } = await this.#access.use(name, (session) => {
       this.#deadlines.touch(session);
       const rejection = checkPrecondition(session, precondition);
@@ -360,6 +361,7 @@ export class Streams implements StreamService {
 
   /** The stream is not frozen: until the change is applied, the old settings hold. */
   async setRetention(name: string, change: RetentionChange): Promise<StreamSettings> {
+    this.#engine.space.checkStart();
     const { streamId, outcome } = await this.#access.use(name, async ({ streamId }) => {
       const proposal = this.#metadata.propose({ type: "set_retention", streamId, change });
       return { streamId, outcome: await awaitOutcome(this.#clock, proposal, name) };
@@ -371,6 +373,7 @@ export class Streams implements StreamService {
   }
 
   async delete(name: string, precondition?: Precondition): Promise<void> {
+    this.#engine.space.checkStart();
     let outcome: Outcome;
     try {
       outcome = await this.#access.use(name, (session) => {

@@ -60,6 +60,14 @@ export class MemoryDirectory implements WalDirectory {
     return this.#open(name, inode);
   }
 
+  async truncate(name: string, sizeBytes: number): Promise<void> {
+    const inode = this.files.get(name);
+    if (inode === undefined) throw new PicoError("storage_failed", `${name} does not exist`);
+    this.changes.push(`truncate ${name}`);
+    inode.cached = inode.cached.slice(0, sizeBytes);
+    inode.stored = inode.stored.slice(0, sizeBytes);
+  }
+
   async remove(name: string): Promise<void> {
     await this.onRemove(name);
     this.changes.push(`remove ${name}`);
