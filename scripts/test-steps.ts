@@ -104,6 +104,8 @@ const units: Step = {
   minutesMax: 8,
 };
 
+/** It waits for the timeouts of that release. The simulator covers the same recovery in the second tier. */
+const RELEASED_FULL_DISK = "test/e2e/cluster/full-disk/released.test.ts";
 const TOPIC_PROCESSES = "test/e2e/cluster/topics";
 /** These wait for failovers and other timeouts. In one step with the other real processes, they would outlast the rest of the stage. */
 const FAILOVER_PROCESSES = ["automatic-id", "failover", "postgres", "removal", "restore", "transfers", "twin", "upgrade"].map(
@@ -113,7 +115,10 @@ const FAILOVER_PROCESSES = ["automatic-id", "failover", "postgres", "removal", "
 /** The second tier runs three of these at a time on two cores, so each simulator step uses a single process. */
 const processes: Stage = [
   bunTests("failovers of real processes", FAILOVER_PROCESSES, 28, 12),
-  { ...bunTests("other real processes", ["test/e2e/cluster"], 110, 12), ignore: [TOPIC_PROCESSES, ...FAILOVER_PROCESSES] },
+  {
+    ...bunTests("other real processes", ["test/e2e/cluster"], 110, 12),
+    ignore: [RELEASED_FULL_DISK, TOPIC_PROCESSES, ...FAILOVER_PROCESSES],
+  },
   program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 66, 12),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
   program("simulation of clusters, 120 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "120", "--jobs", "1"], 120, 12),
@@ -208,6 +213,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     ]),
     // One per seed, and two checks of the list of differences.
     [program("differences from the reference server, 1,000 seeds", "test/e2e/interop/differential/run.ts", [], 1002, 8)],
+    [bunTests("a disk that 0.4.0 filled", [RELEASED_FULL_DISK], 2, 10)],
     [program("300 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300"], 315, 60)],
     [program("300 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300", "--minio"], 315, 60)],
     [program("100 kill rounds on Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "100", "--postgres"], 105, 60)],

@@ -1,17 +1,18 @@
 /**
- * Runs a real node on a full disk. Appends get a retryable error, reads continue, nothing acknowledged is lost, and appends
- * resume without a restart once space is freed. A node started on a full disk serves reads, and becomes ready once space is
- * freed.
+ * Another program fills one of a real node's disks. Appends get a retryable error, reads continue, nothing acknowledged is lost, and
+ * appends resume without a restart once space is freed. A node that has lost its reserve too serves reads after a start, and becomes
+ * ready once space is freed.
  */
 import { afterAll, expect, test } from "bun:test";
-import { closeSync, openSync, rmSync, writeSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { mountSmallDisk, type SmallDisk } from "../../support/small-disk.ts";
-import { eventually } from "./eventually.ts";
-import type { HttpResponse } from "./http-connection.ts";
-import { TestNode } from "./test-node.ts";
+import { RESERVE_FILE_NAME } from "../../../../src/io/disk/fs-disk.ts";
+import { fillDisk, mountSmallDisk, requireSmallDisk, type SmallDisk } from "../../../support/small-disk.ts";
+import { eventually } from "../eventually.ts";
+import type { HttpResponse } from "../http-connection.ts";
+import { TestNode } from "../test-node.ts";
 
-const TEST_MS = 90_000;
+const TEST_MS = 300_000;
 const MIB = 1024 * 1024;
 /** Large enough for the metadata, some objects and two full-size WAL files. */
 const WHOLE_DISK_KIB = 200 * 1024;
@@ -24,25 +25,10 @@ afterAll(async () => {
 });
 const title = (text: string) => (reasonToSkip === null ? text : `${text} (skipped: ${reasonToSkip})`);
 
-async function mount(sizeKib: number): Promise<SmallDisk> {
-  const disk = await mountSmallDisk(sizeKib);
-  if (typeof disk === "string") throw new Error(disk);
-  return disk;
-}
-
-/** Uses up all free space on the disk. `free` releases it. */
-function fill(disk: SmallDisk): { free(): void } {
-  const path = join(disk.path, "filler");
-  const file = openSync(path, "w");
-  for (let size = MIB; size >= 1; size = Math.floor(size / 16)) {
-    try {
-      for (;;) if (writeSync(file, Buffer.alloc(size)) < size) break;
-    } catch {
-      // This size does not fit, but a smaller one may.
-    }
-  }
-  closeSync(file);
-  return { free: () => rmSync(path) };
+/** Leaves a stopped node nothing at all, as a program does that keeps taking whatever is released. */
+function takeReserveAndFill(disk: SmallDisk): { free(): void } {
+  for (const path of new Bun.Glob(`**/${RESERVE_FILE_NAME}`).scanSync({ cwd: disk.path, absolute: true })) rmSync(path);
+  return fillDisk(disk);
 }
 
 interface Entry {
@@ -120,14 +106,14 @@ test.skipIf(reasonToSkip !== null).each([
 ] as const)(
   title("with everything on one full disk (%s), appends get 503 until space is freed, and reads continue"),
   async (_, flags) => {
-    await using disk = await mount(WHOLE_DISK_KIB);
+    await using disk = await requireSmallDisk(WHOLE_DISK_KIB);
     await using node = await TestNode.create(join(disk.path, "data"));
     await node.start(...flags);
     await node.create("/journal");
     const journal = new Journal(node, "/journal");
     for (let i = 0; i < 5; i++) await journal.append(1000);
 
-    const filler = fill(disk);
+    const filler = fillDisk(disk);
     expectRetryable(await journal.appendUntilRejected(256 * 1024, 150 * MIB));
     await journal.verify();
     filler.free();
@@ -143,12 +129,12 @@ test.skipIf(reasonToSkip !== null).each([
 test.skipIf(reasonToSkip !== null)(
   title("with only the WAL on a full disk, appends reuse the WAL space that uploads free"),
   async () => {
-    await using disk = await mount(WHOLE_DISK_KIB);
+    await using disk = await requireSmallDisk(WHOLE_DISK_KIB);
     await using node = await TestNode.create();
     await node.start(`--wal=-3@file://${join(disk.path, "wal")}`);
     await node.create("/journal");
     const journal = new Journal(node, "/journal");
-    fill(disk);
+    fillDisk(disk);
     for (let appended = 0; appended < 32 * MIB; appended += 256 * 1024) await journal.appendUntilAccepted(256 * 1024);
     await journal.verify();
   },
@@ -158,7 +144,7 @@ test.skipIf(reasonToSkip !== null)(
 test.skipIf(reasonToSkip !== null).each([150, 48])(
   title("a WAL on its own %d MiB disk accepts many times that size without a restart"),
   async (sizeMib) => {
-    await using disk = await mount(sizeMib * 1024);
+    await using disk = await requireSmallDisk(sizeMib * 1024);
     await using node = await TestNode.create();
     await node.start(`--wal=-3@file://${join(disk.path, "wal")}`);
     await node.create("/journal");
@@ -171,16 +157,16 @@ test.skipIf(reasonToSkip !== null).each([150, 48])(
 );
 
 test.skipIf(reasonToSkip !== null)(
-  title("with only the objects on a full disk, appends continue until the backlog is full, and resume after an upload"),
+  title("with only the objects on a full disk, appends get 503, and resume once space is freed"),
   async () => {
-    await using disk = await mount(SMALL_DISK_KIB);
+    await using disk = await requireSmallDisk(SMALL_DISK_KIB);
     await using node = await TestNode.create();
     const wal = `-3@file://${join(node.folder, "wal")}?maxUnflushedBytes=${4 * MIB}`;
     await node.start(`--wal=${wal}`, `--storage=-2@file://${join(disk.path, "objects")}`, "--wal-upload-threshold", String(MIB));
     await node.create("/journal");
     const journal = new Journal(node, "/journal");
     await journal.append(1000);
-    const filler = fill(disk);
+    const filler = fillDisk(disk);
     expectRetryable(await journal.appendUntilRejected(64 * 1024, 16 * MIB));
     await journal.verify();
     filler.free();
@@ -193,12 +179,12 @@ test.skipIf(reasonToSkip !== null)(
 test.skipIf(reasonToSkip !== null)(
   title("with only the metadata on a full disk, appends continue, and creates get 503 until space is freed"),
   async () => {
-    await using disk = await mount(SMALL_DISK_KIB);
+    await using disk = await requireSmallDisk(SMALL_DISK_KIB);
     await using node = await TestNode.create();
     await node.start("--meta-url", `sqlite:${join(disk.path, "meta.db")}`);
     await node.create("/journal");
     const journal = new Journal(node, "/journal");
-    const filler = fill(disk);
+    const filler = fillDisk(disk);
     const create = (number: number) => node.send({ method: "PUT", path: `/more/${number}`.padEnd(900, "x") });
     let created = 0;
     let rejection = await create(created);
@@ -218,14 +204,14 @@ test.skipIf(reasonToSkip !== null)(
 test.skipIf(reasonToSkip !== null)(
   title("SIGTERM ends a startup that waits for disk space with exit code 0, long before the stop timeout"),
   async () => {
-    await using disk = await mount(WHOLE_DISK_KIB);
+    await using disk = await requireSmallDisk(WHOLE_DISK_KIB);
     await using node = await TestNode.create(join(disk.path, "data"));
     await node.start();
     await node.create("/journal");
     const journal = new Journal(node, "/journal");
     for (let i = 0; i < 20; i++) await journal.append(10_000);
     await node.process.kill();
-    const filler = fill(disk);
+    const filler = takeReserveAndFill(disk);
     const process = node.spawn("--stop-timeout-sec", "1000");
     await eventually("reads are served", async () => (await node.tryRead("/journal"))?.status === 200);
     expect(await process.stop()).toBe(0);
@@ -239,7 +225,7 @@ test.skipIf(reasonToSkip !== null)(
 test.skipIf(reasonToSkip !== null).each(["everything", "the WAL alone", "the objects alone"])(
   title("a node started with %s on a full disk serves reads, and becomes ready once space is freed"),
   async (what) => {
-    await using disk = await mount(WHOLE_DISK_KIB);
+    await using disk = await requireSmallDisk(WHOLE_DISK_KIB);
     const isAll = what === "everything";
     await using node = await TestNode.create(isAll ? join(disk.path, "data") : undefined);
     const locationOf = (part: string) => `file://${join(what.includes(part) ? disk.path : node.folder, part)}`;
@@ -250,11 +236,13 @@ test.skipIf(reasonToSkip !== null).each(["everything", "the WAL alone", "the obj
     for (let i = 0; i < 20; i++) await journal.append(10_000);
     await node.process.kill();
 
-    const filler = fill(disk);
+    const filler = takeReserveAndFill(disk);
     const process = node.spawn(...flags);
     await eventually("reads are served", async () => (await node.tryRead("/journal"))?.status === 200);
     await journal.verify();
     expectRetryable(await journal.append(1000));
+    const deleted = await node.send({ method: "DELETE", path: "/journal" });
+    expect([deleted.status, deleted.body.toString()]).toEqual([503, expect.stringContaining(`the disk of ${disk.path}`)]);
     expect((await node.admin("/ready")).status).toBe(503);
     expect((await node.admin("/health")).status).toBe(200);
     filler.free();

@@ -1,0 +1,121 @@
+/** What each protocol and feature does on a full disk. */
+import { expect } from "bun:test";
+import { createHash, randomBytes } from "node:crypto";
+import { freePort } from "../../../../scripts/free-port.ts";
+import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
+import { MIB } from "../../../../src/lib/limits.ts";
+import { fetchFrom, produceBody } from "../../../api/kafka/data/requests.ts";
+import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
+import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
+import { RawSqsClient } from "../../../api/sqs/support/raw-client.ts";
+import { fillDisk } from "../../../support/small-disk.ts";
+import { eventually } from "../eventually.ts";
+import { diskTest } from "./disk-test.ts";
+import { SmallNode } from "./small-node.ts";
+
+const test = await diskTest("tmpfs");
+
+/** The other program goes first, so that nothing that the node frees by itself can end the rejections. */
+async function fillCompletely(small: SmallNode): Promise<{ free(): void }> {
+  await small.whenReserved();
+  const filler = fillDisk(small.disk);
+  await eventually("appends are rejected", async () => JSON.parse((await small.node.admin("/ready")).body.toString()).stalled);
+  return filler;
+}
+
+test("every protocol names the disk and the remedy, and a Kafka batch with acks=0 waits for space", async () => {
+  await using small = await SmallNode.create(128);
+  const kafkaPort = await freePort();
+  const sqsPort = await freePort();
+  await small.node.start("--kafka-listen", `127.0.0.1:${kafkaPort}`, "--sqs-listen", `127.0.0.1:${sqsPort}`);
+  await small.node.create("/events");
+  const sqs = new RawSqsClient(`http://127.0.0.1:${sqsPort}`);
+  const { QueueUrl } = await sqs.call("CreateQueue", { QueueName: "mail" });
+  await sqs.call("SendMessage", { QueueUrl, MessageBody: "early" });
+  const filler = await fillCompletely(small);
+
+  using unacknowledged = await RawKafkaClient.connect(kafkaPort);
+  unacknowledged.send("Produce", 12, { ...produceBody("events", buildBatch([textRecord("waits")])), acks: 0 });
+  for (const port of [small.node.ports.pico, small.node.ports.durableStreams]) {
+    const response = await fetch(`http://127.0.0.1:${port}/events`, {
+      method: "POST",
+      headers: { "content-type": "text/plain" },
+      body: "x",
+    });
+    expect([response.status, await response.text()]).toEqual([503, expect.stringContaining(small.fullMessage)]);
+  }
+  using kafka = await RawKafkaClient.connect(kafkaPort);
+  const { responses } = await kafka.request("Produce", 12, produceBody("events", buildBatch([textRecord("x")])));
+  expect(responses[0]?.partitionResponses).toMatchObject([
+    { errorCode: ERROR_CODES.NOT_LEADER_OR_FOLLOWER, errorMessage: small.fullMessage },
+  ]);
+  const sent = await sqs.attempt("SendMessage", { QueueUrl, MessageBody: "late" });
+  expect(sent).toMatchObject({ status: 503, code: "ServiceUnavailable", body: { message: small.fullMessage } });
+  const { Messages } = await sqs.call("ReceiveMessage", { QueueUrl });
+  await sqs.call("DeleteMessage", { QueueUrl, ReceiptHandle: Messages[0].ReceiptHandle });
+
+  filler.free();
+  await eventually("the batch is stored", async () => (await fetchFrom(kafka, { topic: "events", offset: 0 })).values.join() === "waits");
+});
+
+test("workers settle jobs and a new group commits, for longer than the WAL's files last", async () => {
+  await using small = await SmallNode.create(128);
+  const { node } = small;
+  await node.start();
+  await small.call("PUT", "/_sys/queues/jobs", {});
+  const records = ["good", "bad"].map((body) => ({ body, headers: [{ name: "pico-output", value: "true" }] }));
+  await small.call("POST", "/jobs", { records }, { "content-type": "application/vnd.picomq.batch+json" });
+  await node.create("/events");
+  await fillCompletely(small);
+
+  type Received = { messages: { ref: string; receipt: string }[] };
+  const [good, bad] = (await small.call<Received>("POST", "/_sys/queues/jobs/receive", { max: 2, leaseMs: 600_000 })).messages;
+  const reported = await small.call("POST", `/_sys/queues/jobs/messages/${good?.ref}/output`, { receipt: good?.receipt, result: 42 });
+  expect(reported).toEqual({ status: "finished" });
+  await small.call("POST", "/_sys/queues/jobs/settle", { ack: [good?.receipt], reject: [{ receipt: bad?.receipt, error: "no" }] });
+  await eventually("the dead letter is stored", async () => (await node.read("/jobs/dead")).body.toString() === "bad");
+  // Each commit takes a page of the WAL, so together they are larger than the reserve and the first files.
+  for (let commit = 1; commit <= 6000; commit++) {
+    await small.call("PUT", "/_groups/readers/offsets", { offsets: { "/events": { position: 0, metadata: String(commit) } } });
+  }
+  await small.call("POST", "/events", undefined, { "pico-closed": "true" });
+
+  await node.restart();
+  expect(await small.call<object>("GET", "/_groups/readers/offsets")).toEqual({
+    offsets: { "/events": { position: 0, metadata: "6000" } },
+  });
+  expect(await small.call<object>("GET", "/_sys/queues/jobs/messages?state=leased")).toMatchObject({ messages: [] });
+});
+
+test("payloads stop before the disk is full, also if they were reserved earlier, and deleting their stream frees space", async () => {
+  await using small = await SmallNode.create(128);
+  await small.node.start();
+  await small.node.create("/videos");
+  const body = randomBytes(10 * MIB);
+  const request = { stream: "/videos", size: body.length, sha256: createHash("sha256").update(body).digest("hex") };
+  type Reservation = { upload: { url: string; method: string; headers: Record<string, string> } };
+  const reservations: Reservation[] = [];
+  for (let count = 0; count < 14; count++) reservations.push(await small.call("POST", "/_sys/payloads", request));
+  // The test's connection sends a `Host` without a port, so the URLs lack it too.
+  const origin = `http://127.0.0.1:${small.node.ports.pico}`;
+  const responses = await Promise.all(reservations.map(({ upload }) => fetch(origin + new URL(upload.url).pathname, { ...upload, body })));
+  expect(new Set(responses.map(({ status }) => status))).toEqual(new Set([200, 503]));
+  for (const response of responses.filter(({ ok }) => !ok)) expect(await response.json()).toMatchObject({ message: small.fullMessage });
+  await expect(small.call("POST", "/_sys/payloads", { ...request, size: 100 * MIB })).rejects.toThrow(small.fullMessage);
+
+  await small.delete("/videos");
+  await small.expectSpaceFor(60 * MIB);
+});
+
+test("a table waits for space, says why, and then catches up", async () => {
+  await using small = await SmallNode.create(128);
+  await small.node.start();
+  await small.append("/clicks");
+  const filler = await fillCompletely(small);
+  await small.call("PATCH", "/_streams/clicks", { files: "iceberg", filesIntervalMs: 1000 });
+  type Config = { filesStatus: { error: string | null; lagRecords: number } };
+  const status = async () => (await small.call<Config>("GET", "/_streams/clicks")).filesStatus;
+  await eventually("the export reports the disk", async () => (await status()).error?.includes(small.fullMessage) === true);
+  filler.free();
+  await eventually("the table has the record", async () => (await status()).lagRecords === 0, 120_000);
+});
