@@ -85,12 +85,12 @@ async function writeArchive(self: ProgramProcess, setup: Setup, place: StorageSe
 
 async function writeDataDirectory(self: ProgramProcess, setup: Setup, directory: string, options: FillOptions): Promise<number> {
   const { clusterId } = setup;
-  const { report, summary } = await withProgress(self, clusterId, (deps) => backUpToDirectory(deps, setup, directory, options));
+  const { report, summary, notes } = await withProgress(self, clusterId, (deps) => backUpToDirectory(deps, setup, directory, options));
   const { nodeId, appliedIndex, stateHash, dataObjects, segments, payloads, tableFiles } = summary;
   const describe = ({ count, bytes }: Total, noun: string): string => `${formatCount(count, noun)} (${formatBytes(bytes)})`;
   const node = nodeId === 1 ? "" : ` --node-id ${nodeId}`;
   const cluster = clusterId === "picomq" ? "" : ` --cluster-id ${clusterId}`;
-  printWarnings(self, report.warnings);
+  printWarnings(self, [...report.warnings, ...notes]);
   await printLines(self, [
     `backed up to ${directory}`,
     `metadata: ${formatCount(report.streams, "stream")}, at index ${appliedIndex}, state hash ${stateHash}`,

@@ -13,7 +13,12 @@ import { readStorageLocations, readStoreRoot } from "./serve-settings.ts";
 /** How often the progress is logged if stderr is not a terminal, as in a nightly job. */
 const LOGGED_PROGRESS_INTERVAL_MS = 10_000;
 const PROBLEMS_SHOWN_MAX = 100;
-const STEP_TEXTS = { metadata: "copying the metadata", wal: "copying the WAL", database: "writing the database" } as const;
+const STEP_TEXTS = {
+  metadata: "copying the metadata",
+  wal: "copying the WAL",
+  references: "looking for missing payloads",
+  database: "writing the database",
+} as const;
 
 export function readSetup({ values, self }: CommandCall): Setup {
   return { ...readStorageLocations(values, self.workingDirectory), files: readStoreRoot(values, "--files", self.workingDirectory) };

@@ -60,7 +60,7 @@ export class BlockLoader {
   #lastPrefetchDecoded: Promise<unknown> = Promise.resolve();
 
   constructor(
-    private readonly store: ObjectStore,
+    private readonly store: Pick<ObjectStore, "description" | "read">,
     private readonly cache: BlockCache,
     private readonly clusterId: string,
     private readonly clock: Clock,

@@ -62,7 +62,7 @@ export class ObjectReader {
   readonly #loader: BlockLoader;
 
   constructor(
-    private readonly store: ObjectStore,
+    private readonly store: Pick<ObjectStore, "description" | "read">,
     readonly cache: BlockCache,
     private readonly clusterId: string,
     private readonly clock: Clock,

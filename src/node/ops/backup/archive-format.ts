@@ -67,13 +67,15 @@ export interface Image {
 /** An image without its large parts. */
 export interface ImageOutline extends Pick<Image, "atMs" | "items" | "keep" | "losses"> {
   readonly clusterIdentity: string;
+  /** The end of the command log. */
+  readonly head: { readonly index: number; readonly rowId: string };
 }
 
 export function backupRoot(clusterId: string): string {
   return `${clusterId}.backup`;
 }
 
-export function backupKey(clusterId: string, { store, key }: Item): string {
+export function backupKey(clusterId: string, { store, key }: Pick<Item, "store" | "key">): string {
   return `${backupRoot(clusterId)}/${store}/${store === "files" ? Bun.CryptoHasher.hash("sha256", key, "hex") : key}`;
 }
 
@@ -151,5 +153,6 @@ export async function readOutline(store: ObjectStore, clusterId: string, index: 
 }
 
 export function outlineOf({ atMs, items, keep, losses, database }: Image): ImageOutline {
-  return { atMs, items, keep, losses, clusterIdentity: database.clusterIdentity };
+  const { index, rowId } = database.logRows.at(-1) ?? database.snapshotHead;
+  return { atMs, items, keep, losses, clusterIdentity: database.clusterIdentity, head: { index, rowId } };
 }

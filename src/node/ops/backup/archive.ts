@@ -68,7 +68,7 @@ export class Archive {
     return this.#recorded;
   }
 
-  addressOf(item: Item): Address {
+  addressOf(item: Pick<Item, "store" | "key">): Address {
     return { store: this.store, key: backupKey(this.clusterId, item) };
   }
 

@@ -1,6 +1,6 @@
 /**
  * Checks and copies single items, in bounded memory. A data object is checked by its checksums, a payload by the hash in its key, and a
- * file of a table only by its size.
+ * file of a table only by its size and its first bytes.
  *
  * Invariant: a copy is replaced only by bytes that have passed that check.
  */
@@ -9,6 +9,7 @@ import { hashChunks, readChunks } from "../../../io/storage/chunks.ts";
 import { type Digest, deleteAll } from "../../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { Semaphore } from "../../../lib/async/semaphore.ts";
+import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
@@ -166,7 +167,8 @@ async function withChunks(
 
 async function checkBytes(task: ItemTask, at: Address, bytes: Uint8Array | null): Promise<Fault | null> {
   const { clusterId, item } = task;
-  if (bytes?.length !== item.sizeBytes || item.store === "files") return checkSize(task, at, bytes?.length ?? null);
+  if (bytes?.length !== item.sizeBytes) return checkSize(task, at, bytes?.length ?? null);
+  if (item.store === "files") return checkMagic(task, at, bytes);
   const name = parseObjectKey(clusterId, item.key);
   if (name === null) return checkHash(task, at, Bun.CryptoHasher.hash("sha256", bytes, "hex"));
   try {
@@ -177,6 +179,11 @@ async function checkBytes(task: ItemTask, at: Address, bytes: Uint8Array | null)
     if (!isPicoError(error, "corrupt")) throw error;
     return damaged(task, at, `is corrupt (${messageOf(error)})`);
   }
+}
+
+function checkMagic(task: ItemTask, at: Address, bytes: Uint8Array): Fault | null {
+  const magic = task.item.key.endsWith(".parquet") ? "PAR1" : "Obj";
+  return decodeUtf8(bytes.subarray(0, magic.length)) === magic ? null : damaged(task, at, `does not start with ${magic}`);
 }
 
 function checkHash(task: ItemTask, at: Address, sha256: string): Fault | null {

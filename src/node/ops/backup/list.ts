@@ -26,6 +26,9 @@ export async function listGenerations(deps: CopyDeps, place: StorageSettings, is
   const archive = await Archive.open(await openStore(deps, place, { isReadOnly: true }, opened), deps.clusterId);
   if (archive.generations.length === 0) throw noBackup(archive.store, deps.clusterId, "--to");
   if (isVerifying) await forEachItem(deps, "verifying", itemsOf(archive.generations), (task) => archive.verify(task));
+  if (isVerifying && archive.recordedItems.values().some(({ store }) => store === "files")) {
+    deps.log.warn("the files of tables have no checksums; to compare them with the cluster's, use --verify without --list");
+  }
   return archive.generations.map((generation) => statusOf(archive, generation));
 }
 

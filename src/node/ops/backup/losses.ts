@@ -1,7 +1,10 @@
 /** Finds what a cluster has lost, by comparing it with the generations in its archive. */
+
+import { parsePayloadKey } from "../../../metadata/state/payload-key.ts";
 import { type Archive, isReadable } from "./archive.ts";
 import type { Item, Loss } from "./archive-format.ts";
-import { findLostPayloads } from "./lost-payloads.ts";
+import type { Address } from "./item-copy.ts";
+import { describeLostPayload, findLostPayloads } from "./lost-payloads.ts";
 import type { CopiedSetup } from "./rounds.ts";
 import type { CopyDeps } from "./setup.ts";
 import type { Source } from "./source.ts";
@@ -18,10 +21,9 @@ export async function findLosses(
   source: Source,
   archive: Archive,
   copied: CopiedSetup,
-  isForced: boolean,
+  { isForced, isVerifying }: { readonly isForced: boolean; readonly isVerifying: boolean },
 ): Promise<Losses> {
-  const generations = archive.generations.filter(isReadable);
-  const [previous] = generations;
+  const previous = archive.generations.find(isReadable);
   const previousLosses = new Map(previous?.losses?.map((loss) => [loss.key, loss]));
   const losses: Loss[] = [];
   const add = (key: string, state: Loss["state"], message: string): void => {
@@ -43,8 +45,14 @@ export async function findLosses(
 
   const vanishedKeys = new Set([...(previous?.items ?? []).map(({ key }) => key), ...previousLosses.keys()]);
   for (const { key } of [...copied.image.items, ...losses]) vanishedKeys.delete(key);
-  const { lost, undecided } = await findLostPayloads(deps, source.objects, copied, vanishedKeys);
-  for (const item of lost) addItem(item, `the payload ${item.key} is missing from ${source.objects.description}`);
+  const earlier = previous === undefined || isVerifying ? null : { atMs: previous.atMs, vanishedKeys };
+  const copyOf = (key: string): Address => archive.addressOf({ store: "objects", key });
+  const { lost, unreadScopeIds } = await findLostPayloads(deps, source, copied, copyOf, earlier);
+  for (const item of lost) {
+    addItem(item, describeLostPayload(source, item));
+    vanishedKeys.delete(item.key);
+  }
+  const undecided = [...vanishedKeys].filter((key) => unreadScopeIds.has(parsePayloadKey(deps.clusterId, key)?.scopeId ?? 0));
   // The next backup decides about these. Until then they keep their copies, and any earlier result.
   for (const loss of undecided.flatMap((key) => previousLosses.get(key) ?? [])) add(loss.key, loss.state, loss.message);
   const undecidedItems = undecided.flatMap((key) => archive.recordedItems.get(key) ?? []);

@@ -1,6 +1,6 @@
 /**
- * Tells payloads that were lost from those that were swept. Nodes delete a payload only once no needed record refers to it, so one that
- * vanished before a moment is lost if a record of that moment still does.
+ * Finds the payloads that a record of the copied moment refers to, but that the source did not have. Nodes delete a payload only once no
+ * needed record refers to it, so these are lost, whereas any other that has vanished was swept.
  */
 import { LogCache } from "../../../engine/log-cache/log-cache.ts";
 import { BlockCache } from "../../../engine/read/block-cache.ts";
@@ -9,90 +9,118 @@ import { StreamReader } from "../../../engine/read/stream-reader.ts";
 import { decodeWalEntry } from "../../../engine/wal/entry.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "../../../engine/wal/segment-format.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { type ClaimCheck, pathOfClaimCheck } from "../../../lib/claim-check.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { parsePayloadKey, payloadsPrefix } from "../../../metadata/state/payload-key.ts";
+import { periodAt, type TimeWindow, windowOf } from "../../../metadata/state/payload-scope.ts";
+import type { View } from "../../../metadata/state/view.ts";
 import { streamsOfScope } from "../../../services/payloads/references.ts";
-import { claimsIn, ownRetainedRange, type PayloadScanDeps, scanPeriod } from "../../../services/streams/service/payload-scan.ts";
+import { claimsIn, ownRetainedRange, type PayloadScanDeps, scanWindow } from "../../../services/streams/service/payload-scan.ts";
 import type { PayloadScanPage } from "../../../services/streams/stream-service.ts";
 import type { Item } from "./archive-format.ts";
 import { loadWal } from "./dump.ts";
+import type { Address } from "./item-copy.ts";
 import type { CopiedSetup } from "./rounds.ts";
 import type { CopyDeps } from "./setup.ts";
+import type { Source } from "./source.ts";
 
 const CACHE_BYTES = 16 * MIB;
+const CONCURRENT_SCANS = 4;
 
-export interface VanishedPayloads {
-  readonly lost: readonly Item[];
-  /** The keys whose records could not be read, for example because a merge had replaced their data object. */
-  readonly undecided: readonly string[];
+/** Limits the search to what can have changed since an earlier backup. */
+export interface EarlierBackup {
+  readonly atMs: number;
+  /** The keys that it had or missed, and that the source lacks now. Those that are not payloads are ignored. */
+  readonly vanishedKeys: ReadonlySet<string>;
 }
 
-/** Ignores the keys that are not those of payloads. */
+export interface LostPayloads {
+  readonly lost: readonly Item[];
+  /** The streams and topics whose records could not all be read, because a data object is missing or damaged. */
+  readonly unreadScopeIds: ReadonlySet<number>;
+}
+
+interface Scan {
+  readonly scopeId: number;
+  readonly window: TimeWindow | null;
+}
+
+/** Without `earlier`, it reads all records of the streams that have payloads. `copyOf` gives the address of a data object's copy. */
 export async function findLostPayloads(
   deps: CopyDeps,
-  objects: ObjectStore,
+  { objects }: Source,
   copied: CopiedSetup,
-  vanishedKeys: ReadonlySet<string>,
-): Promise<VanishedPayloads> {
+  copyOf: (key: string) => Address,
+  earlier: EarlierBackup | null,
+): Promise<LostPayloads> {
   const { clusterId, clock } = deps;
   const { metadata } = copied.copy;
-  const periods = groupByPeriod(clusterId, vanishedKeys);
-  if (periods.length === 0) return { lost: [], undecided: [] };
+  const scans = planScans(clusterId, metadata.view, earlier);
+  const unreadScopeIds = new Set<number>();
+  if (scans.length === 0) return { lost: [], unreadScopeIds };
+  deps.onProgress({ step: "references" });
+  const foundKeys = new Set([...copied.image.items, ...copied.faultyItems.map(({ item }) => item)].map(({ key }) => key));
   const lost = new Map<string, Item>();
   const collect = async (claims: AsyncIterable<ClaimCheck>): Promise<void> => {
     for await (const claim of claims) {
       const key = payloadsPrefix(clusterId) + pathOfClaimCheck(claim);
-      if (vanishedKeys.has(key)) lost.set(key, { store: "objects", key, sizeBytes: claim.size });
+      if (!foundKeys.has(key)) lost.set(key, { store: "objects", key, sizeBytes: claim.size });
     }
   };
   await collect(claimsInWals(deps, copied));
-  const reader = new StreamReader(new LogCache(0), metadata, new ObjectReader(objects, new BlockCache(CACHE_BYTES), clusterId, clock));
-  const unread: string[][] = [];
-  for (const { scopeId, period, keys } of periods) {
+
+  // The source is usually nearer, but a merge there may have deleted an object of the copied moment.
+  const read: ObjectStore["read"] = async (key, range) => {
+    const copy = copyOf(key);
+    return (await objects.read(key, range)) ?? copy.store.read(copy.key, range);
+  };
+  const objectReader = new ObjectReader({ description: objects.description, read }, new BlockCache(CACHE_BYTES), clusterId, clock);
+  const reader = new StreamReader(new LogCache(0), metadata, objectReader);
+  await mapConcurrently(scans, CONCURRENT_SCANS, async ({ scopeId, window }) => {
     try {
-      for (const entry of streamsOfScope(metadata.view, scopeId)) await collect(claimsInObjects(metadata, reader, entry, period));
+      for (const entry of streamsOfScope(metadata.view, scopeId)) await collect(claimsInObjects(metadata, reader, entry, window));
     } catch (error) {
       if (!isPicoError(error, "corrupt")) throw error;
-      unread.push(keys);
+      unreadScopeIds.add(scopeId);
     }
+  });
+  return { lost: [...lost.values()], unreadScopeIds };
+}
+
+export function describeLostPayload({ objects }: Source, { key }: Item): string {
+  return `the payload ${key} is missing from ${objects.description}`;
+}
+
+function planScans(clusterId: string, view: View, earlier: EarlierBackup | null): Scan[] {
+  if (earlier === null) return Array.from(view.payloadScopes(), ({ scopeId }) => ({ scopeId, window: null }));
+  const scans = new Map<string, Scan>();
+  const { startMs } = windowOf(periodAt(earlier.atMs));
+  for (const { scopeId, lastPeriod } of view.payloadScopes()) {
+    const { endMs } = windowOf(lastPeriod);
+    if (startMs < endMs) scans.set(`${scopeId}/new`, { scopeId, window: { startMs, endMs } });
   }
-  return { lost: [...lost.values()], undecided: unread.flat().filter((key) => !lost.has(key)) };
-}
-
-interface PeriodKeys {
-  readonly scopeId: number;
-  readonly period: number;
-  readonly keys: string[];
-}
-
-function groupByPeriod(clusterId: string, keys: Iterable<string>): PeriodKeys[] {
-  const groups = new Map<string, PeriodKeys>();
-  for (const key of keys) {
+  for (const key of earlier.vanishedKeys) {
     const name = parsePayloadKey(clusterId, key);
-    if (name === null) continue;
-    const id = `${name.scopeId}/${name.period}`;
-    const group = groups.get(id) ?? { scopeId: name.scopeId, period: name.period, keys: [] };
-    group.keys.push(key);
-    groups.set(id, group);
+    if (name !== null) scans.set(`${name.scopeId}/${name.period}`, { scopeId: name.scopeId, window: windowOf(name.period) });
   }
-  return [...groups.values()];
+  return [...scans.values()];
 }
 
 async function* claimsInObjects(
   metadata: MetadataLog,
   reader: StreamReader,
   entry: StreamEntry,
-  period: number,
+  window: TimeWindow | null,
 ): AsyncGenerator<ClaimCheck> {
   const uploadedTail = (await reader.readTailState(entry.streamId))?.nextOffset ?? 0;
   const scanDeps: PayloadScanDeps = { metadata, engine: reader, settledTail: async () => uploadedTail };
   let from: number | null = null;
   do {
-    const page: PayloadScanPage = await scanPeriod(scanDeps, entry, { period, from });
+    const page: PayloadScanPage = await scanWindow(scanDeps, entry, window, from);
     yield* page.claims;
     from = page.next;
   } while (from !== null);

@@ -1,4 +1,5 @@
 /** What a backup or a restore reports. */
+import { isTableProgress } from "../../../metadata/state/file-export.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { Image } from "./archive-format.ts";
 import { bytesOf } from "./item-copy.ts";
@@ -20,6 +21,16 @@ export interface CopyReport {
 export function reportOf({ atMs, segments, items }: Image, view: View, copiedBytes: number, warnings: readonly string[]): CopyReport {
   const counts = { streams: view.streamCount, walSegments: segments.length, objects: items.length };
   return { atMs, ...counts, objectBytes: bytesOf(items), copiedBytes, warnings };
+}
+
+/** Returns a note if the cluster has exported plain files. They belong to the user, and no node reads them again. */
+export function noteExportedFiles({ filesRoot }: Image, view: View): string[] {
+  for (const streamId of view.streamIdsWithFiles()) {
+    const entry = view.streamById(streamId);
+    if (entry?.files === undefined || entry.files.fileCount === 0 || isTableProgress(entry)) continue;
+    return [`exported files other than tables are not copied; if you need those in ${filesRoot}, copy them yourself`];
+  }
+  return [];
 }
 
 /** Gives the first of several problems, and the number of the others. */

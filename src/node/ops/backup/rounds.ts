@@ -17,6 +17,7 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { unavailable } from "../../../lib/errors.ts";
 import { scopeExists } from "../../../metadata/apply/payload.ts";
 import { decodeBatch } from "../../../metadata/commands/command-format.ts";
+import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { objectPrefix } from "../../../metadata/state/entries.ts";
 import { parsePayloadKey, payloadsPrefix } from "../../../metadata/state/payload-key.ts";
 import type { View } from "../../../metadata/state/view.ts";
@@ -33,7 +34,7 @@ const ROUNDS_MAX = 20;
 /** An archive, or an empty setup. */
 export interface Destination {
   /** Called once, before anything is copied. Throws `settings` if this cluster must not be copied here. */
-  begin(cluster: { readonly clusterIdentity: string } & Pick<Image, "tableFiles">): Promise<void>;
+  begin(metadata: MetadataLog): Promise<void>;
   /** Returns the item with the size that an earlier backup recorded, if there is one. The original may have been truncated since. */
   asRecorded?(item: Item): Item;
   /** Whether a copy of the right size is there. */
@@ -93,11 +94,11 @@ class Rounds {
   /** Returns null if another round is needed. */
   async next({ atMs, copy, segments }: Moment): Promise<CopiedSetup | null> {
     const { source, destination } = this;
-    const { view, clusterIdentity } = copy.metadata;
+    const { view } = copy.metadata;
     const previous = this.#previous;
     const contents = await findContents(source, copy.metadata);
     const { tableFiles, unreadableTables } = contents;
-    if (previous === null) await destination.begin({ clusterIdentity, tableFiles });
+    if (previous === null) await destination.begin(copy.metadata);
 
     const payloadSizes = await listSizes(source.objects, payloadsPrefix(this.deps.clusterId));
     this.#previous = { index: view.appliedIndex, payloadSizes };

@@ -32,7 +32,7 @@ export interface CopyDeps {
 }
 
 export type CopyProgress =
-  | { readonly step: "metadata" | "wal" | "database" }
+  | { readonly step: "metadata" | "wal" | "references" | "database" }
   | { readonly step: "copying" | "verifying"; readonly doneBytes: number; readonly totalBytes: number };
 
 /** The setup of `pico serve --data-dir`. */

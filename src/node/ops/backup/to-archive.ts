@@ -6,7 +6,7 @@
  */
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import type { StorageSettings } from "../../config/settings.ts";
-import { Archive, isReadable, itemsOf } from "./archive.ts";
+import { Archive, type Generation, isReadable, itemsOf } from "./archive.ts";
 import type { Loss } from "./archive-format.ts";
 import { compareTableFile, forEachItem } from "./item-copy.ts";
 import { statusOf } from "./list.ts";
@@ -43,7 +43,7 @@ export async function backUpToArchive(
   place: StorageSettings,
   options: ArchiveOptions,
 ): Promise<ArchiveReport> {
-  const { isVerifying, isForced } = options;
+  const { isVerifying } = options;
   await using opened = new AsyncDisposableStack();
   const source = await openSource(deps, setup, opened);
   const directory = await dataDirectoryAt(place, deps.clusterId);
@@ -54,8 +54,8 @@ export async function backUpToArchive(
   const keep = options.keep ?? (previous === undefined ? Math.max(1, archive.generations.length) : (previous.keep ?? 1));
 
   const faults = isVerifying ? await verifyCopies(deps, source, archive) : [];
-  const copied = await copyInRounds(deps, source, destinationIn(archive, isVerifying), opened);
-  const { losses, keptPayloads } = await findLosses(deps, source, archive, copied, isForced);
+  const copied = await copyInRounds(deps, source, destinationIn(archive, source, options), opened);
+  const { losses, keptPayloads } = await findLosses(deps, source, archive, copied, options);
   assertRecordsCopied(copied, losses);
   const image = { ...copied.image, items: [...copied.image.items, ...keptPayloads], keep, losses };
   await archive.addGeneration(image);
@@ -73,13 +73,17 @@ export async function backUpToArchive(
   return { ...report, keep, generations: generations.length, repairedCount, losses: lost, faults };
 }
 
-function destinationIn(archive: Archive, isVerifying: boolean): Destination {
+function destinationIn(archive: Archive, source: Source, { isVerifying, isForced }: ArchiveOptions): Destination {
   // A copy that an interrupted backup left is in no generation, and so has not been verified.
   const isTrusted = (key: string): boolean => !isVerifying || archive.recordedItems.has(key);
   return {
     async begin({ clusterIdentity }) {
-      if (archive.generations.filter(isReadable).every((generation) => generation.clusterIdentity === clusterIdentity)) return;
-      throw unusableLocation(`${archive.store.description} holds the backup of another cluster; choose another --to`);
+      const previous = archive.generations.find(isReadable);
+      if (previous === undefined) return;
+      if (previous.clusterIdentity !== clusterIdentity) {
+        throw unusableLocation(`${archive.store.description} holds the backup of another cluster; choose another --to`);
+      }
+      if (!isForced) await assertContinues(source, previous);
     },
     asRecorded: (item) => archive.recordedItems.get(item.key) ?? item,
     has: async (item) => isTrusted(item.key) && archive.faultOf(item) === null,
@@ -87,12 +91,22 @@ function destinationIn(archive: Archive, isVerifying: boolean): Destination {
   };
 }
 
+/** An older copy of the cluster has its identity too. It is recognized until it has truncated its log beyond the generation's head. */
+async function assertContinues({ database }: Source, { atMs, head }: Generation): Promise<void> {
+  const page = await database.readLog(head.index, 1);
+  if (page.head >= head.index && (page.previousRowId ?? head.rowId) === head.rowId) return;
+  const problem = `this cluster lacks changes that the generation of ${formatMoment(atMs)} has, so it comes from an older copy`;
+  throw unusableLocation(
+    `not backed up: ${problem}. If it has replaced the original, confirm that once with --force; otherwise choose another --to`,
+  );
+}
+
 /** Marks the damaged copies, so that they are copied again. Returns the files of tables that differ, which have no checksum to decide by. */
 async function verifyCopies(deps: CopyDeps, source: Source, archive: Archive): Promise<string[]> {
   const differences: string[] = [];
   await forEachItem(deps, "verifying", itemsOf(archive.generations), async (task) => {
     const { item } = task;
-    if (item.store === "objects") return archive.verify(task);
+    await archive.verify(task);
     if (archive.faultOf(item) !== null) return;
     const fault = await compareTableFile(task, archive.addressOf(item), originalOf(source, item));
     if (fault !== null) differences.push(`${fault.message}; find out which one a query can read, and overwrite the other with it`);

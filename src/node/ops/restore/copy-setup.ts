@@ -9,7 +9,8 @@ import { objectPrefix } from "../../../metadata/state/entries.ts";
 import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
 import type { Item } from "../backup/archive-format.ts";
 import { bytesOf } from "../backup/item-copy.ts";
-import { type CopyReport, reportOf, summarize } from "../backup/report.ts";
+import { describeLostPayload, findLostPayloads } from "../backup/lost-payloads.ts";
+import { type CopyReport, noteExportedFiles, reportOf, summarize } from "../backup/report.ts";
 import { type CopiedSetup, copyInRounds, originalOf } from "../backup/rounds.ts";
 import { type CopyDeps, DATABASE_FILE_NAME, type Setup, setupIn, unusableLocation } from "../backup/setup.ts";
 import { openSource } from "../backup/source.ts";
@@ -39,6 +40,8 @@ export interface SetupCopy {
   /** Each of its warnings names something that the copy lacks. */
   readonly report: CopyReport;
   readonly summary: SourceSummary;
+  /** What no copy includes. */
+  readonly notes: readonly string[];
 }
 
 /** A file system, a file manager or a failed backup may leave these in a directory that is otherwise empty. */
@@ -74,7 +77,12 @@ export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options:
 
   const uncopied = faultyItems.filter(({ hasCopy }) => !hasCopy);
   const brokenTables = unreadableTables.filter(({ isAbsent }) => !isAbsent);
-  const problems = [...uncopied.map(({ fault }) => fault.message), ...brokenTables.map(({ message }) => message)];
+  const { lost } = await findLostPayloads(deps, source, copied, (key) => destination.addressOfObject(key), null);
+  const problems = [
+    ...uncopied.map(({ fault }) => fault.message),
+    ...lost.map((item) => describeLostPayload(source, item)),
+    ...brokenTables.map(({ message }) => message),
+  ];
   if (problems.length > 0 && !options.isForced) {
     const message = `the copy is unfinished: ${summarize(problems)}; repair that and repeat the command, or add --force to copy the rest`;
     throw new PicoError("corrupt", message, { where: source.objects.description });
@@ -86,7 +94,7 @@ export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options:
   const report = reportOf(image, copy.metadata.view, destination.copiedBytes, warnings);
   const summary = summaryOf(deps.clusterId, copied);
   await destination.finish(image, copy);
-  return { report, summary };
+  return { report, summary, notes: noteExportedFiles(image, copy.metadata.view) };
 }
 
 function summaryOf(clusterId: string, { image, copy: { metadata } }: CopiedSetup): SourceSummary {

@@ -11,9 +11,12 @@ import { deleteAll, type ReplacingStore } from "../../../io/storage/object-store
 import { assert } from "../../../lib/assert.ts";
 import { decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
 import { messageOf } from "../../../lib/errors.ts";
+import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { objectPrefix } from "../../../metadata/state/entries.ts";
 import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
 import type { FileStore } from "../../../services/export/file-service.ts";
+import { versionHintKey } from "../../../services/export/iceberg/table-paths.ts";
+import { findTable, tableScopeIds } from "../../../services/export/table-lookup.ts";
 import { LazyFileStore } from "../../backends/file-store.ts";
 import type { Image, Item } from "../backup/archive-format.ts";
 import { listSizes } from "../backup/contents.ts";
@@ -63,13 +66,13 @@ export class EmptySetup implements Destination {
     return new EmptySetup(deps, setup, options, { objects, files, writeDatabase }, { objects: sizes, files: new Map() });
   }
 
-  async begin({ tableFiles }: Pick<Image, "tableFiles">): Promise<void> {
+  async begin(metadata: MetadataLog): Promise<void> {
     const { objects, files } = this.stores;
     const key = claimKey(this.deps.clusterId);
     const claim = `A restore is filling this store, with its tables in ${files.description}\n`;
     const isRepeated = decodeUtf8((await objects.read(key)) ?? new Uint8Array()) === claim;
     // The default root belongs to the object store, which is not in use.
-    if (!isRepeated && !this.options.isForced && this.setup.files !== undefined) await assertTablesAbsent(files, tableFiles);
+    if (!isRepeated && !this.options.isForced && this.setup.files !== undefined) await assertTablesAbsent(files, metadata);
     await objects.replace(key, utf8Encoder.encode(claim));
   }
 
@@ -89,6 +92,10 @@ export class EmptySetup implements Destination {
     if (store === "files" && !replaces) this.#addedFiles.add(key);
     this.copiedBytes += sizeBytes;
     return null;
+  }
+
+  addressOfObject(key: string): Address {
+    return { store: this.stores.objects, key };
   }
 
   /** Copies a damaged data object as it is. Each of its blocks has a checksum, so nodes can still serve the intact ones. */
@@ -166,8 +173,12 @@ async function assertWalUnused(deps: CopyDeps, setup: Setup, opened: AsyncDispos
   if (remote !== null && (await remote.registrations()).length > 0) throw inUse(remote.description, "--wal");
 }
 
-async function assertTablesAbsent(files: FileStore, tableFiles: Image["tableFiles"]): Promise<void> {
-  for (const { key } of tableFiles) {
+/** Goes by the metadata, because the restored nodes would also write to a table that the backup lacks. */
+async function assertTablesAbsent(files: FileStore, metadata: MetadataLog): Promise<void> {
+  for (const scopeId of tableScopeIds(metadata.view)) {
+    const table = findTable(metadata, files, scopeId);
+    if (table === null) continue;
+    const key = versionHintKey(table.directory.key);
     if ((await files.size(key)) === null) continue;
     const remedy = "choose another --files. If no cluster writes there any more, --force takes its tables back to the backup";
     throw unusableLocation(`${files.description} already holds ${key}; ${remedy}`);

@@ -8,7 +8,7 @@ import { backupKey, type Image, listImages, readImage, readOutline } from "../ba
 import { LoadedDump } from "../backup/dump.ts";
 import { forEachItem } from "../backup/item-copy.ts";
 import { dataDirectoryAt, noBackup } from "../backup/place.ts";
-import { type CopyReport, formatMoment, reportOf, summarize } from "../backup/report.ts";
+import { type CopyReport, formatMoment, noteExportedFiles, reportOf, summarize } from "../backup/report.ts";
 import { type CopyDeps, DATABASE_FILE_NAME, openStore, type Setup, setupIn, unusableLocation } from "../backup/setup.ts";
 import { copySetup } from "./copy-setup.ts";
 import { EmptySetup } from "./empty-setup.ts";
@@ -39,8 +39,8 @@ async function restoreDirectory(
   { atMs, isForced }: FromBackupOptions,
 ): Promise<CopyReport> {
   if (atMs !== null) throw unusableLocation(`${directory} is a data directory, which has no generations; leave out --at`);
-  const { report, summary } = await copySetup(deps, setupIn(directory, deps.clusterId), setup, { isForced, isVerifying: false });
-  const warnings = [...report.warnings];
+  const { report, summary, notes } = await copySetup(deps, setupIn(directory, deps.clusterId), setup, { isForced, isVerifying: false });
+  const warnings = [...report.warnings, ...notes];
   if (new ReadOnlySqliteSource(join(directory, DATABASE_FILE_NAME)).isInUse) {
     warnings.push(`a node may still be running on ${directory}; what it acknowledges from now on is not in the copy`);
   }
@@ -70,7 +70,7 @@ async function restoreArchive(
 
   const copy = opened.use(await LoadedDump.open(deps, image.database));
   const destination = await EmptySetup.open(deps, setup, { isForced, isVerifying: false }, opened);
-  await destination.begin(image);
+  await destination.begin(copy.metadata);
   const faults: string[] = [];
   await forEachItem(deps, "copying", image.items, async (task) => {
     if (await destination.has(task.item)) return;
@@ -82,7 +82,9 @@ async function restoreArchive(
   });
   assertComplete(faults);
 
-  const report = reportOf(image, copy.metadata.view, destination.copiedBytes, [...losses.map(({ message }) => message), ...faults]);
+  const { view } = copy.metadata;
+  const warnings = [...losses.map(({ message }) => message), ...faults, ...noteExportedFiles(image, view)];
+  const report = reportOf(image, view, destination.copiedBytes, warnings);
   await destination.finish(image, copy);
   return report;
 }

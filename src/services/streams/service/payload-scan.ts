@@ -14,7 +14,7 @@ import { unavailable } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
-import { scopeIdOf, windowOf } from "../../../metadata/state/payload-scope.ts";
+import { scopeIdOf, type TimeWindow, windowOf } from "../../../metadata/state/payload-scope.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { PayloadScanPage, PayloadScanRequest } from "../stream-service.ts";
 import { notFound } from "../stream-service.ts";
@@ -35,26 +35,25 @@ export function ownRetainedRange(view: Pick<View, "streamById" | "forksOf">, { s
   return { start: Math.max(start, fork?.offset ?? 0), end };
 }
 
-export async function scanPayloads(deps: PayloadScanDeps, request: PayloadScanRequest): Promise<PayloadScanPage> {
-  const { streamId, period } = request;
+export async function scanPayloads(deps: PayloadScanDeps, { streamId, period, from }: PayloadScanRequest): Promise<PayloadScanPage> {
   const { metadata } = deps;
   const entry = metadata.view.streamById(streamId);
   if (entry === null) throw notFound(`with id ${streamId}`);
   if (period !== null) await requireClosed(metadata, entry, period);
-  return scanPeriod(deps, entry, request);
+  return scanWindow(deps, entry, period === null ? null : windowOf(period), from);
 }
 
-/** Also scans a period that is still open. That is complete only for a stream that no longer grows, such as the one in a backup. */
-export async function scanPeriod(
+/** Also scans a window that is still open. That is complete only for a stream that no longer grows, such as one in a backup. */
+export async function scanWindow(
   deps: PayloadScanDeps,
   entry: StreamEntry,
-  { period, from }: Pick<PayloadScanRequest, "period" | "from">,
+  window: TimeWindow | null,
+  from: number | null,
 ): Promise<PayloadScanPage> {
   const { metadata, engine } = deps;
   const retained = ownRetainedRange(metadata.view, entry);
   // A deleted stream has no session. Its forks share only records that were durable.
   const end = entry.isDeleted ? retained.end : Math.min(retained.end, await deps.settledTail(entry));
-  const window = period === null ? null : windowOf(period);
   const range = { start: Math.max(retained.start, from ?? 0), end };
   const start = from === null && window !== null ? await firstAtOrAfter(engine, entry, range, window.startMs) : range.start;
   const claims: ClaimCheck[] = [];

@@ -85,3 +85,14 @@ test("a forced restore keeps a damaged data object, whose other blocks are reada
   expect(await site.restore(directory, "--force")).toMatch(/^0 .*is corrupt/s);
   expect(hashOf(onlyFile(directory, "**/picomq/data/**"))).toBe(hashOf(copy));
 });
+
+test("the copy of a table's file that has turned to zeros is found without the cluster, and repaired", async () => {
+  await using site = await makeSite();
+  await site.run((node) => node.makeTable("/t"));
+  await site.backUp("--keep", "1");
+  for (const path of filesIn(site.archive, "*/files/*")) fs.writeFileSync(path, new Uint8Array(fs.statSync(path).size));
+  expect(await site.list("--verify")).toMatch(/^1 .*does not start with/);
+  expect(await site.restore(site.newPath())).toStartWith("1 ");
+  expect(await site.backUp("--verify")).toMatch(/^0 .*repaired/s);
+  expect(await site.restore(site.newPath())).toStartWith("0 ");
+});

@@ -2,6 +2,7 @@
 import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import fs from "node:fs";
 import { join } from "node:path";
+import { PicoClient } from "../../../../src/client/index.ts";
 import { FileObjectStore } from "../../../../src/io/storage/file/file-object-store.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { NewDatabaseFile } from "../../../../src/node/ops/restore/database-file.ts";
@@ -36,6 +37,18 @@ test("a copy without a table does not claim to have everything, and the rest of 
   expect(await site.backUp("--files", site.newPath())).toMatch(/^0 .*is incomplete.*table of \/t/s);
   expect(await site.restore(site.newPath())).toMatch(/^0 .*table of \/t is not in the backup/s);
   expect(await site.readRestored((node) => node.bodies("/s"))).toEqual(["one"]);
+  expect(await site.restore(site.newPath(), "--files", join(site.data, "files"))).toMatch(/^1 .*choose another --files/);
+});
+
+test("a move says that exported files stay behind", async () => {
+  await using site = await makeFilledSite();
+  await site.run((node) => node.makeTable("/t"));
+  expect(await site.restore(site.newPath(), "--from", site.data)).not.toContain("exported files");
+  await site.run(async (node) => {
+    await new PicoClient({ url: node.url }).stream("/s").updateSettings({ files: "parquet" });
+    await node.flush("/s");
+  });
+  expect(await site.restore(site.newPath(), "--from", site.data)).toMatch(/^0 .*exported files other than tables are not copied/s);
 });
 
 test.each([[[]], [["--keep", "1"]]])("with %j, neither command changes what it reads", async (flags) => {

@@ -1,6 +1,7 @@
 /** A backup of a cluster that has lost data keeps the last copy. */
-import { expect, setDefaultTimeout, test } from "bun:test";
+import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import fs from "node:fs";
+import { systemClock } from "../../../../src/lib/clock.ts";
 import { FileNode, filesIn, makeFilledSite, makeSite, onlyFile } from "./site.ts";
 
 setDefaultTimeout(120_000);
@@ -94,4 +95,42 @@ test("a table that no generation has had gives a warning, and fails --list", asy
   expect(await site.backUp("--keep", "1", "--files", site.newPath())).toMatch(/^0 .*table of \/t is not in the backup/s);
   expect(await site.list()).toMatch(/^1 .*table of \/t/);
   expect(await site.restore(site.newPath())).toMatch(/^0 .*table of \/t/s);
+});
+
+test("a payload that is lost before any backup has it is noticed by each kind of copy", async () => {
+  await using site = await makeFilledSite();
+  await site.backUp("--keep", "1");
+  await site.run((node) => node.store("/p", "never copied"));
+  removePayload(site.data, "never copied");
+  const failure = /^1 .*the payload \S+ is missing/s;
+  expect(await site.backUp()).toMatch(failure);
+  expect(await site.backUp("--to", site.newPath(), "--keep", "1")).toMatch(failure);
+  expect(await site.backUp("--to", site.newPath())).toMatch(failure);
+  expect(await site.restore(site.newPath(), "--from", site.data)).toMatch(failure);
+});
+
+test("the loss of a payload that is days older than the last backup is noticed", async () => {
+  await using site = await makeFilledSite();
+  using _ = spyOn(systemClock, "nowMs").mockImplementation(() => Date.now() + 3 * 86_400_000);
+  await site.backUp("--keep", "1");
+  removePayload(site.data, "payload");
+  expect(await site.backUp()).toMatch(/^1 .*put back its copy/s);
+});
+
+test("an older copy of the cluster replaces the archive's generations only with --force", async () => {
+  await using site = await makeFilledSite();
+  const older = site.newPath();
+  await site.backUp("--to", older);
+  await site.run((node) => node.write("/s", "newer"));
+  await site.backUp("--keep", "1");
+  expect(await site.backUp("--data-dir", older)).toMatch(/^1 .*comes from an older copy/);
+  await using node = await FileNode.start(older);
+  for (let count = 0; count < 20; count++) await node.create(`/longer-log-${count}`);
+  expect(await site.backUp("--data-dir", older)).toMatch(/^1 .*comes from an older copy/);
+
+  const restored = site.newPath();
+  await site.restore(restored);
+  expect(await site.backUp("--data-dir", restored)).toStartWith("0 ");
+  expect(await site.backUp("--data-dir", older, "--force")).toStartWith("0 ");
+  expect(await site.backUp("--data-dir", older)).toStartWith("0 ");
 });

@@ -61,5 +61,6 @@ test("another round is needed if the log no longer shows whether a period was cl
 
 test("a payload that is swept while it is copied is left out", async () => {
   await using race = await makeRace();
+  await race.run((node) => node.trim("/p", 1));
   expect(await race.copy(() => {}, race.sweep)).toEqual({ rounds: 2, payloads: [] });
 });
