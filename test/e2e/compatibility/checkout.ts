@@ -1,7 +1,4 @@
-/**
- * Runs `pico` from a checkout, either this one or a released one. The compatibility tests use only public entry points
- * and import nothing from `src/`, so they keep working however the sources are arranged.
- */
+/** Runs `pico` from a checkout, either this one or a released one. */
 
 import { join } from "node:path";
 import { NO_CONFIG } from "../../support/clean-environment.ts";
@@ -32,10 +29,13 @@ export interface Server extends AsyncDisposable {
 
 export const ANY_PORTS = ["--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
 
+/** A variable, because the first release would reject the flag. */
+const ANY_KAFKA_PORT = { PICO_KAFKA_LISTEN: "127.0.0.1:0" };
+
 function spawnPico(checkout: string, words: readonly string[], options: RunOptions): Bun.Subprocess<Buffer, "pipe", "pipe"> {
   return Bun.spawn([process.execPath, ...(options.bunFlags ?? []), join(checkout, "src/cli/main.ts"), ...words], {
     cwd: "/",
-    env: { HOME: process.env.HOME, ...NO_CONFIG, ...options.environment },
+    env: { HOME: process.env.HOME, ...ANY_KAFKA_PORT, ...NO_CONFIG, ...options.environment },
     stdio: [Buffer.from(options.input ?? ""), "pipe", "pipe"],
   });
 }
@@ -65,8 +65,19 @@ export async function startServer(checkout: string, flags: readonly string[], op
   throw new Error(`pico serve exited before it was ready: ${await stderr}`);
 }
 
+/** Like `fetch`, but repeats the request after a 503, which a node on a slow machine gives while it opens a stream. */
+export async function fetchWithRetry(url: string, request: RequestInit = {}): Promise<Response> {
+  const deadline = performance.now() + WAIT_MS_MAX;
+  for (;;) {
+    const response = await fetch(url, request);
+    if (response.status !== 503 || performance.now() > deadline) return response;
+    await response.bytes();
+    await Bun.sleep(200);
+  }
+}
+
 export async function getJson<T>(url: string): Promise<T> {
-  const response = await fetch(url);
+  const response = await fetchWithRetry(url);
   if (!response.ok) throw new Error(`GET ${url} returned ${response.status}: ${await response.text()}`);
   return (await response.json()) as T;
 }

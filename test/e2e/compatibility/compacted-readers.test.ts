@@ -102,7 +102,7 @@ test("a backup has the survivors, and a scrub finds nothing wrong", async () => 
 
 test.skipIf(!isReleaseThere())("the released client fails at a gap without committing, and reads a whole topic", async () => {
   using release = await extractRelease(SECOND_RELEASE);
-  const checkout = join(release.program[1] ?? "", "../../..");
+  const checkout = release.checkout;
   expect(await pico("read /s --group old", checkout)).toMatchObject({
     exitCode: 1,
     stdout: "",

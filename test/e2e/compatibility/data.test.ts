@@ -1,109 +1,75 @@
-/** A data directory that the released version wrote opens with nothing missing. `record.ts` generates the fixture. */
+/** The data directory of each release opens with nothing missing. `record.ts` makes the recordings. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { ANY_PORTS, getJson, runPico, type Server, startServer, THIS_CHECKOUT } from "./checkout.ts";
-import { extractDataDirectory } from "./fixture/archive.ts";
-import { EXPIRED_STREAMS, PREFIXES, readAllStreams } from "./fixture/read.ts";
-import { producerHeaders } from "./fixture/write.ts";
-import released from "./golden/streams.json";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+import { THIS_CHECKOUT, waitUntil } from "./checkout.ts";
+import { testContent, testNewWork } from "./content-tests.ts";
+import { samplesOf } from "./features/table.ts";
+import { DAY_MS, ShiftedClock } from "./fixture/clock.ts";
+import { callAdmin, type FixtureNode, startNode, statusOf } from "./fixture/node.ts";
+import { EXPIRED_STREAMS, listStreams, readAllStreams } from "./fixture/read-streams.ts";
+import { extractRecording, type Recording } from "./fixture/recording.ts";
+import { featuresOf, RELEASES } from "./release.ts";
 
 setDefaultTimeout(300_000);
 
-let directory: string;
-let server: Server;
+describe.each([...RELEASES])("the data directory of $name", (release) => {
+  const samples = samplesOf(featuresOf(release));
+  const cleanup = new AsyncDisposableStack();
+  let recording: Recording;
+  let node: FixtureNode;
 
-function start(): Promise<Server> {
-  return startServer(THIS_CHECKOUT, ["--data-dir", directory, ...ANY_PORTS]);
-}
+  async function start(directory: string, clock: ShiftedClock): Promise<void> {
+    node = cleanup.use(await startNode({ checkout: THIS_CHECKOUT, release, directory, clock, flags: [] }));
+  }
 
-function post(url: string, headers: Record<string, string>): Promise<Response> {
-  return fetch(url, { method: "POST", headers, body: '"new"' });
-}
+  async function startNewCopy(downtimeMs: number): Promise<void> {
+    await node?.stop("SIGKILL");
+    const folder = cleanup.use(await makeTemporaryFolder()).path;
+    recording = await extractRecording(release, "node", folder);
+    await start(join(folder, "data"), new ShiftedClock(recording.clock.endedAtMs + downtimeMs));
+  }
 
-async function statusOf(name: string): Promise<number> {
-  return (await fetch(server.pico + name, { method: "HEAD" })).status;
-}
+  afterAll(() => cleanup.disposeAsync());
 
-beforeAll(async () => {
-  directory = mkdtempSync(join(tmpdir(), "pico-compatibility-"));
-  await extractDataDirectory(directory);
-  server = await start();
-});
+  describe("right after the crash", () => {
+    beforeAll(() => startNewCopy(0));
 
-afterAll(async () => {
-  await server?.stop("SIGKILL");
-  rmSync(directory, { recursive: true, force: true });
-});
+    test("the metadata is loaded from the stored snapshot", async () => {
+      const { snapshot } = await callAdmin<{ snapshot: { lastAppliedIndex: number } }>(node, "GET", "cluster");
+      expect(snapshot.lastAppliedIndex).toBeGreaterThan(0);
+    });
 
-// The second round reads what this version stored when it recovered and uploaded the released version's data.
-describe.each(["after recovery", "after another restart"])("%s", (round) => {
-  beforeAll(async () => {
-    if (round === "after recovery") return;
-    expect(await server.stop("SIGTERM")).toBe(0);
-    server = await start();
+    testContent(() => ({ node, recording }), samples);
+
+    // This reads what the current version stored when it recovered and uploaded the release's data.
+    describe("and another restart", () => {
+      beforeAll(async () => {
+        expect(await node.stop("SIGTERM")).toBe(0);
+        await start(node.directory, node.clock);
+      });
+
+      testContent(() => ({ node, recording }), samples);
+      testNewWork(() => ({ node, recording }), samples);
+    });
   });
 
-  test("every stream has the settings and records that the released version reads", async () => {
-    const streams = await readAllStreams(server);
-    expect(Object.keys(streams)).toEqual(Object.keys(released));
-    expect(streams).toMatchObject(released);
-  });
+  describe("ten years after the crash", () => {
+    beforeAll(() => startNewCopy(3653 * DAY_MS));
 
-  test("the metadata is loaded from the stored snapshot", async () => {
-    const { snapshot } = await getJson<{ snapshot: { lastAppliedIndex: number } }>(`${server.admin}/admin/cluster`);
-    expect(snapshot.lastAppliedIndex).toBeGreaterThan(0);
-  });
+    test("streams whose deadline has passed have expired, and the others are unchanged", async () => {
+      await waitUntil("the expired streams are no longer listed", async () => {
+        return !(await listStreams(node)).some((name) => EXPIRED_STREAMS.includes(name));
+      });
+      for (const name of EXPIRED_STREAMS) expect([name, await statusOf("HEAD", node.pico + name)]).toEqual([name, 404]);
+      const remaining = Object.entries(recording.streams).filter(([name]) => !EXPIRED_STREAMS.includes(name));
+      expect(await readAllStreams(node)).toMatchObject(Object.fromEntries(remaining));
+    });
 
-  test("streams whose deadline passed while the server was down have expired", async () => {
-    for (const name of EXPIRED_STREAMS) expect([name, await statusOf(name)]).toEqual([name, 404]);
-  });
-
-  test.each([...PREFIXES])("%s: deletes, trims and closes still hold", async (prefix) => {
-    expect(await statusOf(`${prefix}/deleted`)).toBe(404);
-    expect(await statusOf(`${prefix}/deleted-source`)).toBe(410);
-    expect(await (await fetch(`${server.pico}${prefix}/trimmed?seq=1`)).json()).toMatchObject({ error: "offset_gone" });
-    expect(await (await post(`${server.pico}${prefix}/closed`, {})).json()).toMatchObject({ error: "closed" });
-  });
-
-  test.each([...PREFIXES])("%s: producers' retries, stale epochs and gaps are recognised", async (prefix) => {
-    const url = `${server.pico}${prefix}/producers`;
-    const retry = await post(url, producerHeaders("pico", "writer", 3, 1));
-    expect([retry.status, retry.headers.get("pico-producer-seq"), retry.headers.get("pico-start-seq")]).toEqual([200, "1", null]);
-    const stale = await post(url, producerHeaders("pico", "writer", 0, 1));
-    expect([stale.status, stale.headers.get("pico-producer-epoch")]).toEqual([403, "3"]);
-    const gap = await post(url, producerHeaders("pico", "writer", 3, 3));
-    expect([gap.status, gap.headers.get("pico-expected-seq")]).toEqual([409, "2"]);
-
-    const closing = { ...producerHeaders("pico", "closer", 0, 0), "pico-closed": "true" };
-    expect((await post(`${server.pico}${prefix}/closed-by-producer`, closing)).status).toBe(200);
-    expect((await post(`${server.ds}${prefix}/producers`, producerHeaders("ds", "ds-writer", 1, 0))).status).toBe(204);
-    expect((await post(`${server.ds}${prefix}/json`, { "content-type": "application/json", "stream-seq": "m" })).status).toBe(409);
-  });
-
-  test("a retry is recognised when only the WAL held its producer and the others were uploaded", async () => {
-    const retry = await post(`${server.pico}/mixed/producers`, producerHeaders("pico", "late-writer", 0, 0));
-    expect([retry.status, retry.headers.get("pico-start-seq")]).toEqual([200, null]);
-  });
-});
-
-describe("new work", () => {
-  test.each([...PREFIXES])("%s: a producer continues at the old tail", async (prefix) => {
-    const response = await post(`${server.pico}${prefix}/producers`, producerHeaders("pico", "writer", 3, 2));
-    expect(response.headers.get("pico-start-seq")).toBe(released[`${prefix}/producers`].state["pico-next-seq"]);
-  });
-
-  test.each([...PREFIXES])("%s: deleting the last fork frees the name of its deleted source", async (prefix) => {
-    expect((await fetch(`${server.pico}${prefix}/fork-of-deleted`, { method: "DELETE" })).status).toBe(204);
-    const created = await fetch(`${server.pico}${prefix}/deleted-source`, { method: "PUT" });
-    expect([created.status, created.headers.get("pico-next-seq")]).toEqual([201, "0"]);
-  });
-
-  test("a scrub verifies every object", async () => {
-    const { exitCode, stdout } = await runPico(THIS_CHECKOUT, ["admin", "scrub", "--verify", "--admin-endpoint", server.admin]);
-    expect(stdout).toContain("outcome=sound");
-    expect(stdout).toContain("unexplained=0");
-    expect(exitCode).toBe(0);
+    for (const { name, feature } of samples) {
+      const { afterYears } = feature;
+      if (afterYears === undefined) continue;
+      test(`${name}: stored deadlines take effect`, () => afterYears(node, name, recording.held[name]));
+    }
   });
 });

@@ -1,60 +1,99 @@
 /**
- * Regenerates `golden/` from a checkout of the released commit, a2dadda. Run it after changing a probe or the fixture's
- * scenario. Never run it on newer code: the golden files are what newer code is checked against.
+ * Records a release of the table in `release.ts` into `golden/`, with that release's own code from the git history:
  *
- *   git worktree add ../released a2dadda
- *   node ../released/scripts/bootstrap.mjs
- *   bun test/e2e/compatibility/record.ts ../released [data|surface]
+ *   bun test/e2e/compatibility/record.ts 0.4.0 [node|cluster|surface]
+ *
+ * A release's surface has only what it adds, so after changing a probe, record the surfaces from the oldest release on.
  */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
-import { ANY_PORTS, startServer } from "./checkout.ts";
-import { extractDataDirectory, saveDataDirectory } from "./fixture/archive.ts";
-import { readAllStreams } from "./fixture/read.ts";
-import { writeDataDirectory } from "./fixture/write.ts";
-import { sortedSet } from "./surface/facts.ts";
-import { AREAS, goldenPath, observeSurfaces } from "./surface/observe.ts";
+import { deepStrictEqual } from "node:assert";
+import { join } from "node:path";
+import { startPostgres } from "../../../scripts/postgres.ts";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+import { samplesOf } from "./features/table.ts";
+import { packDirectory } from "./fixture/archive.ts";
+import { RECORDING_START_MS, ShiftedClock } from "./fixture/clock.ts";
+import { type NodeOptions, startNode } from "./fixture/node.ts";
+import { readAllStreams } from "./fixture/read-streams.ts";
+import type { Recording, Setup } from "./fixture/recording.ts";
+import { writeRecording } from "./fixture/write.ts";
+import { extractRelease, featuresOf, goldenPath, RELEASES, type Release, releasesBefore } from "./release.ts";
+import { type Surface, sortedSet } from "./surface/facts.ts";
+import { AREAS, observeSurfaces, releasedSurface } from "./surface/observe.ts";
 
-/** Writes one entry per line, which keeps the files short and their diffs readable. */
-async function writeGolden(path: string, entries: readonly (readonly [string, unknown])[]): Promise<void> {
-  await Bun.write(path, `{\n${entries.map(([key, value]) => `  ${JSON.stringify(key)}: ${JSON.stringify(value)}`).join(",\n")}\n}\n`);
+const PARTS = ["node", "cluster", "surface"];
+
+/** Gives each member its own line, but only down to `depth`. That keeps the files short and their diffs readable. */
+function formatJson(value: object, depth: number, indent = ""): string {
+  const entries = Object.entries(value ?? {}).filter(([, member]) => member !== undefined);
+  if (depth === 0 || entries.length === 0) return JSON.stringify(value);
+  const inner = `${indent}  `;
+  const lines = entries.map(([key, member]) => `${inner}${JSON.stringify(key)}: ${formatJson(member, depth - 1, inner)}`);
+  return `{\n${lines.join(",\n")}\n${indent}}`;
 }
 
-async function recordData(checkout: string): Promise<void> {
-  const scratch = mkdtempSync(join(tmpdir(), "pico-compatibility-"));
-  try {
-    await writeDataDirectory(checkout, join(scratch, "written"));
-    await saveDataDirectory(join(scratch, "written"));
-    await extractDataDirectory(join(scratch, "extracted"));
-    await using server = await startServer(checkout, ["--data-dir", join(scratch, "extracted"), ...ANY_PORTS]);
-    await writeGolden(join(import.meta.dir, "golden/streams.json"), Object.entries(await readAllStreams(server)));
-  } finally {
-    rmSync(scratch, { recursive: true, force: true });
+/** Reads what the release has written. Fails if a restart changes that, or if the release cannot do what the tests will ask. */
+async function readBack(options: NodeOptions, held: Recording["held"]): Promise<Pick<Recording, "streams" | "responses">> {
+  const samples = samplesOf(featuresOf(options.release));
+  const responses: Record<string, object> = {};
+  await using recovered = await startNode(options);
+  const streams = await readAllStreams(recovered);
+  for (const { name, feature } of samples) responses[name] = await feature.read(recovered, name, held[name]);
+  await recovered.stop("SIGTERM");
+
+  await using restarted = await startNode(options);
+  for (const { name, feature } of samples) {
+    deepStrictEqual(await feature.read(restarted, name, held[name]), responses[name]);
+    await feature.resume?.(restarted, name, held[name]);
   }
+  return { streams, responses };
+}
+
+async function recordData(release: Release, checkout: string, setup: Setup): Promise<void> {
+  await using cleanup = new AsyncDisposableStack();
+  const kept = cleanup.use(await makeTemporaryFolder()).path;
+  const directory = setup === "node" ? join(kept, "data") : cleanup.use(await makeTemporaryFolder()).path;
+  const clock = new ShiftedClock(RECORDING_START_MS);
+  const flags: string[] = [];
+  if (setup === "cluster") {
+    const postgres = cleanup.adopt(await startPostgres(), (server) => server.stop());
+    flags.push("--meta-url", await clock.makeDatabase(postgres), "--wal", "meta", "--storage", `1@file://${directory}/objects`);
+  }
+  const options = { checkout, release, directory, clock, flags };
+
+  const held = await writeRecording(options, join(kept, "backup"));
+  const endedAtMs = clock.nowMs();
+  const archive = await packDirectory(kept);
+  const recording: Recording = { clock: { endedAtMs }, held, ...(await readBack(options, held)) };
+  await Bun.write(goldenPath(release, `${setup}.tar.zst`), archive);
+  await Bun.write(goldenPath(release, `${setup}.json`), `${formatJson(recording, 2)}\n`);
 }
 
 /** Observes twice and fails on any difference, because a fact that depends on timing would make the test flaky. */
-async function recordSurface(checkout: string): Promise<void> {
+async function recordSurface(release: Release, checkout: string): Promise<void> {
   const first = await observeSurfaces(checkout);
   const second = await observeSurfaces(checkout);
   for (const area of AREAS) {
-    const subjects = Object.keys(first[area]).sort();
-    for (const subject of subjects) {
-      const unstable = new Set(first[area][subject]).symmetricDifference(new Set(second[area][subject]));
+    const earlier = await Promise.all(releasesBefore(release).map((each) => releasedSurface(each, area)));
+    const added: Surface = {};
+    for (const subject of Object.keys(first[area]).sort()) {
+      const facts = new Set(first[area][subject]);
+      const unstable = facts.symmetricDifference(new Set(second[area][subject]));
       if (unstable.size > 0) throw new Error(`facts about "${subject}" differ between two runs: ${[...unstable].join(", ")}`);
+      const newFacts = facts.difference(new Set(earlier.flatMap((surface) => surface[subject] ?? [])));
+      if (newFacts.size > 0) added[subject] = sortedSet(newFacts);
     }
-    await writeGolden(
-      goldenPath(area),
-      subjects.map((subject) => [subject, sortedSet(first[area][subject] ?? [])]),
-    );
+    await Bun.write(goldenPath(release, `${area}.json`), `${formatJson(added, 1)}\n`);
   }
 }
 
-const [checkout, part] = process.argv.slice(2);
-if (checkout === undefined || (part !== undefined && part !== "data" && part !== "surface")) {
-  console.error("usage: bun test/e2e/compatibility/record.ts RELEASED_CHECKOUT [data|surface]");
+const [name, ...chosenParts] = process.argv.slice(2);
+const release = RELEASES.find((candidate) => candidate.name === name);
+if (release === undefined || chosenParts.some((part) => !PARTS.includes(part))) {
+  console.error(`usage: bun test/e2e/compatibility/record.ts ${RELEASES.map((each) => each.name).join("|")} [${PARTS.join("|")}]`);
   process.exit(2);
 }
-if (part !== "surface") await recordData(resolve(checkout));
-if (part !== "data") await recordSurface(resolve(checkout));
+const parts = chosenParts.length === 0 ? PARTS : chosenParts;
+using sources = await extractRelease(release.commit);
+if (parts.includes("node")) await recordData(release, sources.checkout, "node");
+if (parts.includes("cluster") && release.hasClusterBackup) await recordData(release, sources.checkout, "cluster");
+if (parts.includes("surface")) await recordSurface(release, sources.checkout);

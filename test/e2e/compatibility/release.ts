@@ -1,19 +1,68 @@
-/** Extracts the sources of a release from the git history. They run with this checkout's Bun and packages. */
+/** The table of releases, and their sources. */
 import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { THIS_CHECKOUT } from "./checkout.ts";
+import type { FeatureName } from "./features/table.ts";
 
-/** Version 0.1.0. */
-const FIRST_RELEASE = "a2dadda";
-/** The release that added topics, groups, subscriptions and Kafka. */
-export const SECOND_RELEASE = "39045c5";
-/** The release that added queues, transactions, compaction and tables. */
-export const THIRD_RELEASE = "717123b1";
+export interface Release {
+  /** Also the name of its folder in `golden/`. The releases before 0.4.0 are known by their commits. */
+  readonly name: string;
+  readonly commit: string;
+  /** What its recordings have beyond those of the release before. */
+  readonly adds: readonly FeatureName[];
+  /** What its backup of a node on files leaves out, besides exported files and the cluster's secret. */
+  readonly directoryBackupOmits: readonly FeatureName[];
+  readonly hasClusterBackup: boolean;
+}
 
-export const RELEASE_MISSING = `the git history lacks the released commits ${FIRST_RELEASE}, ${SECOND_RELEASE} and ${THIRD_RELEASE}; use a full clone`;
+/** Oldest first. To add a release, add its row and run `record.ts`. */
+export const RELEASES = [
+  { name: "a2dadda", commit: "a2dadda", adds: [], directoryBackupOmits: [], hasClusterBackup: false },
+  {
+    name: "39045c5",
+    commit: "39045c5",
+    adds: ["tokens", "signatures", "topics", "groups", "subscriptions", "payloads", "files", "kafka", "kafkaGroups"],
+    directoryBackupOmits: [],
+    hasClusterBackup: false,
+  },
+  {
+    name: "717123b1",
+    commit: "717123b1",
+    adds: ["tokenLimits", "subjects", "sqsKeys", "queues", "sqs", "transactions", "compaction", "tables"],
+    directoryBackupOmits: ["tables"],
+    hasClusterBackup: false,
+  },
+  {
+    name: "0.4.0",
+    commit: "24d96b59",
+    adds: ["viewTokens", "jobs", "schedules", "queueLimits", "consumerProtocol", "exactColumns", "schemaFormats"],
+    directoryBackupOmits: ["tables", "exactColumns"],
+    hasClusterBackup: true,
+  },
+] as const satisfies readonly Release[];
 
-export interface Release extends Disposable {
+const FIRST_RELEASE = RELEASES[0].commit;
+export const SECOND_RELEASE = RELEASES[1].commit;
+export const THIRD_RELEASE = RELEASES[2].commit;
+
+export const RELEASE_MISSING = `the git history lacks the released commit ${FIRST_RELEASE}; use a full clone`;
+
+export function releasesBefore(release: Release): Release[] {
+  const index = RELEASES.findIndex(({ name }) => name === release.name);
+  return RELEASES.slice(0, index);
+}
+
+export function featuresOf(release: Release): FeatureName[] {
+  return [...releasesBefore(release), release].flatMap(({ adds }) => adds);
+}
+
+export function goldenPath(release: Release, file: string): string {
+  return join(import.meta.dir, "golden", release.name, file);
+}
+
+export interface ReleasedSources extends Disposable {
+  readonly checkout: string;
   /** The command that runs the release's `pico`. */
   readonly program: readonly string[];
 }
@@ -23,12 +72,14 @@ export function isReleaseThere(): boolean {
   return Bun.which("git") !== null && Bun.spawnSync(["git", "cat-file", "-e", `${FIRST_RELEASE}^{commit}`], { cwd: THIS_CHECKOUT }).success;
 }
 
-export async function extractRelease(commit = FIRST_RELEASE): Promise<Release> {
+/** Extracts the sources of a release from the git history. They run with this checkout's Bun and packages. */
+export async function extractRelease(commit: string = FIRST_RELEASE): Promise<ReleasedSources> {
   if (!isReleaseThere()) throw new Error(RELEASE_MISSING);
   const directory = mkdtempSync(join(tmpdir(), "pico-release-"));
   await Bun.$`git -C ${THIS_CHECKOUT} archive ${commit} src public package.json tsconfig.json | tar -x -C ${directory}`;
   symlinkSync(join(THIS_CHECKOUT, "node_modules"), join(directory, "node_modules"));
   return {
+    checkout: directory,
     program: [process.execPath, join(directory, "src/cli/main.ts")],
     [Symbol.dispose]: () => rmSync(directory, { recursive: true, force: true }),
   };

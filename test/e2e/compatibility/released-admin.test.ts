@@ -1,6 +1,5 @@
 /** A release's `pico admin` checks responses against its own schemas, some of which allow no further members. */
 import { expect, setDefaultTimeout, test } from "bun:test";
-import { join } from "node:path";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { ANY_PORTS, runPico, startServer, THIS_CHECKOUT } from "./checkout.ts";
 import { extractRelease, isReleaseThere, SECOND_RELEASE, THIRD_RELEASE } from "./release.ts";
@@ -14,7 +13,7 @@ test.skipIf(!isReleaseThere()).each([SECOND_RELEASE, THIRD_RELEASE])(
   async (commit) => {
     await using folder = await makeTemporaryFolder();
     using release = await extractRelease(commit);
-    const released = join(release.program[1] ?? "", "../../..");
+    const released = release.checkout;
     const flags = ["--data-dir", folder.path, "--auth", "required", "--auth-bootstrap-token", ROOT, ...ANY_PORTS];
     await using server = await startServer(THIS_CHECKOUT, flags);
     const pico = async (checkout: string, words: string, token = ROOT): Promise<string> => {

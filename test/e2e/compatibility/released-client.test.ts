@@ -25,7 +25,7 @@ describe.skipIf(!isReleaseThere()).each([SECOND_RELEASE, THIRD_RELEASE])("the re
 
   beforeAll(async () => {
     directory = cleanup.use(await makeTemporaryFolder()).path;
-    checkout = join(cleanup.use(await extractRelease(commit)).program[1] ?? "", "../../..");
+    checkout = cleanup.use(await extractRelease(commit)).checkout;
     server = cleanup.use(await startServer(THIS_CHECKOUT, ["--data-dir", join(directory, "data"), ...ANY_PORTS]));
     current = new PicoClient({ url: server.pico });
     released = new (await import(join(checkout, "src/client/index.ts"))).PicoClient({ url: server.pico });

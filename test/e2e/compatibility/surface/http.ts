@@ -1,6 +1,6 @@
 /** Statuses, headers, JSON fields and error codes, from real requests to the three listeners. */
 import { getJson, type Server, waitUntil } from "../checkout.ts";
-import { producerHeaders } from "../fixture/write.ts";
+import { producerHeaders } from "../fixture/write-streams.ts";
 import { jsonFacts, type Surface } from "./facts.ts";
 
 type RequestHeaders = Record<string, string>;

@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { goldenPath, type Release } from "../release.ts";
 import { clientSurface } from "./client.ts";
 import type { Surface } from "./facts.ts";
 import { helpSurface } from "./help.ts";
@@ -10,8 +11,9 @@ export const AREAS = ["flags", "output", "http", "openapi", "metrics", "client"]
 
 export type Area = (typeof AREAS)[number];
 
-export function goldenPath(area: Area): string {
-  return join(import.meta.dir, `../golden/${area}.json`);
+/** The facts that a release added to those of the earlier ones. */
+export function releasedSurface(release: Release, area: Area): Promise<Surface> {
+  return Bun.file(goldenPath(release, `${area}.json`)).json();
 }
 
 /** Observes the whole public surface of a checkout. */

@@ -4,7 +4,7 @@ import type { Surface } from "./facts.ts";
 
 type Node = Readonly<Record<string, unknown>>;
 
-const METHODS = ["get", "head", "put", "post", "delete"];
+const METHODS = ["get", "head", "put", "post", "patch", "delete"];
 
 export async function openApiSurface(adminUrl: string): Promise<Surface> {
   const document = await getJson<Node>(`${adminUrl}/openapi.json`);

@@ -1,0 +1,62 @@
+/** The backups that each release made can still be served and restored. `record.ts` makes the recordings. */
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+import { runPico, THIS_CHECKOUT } from "./checkout.ts";
+import { testContent, testNewWork } from "./content-tests.ts";
+import { NEVER_BACKED_UP, type Sample, samplesOf } from "./features/table.ts";
+import { ShiftedClock } from "./fixture/clock.ts";
+import { call, type FixtureNode, startNode } from "./fixture/node.ts";
+import { extractRecording, type Recording, type Setup } from "./fixture/recording.ts";
+import { featuresOf, RELEASES, type Release } from "./release.ts";
+
+setDefaultTimeout(300_000);
+
+function testBackup(release: Release, setup: Setup, command: "serve" | "restore"): void {
+  const lostTables = setup === "node" ? release.directoryBackupOmits : [];
+  const features = featuresOf(release).filter((name) => !NEVER_BACKED_UP.includes(name) && !lostTables.includes(name));
+  const cleanup = new AsyncDisposableStack();
+  let recording: Recording;
+  let node: FixtureNode;
+  let restoreOutput: string;
+
+  beforeAll(async () => {
+    const folder = cleanup.use(await makeTemporaryFolder()).path;
+    recording = await extractRecording(release, setup, folder);
+    const clock = new ShiftedClock(recording.clock.endedAtMs);
+    const backup = join(folder, "backup");
+    const directory = command === "serve" ? backup : join(folder, "restored");
+    if (command === "restore") {
+      const result = await runPico(THIS_CHECKOUT, ["restore", "--from", backup, "--data-dir", directory], clock.runOptions);
+      restoreOutput = result.stdout + result.stderr;
+      expect(result.exitCode, restoreOutput).toBe(0);
+      await rm(backup, { recursive: true });
+    }
+    node = cleanup.use(await startNode({ checkout: THIS_CHECKOUT, release, directory, clock, flags: [] }));
+  });
+
+  afterAll(() => cleanup.disposeAsync());
+
+  for (const { name } of samplesOf(lostTables)) {
+    test(`${name}: the stream keeps its records, although the backup lacks its table`, async () => {
+      expect(await call("GET", `${node.pico}/${name}?seq=2`)).toMatchObject([{ body: expect.stringContaining('"n":2') }]);
+    });
+    if (command === "restore") test(`${name}: a warning names the missing table`, () => expect(restoreOutput).toContain(`/${name}`));
+  }
+
+  const unchanged: Sample[] = [];
+  for (const sample of samplesOf(features)) {
+    const { afterRestore } = sample.feature;
+    if (command === "serve" || afterRestore === undefined) unchanged.push(sample);
+    else test(`${sample.name}: a new member gets the stored offsets`, () => afterRestore(node, sample.name));
+  }
+  testContent(() => ({ node, recording }), unchanged);
+  testNewWork(() => ({ node, recording }), unchanged);
+}
+
+describe.each([...RELEASES])("a backup by $name", (release) => {
+  describe("of a node on files, with pico serve", () => testBackup(release, "node", "serve"));
+  describe("of a node on files, with pico restore", () => testBackup(release, "node", "restore"));
+  if (release.hasClusterBackup) describe("of a cluster, with pico restore", () => testBackup(release, "cluster", "restore"));
+});

@@ -1,0 +1,22 @@
+import type { FixtureNode } from "../fixture/node.ts";
+
+/**
+ * How one feature is recorded and checked. A recording has two *samples* of it, one uploaded and one in the WAL. Each has a `name`, from
+ * which it derives those of its streams, groups and tokens. `Held` is what a client keeps, such as a position or a receipt, as JSON.
+ *
+ * After a change to `write`, `condense` or `read`, record the releases that have the feature again.
+ */
+export interface Feature<Held = void> {
+  /** Runs on the release. */
+  write(node: FixtureNode, name: string): Promise<Held>;
+  /** Runs on the release, for the uploaded sample. Makes it rewrite its history, as a snapshot or by compaction. */
+  condense?(node: FixtureNode, name: string, held: Held): Promise<void>;
+  /** Returns responses, which must contain those that the release gave. It can be repeated. */
+  read(node: FixtureNode, name: string, held: Held): Promise<object>;
+  /** Asserts that clients go on where they were. */
+  resume?(node: FixtureNode, name: string, held: Held): Promise<void>;
+  /** Replaces `read` and `resume` after `pico restore`, which removes the members of groups on purpose. */
+  afterRestore?(node: FixtureNode, name: string): Promise<void>;
+  /** Asserts that stored deadlines take effect, on a node that was down for years. */
+  afterYears?(node: FixtureNode, name: string, held: Held): Promise<void>;
+}

@@ -1,0 +1,118 @@
+/** Readers whose positions the server keeps: consumer groups and subscriptions. */
+import { expect } from "bun:test";
+import { fetchWithRetry, waitUntil } from "../checkout.ts";
+import { appendBatch, bearer, call, create, type FixtureNode, getWithout } from "../fixture/node.ts";
+import type { Feature } from "./feature.ts";
+
+/** This many commits with `LONG_METADATA` make a group store a snapshot. */
+export const FILLER_COMMITS = 70;
+export const LONG_METADATA = "x".repeat(4000);
+
+interface Member {
+  readonly memberId: string;
+  readonly generation: number;
+}
+
+async function commit({ pico }: FixtureNode, group: string, member: Member, offsets: object): Promise<void> {
+  await call("PUT", `${pico}/_groups/${group}/offsets`, { ...member, offsets });
+}
+
+export const groups: Feature<Member> = {
+  async write(node, name) {
+    const subscription = [`/${name}/stream`, `/${name}/topic`];
+    await create(`${node.pico}/${name}/stream`);
+    await create(`${node.pico}/${name}/topic`, { "pico-segments": "1..4" });
+    for (const source of subscription) await appendBatch(node.pico + source, [{ body: "0" }, { body: "1" }, { body: "2" }]);
+    const joining = { subscription, instanceId: "instance", clientId: "client", sessionTimeoutMs: 300_000, incremental: true };
+    const { memberId, generation } = await call<Member>("POST", `${node.pico}/_groups/${name}/members`, joining);
+    const member = { memberId, generation };
+    await commit(node, name, member, {
+      [`/${name}/stream`]: { position: 1 },
+      [`/${name}/topic?segment=0`]: { position: 2, metadata: "nöte" },
+    });
+    return member;
+  },
+
+  async condense(node, name, member) {
+    for (let count = 0; count < FILLER_COMMITS; count++) {
+      await commit(node, name, member, { [`/${name}/stream`]: { position: 0, metadata: LONG_METADATA } });
+    }
+    await commit(node, name, member, { [`/${name}/stream`]: { position: 1 } });
+  },
+
+  async read({ pico }, name) {
+    return { group: await getWithout(`${pico}/_groups/${name}`), offsets: await call("GET", `${pico}/_groups/${name}/offsets`) };
+  },
+
+  async resume(node, name, member) {
+    const offsets = { [`/${name}/stream`]: { position: 3 } };
+    await commit(node, name, member, offsets);
+    expect(await call("GET", `${node.pico}/_groups/${name}/offsets`)).toMatchObject({ offsets });
+  },
+
+  async afterRestore({ pico }, name) {
+    const subscription = [`/${name}/stream`];
+    expect(await call("POST", `${pico}/_groups/${name}/members`, { subscription })).toMatchObject({ assignment: subscription });
+    expect(await call("GET", `${pico}/_groups/${name}/offsets`)).toMatchObject({
+      offsets: { [`/${name}/stream`]: { position: 1 }, [`/${name}/topic?segment=0`]: { position: 2, metadata: "nöte" } },
+    });
+  },
+};
+
+export interface Claim {
+  readonly wake_id: string;
+  readonly generation: number;
+  readonly token: string;
+  readonly streams: readonly { readonly path: string; readonly acked_offset: string; readonly tail_offset: string }[];
+}
+
+async function claimWake({ ds }: FixtureNode, name: string): Promise<Claim> {
+  let text = "";
+  await waitUntil(`${name} has a wake`, async () => {
+    const response = await fetchWithRetry(`${ds}/__ds/subscriptions/${name}/claim`, { method: "POST", body: '{"worker":"worker"}' });
+    text = await response.text();
+    if (!response.ok && !text.includes("NO_PENDING_WORK")) throw new Error(`claiming ${name} returned ${response.status}: ${text}`);
+    return response.ok;
+  });
+  return JSON.parse(text);
+}
+
+/** Creates a subscription with one stream of one record, and claims its wake. */
+export async function subscribeAndClaim(node: FixtureNode, name: string): Promise<Claim> {
+  await create(`${node.ds}/${name}/wakes`, { "content-type": "application/json" });
+  const config = { type: "pull-wake", pattern: `${name}/in/*`, wake_stream: `${name}/wakes`, lease_ttl_ms: 600_000, description: "nöte" };
+  await call("PUT", `${node.ds}/__ds/subscriptions/${name}`, config);
+  await call("PUT", `${node.ds}/${name}/in/a`, { n: 0 });
+  return claimWake(node, name);
+}
+
+export function acknowledge({ ds }: FixtureNode, name: string, { wake_id, generation, token, streams }: Claim): Promise<unknown> {
+  const acks = streams.map(({ path, tail_offset }) => ({ stream: path, offset: tail_offset }));
+  return call("POST", `${ds}/__ds/subscriptions/${name}/ack`, { wake_id, generation, acks, done: true }, bearer(token));
+}
+
+/** A subscription is created with a snapshot, so both samples have one, and later records. */
+export const subscriptions: Feature = {
+  async write(node, name) {
+    const url = `${node.ds}/__ds/subscriptions/${name}`;
+    await acknowledge(node, name, await subscribeAndClaim(node, name));
+    for (const stream of ["linked", "unlinked"]) await call("PUT", `${node.ds}/${name}/${stream}`, { n: 0 });
+    await call("POST", `${url}/streams`, { streams: [`${name}/linked`, `${name}/unlinked`] });
+    await call("DELETE", `${url}/streams/${encodeURIComponent(`${name}/unlinked`)}`);
+    // No stream matches the pattern, so the webhook is never called.
+    await call("PUT", `${url}-webhook`, { type: "webhook", pattern: `${name}/none/**`, webhook: { url: `${node.ds}/hook` } });
+  },
+
+  async read({ ds }, name) {
+    const url = `${ds}/__ds/subscriptions/${name}`;
+    return { pull: await call("GET", url), webhook: await getWithout(`${url}-webhook`, "signing") };
+  },
+
+  async resume(node, name) {
+    await call("POST", `${node.ds}/${name}/in/a`, { n: 1 });
+    const claim = await claimWake(node, name);
+    const stream = claim.streams.find(({ path }) => path === `${name}/in/a`);
+    expect(claim.generation).toBeGreaterThan(1);
+    expect(await call<object>("GET", `${node.ds}/${name}/in/a?offset=${stream?.acked_offset}`)).toEqual([{ n: 1 }]);
+  },
+};

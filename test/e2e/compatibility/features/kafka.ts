@@ -1,0 +1,243 @@
+/** Kafka's batches, producers, groups and transactions. The requests are raw, so that a test can continue as a recorded client. */
+import { expect } from "bun:test";
+import { coordinatorStreamOf } from "../../../../src/services/transactions/coordinator-table.ts";
+import { ConsumerClient } from "../../../api/kafka/groups/consumer-client.ts";
+import { errorName, GroupClient } from "../../../api/kafka/groups/group-client.ts";
+import { buildBatch, readFetchedRecords, textRecord } from "../../../api/kafka/support/batches.ts";
+import type { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
+import { RawProducer, readSettled } from "../../../api/kafka/transactions/producer.ts";
+import { waitUntil } from "../checkout.ts";
+import { RECORDING_START_MS } from "../fixture/clock.ts";
+import { appendBatch, call, create } from "../fixture/node.ts";
+import type { Feature } from "./feature.ts";
+import { FILLER_COMMITS, LONG_METADATA } from "./groups.ts";
+
+const CODECS = ["none", "gzip", "snappy", "lz4", "zstd"] as const;
+const TRANSACTION_TIMEOUT_MS = 900_000;
+/** This many new epochs make a transaction coordinator store a snapshot. */
+const FILLER_EPOCHS = 700;
+
+interface Member {
+  readonly memberId: string;
+  readonly generationId: number;
+}
+
+function memberOf({ memberId, generationId }: GroupClient): Member {
+  return { memberId, generationId };
+}
+
+/** Sends a producer's batch with this number, which has two records whose times are out of order. Returns its offset. */
+async function produce(client: RawKafkaClient, name: string, producerId: string, number: number): Promise<number> {
+  const compression = CODECS[number] ?? "none";
+  // A batch that compresses well is stored as it was sent, and the uncompressed one is converted.
+  const records = buildBatch([textRecord(compression, "key"), textRecord("x".repeat(150))], {
+    compression,
+    producer: { producerId: BigInt(producerId), producerEpoch: 0, baseSequence: 2 * number },
+    timestampsMs: [RECORDING_START_MS - 1000, RECORDING_START_MS - 2000],
+  });
+  const { responses } = await client.request("Produce", 9, { acks: -1, topicData: [{ name, partitionData: [{ index: 0, records }] }] });
+  const result = responses[0]?.partitionResponses[0];
+  expect(errorName(result?.errorCode)).toBe("NONE");
+  return Number(result?.baseOffset);
+}
+
+/** Reads the committed records of partition 0. */
+async function fetchCommitted(client: RawKafkaClient, topic: string, fetchOffset = 0): Promise<object[]> {
+  const topics = [{ topic, partitions: [{ partition: 0, fetchOffset, partitionMaxBytes: 1_000_000 }] }];
+  const { responses } = await client.request("Fetch", 12, { isolationLevel: 1, maxWaitMs: 0, minBytes: 1, topics });
+  const partition = responses[0]?.partitions[0];
+  expect(errorName(partition?.errorCode)).toBe("NONE");
+  if (fetchOffset >= Number(partition?.lastStableOffset)) return [];
+  const records = readFetchedRecords(partition?.records ?? null).map(({ offset, timestampMs, body }) => ({
+    offset,
+    timestampMs,
+    body: Buffer.from(body ?? []).toString(),
+  }));
+  const next = (records.at(-1)?.offset ?? fetchOffset - 1) + 1;
+  return [...records, ...(await fetchCommitted(client, topic, next))];
+}
+
+/** Changes only the offset of partition 1. */
+async function snapshotGroup(member: GroupClient): Promise<void> {
+  for (let count = 0; count < FILLER_COMMITS; count++) expect(await member.commit({ 1: 0 }, LONG_METADATA)).toBe("NONE");
+  expect(await member.commit({ 1: 0 })).toBe("NONE");
+}
+
+/** A producer holds its id. */
+export const kafka: Feature<string> = {
+  async write(node, name) {
+    using client = await node.connectKafka();
+    await create(`${node.pico}/${name}`, { "pico-partitions": "2" });
+    const producerId = String((await client.request("InitProducerId", 4, { transactionalId: null })).producerId);
+    for (const number of CODECS.keys()) await produce(client, name, producerId, number);
+    return producerId;
+  },
+
+  async read(node, name) {
+    using client = await node.connectKafka();
+    const { clusterId, topics } = await client.request("Metadata", 12, { topics: [{ name }] });
+    return {
+      clusterId,
+      topicId: topics[0]?.topicId,
+      overHttp: await call("GET", `${node.pico}/${name}?partition=0`),
+      records: await fetchCommitted(client, name),
+    };
+  },
+
+  async resume(node, name, producerId) {
+    using client = await node.connectKafka();
+    // The first is a retry, which gets its original offset.
+    expect(await produce(client, name, producerId, 3)).toBe(6);
+    expect(await produce(client, name, producerId, 5)).toBe(10);
+  },
+};
+
+export const kafkaGroups: Feature<Member> = {
+  async write(node, name) {
+    using client = await node.connectKafka();
+    await create(`${node.pico}/${name}`, { "pico-partitions": "2" });
+    await appendBatch(`${node.pico}/${name}?partition=0`, [{ body: "0" }, { body: "1" }]);
+    const group = new GroupClient(client, name, name);
+    expect(await group.commit({ 0: 1, 1: 0 }, "nöte")).toBe("NONE,NONE");
+    expect(await group.deleteOffset(1)).toBe("NONE");
+    return memberOf(await group.start());
+  },
+
+  async condense(node, name, member) {
+    using client = await node.connectKafka();
+    await snapshotGroup(Object.assign(new GroupClient(client, name, name), member));
+  },
+
+  async read(node, name) {
+    using client = await node.connectKafka();
+    const group = new GroupClient(client, name, name);
+    return {
+      offsets: await group.offsets(),
+      members: (await group.describe()).members.map(({ memberId, clientId, memberMetadata, memberAssignment }) => ({
+        memberId,
+        clientId,
+        subscription: memberMetadata.toHex(),
+        assignment: memberAssignment.toHex(),
+      })),
+    };
+  },
+
+  async resume(node, name, member) {
+    using client = await node.connectKafka();
+    const group = Object.assign(new GroupClient(client, name, name), member);
+    expect(await group.heartbeat()).toBe("NONE");
+    expect(await group.commit({ 0: 2 })).toBe("NONE");
+  },
+
+  async afterRestore(node, name) {
+    using client = await node.connectKafka();
+    const member = await new GroupClient(client, name, name).start();
+    expect(await member.offsets([0])).toBe(`${name}/0=1:nöte`);
+  },
+};
+
+/** Also has a negative offset, which came with the same version of a group's records. */
+export const consumerProtocol: Feature<Member> = {
+  async write(node, name) {
+    using client = await node.connectKafka();
+    await create(`${node.pico}/${name}`, { "pico-partitions": "2" });
+    const member = new ConsumerClient(client, name, name);
+    expect(await member.enter()).toBe("NONE");
+    await waitUntil("the member has both partitions", async () => (await member.report()) === "NONE" && member.partitions.length === 2);
+    expect(await member.commit({ 0: -2 })).toBe("NONE");
+    return memberOf(member);
+  },
+
+  async condense(node, name, member) {
+    using client = await node.connectKafka();
+    await snapshotGroup(Object.assign(new ConsumerClient(client, name, name), member));
+  },
+
+  async read(node, name) {
+    using client = await node.connectKafka();
+    const group = new ConsumerClient(client, name, name);
+    return { offsets: await group.offsets(), group: await group.describeConsumers() };
+  },
+
+  async resume(node, name, held) {
+    using client = await node.connectKafka();
+    const member = Object.assign(new ConsumerClient(client, name, name), held);
+    expect(await member.beat()).toBe("NONE");
+    expect(await member.commit({ 0: 0 })).toBe("NONE");
+  },
+
+  async afterRestore(node, name) {
+    using client = await node.connectKafka();
+    const member = new ConsumerClient(client, name, name);
+    expect(await member.enter()).toBe("NONE");
+    expect(await member.offsets([0])).toBe(`${name}/0=0:`);
+  },
+};
+
+/** Begins a transaction with a record in each partition, and an offset of the group. */
+async function transact(producer: RawProducer, name: string, value: string, committedOffset: number): Promise<void> {
+  const client = producer.coordinator;
+  for (const partition of [0, 1]) expect(await producer.send(value, partition, client, name)).toBe("NONE");
+  const body = { ...producer.identity, groupId: name };
+  expect(await client.request("AddOffsetsToTxn", 3, body)).toMatchObject({ errorCode: 0 });
+  const topics = [{ name, partitions: [{ partitionIndex: 0, committedOffset, committedMetadata: value }] }];
+  expect(await client.request("TxnOffsetCommit", 3, { ...body, topics })).toMatchObject({ topics: [{ partitions: [{ errorCode: 0 }] }] });
+}
+
+function idWithSameCoordinator(id: string): string {
+  for (let number = 0; ; number++) {
+    const candidate = `filler-${number}-`.padEnd(200, "x");
+    if (coordinatorStreamOf(candidate) === coordinatorStreamOf(id)) return candidate;
+  }
+}
+
+/** An aborted, a committed and an open transaction. */
+export const transactions: Feature<{ producerId: string; producerEpoch: number }> = {
+  async write(node, name) {
+    using client = await node.connectKafka();
+    await create(`${node.pico}/${name}`, { "pico-partitions": "2" });
+    const settings = { kafkaTimestampType: "LogAppendTime", kafkaTimestampAheadMs: 5000, kafkaMaxMessageBytes: 60_000 };
+    await call("PATCH", `${node.pico}/_streams/${name}`, settings);
+    const producer = new RawProducer(client, 1, name);
+    expect(await producer.init(TRANSACTION_TIMEOUT_MS)).toBe("NONE");
+    await transact(producer, name, "aborted", 1);
+    expect(await producer.end("abort")).toBe("NONE");
+    await transact(producer, name, "committed", 2);
+    expect(await producer.end("commit")).toBe("NONE");
+    await transact(producer, name, "open", 3);
+    return { producerId: String(producer.producerId), producerEpoch: producer.producerEpoch };
+  },
+
+  async condense(node, name) {
+    using client = await node.connectKafka();
+    await snapshotGroup(new GroupClient(client, name, name));
+    const filler = new RawProducer(client, 1, idWithSameCoordinator(name));
+    for (let count = 0; count < FILLER_EPOCHS; count++) expect(await filler.init()).toBe("NONE");
+  },
+
+  async read(node, name) {
+    using client = await node.connectKafka();
+    const { transactionStates } = await client.request("DescribeTransactions", 0, { transactionalIds: [name] });
+    return {
+      settings: await call("GET", `${node.pico}/_streams/${name}`),
+      states: transactionStates.map((state) => ({ ...state, producerId: String(state.producerId) })),
+      overHttp: await call("GET", `${node.pico}/${name}?partition=0`),
+      records: await fetchCommitted(client, name),
+      offsets: await new GroupClient(client, name, name).offsets(),
+    };
+  },
+
+  async resume(node, name, { producerId, producerEpoch }) {
+    using client = await node.connectKafka();
+    const producer = Object.assign(new RawProducer(client, 1, name), { producerId: BigInt(producerId), producerEpoch });
+    expect(await producer.end("commit")).toBe("NONE");
+    for (const partition of [0, 1]) expect(await readSettled(client, partition, name)).toEqual(["committed", "open"]);
+    const group = new GroupClient(client, name, name);
+    await waitUntil("the transaction's offset is committed", async () => (await group.offsets([0])) === `${name}/0=3:open`);
+  },
+
+  async afterYears(node, name) {
+    using client = await node.connectKafka();
+    for (const partition of [0, 1]) expect(await readSettled(client, partition, name)).toEqual(["committed"]);
+  },
+};

@@ -1,0 +1,54 @@
+/** The features that recordings have besides plain streams. `release.ts` says which release added each. */
+import type { Feature } from "./feature.ts";
+import { groups, subscriptions } from "./groups.ts";
+import { jobs, queueLimits, schedules } from "./jobs.ts";
+import { consumerProtocol, kafka, kafkaGroups, transactions } from "./kafka.ts";
+import { payloads } from "./payloads.ts";
+import { queues } from "./queues.ts";
+import { sqs } from "./sqs.ts";
+import { exactColumns, files, schemaFormats, tables } from "./tables.ts";
+import { signatures, sqsKeys, subjects, tokenLimits, tokens, viewTokens } from "./tokens.ts";
+import { compaction, topics } from "./topics.ts";
+
+const FEATURES = {
+  compaction,
+  consumerProtocol,
+  exactColumns,
+  files,
+  groups,
+  jobs,
+  kafka,
+  kafkaGroups,
+  payloads,
+  queueLimits,
+  queues,
+  schedules,
+  schemaFormats,
+  signatures,
+  sqs,
+  sqsKeys,
+  subjects,
+  subscriptions,
+  tables,
+  tokenLimits,
+  tokens,
+  topics,
+  transactions,
+  viewTokens,
+};
+
+export type FeatureName = keyof typeof FEATURES;
+
+/** No backup has exported files or the cluster's secret. */
+export const NEVER_BACKED_UP: readonly FeatureName[] = ["files", "signatures", "subjects", "sqsKeys"];
+
+export type Place = "uploaded" | "wal";
+
+export interface Sample {
+  readonly name: string;
+  readonly feature: Feature<unknown>;
+}
+
+export function samplesOf(names: readonly FeatureName[], places: readonly Place[] = ["uploaded", "wal"]): Sample[] {
+  return names.flatMap((name) => places.map((place) => ({ name: `${name.toLowerCase()}-${place}`, feature: FEATURES[name] })));
+}

@@ -1,0 +1,142 @@
+/** Exported files and Iceberg tables. Their first records are trimmed, so that the files cannot be made again from the stream. */
+import { expect } from "bun:test";
+import { join } from "node:path";
+import { decodeManifest } from "../../../../src/services/export/iceberg/manifest.ts";
+import { decodeManifestList } from "../../../../src/services/export/iceberg/manifest-list.ts";
+import { readParquetColumns } from "../../../support/parquet-columns.ts";
+import { DAY_MS } from "../fixture/clock.ts";
+import { call, create, type FixtureNode, getWithout } from "../fixture/node.ts";
+import type { Feature } from "./feature.ts";
+
+interface TableMetadata {
+  readonly "table-uuid": string;
+  readonly "current-snapshot-id": number;
+  readonly "current-schema-id": number;
+  readonly snapshots: readonly { readonly "snapshot-id": number; readonly "manifest-list": string }[];
+  readonly schemas: readonly { readonly "schema-id": number; readonly fields: readonly { readonly id: number; readonly name: string }[] }[];
+}
+
+type Row = Record<string, string>;
+
+async function appendRow({ pico }: FixtureNode, name: string, n: number): Promise<void> {
+  const row = {
+    n,
+    user: { name: "ü" },
+    price: 12.5,
+    paid: true,
+    at: "2019-05-06T07:08:09Z",
+    day: "2019-05-06",
+    local: "2019-05-06T07:08:09",
+  };
+  await call("POST", `${pico}/${name}`, row);
+}
+
+async function flush({ pico }: FixtureNode, name: string): Promise<void> {
+  await call("POST", `${pico}/_streams/${name}?flush`);
+}
+
+/** Leaves rows 0 and 1 only in a file each, and row 2 only in the stream. */
+async function writeRows(node: FixtureNode, name: string, settings: object): Promise<void> {
+  await create(`${node.pico}/${name}`, { "content-type": "application/json" });
+  await call("PATCH", `${node.pico}/_streams/${name}`, { ...settings, filesIntervalMs: DAY_MS });
+  for (const n of [0, 1]) {
+    await appendRow(node, name, n);
+    await flush(node, name);
+  }
+  await call("POST", `${node.pico}/${name}`, undefined, { "pico-trim-seq": "2" });
+  await appendRow(node, name, 2);
+}
+
+function readSettings({ pico }: FixtureNode, name: string): Promise<unknown> {
+  return getWithout(`${pico}/_streams/${name}`, "filesStatus");
+}
+
+/** Flushes the stream, and returns its files in order. */
+async function listFiles(node: FixtureNode, name: string): Promise<string[]> {
+  await flush(node, name);
+  return [...new Bun.Glob(`**/${name}/*/*.jsonl*`).scanSync({ cwd: node.directory })].sort();
+}
+
+export const files: Feature = {
+  write(node, name) {
+    return writeRows(node, name, { files: "jsonl" });
+  },
+
+  async read(node, name) {
+    return { settings: await readSettings(node, name), files: await listFiles(node, name) };
+  },
+
+  async resume(node, name) {
+    await appendRow(node, name, 3);
+    const texts = await Promise.all((await listFiles(node, name)).map((path) => Bun.file(join(node.directory, path)).text()));
+    expect(Bun.JSONL.parse(texts.join(""))).toMatchObject([{ seq: 0 }, { seq: 1 }, { seq: 2 }, { seq: 3 }]);
+  },
+};
+
+/** Flushes the stream, and reads its table through the catalog, as an engine does. Every file must be the node's own. */
+async function readTable(node: FixtureNode, name: string): Promise<{ id: string; fields: readonly object[]; rows: Row[] }> {
+  const load = (url: string): Promise<Uint8Array> => {
+    expect(url).toStartWith(`file://${node.directory}/`);
+    return Bun.file(new URL(url)).bytes();
+  };
+  await flush(node, name);
+  const { metadata } = await call<{ metadata: TableMetadata }>("GET", `${node.pico}/_sys/iceberg/v1/namespaces/default/tables/${name}`);
+  const fields = metadata.schemas.find((schema) => schema["schema-id"] === metadata["current-schema-id"])?.fields ?? [];
+  const listUrl = metadata.snapshots.find((each) => each["snapshot-id"] === metadata["current-snapshot-id"])?.["manifest-list"] ?? "";
+  const rows: Row[] = [];
+  for (const { url } of decodeManifestList(await load(listUrl), listUrl)) {
+    for (const { file } of decodeManifest(await load(url), url).filter(({ status }) => status !== "deleted")) {
+      const columns = await readParquetColumns(await load(file.url));
+      for (let index = 0; index < file.recordCount; index++) {
+        rows.push(Object.fromEntries(fields.map((field) => [field.name, formatValue(columns.get(field.id)?.[index])])));
+      }
+    }
+  }
+  return { id: metadata["table-uuid"], fields, rows: rows.sort((left, right) => Number(left.n) - Number(right.n)) };
+}
+
+function formatValue(value: unknown): string {
+  return typeof value === "object" ? JSON.stringify(value) : String(value);
+}
+
+function tableWith(columns: readonly object[]): Feature {
+  return {
+    write(node, name) {
+      return writeRows(node, name, { files: "iceberg", columns: [{ name: "n", type: "long" }, ...columns] });
+    },
+
+    async read(node, name) {
+      return { settings: await readSettings(node, name), table: await readTable(node, name) };
+    },
+
+    async resume(node, name) {
+      await appendRow(node, name, 3);
+      expect((await readTable(node, name)).rows.map(({ n }) => n)).toEqual(["0", "1", "2", "3"]);
+    },
+  };
+}
+
+export const tables: Feature = tableWith([
+  { name: "buyer", type: "string", path: "user.name" },
+  { name: "price", type: "double" },
+  { name: "paid", type: "boolean" },
+  { name: "at", type: "timestamp" },
+  { name: "user", type: "json" },
+]);
+
+export const exactColumns: Feature = tableWith([
+  { name: "price", type: "decimal(9,2)" },
+  { name: "day", type: "date" },
+  { name: "local", type: "timestamp_ntz" },
+]);
+
+/** Only the settings are stored. The schemas stay in the registry. */
+export const schemaFormats: Feature = {
+  write({ pico }, name) {
+    return create(`${pico}/${name}`, { "pico-value-format": "registry", "pico-key-format": "registry" });
+  },
+
+  async read(node, name) {
+    return { settings: await readSettings(node, name) };
+  },
+};
