@@ -154,7 +154,7 @@ const processes: Stage = [
     337,
     5,
   ),
-  bunTests("compatibility with the release", ["test/e2e/compatibility"], 33, 6),
+  bunTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   program("client under Node", "test/client/run-node.ts", [], 81, 4),
   program("client in Chromium", "test/client/run-browser.ts", [], 74, 5),
   typeCheck,
