@@ -62,7 +62,7 @@ export class LaggingPeer extends Actor {
   protected async act(): Promise<void> {
     if (this.#epoch === 0) {
       // Like a real node, write the node marker before the first registration, waiting for free space if necessary.
-      if (this.bucket.isFull || this.bucket.freeBytes() === 0) return;
+      if (!this.bucket.hasSpaceFor(1)) return;
       this.bucket.create(nodeMarkerKey(CLUSTER_ID, LAGGING_PEER_ID), new Uint8Array(1));
     }
     if (this.#name === null) this.#begin();

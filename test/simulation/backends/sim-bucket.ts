@@ -50,13 +50,17 @@ export class SimBucket {
     return this.#objects.get(key)?.bytes ?? null;
   }
 
+  hasSpaceFor(sizeBytes: number): boolean {
+    return !this.isFull && sizeBytes <= this.freeBytes();
+  }
+
   isRejected(key: string): boolean {
     return this.rejectedPrefix !== null && key.startsWith(this.rejectedPrefix);
   }
 
   create(key: string, bytes: Uint8Array): "created" | "exists" {
     checkObjectKey("create", key);
-    if (this.isFull || bytes.length > this.freeBytes()) {
+    if (!this.hasSpaceFor(bytes.length)) {
       this.world.trace.count("fault store full");
       throw new PicoError("storage_full", `store: no space for ${key}`);
     }

@@ -66,7 +66,7 @@ export class SimObjectStore implements ObjectStore {
     const { prng, world } = this.link.service;
     if (!world.faultsOn || !prng.chance(DUPLICATE_CREATE_CHANCE)) return;
     world.scheduler.schedule(prng.fraction() * DUPLICATE_CREATE_MS_MAX, `create ${key} arrives again`, () => {
-      if (this.bucket.isFull || this.bucket.isRejected(key) || this.bucket.create(key, sent) === "exists") return;
+      if (!this.bucket.hasSpaceFor(sent.length) || this.bucket.isRejected(key) || this.bucket.create(key, sent) === "exists") return;
       world.trace.count("fault store duplicate create");
     });
   }
